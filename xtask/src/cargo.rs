@@ -35,6 +35,10 @@ fn build(task: &Task, what: &[&str], profile: &str, program: &str) -> Result<Pat
     task.print(format!("build: {program} in the profile {profile}"));
     let cargo_name = if profile == "debug" { "dev" } else { profile };
     let mut command = cargo(task, &["build", "--package", "kafka-node", "--profile", cargo_name]);
+    // Without debug information and incremental state the first build is faster. The libraries are the same as those of the tests.
+    for setting in ["debug", "incremental"].iter().filter(|_| program == "kafka-node") {
+        command.args(["--config", &format!("profile.dev.package.kafka-node.{setting}=false")]);
+    }
     command.args(what).arg("--target-dir").arg(&task.target);
     process::run(&mut command).with_context(|| format!("build {program}"))?;
     let program = task.target.join(profile).join(program);

@@ -131,6 +131,8 @@ fn jars(task: &Task, name: &str, release: &str) -> Result<PathBuf> {
         files::copy(own.join(format!("{name}.xml")), work.join("pom.xml"))?;
         let tree = work.join("tree");
         let mut mvn = Command::new("mvn");
+        // Java's optimising compiler would take a processor from the build that runs at the same time.
+        mvn.env("MAVEN_OPTS", format!("-XX:TieredStopAtLevel=1 {}", std::env::var("MAVEN_OPTS").unwrap_or_default()));
         // Maven runs on its own Java, which trusts the certificates of this machine. Maven itself rejects a jar whose checksum differs from the
         // repository's; our own checksums are verified afterwards.
         mvn.args(["--batch-mode", "--no-transfer-progress", "--strict-checksums"])
