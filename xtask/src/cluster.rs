@@ -338,6 +338,7 @@ listen = "{{address}}:9645"
 runtime_dir = "{dir}/{{node}}/run"
 state_dir = "{dir}/{{node}}/state"
 cache_dir = "{dir}/{{node}}/cache"
+allow_temporary = true
 
 [kafka.properties]
 "#,
