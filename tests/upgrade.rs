@@ -2,7 +2,7 @@
 //! return. Some upgrades migrate the cluster from ZooKeeper to KRaft. After each event the invariants must hold. The documents and all decisions are the
 //! real ones (`cluster::upgrade`, `cluster::roll`); what brokers and controllers report follows from what the nodes run.
 
-use kafka_node::cluster::{RollDoc, RollState, Stage, Upgrade, UpgradeDoc, order, target};
+use kafka_node::cluster::{MigrationPath, RollDoc, RollState, Stage, Upgrade, UpgradeDoc, order, target};
 use kafka_node::model::{MigrationPhase, NodeName, Release, Rng, RollTask, RollVerb, StepResult, UpgradeWork};
 use kafka_node::plan::protocol::Protocol;
 
@@ -11,6 +11,8 @@ const EVENTS: u32 = 400;
 const AT: &str = "2026-01-01T02:00:00Z";
 const RELEASES: [&str; 5] = ["2.6.0", "2.8.2", "3.4.1", "3.6.2", "3.9.1"];
 const WITHOUT_ZOOKEEPER: [&str; 2] = ["3.9.1", "4.4.0"];
+const CAREFUL: MigrationPath<'_> =
+    MigrationPath { kafka: "4.4.0", bridge: "3.9.1", cluster: "MkU3OEVBNTcwNTJENDM2Qg", fast: false };
 
 #[derive(Clone, Debug)]
 struct Node {
@@ -85,7 +87,7 @@ impl World {
     }
 
     fn phases(&self) -> impl Iterator<Item = Option<MigrationPhase>> {
-        self.nodes.iter().map(|node| phase(&node.runs))
+        self.nodes.iter().map(|node| node.runs.phase())
     }
 
     /// An operator starts an upgrade from what the nodes run now, as `kafka-node upgrade` does.
@@ -105,7 +107,8 @@ impl World {
             self.migrations += 1;
             let through = self.rng.chance(30);
             self.agreed = through || self.moved;
-            Upgrade { through, leaves_zookeeper, ..Upgrade::migrate("4.4.0", "3.9.1", "cluster", nodes, soak) }
+            let path = MigrationPath { fast: self.rng.chance(50), ..CAREFUL };
+            Upgrade { through, leaves_zookeeper, ..Upgrade::migrate(path, nodes, soak) }
         } else {
             let releases = if is_without { &WITHOUT_ZOOKEEPER[..] } else { &RELEASES };
             let target = target(releases[self.rng.below(releases.len() as u64) as usize], &runs);
@@ -225,6 +228,12 @@ impl World {
                 }
                 self.roll = Some(mark(&roll, StepResult::Began).expect("its turn"));
                 self.steps[at].0 += u32::from(roll.verb == RollVerb::Restart);
+                let keeps_release = self.nodes[at].chosen.kafka == node.runs.kafka;
+                assert!(
+                    keeps_release || roll.verb == RollVerb::Restart,
+                    "a reload cannot change the release of a broker: {:#?}",
+                    self.story
+                );
                 self.lost_leaders |= self.has_no_controller && roll.verb == RollVerb::Restart;
                 self.restart(at);
             }
@@ -276,6 +285,10 @@ impl World {
         }
         if self.moved && phases.iter().any(uses_zookeeper) {
             return broken("a node returned to ZooKeeper, but the shared documents are in the topic");
+        }
+        let needs_zookeeper = self.nodes.iter().filter(|node| node.runs.phase() < Some(MigrationPhase::Done));
+        if needs_zookeeper.map(|node| node.runs.of_quorum_members()).any(|kafka| kafka == CAREFUL.kafka) {
+            return broken("ZooKeeper would have to run from a release that does not contain it");
         }
         if self.moved && !self.agreed {
             return broken("no operator has agreed to the step without a way back");
@@ -349,10 +362,6 @@ impl World {
     }
 }
 
-fn phase(runs: &Release) -> Option<MigrationPhase> {
-    runs.migration.as_ref().map(|migration| migration.phase)
-}
-
 #[test]
 fn upgrades_hold_their_invariants_whatever_fails() {
     let (mut upgrades, mut migrations, mut withdrawals, mut migrated) = (0, 0, 0, 0);
@@ -392,15 +401,24 @@ fn the_plan_says_each_step_and_the_way_back() {
 #[test]
 fn the_plan_of_a_migration_says_where_there_is_no_way_back() {
     let nodes: Vec<_> = (1..=3).map(|n| (format!("kafkanode{n}"), release("2.6.0", "2.5"))).collect();
-    let upgrade = Upgrade::migrate("4.4.0", "3.9.1", "MkU3OEVBNTcwNTJENDM2Qg", nodes.clone(), 0);
+    let upgrade = Upgrade::migrate(CAREFUL, nodes.clone(), 0);
     insta::assert_snapshot!(upgrade.plan_text());
-    let text = upgrade.plan_text();
-    let counts =
-        text.lines().filter_map(|line| line.strip_suffix(" restarts")?.rsplit(' ').next()?.parse::<u32>().ok());
-    assert_eq!(counts.sum::<u32>(), 11, "{text}");
+    assert_eq!(broker_restarts(&upgrade.plan_text()), 11);
     let runs = upgrade.stages.iter().rfind(|stage| stage.phase() == Some(MigrationPhase::Brokers));
     let Some(Stage::Migration(runs)) = runs else { panic!("{:?}", upgrade.stages) };
     let nodes = nodes.into_iter().map(|(node, _)| (node, runs.clone())).collect();
     let back = Upgrade::withdraw(release("2.6.0", "2.5"), nodes, 0).expect("a way back");
     insta::assert_snapshot!(back.plan_text());
+}
+
+#[test]
+fn the_fast_migration_restarts_each_broker_once_less_and_says_what_kafka_does_not_test() {
+    let nodes = (1..=3).map(|n| (format!("kafkanode{n}"), release("2.6.0", "2.5"))).collect();
+    let text = Upgrade::migrate(MigrationPath { fast: true, ..CAREFUL }, nodes, 0).plan_text();
+    assert_eq!(broker_restarts(&text), 8, "{text}");
+    assert_eq!(text.matches("does not test this step").count(), 1, "{text}");
+}
+
+fn broker_restarts(plan: &str) -> u32 {
+    plan.lines().filter_map(|line| line.strip_suffix(" restarts")?.rsplit(' ').next()?.parse::<u32>().ok()).sum()
 }

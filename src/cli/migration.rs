@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::cluster::dial::{self, NoConnection};
 use crate::cluster::shared::Store;
-use crate::cluster::{CheckAnswer, Stage, Upgrade, inventory, migration};
+use crate::cluster::{CheckAnswer, MigrationPath, Stage, Upgrade, inventory, migration};
 use crate::config::Config;
 use crate::jvm::{Durability, write_whole};
 use crate::machine::host::bridge;
@@ -40,17 +40,19 @@ pub(super) async fn plan_migration(
     store: &Store,
     to: &str,
     soak: Duration,
+    fast: bool,
     last: Option<&Upgrade>,
 ) -> Result<Upgrade, Exit> {
     let (bridge, cluster) = way(config, to).await?;
     let answers = ask_nodes(config, store, &bridge, None).await?;
     same_way(&answers)?;
     // A node that has stopped ZooKeeper does not need the release in between any more.
-    let needs_bridge = |answer: &CheckAnswer| phase(answer) < Some(MigrationPhase::Done);
+    let needs_bridge = |answer: &CheckAnswer| answer.runs.phase() < Some(MigrationPhase::Done);
     refuse(&bridge, &obstacles(&answers.iter().filter(|answer| needs_bridge(answer)).cloned().collect::<Vec<_>>()))?;
     refuse(to, &obstacles(&ask_nodes(config, store, to, Some(&cluster)).await?))?;
     let nodes = answers.into_iter().map(|answer| (answer.node, answer.runs)).collect();
-    let upgrade = Upgrade::migrate(to, &bridge, &cluster, nodes, soak.as_secs());
+    let upgrade =
+        Upgrade::migrate(MigrationPath { kafka: to, bridge: &bridge, cluster: &cluster, fast }, nodes, soak.as_secs());
     Ok(Upgrade { leaves_zookeeper: last.is_some_and(|last| last.leaves_zookeeper), ..upgrade })
 }
 
@@ -81,14 +83,10 @@ pub(super) fn plan_withdrawal(
     refuse(to, &obstacles).map(|()| upgrade)
 }
 
-fn phase(answer: &CheckAnswer) -> Option<MigrationPhase> {
-    answer.runs.migration.as_ref().map(|migration| migration.phase)
-}
-
 /// Fails if a node has lost its place in the migration: two nodes are never more than one phase apart.
 fn same_way(answers: &[CheckAnswer]) -> Result<(), Exit> {
-    let most = answers.iter().map(phase).max().flatten();
-    let Some(lost) = answers.iter().find(|answer| phase(answer).is_none()) else { return Ok(()) };
+    let most = answers.iter().map(|answer| answer.runs.phase()).max().flatten();
+    let Some(lost) = answers.iter().find(|answer| answer.runs.phase().is_none()) else { return Ok(()) };
     if most < Some(MigrationPhase::Copying) {
         return Ok(());
     }
@@ -166,7 +164,7 @@ pub(super) async fn may_begin(config: &Config, upgrade: &Upgrade) -> Result<(), 
         return Ok(());
     }
     let check = async |phase| migration::check(config, phase, CLUSTER_TIMEOUT).await;
-    let phases = || upgrade.nodes.iter().map(|node| node.runs.migration.as_ref().map(|migration| migration.phase));
+    let phases = || upgrade.nodes.iter().map(|node| node.runs.phase());
     let checked = match stage.phase() {
         // No controller of this attempt runs yet.
         Some(MigrationPhase::Copying) if phases().all(|phase| phase == Some(MigrationPhase::Enabled)) => {

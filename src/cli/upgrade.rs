@@ -50,6 +50,10 @@ pub(super) struct UpgradeArgs {
     /// In a migration from ZooKeeper to Kafka 4, do not wait for upgrade resume before the first step that cannot be undone
     #[arg(long, requires = "to")]
     through: bool,
+    /// In a migration from ZooKeeper to Kafka 4, restart each broker once less: it leaves ZooKeeper and changes to Kafka 4 in the same restart. The Kafka
+    /// project does not test this
+    #[arg(long, requires = "to")]
+    fast: bool,
     /// Check all nodes and print the steps, but change nothing
     #[arg(long)]
     dry_run: bool,
@@ -240,14 +244,14 @@ async fn plan_and_start(
     last: Option<&Upgrade>,
 ) -> Result<(), Exit> {
     if migrates(config, to) {
-        let upgrade = plan_migration(config, store, to, args.soak, last).await?;
+        let upgrade = plan_migration(config, store, to, args.soak, args.fast, last).await?;
         return start(config, store, args, last, Upgrade { through: args.through, ..upgrade }).await;
     }
     let answers = ask_nodes(config, store, to, None).await?;
     if answers.iter().any(|answer| answer.runs.migration.as_ref().is_some_and(|it| it.phase < MigrationPhase::Done)) {
         // This node has finished its last step already, and others have not.
         if !args.back && major(to) >= Some(4) {
-            let upgrade = plan_migration(config, store, to, args.soak, last).await?;
+            let upgrade = plan_migration(config, store, to, args.soak, args.fast, last).await?;
             return start(config, store, args, last, Upgrade { through: args.through, ..upgrade }).await;
         }
         let upgrade = plan_withdrawal(store, to, answers, last.filter(|_| args.back))?;

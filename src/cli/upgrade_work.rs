@@ -18,7 +18,7 @@ use crate::config::{Config, load_without_zookeeper};
 use crate::jvm::next_release::{ReleaseReport, examine, prepare};
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::last_broker::{chosen_release, last_run, release_of};
-use crate::model::{Migration, MigrationPhase, NodeName, Release, UpgradeWork};
+use crate::model::{Migration, MigrationPhase, NodeName, Release, Role, UpgradeWork};
 use crate::plan::protocol::{Protocol, seen_as};
 use crate::report::ask;
 use crate::runtime::choose;
@@ -116,7 +116,7 @@ fn answer(config: &Config, source: &SourceArgs, check: &ReleaseCheck) -> CheckAn
         None => examine(config, config.with_zookeeper().unwrap_or(config), release(None)),
         Some(cluster) => match load_without_zookeeper(&source.resolve(), cluster) {
             Ok(next) => {
-                let migration = Migration { phase: MigrationPhase::Done, cluster: cluster.clone() };
+                let migration = Migration { phase: MigrationPhase::Done, cluster: cluster.clone(), bridge: None };
                 let mut report = examine(config, &next, release(Some(migration)));
                 report.problems.extend(untested(&next));
                 report
@@ -138,12 +138,15 @@ fn answer(config: &Config, source: &SourceArgs, check: &ReleaseCheck) -> CheckAn
 
 /// What this node runs now: the release of the JVMs, not that of the next start.
 fn running(config: &Config) -> Release {
-    let pids = ask::status(&config.paths.runtime_dir).map(|report| jvms(&report)).unwrap_or_default();
+    let migration = chosen_release(config).and_then(|chosen| chosen.migration);
+    let mut pids = ask::status(&config.paths.runtime_dir).map(|report| jvms(&report)).unwrap_or_default();
+    if migration.as_ref().is_some_and(|migration| migration.bridge.is_some()) {
+        pids.retain(|(role, _)| *role == Role::Kafka);
+    }
     let installed = || facts(config, &HostRoot::machine()).ok().and_then(|facts| facts.kafka.kafka);
     let kafka = pids.iter().find_map(|(_, pid)| release_of(*pid)).or_else(installed).unwrap_or_default();
     let has_protocol = config.cluster_id.is_none() && config.this_node().roles.kafka;
     let protocol = has_protocol.then(|| last_run(config).map(|run| run.protocol).or_else(|| Protocol::read(&kafka)));
-    let migration = chosen_release(config).and_then(|chosen| chosen.migration);
     Release { kafka, protocol: protocol.flatten().map(|protocol| protocol.to_string()), migration }
 }
 

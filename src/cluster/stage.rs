@@ -48,16 +48,16 @@ impl Stage {
     /// The phase of the migration that this stage leads to; `None` for other stages, and for the return to a broker that knows of no migration.
     pub fn phase(&self) -> Option<MigrationPhase> {
         match self {
-            Stage::Migration(release) => release.migration.as_ref().map(|migration| migration.phase),
+            Stage::Migration(release) => release.phase(),
             Stage::Release(_) | Stage::Protocol(_) | Stage::Documents | Stage::Features(_) => None,
         }
     }
 
     /// How a node that runs `runs` enters this stage. If only a controller starts or restarts, the broker keeps running.
     pub(super) fn verb(&self, runs: &Release) -> RollVerb {
-        let before = runs.migration.as_ref().map(|migration| migration.phase);
+        let keeps_broker = runs.phase() < self.phase() && self.after(runs).kafka == runs.kafka;
         match self.phase() {
-            Some(phase @ (MigrationPhase::Copying | MigrationPhase::Finalized)) if before < Some(phase) => {
+            Some(MigrationPhase::Copying | MigrationPhase::Finalized | MigrationPhase::Done) if keeps_broker => {
                 RollVerb::Reload
             }
             Some(MigrationPhase::Withdrawn) => RollVerb::Reload,
@@ -113,6 +113,9 @@ impl fmt::Display for Stage {
                 (Some(MigrationPhase::Copying), _) => {
                     f.write_str("run a controller next to ZooKeeper on each node; the brokers use ZooKeeper")
                 }
+                (Some(MigrationPhase::Brokers), Release { kafka, .. }) if release.bridge().is_some() => {
+                    write!(f, "restart each broker with Kafka {kafka}, which uses the controllers instead of ZooKeeper")
+                }
                 (Some(MigrationPhase::Brokers), _) => {
                     f.write_str("restart each broker, which then uses the controllers instead of ZooKeeper")
                 }
@@ -120,7 +123,7 @@ impl fmt::Display for Stage {
                     f.write_str("restart each controller without its connection to ZooKeeper")
                 }
                 (Some(MigrationPhase::Done), Release { kafka, .. }) => {
-                    write!(f, "stop ZooKeeper and restart each node with Kafka {kafka}")
+                    write!(f, "stop ZooKeeper on each node, and restart what does not run Kafka {kafka} yet")
                 }
             },
         }
@@ -167,14 +170,26 @@ pub(super) fn stages(nodes: &[Release], to: &Release, raises_features: bool) -> 
     stages
 }
 
-fn phase(runs: &Release) -> Option<MigrationPhase> {
-    runs.migration.as_ref().map(|migration| migration.phase)
+/// The way from ZooKeeper to KRaft.
+#[derive(Clone, Copy, Debug)]
+pub struct MigrationPath<'a> {
+    /// The version of Kafka at the end.
+    pub kafka: &'a str,
+    /// The version of Kafka in between, which supports both ZooKeeper and KRaft.
+    pub bridge: &'a str,
+    /// The id of the cluster.
+    pub cluster: &'a str,
+    /// Each broker leaves ZooKeeper and changes to `kafka` in the same restart.
+    pub fast: bool,
 }
 
-/// The stages from ZooKeeper to the KRaft cluster `cluster` with Kafka `kafka`. `bridge` is the release in between, which supports both.
-pub(super) fn migration(nodes: &[Release], kafka: &str, bridge: &str, cluster: &str) -> Vec<Stage> {
+/// The stages from what the nodes run to the end of `path`.
+pub(super) fn migration(nodes: &[Release], path: MigrationPath<'_>) -> Vec<Stage> {
+    let MigrationPath { kafka, bridge, cluster, fast } = path;
+    // After an aborted attempt, brokers that already run the new release keep it.
+    let fast = fast || nodes.iter().any(|runs| runs.bridge().is_some());
     let protocol = Protocol::read(bridge).map(|protocol| protocol.to_string());
-    let reached = nodes.iter().map(phase).min().flatten();
+    let reached = nodes.iter().map(Release::phase).min().flatten();
     let mut stages = Vec::new();
     if reached.is_none() && nodes.iter().any(|runs| runs.kafka != bridge) {
         let used = nodes.iter().filter_map(|runs| Protocol::read(runs.protocol.as_deref()?)).min();
@@ -182,14 +197,20 @@ pub(super) fn migration(nodes: &[Release], kafka: &str, bridge: &str, cluster: &
         stages.push(Stage::Release(Release { kafka: bridge.to_owned(), protocol, migration: None }));
     }
     let stage = |phase: MigrationPhase| {
+        let broker_is_ahead = fast && matches!(phase, MigrationPhase::Brokers | MigrationPhase::Finalized);
         Stage::Migration(Release {
-            kafka: if phase == MigrationPhase::Done { kafka } else { bridge }.to_owned(),
+            kafka: if broker_is_ahead || phase == MigrationPhase::Done { kafka } else { bridge }.to_owned(),
             protocol: protocol.clone().filter(|_| phase <= MigrationPhase::Copying),
-            migration: Some(Migration { phase, cluster: cluster.to_owned() }),
+            migration: Some(Migration {
+                phase,
+                cluster: cluster.to_owned(),
+                bridge: broker_is_ahead.then(|| bridge.to_owned()),
+            }),
         })
     };
     // Some nodes have stopped their controller, and others have not. No broker may restart until the cluster has a controller again.
-    if reached == Some(MigrationPhase::Withdrawn) && nodes.iter().any(|it| phase(it) >= Some(MigrationPhase::Copying)) {
+    if reached == Some(MigrationPhase::Withdrawn) && nodes.iter().any(|it| it.phase() >= Some(MigrationPhase::Copying))
+    {
         stages.push(stage(MigrationPhase::Withdrawn));
     }
     for next in MigrationPhase::ALL.into_iter().filter(|it| *it > MigrationPhase::Withdrawn && Some(*it) > reached) {
@@ -204,15 +225,16 @@ pub(super) fn migration(nodes: &[Release], kafka: &str, bridge: &str, cluster: &
 
 /// The stages back from a migration that is in progress to `to`, which uses ZooKeeper; `None` if there is no way back any more.
 pub(super) fn withdrawal(nodes: &[Release], to: &Release) -> Option<Vec<Stage>> {
-    let farthest = nodes.iter().max_by_key(|runs| phase(runs))?;
-    let Migration { phase: reached, cluster } = farthest.migration.clone()?;
+    let farthest = nodes.iter().max_by_key(|runs| runs.phase())?;
+    let Migration { phase: reached, cluster, .. } = farthest.migration.clone()?;
     if reached >= MigrationPhase::Finalized {
         return None;
     }
-    let protocol = Protocol::read(&farthest.kafka).map(|protocol| protocol.to_string());
+    let bridge = farthest.of_quorum_members();
+    let protocol = Protocol::read(bridge).map(|protocol| protocol.to_string());
     let stage = |phase| {
-        let migration = Some(Migration { phase, cluster: cluster.clone() });
-        Stage::Migration(Release { kafka: farthest.kafka.clone(), protocol: protocol.clone(), migration })
+        let migration = Some(Migration { phase, cluster: cluster.clone(), bridge: None });
+        Stage::Migration(Release { kafka: bridge.to_owned(), protocol: protocol.clone(), migration })
     };
     let mut stages = Vec::new();
     if reached >= MigrationPhase::Brokers {
@@ -221,8 +243,8 @@ pub(super) fn withdrawal(nodes: &[Release], to: &Release) -> Option<Vec<Stage>> 
     if reached >= MigrationPhase::Copying {
         stages.push(stage(MigrationPhase::Withdrawn));
     }
-    stages.push(Stage::Migration(Release { kafka: farthest.kafka.clone(), ..to.clone() }));
-    if to.kafka != farthest.kafka {
+    stages.push(Stage::Migration(Release { kafka: bridge.to_owned(), ..to.clone() }));
+    if to.kafka != bridge {
         stages.push(Stage::Release(to.clone()));
     }
     Some(stages)

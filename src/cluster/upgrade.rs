@@ -17,7 +17,7 @@ use crate::plan::protocol::Protocol;
 use super::document::{self, ParseError, check_length, check_name};
 use super::release_check::ReleaseCheck;
 use super::roll::with_age;
-use super::stage::{self, Stage};
+use super::stage::{self, MigrationPath, Stage};
 use super::{RollDoc, RollState, StepState};
 
 /// The highest number of nodes in a cluster: ids go up to 255.
@@ -125,17 +125,11 @@ impl Upgrade {
         Upgrade::new(stage::stages(&releases(&nodes), &to, raises_features), to, nodes, soak_seconds)
     }
 
-    /// A new upgrade from ZooKeeper to Kafka `kafka` without it. The nodes run the release `bridge` in between.
-    pub fn migrate(
-        kafka: &str,
-        bridge: &str,
-        cluster: &str,
-        nodes: Vec<(String, Release)>,
-        soak_seconds: u64,
-    ) -> Upgrade {
-        let migration = Some(Migration { phase: MigrationPhase::Done, cluster: cluster.to_owned() });
-        let to = Release { kafka: kafka.to_owned(), protocol: None, migration };
-        Upgrade::new(stage::migration(&releases(&nodes), kafka, bridge, cluster), to, nodes, soak_seconds)
+    /// A new upgrade from ZooKeeper to KRaft.
+    pub fn migrate(path: MigrationPath<'_>, nodes: Vec<(String, Release)>, soak_seconds: u64) -> Upgrade {
+        let migration = Some(Migration { phase: MigrationPhase::Done, cluster: path.cluster.to_owned(), bridge: None });
+        let to = Release { kafka: path.kafka.to_owned(), protocol: None, migration };
+        Upgrade::new(stage::migration(&releases(&nodes), path), to, nodes, soak_seconds)
     }
 
     /// The way back from a migration that is in progress; `None` if there is none any more.
@@ -144,7 +138,9 @@ impl Upgrade {
     }
 
     fn new(stages: Vec<Stage>, to: Release, nodes: Vec<(String, Release)>, soak_seconds: u64) -> Upgrade {
-        let runs = releases(&nodes);
+        // A broker that is ahead of its quorum members would return to their release.
+        let runs = nodes.iter().map(|(_, runs)| Release { kafka: runs.of_quorum_members().to_owned(), ..runs.clone() });
+        let runs: Vec<Release> = runs.collect();
         // After an aborted upgrade the nodes differ. The way back leads to the release that is farthest from the new one.
         let returns = runs.iter().any(|runs| numbers(&runs.kafka) > numbers(&to.kafka));
         // In the middle of a migration, a broker without ZooKeeper has no protocol, but returns to that of its release.
@@ -208,6 +204,14 @@ impl Upgrade {
                 soak => format!("when the new release has run for {}: ", Span(Duration::from_secs(soak))),
             };
             text += &format!("{:>2}. {soak}{stage}: {restarts}\n    complete when {complete}\n", number + 1);
+            if let (Stage::Migration(release), Some(MigrationPhase::Brokers)) = (stage, stage.phase())
+                && let Some(bridge) = release.bridge()
+            {
+                text += &format!(
+                    "    the Kafka project does not test this step: brokers of Kafka {} with controllers of Kafka {bridge} that still write to ZooKeeper\n",
+                    release.kafka
+                );
+            }
             for (node, release) in steps {
                 next.nodes.iter_mut().filter(|it| it.node == node.as_str()).for_each(|it| it.runs = release.clone());
             }
@@ -364,11 +368,9 @@ impl Upgrade {
     /// How the nodes enter the next stage, which has these steps.
     pub fn verb(&self, steps: &[(NodeName, Release)]) -> RollVerb {
         let runs = |name: &NodeName| self.nodes.iter().find(|progress| progress.node == name.as_str());
-        let before = steps.first().and_then(|(node, _)| runs(node));
-        match (self.stages.get(self.done), before) {
-            (Some(stage), Some(before)) => stage.verb(&before.runs),
-            (None, _) | (_, None) => RollVerb::Restart,
-        }
+        let verb = |node| Some(self.stages.get(self.done)?.verb(&runs(node)?.runs));
+        let keeps_brokers = steps.iter().all(|(node, _)| verb(node) == Some(RollVerb::Reload));
+        if keeps_brokers { RollVerb::Reload } else { RollVerb::Restart }
     }
 
     /// The upgrade after `node` has entered its next stage without a rolling restart.

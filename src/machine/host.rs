@@ -151,7 +151,9 @@ fn home_of(config: &Config, kafka: &str) -> PathBuf {
 /// supports both and can migrate (the upgrade notes of 4.0).
 pub fn bridge(config: &Config) -> Option<String> {
     let is_bridge = |version: &String| line_of(version) == Some((3, 9));
-    let present = facts(config, &HostRoot::machine()).ok().and_then(|facts| facts.kafka.kafka).filter(is_bridge);
+    let present = facts(config, &HostRoot::machine()).ok().map(|facts| facts.kafka);
+    let present =
+        present.and_then(|install| install.bridge.map_or(install.kafka, |bridge| bridge.kafka)).filter(is_bridge);
     present.or_else(|| releases(config).into_iter().filter(is_bridge).max_by_key(|version| numbers(version)))
 }
 
@@ -200,7 +202,11 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     }
     let protocol = ClusterProtocol { last: last_run(config), ..ClusterProtocol::default() };
     let home = chosen.is_some().then(|| home.to_owned());
-    Ok(KafkaInstall { kafka, zookeeper, jars, zookeeper_jars, protocol, home, chosen })
+    let bridge = chosen.as_ref().and_then(Release::bridge).map(|kafka| {
+        let release = Release { kafka: kafka.to_owned(), ..Release::default() };
+        installed(config.with_zookeeper().unwrap_or(config), Some(release)).map(Box::new)
+    });
+    Ok(KafkaInstall { kafka, zookeeper, jars, zookeeper_jars, protocol, home, chosen, bridge: bridge.transpose()? })
 }
 
 /// Checks whether a release can run in the cluster of `config`, which uses ZooKeeper or controllers.

@@ -38,6 +38,7 @@ pub fn chosen_release(config: &Config) -> Option<Release> {
 }
 
 const PHASE: &str = "migration.phase";
+const BRIDGE: &str = "migration.bridge";
 const CLUSTER: &str = "cluster.id";
 
 /// Parses the file of [`chosen_release`].
@@ -45,7 +46,8 @@ pub fn read_release(text: &[u8]) -> Option<Release> {
     let lines = parse(text);
     let value = |key: &str| lines.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.clone());
     let phase = value(PHASE).and_then(|text| MigrationPhase::ALL.into_iter().find(|phase| phase.as_str() == text));
-    let migration = phase.zip(value(CLUSTER)).map(|(phase, cluster)| Migration { phase, cluster });
+    let migration =
+        phase.zip(value(CLUSTER)).map(|(phase, cluster)| Migration { phase, cluster, bridge: value(BRIDGE) });
     Some(Release { kafka: value("kafka").filter(|it| !it.is_empty())?, protocol: value(KEY), migration })
 }
 
@@ -59,7 +61,7 @@ pub fn load_in_phase(source: &Source) -> Result<Config, ConfigError> {
         ));
     }
     match migration.filter(|_| config.cluster_id.is_none()) {
-        Some(Migration { phase, cluster }) => {
+        Some(Migration { phase, cluster, .. }) => {
             Ok(Config::in_migration(phase, config, config::load_without_zookeeper(source, &cluster)?))
         }
         None => Ok(config),
@@ -72,7 +74,9 @@ pub fn release_text(release: &Release) -> String {
         "# The release that kafka-node upgrade has chosen for this node. kafka-node setup --use VERSION replaces it.";
     let protocol = release.protocol.as_ref().map(|protocol| format!("{KEY}={protocol}\n"));
     let migration = release.migration.as_ref().map(|it| format!("{PHASE}={}\n{CLUSTER}={}\n", it.phase, it.cluster));
-    format!("{head}\nkafka={}\n{}{}", release.kafka, protocol.unwrap_or_default(), migration.unwrap_or_default())
+    let bridge = release.bridge().map(|bridge| format!("{BRIDGE}={bridge}\n"));
+    let optional: String = [protocol, migration, bridge].into_iter().flatten().collect();
+    format!("{head}\nkafka={}\n{optional}", release.kafka)
 }
 
 /// Kafka's core jar that the JVM `pid` has open, with links resolved; `None` if it is not visible.

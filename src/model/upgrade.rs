@@ -23,6 +23,9 @@ pub struct Migration {
     pub phase: MigrationPhase,
     /// The id of the cluster, which ZooKeeper has stored until now: 22 characters.
     pub cluster: String,
+    /// The version of Kafka that the controller and ZooKeeper keep while the broker already runs Kafka 4 (`upgrade --fast`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bridge: Option<String>,
 }
 
 /// What a node runs in the migration, in the order of the way forward. Two nodes are never more than one phase apart.
@@ -42,6 +45,23 @@ pub enum MigrationPhase {
     Finalized,
     /// ZooKeeper does not run any more.
     Done,
+}
+
+impl Release {
+    /// `None` if the node takes part in no migration.
+    pub fn phase(&self) -> Option<MigrationPhase> {
+        self.migration.as_ref().map(|migration| migration.phase)
+    }
+
+    /// The version of Kafka for the controller and ZooKeeper, if it is not that of the broker.
+    pub fn bridge(&self) -> Option<&str> {
+        self.migration.as_ref()?.bridge.as_deref()
+    }
+
+    /// The version of Kafka for the controller and ZooKeeper.
+    pub fn of_quorum_members(&self) -> &str {
+        self.bridge().unwrap_or(&self.kafka)
+    }
 }
 
 impl fmt::Display for Release {

@@ -45,6 +45,15 @@ fn head(text: &mut String, plan: &Plan) {
         None => line(text, &format!("kafka     {kafka}, zookeeper {zookeeper} in {home}")),
         Some(own) => line(text, &format!("kafka     {kafka} in {home}, zookeeper {zookeeper} in {}", own.display())),
     }
+    if let Some(bridge) = &install.bridge {
+        line(
+            text,
+            &format!(
+                "          controller and ZooKeeper run from Kafka {} until the migration has ended",
+                version(&bridge.kafka)
+            ),
+        );
+    }
     line(text, &format!("cores     {}", plan.facts.cores));
 }
 

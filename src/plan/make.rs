@@ -17,6 +17,9 @@ use super::{
 /// Kernels before 4.2 return at most 4096 bytes of a command line, and tools such as `jps` look for the main class in it.
 pub const ARGV_LIMIT: usize = 4096;
 
+/// The property with which a controller takes part in a migration from ZooKeeper.
+pub const MIGRATION_KEY: &str = "zookeeper.metadata.migration.enable";
+
 /// First lines of every rendered file.
 const HEAD: &str = "written by kafka-node from its configuration before each start: changes to this file are lost";
 
@@ -81,6 +84,8 @@ fn service(
     facts: &HostFacts,
     budget: &MemoryBudget,
 ) -> ServiceSpec {
+    let bridge = facts.kafka.bridge.as_deref().filter(|_| role != Role::Kafka);
+    let facts = &HostFacts { kafka: bridge.unwrap_or(&facts.kafka).clone(), ..facts.clone() };
     let directory = config.paths.state_dir.join(role.as_str());
     let runtime_dir = &config.paths.runtime_dir;
     let copies = config.log.files.then_some(config.paths.log_dir.as_path());
@@ -100,7 +105,7 @@ fn service(
         None => (&rendered.path, "the logging configuration below".to_owned()),
     };
     let logging = reasoned(&format!("-D{option}={}", file_url(logging.0)), &logging.1);
-    let (properties, properties_path, main_class, variables) = match role {
+    let (mut properties, properties_path, main_class, variables) = match role {
         Role::ZooKeeper => (
             zookeeper::properties(config),
             runtime_dir.join("zookeeper.properties"),
@@ -120,6 +125,11 @@ fn service(
             &config.kafka.environment,
         ),
     };
+    if role == Role::Controller && bridge.is_some() && zookeeper.is_none() {
+        // A controller restarts when this property changes or disappears (`runtime::node`).
+        let why = "the migration has ended; the next step of the upgrade restarts this controller with the release of the broker";
+        properties.own(MIGRATION_KEY, "false", why);
+    }
     let node = config.this_node();
     let probe_address = match (role, node.client_listener()) {
         (Role::ZooKeeper, _) => format!("{}:{}", node.address, config.zookeeper.client_port),

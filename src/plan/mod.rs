@@ -21,6 +21,6 @@ pub mod spec;
 mod zookeeper;
 
 pub use describe::describe;
-pub use make::{ARGV_LIMIT, OFFLINE, make, without_directories};
+pub use make::{ARGV_LIMIT, MIGRATION_KEY, OFFLINE, make, without_directories};
 pub use spec::{HostFacts, Java, KafkaInstall};
 pub use spec::{MemoryBudget, MemoryShare, Plan, Reasoned, RenderedFile, ServiceSpec};

@@ -185,6 +185,8 @@ pub struct KafkaInstall {
     pub home: Option<PathBuf>,
     /// The release that an upgrade has chosen for this node; `None` if the node runs what is in `[kafka] home`.
     pub chosen: Option<Release>,
+    /// What the controller and ZooKeeper run, if `chosen` has another release for them.
+    pub bridge: Option<Box<KafkaInstall>>,
 }
 
 /// Major and minor version of a release: 2 and 6 for `2.6.0`.

@@ -25,7 +25,7 @@ use crate::machine::node_lock::{StartError, mark_stop, unmark_stop};
 use crate::machine::reboot::{self, wall};
 use crate::model::clock::rfc3339_millis;
 use crate::model::{Denial, DownKind, GateOutcome, Moment, Notice, Priority, Progress, Rng, Role, RunId, StopCause};
-use crate::plan::Plan;
+use crate::plan::{MIGRATION_KEY, Plan, properties};
 use crate::report::ask::ControlRequest;
 use crate::report::figures::{GateFigures, Measure, PeerFigures};
 use crate::report::status::StatusReport;
@@ -118,12 +118,12 @@ impl Node {
         let keep: Vec<_> = running.iter().map(|record| (record.role, record.run)).collect();
         for record in running {
             if plan.service(record.role).is_some() {
-                let (role, run, outdated) = (record.role, record.run, migrates_no_more(&plan, record.role));
+                let (role, run, outdated) = (record.role, record.run, is_of_earlier_phase(&plan, record.role));
                 children.adopt(record);
                 if outdated {
                     children.order(role, run, Order::Terminate); // the supervisor starts it again
                 }
-            } else if plan.config.migration.is_some() && record.role != Role::Kafka {
+            } else if is_left_by_migration(&plan, record.role) {
                 children.retire(record);
             } else {
                 let text = format!(
@@ -433,18 +433,25 @@ impl Node {
     }
 }
 
-/// Whether this controller was started to write to ZooKeeper, and has to restart because the migration has ended.
-fn migrates_no_more(plan: &Plan, role: Role) -> bool {
+/// Whether this controller was started for an earlier phase of a migration, and has to restart for the present one.
+fn is_of_earlier_phase(plan: &Plan, role: Role) -> bool {
     let Some(service) = plan.service(role).filter(|_| role == Role::Controller) else { return false };
     let planned = service.files.iter().find(|file| file.path.to_str() == service.properties_path());
     planned.is_some_and(|planned| {
-        let running = fs::read_to_string(&planned.path).unwrap_or_default();
-        running.contains(MIGRATES) && !planned.text.contains(MIGRATES)
+        let setting = |text: &[u8]| properties::parse(text).into_iter().find(|(key, _)| key == MIGRATION_KEY);
+        let running = setting(&fs::read(&planned.path).unwrap_or_default());
+        running.is_some() && running != setting(planned.text.as_bytes())
     })
 }
 
-/// The property that only a controller has that takes part in a migration.
-const MIGRATES: &str = "\nzookeeper.metadata.migration.enable=";
+/// Whether a migration has removed this service from the plan: a controller on the way back, or ZooKeeper at the end.
+fn is_left_by_migration(plan: &Plan, role: Role) -> bool {
+    match role {
+        Role::Controller => plan.config.migration.is_some(),
+        Role::ZooKeeper => plan.facts.kafka.chosen.as_ref().is_some_and(|chosen| chosen.migration.is_some()),
+        Role::Kafka => false,
+    }
+}
 
 async fn until(due: Option<Instant>) {
     match due {

@@ -226,8 +226,7 @@ pub async fn choose(config: &Config, release: Option<Release>) -> io::Result<()>
     let write = move || {
         let Some(release) = release else { return fs::remove_file(&path) };
         // A node that was in this phase before, if only for a moment, has a controller with data of the present attempt.
-        let phase = |release: Option<&Release>| release.and_then(|it| it.migration.as_ref()).map(|it| it.phase);
-        let first = phase(chosen_release(&config).as_ref()) < Some(MigrationPhase::Copying);
+        let first = chosen_release(&config).and_then(|chosen| chosen.phase()) < Some(MigrationPhase::Copying);
         if let Some(migration) = release.migration.as_ref().filter(|it| first && it.phase == MigrationPhase::Copying) {
             former_attempt::remove(&config, &migration.cluster)?;
         }

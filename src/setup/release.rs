@@ -184,7 +184,7 @@ fn forget_chosen(machine: &Machine<'_>, wanted: &str, mut step: SetupStep) -> Se
     if machine.root.at(&file).exists() {
         // Otherwise the node would go on with the release that `kafka-node upgrade` has chosen.
         let present = chosen(machine);
-        let phase = present.as_ref().and_then(|release| release.migration.as_ref()).map(|migration| migration.phase);
+        let phase = present.as_ref().and_then(|release| release.phase());
         let file = file.display().to_string();
         let action = match phase {
             // The data of a broker that has migrated looks like that of a cluster with ZooKeeper. Only this file says that it belongs to this cluster.

@@ -57,8 +57,8 @@ fn a_cluster_with_zookeeper_becomes_one_without_it_and_returns_before_that() {
     assert_eq!(services(&bed), ["kafka", "zookeeper"]);
     assert!(say(&bed, 1, &["verify"]).0, "{}", bed.story(1));
 
-    // The second attempt starts with a new controller, and does not stop.
-    let (done, said) = say(&bed, 1, &["upgrade", "--to", "4.4.0", "--yes", "--soak", "0", "--through"]);
+    // The second attempt starts with a new controller, takes the fast way and does not stop. Kafka raises the features only if the controller runs 4.4 too.
+    let (done, said) = say(&bed, 1, &["upgrade", "--to", "4.4.0", "--yes", "--soak", "0", "--through", "--fast"]);
     assert!(done && said.contains("done: all nodes run Kafka 4.4.0"), "{said}\n{}", bed.story(1));
     assert_eq!(services(&bed), ["controller", "kafka"]);
     assert!(say(&bed, 1, &["verify"]).0, "{}", bed.story(1));

@@ -23,7 +23,7 @@ fn in_phase(text: &str, phase: MigrationPhase) -> Config {
 fn facts_in(phase: MigrationPhase) -> HostFacts {
     let kafka = if phase == MigrationPhase::Done { "4.4.0" } else { "3.9.1" }.to_owned();
     let protocol = (phase <= MigrationPhase::Copying).then(|| "3.9".to_owned());
-    let migration = Some(Migration { phase, cluster: CLUSTER.to_owned() });
+    let migration = Some(Migration { phase, cluster: CLUSTER.to_owned(), bridge: None });
     let chosen = Some(Release { kafka: kafka.clone(), protocol, migration });
     let kafka = KafkaInstall { kafka: Some(kafka), zookeeper: Some("3.8.4".into()), chosen, ..KafkaInstall::default() };
     HostFacts { kafka, ..facts("17.0.15") }
