@@ -22,6 +22,8 @@ struct Node {
     chosen: Release,
     boot: u32,
     life: u32,
+    /// The version of Kafka for which the node has last made class data archives.
+    archived: String,
 }
 
 #[derive(Debug)]
@@ -62,6 +64,7 @@ impl World {
             chosen: release("2.6.0", "2.5"),
             boot: 0,
             life: 0,
+            archived: String::new(),
         };
         let nodes = (1..=size).map(node).collect();
         World {
@@ -163,6 +166,7 @@ impl World {
         match task.work {
             UpgradeWork::Check => unreachable!("no node is asked"),
             UpgradeWork::Prepare => {
+                self.nodes[at].archived = upgrade.next_release().to_owned();
                 upgrade.nodes.iter_mut().filter(|it| it.node == name.as_str()).for_each(|it| it.prepared = true);
             }
             UpgradeWork::Begin if !self.may_begin(&upgrade) => return,
@@ -172,6 +176,17 @@ impl World {
                 let names: Vec<NodeName> = self.nodes.iter().map(|node| node.name.clone()).collect();
                 let order: Vec<_> = order(&Default::default(), &names).into_iter().map(|(node, _)| node).collect();
                 let steps = upgrade.steps(&order);
+                for (node, (_, next)) in self
+                    .nodes
+                    .iter()
+                    .flat_map(|node| steps.iter().find(|step| step.0 == node.name).map(|step| (node, step)))
+                {
+                    assert!(
+                        next.kafka <= node.runs.kafka || next.kafka == node.archived,
+                        "no class data archive for {next}: {:#?}",
+                        self.story
+                    );
+                }
                 if upgrade.stages.get(upgrade.done) == Some(&Stage::Documents) && !upgrade.leaves_zookeeper {
                     upgrade.leaves_zookeeper = true; // the node may crash before it moves them
                 } else if steps.is_empty() {

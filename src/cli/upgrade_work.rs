@@ -71,7 +71,7 @@ async fn next(config: &Config, source: &SourceArgs, store: &Store) -> Result<Vec
             Ok(Vec::new())
         }
         (Some(UpgradeWork::Prepare), _, Some(upgrade)) => {
-            let (own, kafka) = (config.clone(), upgrade.first_release().to_owned());
+            let (own, kafka) = (config.clone(), upgrade.next_release().to_owned());
             let made = spawn_blocking(move || prepare(&own, &kafka)).await.map_err(|error| error.to_string())?;
             let node = &config.this_node().name;
             change(store, upgrade, |upgrade| {

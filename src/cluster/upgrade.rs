@@ -68,7 +68,7 @@ pub struct NodeProgress {
     pub node: String,
     /// What the node runs after the stages that are complete.
     pub runs: Release,
-    /// The node has made what it can make before its first restart.
+    /// The node has made the class data archives for its next release.
     pub prepared: bool,
 }
 
@@ -231,9 +231,9 @@ impl Upgrade {
         text
     }
 
-    /// The version of Kafka that the nodes run after the first stage that changes it.
-    pub fn first_release(&self) -> &str {
-        let release = self.stages.iter().find_map(|stage| match stage {
+    /// The version of Kafka that the nodes run after the next stage that names one.
+    pub fn next_release(&self) -> &str {
+        let release = self.stages.iter().skip(self.done).find_map(|stage| match stage {
             Stage::Release(release) | Stage::Migration(release) => Some(&release.kafka),
             Stage::Protocol(_) | Stage::Documents | Stage::Features(_) => None,
         });
@@ -394,6 +394,11 @@ impl Upgrade {
                 let own = upgrade.nodes.iter_mut().filter(|progress| progress.node == step.node);
                 own.for_each(|progress| progress.runs = release.clone());
             }
+        }
+        // A migration has a second new release.
+        if let Some(Stage::Migration(next)) = self.stages.get(upgrade.done) {
+            let behind = upgrade.nodes.iter_mut().filter(|it| numbers(&it.runs.kafka) < numbers(&next.kafka));
+            behind.for_each(|progress| progress.prepared = false);
         }
         if upgrade.done >= upgrade.stages.len() {
             upgrade.state = RollState::Done;

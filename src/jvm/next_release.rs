@@ -88,7 +88,12 @@ pub fn examine(config: &Config, next: &Config, release: Release) -> ReleaseRepor
 /// for up to a minute.
 pub fn prepare(config: &Config, version: &str) -> Result<Vec<String>, String> {
     let release = Release { kafka: version.to_owned(), ..Release::default() };
-    let (present, next) = plans(config, config, release)?;
+    let next = match config.with_controllers() {
+        // Kafka 4 has no ZooKeeper, also if the node still runs one.
+        Some(kraft) if line_of(version) >= Some((4, 0)) => Config { migration: None, ..kraft.clone() },
+        Some(_) | None => config.clone(),
+    };
+    let (present, next) = plans(config, &next, release)?;
     let mut lines = Vec::new();
     for service in &next.services {
         let Some(archive) = Archive::of(&next, service).filter(|archive| !archive.file.is_file()) else { continue };
