@@ -21,10 +21,10 @@ use crate::machine::checks::{
     Finding, ListedTopic, Survey, Weight, judge_features, judge_release, judge_survey, service_user, sorted,
 };
 use crate::machine::host::{self, HostError, HostRoot, as_root};
-use crate::machine::java;
 use crate::machine::jvm_options::{JvmOptionsError, check_jvm_options};
 use crate::machine::programs::SystemPrograms;
 use crate::machine::survey::{self, HostAccess};
+use crate::machine::{java, numbers};
 use crate::model::{NodeName, Priority, Role, WaitReason};
 use crate::plan::protocol::BrokerProtocol;
 use crate::plan::{self, Java, KafkaInstall, Plan};
@@ -140,6 +140,7 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
         findings.extend(certificates.wait(Instant::now() + BROKERS).unwrap_or_default());
         findings.extend(judge_release(plan, &others.wait(Instant::now() + BROKERS).unwrap_or_default()));
         if usable {
+            findings.extend(java_for_next_release(plan, &access.root));
             warnings.clone_from(&plan.warnings);
         }
     }
@@ -148,6 +149,16 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
         Finding::new(Weight::Warn, "configuration", place + &warning.text, "")
     }));
     (sorted(findings), plan.filter(|_| usable))
+}
+
+/// The finding if a newer release of Kafka is unpacked, but no Java of this machine can run it.
+fn java_for_next_release(plan: &Plan, root: &HostRoot) -> Option<Finding> {
+    let present = numbers(plan.facts.kafka.kafka.as_deref()?);
+    let next =
+        host::releases(&plan.config).into_iter().max_by_key(|it| numbers(it)).filter(|it| numbers(it) > present)?;
+    let remedy = java::find(&plan.config, root, Some(&next)).err()?;
+    let text = format!("Kafka {next} is unpacked, but this node needs another Java before an upgrade to it");
+    Some(Finding::new(Weight::Advise, "java-for-upgrade", text, remedy))
 }
 
 /// The feature levels of a KRaft cluster; empty with ZooKeeper, or if no broker responds.

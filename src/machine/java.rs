@@ -14,7 +14,7 @@ use crate::config::{Config, JavaHome};
 use crate::plan::Java;
 use crate::plan::java_flags::{self, JavaSupport};
 
-use super::host::HostRoot;
+use super::host::{HostRoot, major};
 use super::jvm_options::jvm;
 use super::programs::run;
 
@@ -23,6 +23,8 @@ const VERSION_LIMIT: Duration = Duration::from_secs(10);
 /// Where distributions install Java.
 const JVM_DIRECTORY: &str = "/usr/lib/jvm";
 const INSTALL: &str = "install one (on CentOS 7: yum install java-11-openjdk-headless), or set [java] home";
+const INSTALL_17: &str = "install java-17-openjdk-headless. CentOS 7 has no such package: there, unpack a Java 17 for Linux, such as Eclipse Temurin, \
+                          into /usr/lib/jvm";
 
 /// A directory that may be a Java home, and where it was found.
 struct Candidate {
@@ -62,8 +64,9 @@ fn named(home: &Path, sasl_fails: Option<u32>, kafka: Option<&str>) -> Result<Ja
 /// Selects JAVA_HOME if it is suitable, otherwise the version nearest to the one that this Kafka is best known with. Untested versions come after all
 /// tested ones, and Java 8 comes last of the tested ones unless it is the best known. Among equals the newest wins, then the first one found.
 fn best(candidates: Vec<Candidate>, sasl_fails: Option<u32>, kafka: Option<&str>) -> Result<Java, String> {
+    let install = if kafka.and_then(major) >= Some(4) { INSTALL_17 } else { INSTALL };
     if candidates.is_empty() {
-        return Err(format!("no Java found in JAVA_HOME, {JVM_DIRECTORY} or PATH: {INSTALL}"));
+        return Err(format!("no Java found in JAVA_HOME, {JVM_DIRECTORY} or PATH: {install}"));
     }
     let known = java_flags::best_known(kafka);
     let mut best: Option<(_, Java)> = None;
@@ -97,7 +100,7 @@ fn best(candidates: Vec<Candidate>, sasl_fails: Option<u32>, kafka: Option<&str>
             best = Some((rank, Java { home, version, major, found: why }));
         }
     }
-    let error = || format!("no suitable Java for Kafka and ZooKeeper: {}; {INSTALL}", unsuited.join("; "));
+    let error = || format!("no suitable Java for Kafka and ZooKeeper: {}; {install}", unsuited.join("; "));
     let (_, mut java) = best.ok_or_else(error)?;
     if let Some(reason) = unsuited.iter().find(|reason| reason.contains("(JAVA_HOME)")) {
         java.found += &format!("; unsuitable: {reason}");

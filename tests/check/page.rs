@@ -37,7 +37,7 @@ fn every_code_is_kebab_case_and_comes_once() {
 }
 
 /// Codes that only the command itself reports, and those of `versions`, which have their own tests.
-const ELSEWHERE: [&str; 16] = [
+const ELSEWHERE: [&str; 17] = [
     "certificate-expired",
     "certificate-expires",
     "certificate-invalid",
@@ -47,6 +47,7 @@ const ELSEWHERE: [&str; 16] = [
     "configuration",
     "memory-unknown",
     "java",
+    "java-for-upgrade",
     "kafka-home",
     "jvm-refuses",
     "jvm-options",

@@ -238,3 +238,21 @@ fn a_look_changes_nothing_and_without_kafka_and_java_the_rest_is_said_all_the_sa
     }
     assert!(!json.contains("kafka-untried") && !json.contains("zookeeper-line"), "{json}");
 }
+
+#[test]
+fn the_java_that_an_unpacked_release_needs_is_named_before_the_upgrade() {
+    let (free, _) = ports("127.0.71.1", &[]);
+    let machine = Machine::new(|| Box::new(Calm), &on_loopback(["127.0.71.1", "127.0.71.2", "127.0.71.3"], free, ""));
+    machine.write("proc/meminfo", "MemTotal: 8000000 kB\n").java("11.0.24");
+    let remedy = || {
+        let (found, _) = examine(machine.config.clone(), &machine.access, None);
+        found.into_iter().find(|finding| finding.code == "java-for-upgrade").map(|finding| finding.to_string())
+    };
+    machine.write("opt/kafka-3.9.1/libs/kafka_2.13-3.9.1.jar", "");
+    assert_eq!(remedy(), None);
+    machine.write("opt/kafka-4.4.0/libs/kafka_2.13-4.4.0.jar", "");
+    let text = remedy().expect("a finding");
+    assert!(text.contains("needs Java 17") && text.contains("CentOS 7") && !text.contains("java-11-openjdk"), "{text}");
+    machine.write("usr/lib/jvm/jdk-17/bin/java", "").write("usr/lib/jvm/jdk-17/release", "JAVA_VERSION=\"17.0.15\"\n");
+    assert_eq!(remedy(), None);
+}
