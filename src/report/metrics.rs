@@ -43,7 +43,7 @@ pub const RESPONSE_TIMES: (&str, &str) =
     ("kafka_node_answer_seconds", "Response time of each service to the health checks of kafka-node");
 
 /// All other metrics, in the order of the text.
-pub static METRICS: [Metric; 41] = [
+pub static METRICS: [Metric; 42] = [
     gauge(
         "kafka_node_info",
         "Always 1; its labels are the node, the version of kafka-node and the fingerprint of the configuration",
@@ -132,6 +132,14 @@ pub static METRICS: [Metric; 41] = [
         "kafka_node_upgrade_reversible",
         "1 if the upgrade that is in progress can still be undone in a way that Kafka supports",
         |report| report.figures.upgrade.iter().map(|it| (Labels::new(), f64::from(it.reversible))).collect(),
+    ),
+    gauge(
+        "kafka_node_upgrade_soak_remaining_seconds",
+        "Soak time that is left before this node begins the next step of the Kafka upgrade; 0 outside the soak time",
+        |report| {
+            let left = report.figures.upgrade.iter().map(|it| it.task.as_ref().map_or(0, |task| task.after_seconds));
+            left.map(|seconds| (Labels::new(), seconds as f64)).collect()
+        },
     ),
     gauge("kafka_node_partitions", "Partitions of the cluster, according to this broker", |report| {
         partitions(report, |it| it.all)

@@ -41,9 +41,14 @@ impl UpgradeFollower {
         Arc::new(UpgradeFollower { journal, known: Mutex::default() })
     }
 
-    /// The upgrade that is in progress, as last read.
+    /// The upgrade that is in progress, as last read. Its task has the time that is left until it begins.
     pub(super) fn upgrade(&self) -> Option<UpgradeSeen> {
-        self.known().upgrade.clone()
+        let known = self.known();
+        let task = known.task.clone().map(|(task, since)| UpgradeTask {
+            after_seconds: task.after_seconds.saturating_sub(since.elapsed().as_secs()),
+            ..task
+        });
+        Some(UpgradeSeen { task, ..known.upgrade.clone()? })
     }
 
     /// Takes note of the upgrade as just read, and begins this node's task if it is due.
