@@ -39,7 +39,7 @@ const DIAGNOSTIC_COMMANDS: [&str; 5] = [
 pub type Scenario = (&'static str, u64, fn(&Bed<'_>) -> Result<String>);
 
 /// All scenarios in the order in which they run. The first one needs a fresh bed, the last one removes kafka-node.
-const ALL: [Scenario; 39] = [
+const ALL: [Scenario; 41] = [
     ("install", 420, unit::install),
     ("status", 180, unit::status),
     ("start", 240, unit::start),
@@ -71,7 +71,9 @@ const ALL: [Scenario; 39] = [
     ("fourth-broker", 1200, howto::fourth_broker),
     ("upgrade-kafka", 900, release::upgrade),
     ("upgrade-kafka-faults", 1200, release::upgrade_faults),
-    ("migrate", 1200, migration::through),
+    ("migrate", 1200, migration::careful),
+    ("migrate-fast", 1200, migration::fast),
+    ("migrate-large", 2400, migration::large),
     ("migrate-back", 3600, migration::back),
     ("migrate-power-cuts", 1800, migration::power_cuts),
     ("takeover", 1200, takeover::tarball),
@@ -266,6 +268,6 @@ mod tests {
         assert!(chosen("remove", false).is_err() && chosen("upgrade", false).is_err());
         assert_eq!((chosen("reboot", false).ok(), chosen("remove", true).ok()), (Some(1), Some(1)));
         assert_eq!(super::chosen(&[], true, Kafka::Two).map(|found| found.len()).ok(), Some(ALL.len()));
-        assert_eq!(super::chosen(&[], true, Kafka::Four).map(|found| found.len()).ok(), Some(ALL.len() - 9));
+        assert_eq!(super::chosen(&[], true, Kafka::Four).map(|found| found.len()).ok(), Some(ALL.len() - 11));
     }
 }

@@ -1,14 +1,22 @@
-//! `kafka-node upgrade` from ZooKeeper to Kafka 4: the whole way under load; back from each phase that has a way back, under load; and with a power cut of
-//! all nodes in each phase.
+//! `kafka-node upgrade` from ZooKeeper to Kafka 4: the whole way under load, also with `--fast` and with many partitions; back from each phase that has a
+//! way back, under load; and with a power cut of all nodes in each phase.
+
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
 use super::release::{ask, begin, ended, measured, runs, unpack};
-use crate::load::PLAIN;
+use crate::load::{PLAIN, Tools};
 use crate::testbed::bed::{Bed, Kafka};
 use crate::testbed::{self, power};
+use crate::{fetch, files, process};
 
 const CONFIGURATION: &str = "/etc/kafka-node/kafka-node.toml";
+const JAVA_DROP_IN: &str = "/etc/kafka-node/conf.d/java.toml";
+/// A firewall that drops connections to the port of the controllers.
+const CLOSE_PORT: &str = "nft 'add table inet closed; add chain inet closed input { type filter hook input priority 0; }; \
+                          add rule inet closed input tcp dport 9093 drop'";
+const TOPICS: &str = "kafka.admin.TopicCommand";
 /// The stages of the plan that the scenarios look for, by their number.
 const ENABLED: u64 = 2;
 const COPYING: u64 = 3;
@@ -23,12 +31,21 @@ fn prepare(bed: &Bed<'_>) -> Result<(String, String)> {
     Ok((crate::task::name(&bed.settings.kafka), unpack(bed, Kafka::Four)?))
 }
 
+pub fn careful(bed: &Bed<'_>) -> Result<String> {
+    through(bed, &[])
+}
+
+pub fn fast(bed: &Bed<'_>) -> Result<String> {
+    through(bed, &["--fast"])
+}
+
 /// The whole way without a stop, then the configuration for the time after it.
-pub fn through(bed: &Bed<'_>) -> Result<String> {
+fn through(bed: &Bed<'_>, options: &[&str]) -> Result<String> {
     let (_, to) = prepare(bed)?;
-    let cost = measured(bed, &["--to", &to, "--soak", "0", "--through"])?;
+    let cost = measured(bed, &[&["--to", &to, "--soak", "0", "--through"], options].concat())?;
     runs(bed, &to)?;
     bed.on_all_nodes(|node| {
+        node.both_jvms()?; // ZooKeeper has stopped
         node.command(&["kafka-node", "setup", "--yes"])?;
         node.shell(&format!("grep -q '^id = \"' {CONFIGURATION} && test -s {CONFIGURATION}.zookeeper"))?;
         node.command(&["kafka-node", "setup", "--use", &to, "--yes"])?;
@@ -39,12 +56,67 @@ pub fn through(bed: &Bed<'_>) -> Result<String> {
     Ok(cost)
 }
 
+/// The whole way with 2,000 partitions. Before it, an old Java and a closed port are refused. While the controllers write to ZooKeeper, one topic is
+/// deleted and another one is created.
+pub fn large(bed: &Bed<'_>) -> Result<String> {
+    let (_, to) = prepare(bed)?;
+    refuses_unprepared_nodes(bed, &to)?;
+    let load = bed.clients(PLAIN)?;
+    let done = change_topics_on_the_way(bed, &load.tools, &to);
+    let cost = bed.finish_load(load, done)?;
+    runs(bed, &to)?;
+    testbed::recreate(bed)?;
+    Ok(format!("{:.0} s, {cost}", cost.took.as_secs_f64()))
+}
+
+fn refuses_unprepared_nodes(bed: &Bed<'_>, to: &str) -> Result<()> {
+    let (two, three, java) = (bed.node(2), bed.node(3), bed.share().join("java-11"));
+    files::remove(&java)?;
+    process::output(Command::new("cp").arg("-aH").arg(fetch::java(bed.task, 11)?).arg(&java))?;
+    two.shell(&format!(
+        "mkdir -p /etc/kafka-node/conf.d && echo 'java.home = \"/mnt/share/java-11\"' >{JAVA_DROP_IN}"
+    ))?;
+    three.shell(CLOSE_PORT)?;
+    let refused = bed.node(1).run(bed.left(), &["kafka-node", "upgrade", "--to", to, "--yes", "--detach"]);
+    two.shell(&format!("rm {JAVA_DROP_IN}"))?;
+    three.shell("nft delete table inet closed")?;
+    let refused = refused?;
+    let names_both =
+        refused.err.contains("Java 11 is too old") && refused.err.contains(&format!("cannot reach {three}:9093"));
+    ensure!(refused.status.code() == Some(1) && names_both, "{}{}", refused.out, refused.err);
+    Ok(())
+}
+
+fn change_topics_on_the_way(bed: &Bed<'_>, tools: &Tools, to: &str) -> Result<()> {
+    // A broker handles no other change while it creates the replicas of a topic.
+    for topic in (1..=4).map(|number| format!("many-{number}")) {
+        tools.output(TOPICS, &["--create", "--topic", &topic, "--partitions", "500", "--replication-factor", "2"])?;
+    }
+    tools.create_topic("deleted", &[])?;
+    begin(bed, &["--to", to, "--soak", "0", "--fast"])?;
+    reached(bed, BROKERS)?;
+    tools.delete_topic("deleted")?;
+    tools.create_topic("created", &["retention.ms=123456789"])?;
+    bed.node(2).command(&["kafka-node", "upgrade", "resume", "--yes"])?;
+    ended(bed)?;
+    let described = tools.output(TOPICS, &["--describe"])?;
+    let partitions = |topic: &str| {
+        described.lines().filter(|line| line.contains(&format!("Topic: {topic}")) && line.contains("Leader: ")).count()
+    };
+    let found = ["many-", "created", "deleted"].map(partitions);
+    ensure!(found == [2000, 6, 0], "the partitions of many-*, created and deleted: {found:?}");
+    ensure!(described.contains("retention.ms=123456789"), "the new topic has lost its setting");
+    Ok(())
+}
+
 /// Returns from each phase while clients are running. In each phase a machine loses power.
 pub fn back(bed: &Bed<'_>) -> Result<String> {
     let (from, to) = prepare(bed)?;
     let load = bed.clients(PLAIN)?;
     let done = [ENABLED, COPYING, BROKERS].into_iter().try_for_each(|phase| {
-        begin(bed, &["--to", &to, "--soak", "0"])?;
+        // From the last phase the fast way has more to undo: the brokers return to an older release too.
+        let fast: &[&str] = if phase == BROKERS { &["--fast"] } else { &[] };
+        begin(bed, &[&["--to", &to, "--soak", "0"], fast].concat())?;
         reached(bed, phase - 1)?;
         let one = bed.node(phase as u8 - 1);
         one.cut()?;
