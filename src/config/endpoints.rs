@@ -105,7 +105,8 @@ pub(super) fn listeners(
         let each = value(key)?.split(',').map(str::trim).filter(|listener| !listener.is_empty());
         let all: Vec<_> = each.map(named).collect();
         if all.is_empty() || all.contains(&None) {
-            let what = "this is not a list of listeners, expected one such as \"INTERNAL://0.0.0.0:9092,EXTERNAL://0.0.0.0:9094\"";
+            let what =
+                "this is not a list of listeners: write it like \"INTERNAL://0.0.0.0:9092,EXTERNAL://0.0.0.0:9094\"";
             invalid.push((key, what.to_owned()));
         }
         Some(all.into_iter().flatten().collect::<Vec<_>>())
@@ -124,7 +125,7 @@ pub(super) fn listeners(
         let mapped = protocol(value("listener.security.protocol.map").unwrap_or(MAP), &name);
         if mapped.is_none() {
             let what = format!(
-                "the listener {name} has no security protocol, expected one in \"listener.security.protocol.map\", such as \"{name}:PLAINTEXT\""
+                "the listener {name} has no security protocol: add it to \"listener.security.protocol.map\", such as \"{name}:PLAINTEXT\""
             );
             invalid.push(("listeners", what));
         }
@@ -143,8 +144,7 @@ pub(super) fn listeners(
     };
     if !listeners.iter().any(|listener| listener.between_brokers && is_advertised(listener)) {
         let what = format!(
-            "brokers connect to each other through the listener {inter_broker}, but no advertised listener has this name, expected one in \
-             \"inter.broker.listener.name\""
+            "brokers connect to each other through the listener {inter_broker}, but no advertised listener has this name: advertise it, or name another listener in \"inter.broker.listener.name\""
         );
         invalid.push((if advertised_endpoints.is_empty() { "listeners" } else { "advertised.listeners" }, what));
     }
@@ -174,7 +174,7 @@ fn for_kafka_node(listeners: &[Listener], client: &KafkaClient, mechanism: &str)
             let plain = each().filter(|(_, it)| it.protocol == "PLAINTEXT").min_by_key(|(_, it)| !it.between_brokers);
             let chosen = plain.or_else(|| each().find(|(_, it)| it.between_brokers));
             chosen.ok_or_else(|| {
-                ("listeners", "brokers have no listener to connect to each other, expected one".to_owned())
+                ("listeners", "brokers have no listener to connect to each other: add one to \"listeners\"".to_owned())
             })?
         }
     };

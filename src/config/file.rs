@@ -158,12 +158,12 @@ fn prepare(tables: &mut DeTable<'_>) -> Result<(), InvalidValue> {
             ("node", _) => {
                 return Err((
                     key.span(),
-                    "node is not a list of tables, expected [[node]] with double brackets".to_owned(),
+                    "node is not a list of tables: write [[node]] with double brackets".to_owned(),
                 ));
             }
             (_, DeValue::Table(_)) => {}
             (name, _) => {
-                let what = format!("{name} is not a table, expected a table such as [kafka] with keys below it");
+                let what = format!("{name} is not a table: write a table such as [kafka] with keys below it");
                 return Err((key.span(), what));
             }
         }
@@ -256,12 +256,12 @@ fn flatten<'a>(path: &str, table: &DeTable<'a>, flat: &mut DeTable<'a>) -> Resul
         if name.is_empty() || name.len() > 200 || !name.chars().all(plain) {
             return Err((
                 key.span(),
-                "this is not the name of a property, expected one such as \"num.partitions\"".to_owned(),
+                "this is not the name of a property: write a name such as \"num.partitions\"".to_owned(),
             ));
         }
         let Some(text) = text else {
             let what = format!(
-                "the property \"{name}\" cannot have this value, expected a text, a number or a boolean, such as \"a,b\", 3 or true"
+                "the property \"{name}\" cannot have this value: use a text, a number or a boolean, such as \"a,b\", 3 or true"
             );
             return Err((value.span(), what));
         };

@@ -170,8 +170,7 @@ fn broker_listeners(
         }
         if !accepted {
             let what = format!(
-                "the property \"{property}\" and {key} set different values for the listener that connects the brokers, expected only one of these \
-                 settings"
+                "the property \"{property}\" and {key} set different values for the listener that connects the brokers: remove one of these settings"
             );
             return Err(refuse(property, &what));
         }
@@ -325,9 +324,7 @@ fn on_zookeeper(config: &Config, node: &Node, key: &str, text: &str) -> Option<R
             reserved([], "kafka-node takes the ZooKeeper servers from the [[node]]s with the role \"zookeeper\"")
         }
         "4lw.commands.whitelist" if text.split(',').any(|word| matches!(word.trim(), "srvr" | "*")) => None,
-        "4lw.commands.whitelist" => {
-            reserved([], "kafka-node needs srvr for its health checks, expected srvr in the list")
-        }
+        "4lw.commands.whitelist" => reserved([], "kafka-node needs srvr for its health checks: add srvr to the list"),
         _ => {
             let id = key.strip_prefix("server.")?;
             let member = config.nodes_with(Role::ZooKeeper).find(|node| node.my_id.to_string() == id);

@@ -73,8 +73,7 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
     let (connect, kraft) = (&tables.zookeeper.connect, tables.cluster.id.is_some());
     let is_external = connect.is_external;
     if kraft && (is_external || !connect.chroot.is_empty()) {
-        let what =
-            "[cluster] id is only for KRaft clusters, but [zookeeper] connect is set too, expected only one of them";
+        let what = "[cluster] id is only for KRaft clusters, but [zookeeper] connect is set too: remove the one that does not apply to this cluster";
         return Err(files.refuse(&[&["zookeeper", "connect"]], what));
     }
     let mut seen = BTreeSet::new();
@@ -85,7 +84,7 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
         let (Some(name), Some(id)) = (&node.name, node.id) else {
             return Err(refuse(
                 "",
-                "this [[node]] is incomplete, expected a name and an id, such as name = \"kafkanode1\" and id = 1",
+                "this [[node]] is incomplete: give it a name and an id, such as name = \"kafkanode1\" and id = 1",
             ));
         };
         let roles = roles(node, id, is_external, kraft).map_err(|(key, what)| refuse(key, &what))?;
@@ -131,8 +130,7 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
     if let Some(index) = nodes.iter().position(|node| node.roles.kafka && is_controllers(node.broker.0)) {
         let node = &nodes[index];
         let what = format!(
-            "the broker of {} and a controller both have the id {} (controller_id is {CONTROLLERS} plus id by default), expected different ids for \
-             all brokers and controllers",
+            "the broker of {} and a controller both have the id {} (controller_id is {CONTROLLERS} plus id by default): give each broker and each controller an id of its own",
             node.name, node.broker
         );
         return Err(files.refuse(&[&["node", &index.to_string()]], &what));
@@ -159,31 +157,36 @@ fn roles(node: &NodeTable, id: i32, is_external: bool, kraft: bool) -> Result<Ro
         return refuse("roles", "a role occurs twice, expected each role once");
     }
     if roles.controller && !kraft {
-        let what = "the role \"controller\" is only for KRaft clusters, expected a [cluster] id too (kafka-storage.sh random-uuid creates one)";
+        let what = "the role \"controller\" is only for KRaft clusters: with ZooKeeper, remove the role; for a new KRaft cluster, set [cluster] id (kafka-storage.sh random-uuid creates one)";
         return refuse("roles", what);
     }
     if roles.zookeeper && kraft {
-        let what = "a KRaft cluster, which has a [cluster] id, does not use ZooKeeper, expected the role \"controller\" instead of \"zookeeper\"";
+        let what = "a KRaft cluster, which has a [cluster] id, does not use ZooKeeper: write the role \"controller\" instead of \"zookeeper\"";
         return refuse("roles", what);
     }
     if roles.zookeeper && is_external {
-        let what = "[zookeeper] connect names an external ensemble, but this node has the role \"zookeeper\", expected only one of them";
+        let what = "[zookeeper] connect names an external ensemble, but this node has the role \"zookeeper\": remove the role, or the external servers";
         return refuse("roles", what);
     }
     if roles.zookeeper && member_id(id).is_none() {
         let what = format!(
-            "{id} cannot be the myid of a ZooKeeper server, expected an id between 1 and 255; broker_id can set another id for the broker"
+            "{id} cannot be the myid of a ZooKeeper server: use an id between 1 and 255; broker_id can set another id for the broker"
         );
         return refuse("id", &what);
     }
     if node.observer && !roles.zookeeper {
-        return refuse("observer", "only a ZooKeeper server can be an observer, expected the role \"zookeeper\" too");
+        return refuse(
+            "observer",
+            "only a ZooKeeper server can be an observer: add the role \"zookeeper\", or remove observer",
+        );
     }
     let of_broker = [("broker_id", node.broker_id.is_some()), ("properties", !node.properties.is_empty())];
     match of_broker.into_iter().find(|(_, is_said)| *is_said && !roles.kafka) {
         Some((key, _)) => refuse(
             key,
-            &format!("{key} is only for brokers, but this node has no broker, expected the role \"kafka\" too"),
+            &format!(
+                "{key} is only for brokers, but this node has no broker: add the role \"kafka\", or remove this key"
+            ),
         ),
         None => Ok(roles),
     }
@@ -210,13 +213,15 @@ fn ensemble(files: &Files<'_>, config: &mut Config) -> Checked {
     let what = match config.ensemble.servers.iter().any(|server| server.votes) {
         true => return Ok(()),
         false if quorum == Role::Controller => {
-            "no node has the role \"controller\", without which brokers cannot work, expected one, three or five such nodes"
+            "no node has the role \"controller\", without which brokers cannot work: give this role to one, three or five nodes"
         }
         false if config.ensemble.servers.is_empty() => {
-            "no node has the role \"zookeeper\", without which brokers cannot work, expected one, three or five such nodes, or an external \
+            "no node has the role \"zookeeper\", without which brokers cannot work: give this role to one, three or five nodes, or name an external \
              ensemble in [zookeeper] connect"
         }
-        false => "every ZooKeeper server is an observer, expected one, three or five servers that vote",
+        false => {
+            "every ZooKeeper server is an observer: remove observer from one, three or five of them, so that they vote"
+        }
     };
     Err(files.refuse(&[&["node", "0", "roles"], &["node", "0"]], what))
 }
@@ -295,7 +300,7 @@ fn environment(files: &Files<'_>, service: &str, variables: &mut [Property]) -> 
     for Property { key, place, .. } in variables {
         let path = [service, "environment", key];
         if OPTION_VARIABLES.contains(&key.as_str()) {
-            let what = format!("the variable {key} is not allowed, expected its options in [{service}] jvm_options");
+            let what = format!("the variable {key} is not allowed: move its options to [{service}] jvm_options");
             return Err(files.refuse(&[&path], &what));
         }
         *place = files.line(&path);
@@ -316,14 +321,14 @@ fn jvm_options(files: &Files<'_>, service: &str, heap: Heap, options: &mut [JvmO
         let text = option.text.as_str();
         let first = text.split(['=', ' ']).next().unwrap_or(text);
         let what = if !text.starts_with('-') || text.contains(char::is_control) || text.contains(" -") {
-            "this is not a single JVM option, expected one option in each string, such as \"-XX:+AlwaysPreTouch\" or \"-Dname=value\""
+            "this is not a single JVM option: write one option in each string, such as \"-XX:+AlwaysPreTouch\" or \"-Dname=value\""
                 .to_owned()
         } else if REFUSED.split(' ').any(|option| option == first) {
             format!(
                 "the JVM option {first} is not allowed: kafka-node selects the program that the JVM runs, and stops it with SIGTERM"
             )
         } else if heap != Heap::Auto && HeapOption::of(text).is_some() {
-            format!("the JVM option {first} and [{service}] heap both set the heap, expected only one of them")
+            format!("the JVM option {first} and [{service}] heap both set the heap: remove one of them")
         } else {
             option.place = files.line(&path);
             continue;
@@ -355,7 +360,7 @@ fn directories(files: &Files<'_>, config: &mut Config) -> Checked {
         let nested = |(_, other): &&([&str; 2], &PathBuf)| dir.starts_with(other) || other.starts_with(dir);
         if let Some((first, other)) = data.iter().take(index).find(nested) {
             let what = format!(
-                "the data directories {} and {} are the same, or one contains the other, expected separate directories such as \
+                "the data directories {} and {} are the same, or one contains the other: use separate directories such as \
                  \"/data/zookeeper\" and \"/data/kafka\"",
                 other.display(),
                 dir.display()
