@@ -186,7 +186,12 @@ fn certificate_finding(certificate: &ListenerCertificate, now: i64) -> Option<Fi
         }
         (Some(code), None, _) => {
             let text = format!("{place}: the broker still serves the previous certificate");
-            Some(Finding::new(Weight::Warn, code, text, "restart the broker if this lasts for more than a minute"))
+            Some(Finding::new(
+                Weight::Warn,
+                code,
+                text,
+                "if the broker still serves the old certificate after a minute, restart the broker",
+            ))
         }
         (None, _, Some(days))
             if expires.is_some_and(|expires| expires - now < EXPIRES_SOON.as_secs().cast_signed()) =>

@@ -156,9 +156,9 @@ async fn in_upgrade(config: &Config, store: &Store) -> Option<String> {
 
 fn what(verb: RollVerb) -> &'static str {
     match verb {
-        RollVerb::Restart => "Kafka and ZooKeeper are restarted",
-        RollVerb::Reboot => "Kafka and ZooKeeper are stopped and the machine is rebooted",
-        RollVerb::Reload => "kafka-node is reloaded, without a restart of Kafka and ZooKeeper",
+        RollVerb::Restart => "all services are restarted",
+        RollVerb::Reboot => "all services are stopped and the machine is rebooted",
+        RollVerb::Reload => "kafka-node is reloaded, without a restart of any service",
     }
 }
 

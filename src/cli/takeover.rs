@@ -77,7 +77,7 @@ pub(super) fn takeover(config: &Config, args: TakeoverArgs) -> Exit {
         return with_store(config, async |store| match denials(config, store).await {
             denials if is_up && !denials.is_empty() => fail(
                 Exit::TryLater,
-                &format!("takeover would wait now, because the node is not safe to stop:{}", shown(&denials)),
+                &format!("it is not safe to stop this node now, so a real takeover would wait:{}", shown(&denials)),
             ),
             _ => {
                 print("takeover would start now");
@@ -229,7 +229,10 @@ async fn take_lock(config: &Config, store: &Store, is_up: bool) -> Exit {
             printed = codes;
         }
         if Instant::now() > until {
-            return fail(Exit::TryLater, "nothing was changed: the node was not safe to stop within [stop] gate_limit");
+            return fail(
+                Exit::TryLater,
+                "nothing was changed: after a wait of [stop] gate_limit it is still not safe to stop this node; fix the reason above, then run the command again",
+            );
         }
         sleep(CHECK_PAUSE).await;
     }
@@ -254,7 +257,7 @@ fn execute(config: &Config, steps: &[Step], begun: Instant) -> bool {
     let mut tell = |text: &str| print_at(begun, text);
     let done = perform(steps, &mut Machine { grace: config.stop.grace }, &mut tell);
     if let Err(error) = &done {
-        let help = "to continue, run the same command again; to revert, run the opposite one: kafka-node takeover --back, or kafka-node takeover";
+        let help = "to continue, run the same command again; to undo a takeover: kafka-node takeover --back; to undo that: kafka-node takeover";
         print_error(&format!("{error}\n  help: {help}"));
     }
     done.is_ok()

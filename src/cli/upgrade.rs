@@ -462,8 +462,7 @@ async fn change_state(
         return Err(fail(Exit::No, "no upgrade is in progress"));
     };
     if current.is_stopping_controllers() {
-        let reason =
-            "nothing was changed: the cluster has no controller for some seconds, until the way back continues";
+        let reason = "nothing was changed: the return to ZooKeeper cannot be interrupted while it stops the KRaft controllers, which takes some seconds";
         return Err(fail(Exit::TryLater, &format!("{reason}\n  help: try again when this step is done")));
     }
     let is_own = |doc: &RollDoc| doc.id == current.roll_id() && !doc.is_over();

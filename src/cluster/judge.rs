@@ -417,7 +417,8 @@ fn place(view: &ClusterView, node: &NodeName) -> (u8, String) {
         (_, _, Some(MemberState::Serving { role: QuorumRole::Leader, .. }), _) => {
             return (
                 2,
-                "late: its quorum member is the leader, so the rolling restart changes the leader only once".to_owned(),
+                "after the followers: it leads the quorum, and in this order the quorum elects a new leader only once"
+                    .to_owned(),
             );
         }
         _ => return (1, "healthy; in the order of the configuration".to_owned()),

@@ -269,7 +269,8 @@ pub async fn can_be_copied(config: &Config, limit: Duration) -> Result<(), Strin
         return Err(format!("{name} has replicas on broker {broker}, which is not in the configuration: {help}"));
     }
     missing(passwords.is_empty(), || {
-        let help = "set them in [kafka.properties], and delete them there with kafka-configs.sh --delete-config";
+        let help =
+            "set them in [kafka.properties], and delete the dynamic settings with kafka-configs.sh --delete-config";
         format!("passwords that were set with kafka-configs.sh cannot be migrated ({}): {help}", passwords.join(", "))
     })
 }

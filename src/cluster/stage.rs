@@ -68,7 +68,7 @@ impl Stage {
     /// What proves that the stage is complete.
     pub(super) fn proof(&self) -> &'static str {
         match self {
-            Stage::Release(_) => "all replicas are in sync and all brokers support the requests of the release",
+            Stage::Release(_) => "all replicas are in sync and all brokers report the API versions of this release",
             Stage::Protocol(_) => "all replicas are in sync and all brokers report this inter-broker protocol",
             Stage::Documents => "each node reads the maintenance lock and this plan from the topic",
             Stage::Features(_) => "a broker reports the new feature levels",
@@ -123,7 +123,10 @@ impl fmt::Display for Stage {
                     f.write_str("restart each controller without its connection to ZooKeeper")
                 }
                 (Some(MigrationPhase::Done), Release { kafka, .. }) => {
-                    write!(f, "stop ZooKeeper on each node, and restart what does not run Kafka {kafka} yet")
+                    write!(
+                        f,
+                        "stop ZooKeeper on each node, and restart each controller and broker that does not run Kafka {kafka} yet"
+                    )
                 }
             },
         }

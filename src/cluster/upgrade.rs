@@ -195,7 +195,7 @@ impl Upgrade {
             };
             let complete = match (stage, steps.len()) {
                 (Stage::Release(_), 1) => {
-                    "all replicas are in sync and the broker supports the requests of the release"
+                    "all replicas are in sync and the broker reports the API versions of this release"
                 }
                 _ => stage.proof(), // any: for several brokers
             };

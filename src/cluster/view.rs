@@ -188,7 +188,7 @@ pub(super) async fn connect(config: &Config, deadline: Instant) -> Result<Broker
         return connect_to_any(config, deadline, |_| true).await;
     }
     let leader = quorum::leader(&Controller::all(config), time_left(deadline) / FIRST_REPLY_DIVISOR).await;
-    let (_, seen) = leader.ok_or("no controller is active, so it is unknown which broker has current metadata")?;
+    let (_, seen) = leader.ok_or("no controller is active, so it is unknown which brokers have up-to-date metadata")?;
     if !config.nodes_with(Role::Kafka).any(|node| seen.is_fresh(node.broker.0)) {
         return Err("no broker has current metadata, according to the active controller".to_owned());
     }

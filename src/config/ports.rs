@@ -38,7 +38,7 @@ pub(super) fn validate(files: &Files<'_>, config: &mut Config) -> Result<(), Con
                     }
                     (false, true) => "the status page and the metrics are off until [http] listen has another port",
                     (false, false) => {
-                        "only one of the two can use this port, unless they listen on different addresses"
+                        "two services cannot listen on the same address and port: change one of the ports"
                     }
                 };
                 if index == config.this {

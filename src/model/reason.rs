@@ -238,7 +238,7 @@ fn fencing(role: &Role, session: &SessionId, error: &str, f: &mut fmt::Formatter
 
 fn restart_token(holder: &Option<Result<String, String>>) -> String {
     match holder {
-        None => "restarts when this node has the cluster's restart token".to_owned(),
+        None => "restart delayed until this node has the restart token, which lets only one node at a time restart a hung service".to_owned(),
         Some(Ok(node)) => format!("restarts when {node} has restarted its own hung service"),
         Some(Err(error)) => format!("restarts when this node can acquire the cluster's restart token: {error}"),
     }

@@ -23,7 +23,7 @@ pub(super) fn properties(config: &Config, zookeeper: Option<&Config>) -> Propert
     file.own(
         "process.roles",
         "controller",
-        "[[node]] roles; the broker runs in a separate JVM, so its crash costs the quorum no vote",
+        "from [[node]] roles; the controller has a JVM of its own, so it keeps voting if the broker crashes",
     );
     let says = match node.controller - node.id {
         CONTROLLERS => "1000 plus [[node]] id, because a controller and a broker cannot have the same node.id",
@@ -31,23 +31,21 @@ pub(super) fn properties(config: &Config, zookeeper: Option<&Config>) -> Propert
     };
     file.own("node.id", node.controller.to_string(), says);
     quorum(&mut file, config, if zookeeper.is_some() { protocols(node) } else { "" });
-    let listens = "address of the [[node]] and [controller] port, for brokers and other controllers only";
+    let listens = "this node's address with [controller] port; only brokers and other controllers connect here";
     file.own("listeners", format!("CONTROLLER://{}:{port}", node.address), listens);
     file.own("log.dirs", config.controller.data_dir.display().to_string(), "[controller] data_dir");
     let topics = format!(
         "min(3, {brokers} brokers), for topics created without a replication factor: the controller applies this default"
     );
     file.set_default("default.replication.factor", brokers.clamp(1, 3).to_string(), topics);
-    let silent = "instead of the default 9000: a failed machine keeps its partition leaders for this time, and Kafka 4 rejects a restarted broker \
-                  until it is over";
+    let silent = "instead of the default 9000: the partitions of a failed machine get new leaders only after this timeout, and Kafka 4 lets a restarted broker register only after it";
     file.set_default("broker.session.timeout.ms", "5000", silent);
     if let Some(zookeeper) = zookeeper {
         migration(&mut file);
-        let why =
-            "the controllers copy the metadata from here, and write each change to ZooKeeper until the migration ends";
+        let why = "the controllers copy the metadata from this ZooKeeper ensemble, and write each change back to it until the migration ends";
         file.own("zookeeper.connect", zookeeper.zookeeper_connect(), why);
         let between = node.listeners.iter().find(|listener| listener.between_brokers);
-        let why = "the controllers send the metadata to brokers with ZooKeeper through this listener";
+        let why = "the controllers use this listener to send metadata to brokers that are still in ZooKeeper mode";
         file.own("inter.broker.listener.name", between.map_or("PLAINTEXT", |listener| &listener.name), why);
     }
     for property in &node.member_properties {

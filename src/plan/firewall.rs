@@ -66,7 +66,7 @@ impl Zone {
         let missing = self.missing(&self.permanent, config);
         let has = match (missing.is_empty(), self.missing(&self.present, config).is_empty()) {
             (true, true) => return None,
-            (true, false) => "needs firewall-cmd --reload to open some ports of this node",
+            (true, false) => "has rules for some ports of this node that take effect only after firewall-cmd --reload",
             (false, _) => "blocks some ports of this node",
         };
         Some((format!("zone {} {has}", self.name), missing))

@@ -38,7 +38,7 @@ pub(super) fn options(inputs: &JvmInputs) -> Vec<Reasoned> {
     options.extend(gc_log(inputs, inputs.directory));
     options.push(reasoned("-Djava.awt.headless=true", "as in kafka-run-class.sh: there is no display"));
     if inputs.java.major >= 24 {
-        let why = "zstd, snappy and lz4 load native libraries: Java 24 and later print a warning without this option, and a future Java will refuse";
+        let why = "zstd, snappy and lz4 load native libraries: Java 24 and later print a warning without this option, and a future Java will refuse to load them";
         options.push(reasoned("--enable-native-access=ALL-UNNAMED", why));
     }
     let place = |option: &JvmOption| format!("[{}] jvm_options, {}", inputs.role, option.place);
@@ -98,7 +98,7 @@ fn collector(inputs: &JvmInputs) -> Vec<Reasoned> {
         options.push(reasoned("-XX:MaxInlineLevel=15", why));
     }
     if major > 8 {
-        let why = "compiles a method only after three times as many calls: a start takes a fifth less CPU time";
+        let why = "the JIT compiles a method only after three times as many calls as by default: a start takes a fifth less CPU time";
         options.push(reasoned("-XX:CompileThresholdScaling=3", why));
     }
     // The JVM refuses to start with two collectors. If the operator selects one, leave ours out.
@@ -109,7 +109,7 @@ fn collector(inputs: &JvmInputs) -> Vec<Reasoned> {
     options.extend([
         reasoned(
             "-XX:+UseG1GC",
-            "as in kafka-run-class.sh: short pauses; Java 8, and any Java on a small machine, would select another collector",
+            "as in kafka-run-class.sh: G1 has short pauses, but is not the default in Java 8 or on a small machine",
         ),
         reasoned("-XX:MaxGCPauseMillis=20", "as in kafka-run-class.sh: a pause must be much shorter than the session and replica timeouts"),
         reasoned("-XX:InitiatingHeapOccupancyPercent=35", "as in kafka-run-class.sh: marking starts early, so that the heap has room for a burst of requests"),
@@ -129,7 +129,7 @@ fn names_other_collector(option: &str) -> bool {
 fn crash_options(inputs: &JvmInputs) -> Vec<Reasoned> {
     let mut options = Vec::new();
     if exits_on_out_of_memory(inputs.java) {
-        let why = "the JVM exits if its heap or metaspace is full, and kafka-node restarts it; otherwise it would run on without working";
+        let why = "the JVM exits if its heap or metaspace is full, and kafka-node restarts it; otherwise the JVM would stay up but serve no requests";
         options.push(reasoned("-XX:+ExitOnOutOfMemoryError", why));
     }
     let dump = inputs.directory.join("heap.hprof");

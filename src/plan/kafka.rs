@@ -54,7 +54,7 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
         file.set_default("listeners", listeners(|it| &it.bind), "bind of the [[node]] or [kafka], and [kafka] port");
     }
     if !node.passes("advertised.listeners") {
-        let why = "address for clients and other brokers: advertised, by default the node's name";
+        let why = "the address that clients and other brokers connect to: the node's name, unless the key advertised sets another";
         file.set_default("advertised.listeners", listeners(|it| &it.advertised), why);
     }
     if !kraft {
@@ -78,8 +78,7 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
     let why = "instead of the default 1000: a follower that sends a fetch request before the new leader is ready waits this long, and acks=all \
                writes wait with it";
     file.set_default("replica.fetch.backoff.ms", FETCH_BACKOFF_MS.to_string(), why);
-    let why = "instead of the default 500: while a fetch request waits at a leader without new records, the follower does not fetch the partitions \
-               that this leader has just taken over";
+    let why = "instead of the default 500: after a failover, followers fetch from the new leader only when their current fetch request has ended, so a shorter wait lets writes continue sooner";
     file.set_default("replica.fetch.wait.max.ms", FETCH_WAIT_MS.to_string(), why);
     if let Some((protocol, why)) = install.kafka.as_deref().filter(|_| !kraft).and_then(|it| protocol(it, install)) {
         file.set_default(protocol::KEY, protocol, why);
@@ -118,11 +117,11 @@ fn replication(file: &mut Properties, config: &Config, has_share_groups: bool) {
     let mut set = |key, most: usize, why: &str| {
         file.set_default(key, most.min(brokers).to_string(), format!("min({most}, {brokers} brokers){why}"));
     };
-    let why = "; with 1, as in Kafka's server.properties, a failed broker stops its consumer groups";
+    let why = "; Kafka's example file has 1, with which a failed broker stops its consumer groups";
     set("offsets.topic.replication.factor", REPLICAS, why);
-    let why = "; with 1, as in Kafka's server.properties, a failed broker stops its transactions";
+    let why = "; Kafka's example file has 1, with which a failed broker stops its transactions";
     set("transaction.state.log.replication.factor", REPLICAS, why);
-    let why = "; with 1, as in Kafka's server.properties, transaction state can be lost with a broker";
+    let why = "; Kafka's example file has 1, with which transaction state can be lost with a broker";
     set("transaction.state.log.min.isr", MIN_IN_SYNC, why);
     if has_share_groups {
         let why = "; with the default 3, one or two brokers cannot create __share_group_state";
@@ -140,7 +139,10 @@ fn replication(file: &mut Properties, config: &Config, has_share_groups: bool) {
 fn protocol(release: &str, install: &KafkaInstall) -> Option<(String, String)> {
     let own = Protocol::read(release)?;
     if let Some(chosen) = install.chosen.as_ref().and_then(|chosen| chosen.protocol.clone()) {
-        return Some((chosen, "kafka-node upgrade has chosen it for this node (docs/upgrades.md)".to_owned()));
+        return Some((
+            chosen,
+            "the command kafka-node upgrade has set this protocol version for this node (docs/upgrades.md)".to_owned(),
+        ));
     }
     let used = install.protocol.for_release(release).filter(|used| *used != own)?;
     let why = if own.to_string() == "2.6" {

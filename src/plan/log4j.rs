@@ -19,7 +19,11 @@ const STOCK: &str = "[%d] %p %m (%c)%n";
 pub(super) fn properties(role: Role, copies: Option<&Path>) -> Properties {
     let mut file = Properties::default();
     let root = if copies.is_some() { "INFO, stdout, file" } else { "INFO, stdout" };
-    file.own("log4j.rootLogger", root, "the level of Kafka's own file; kafka-node reads standard output");
+    file.own(
+        "log4j.rootLogger",
+        root,
+        "the same level as in Kafka's own logging configuration; records go to standard output, which kafka-node reads",
+    );
     let appender = if copies.is_some() {
         "kafka-node sends these records to the journal"
     } else {
@@ -101,7 +105,7 @@ pub(super) fn log4j2(role: Role, copies: Option<&Path>) -> Properties {
         (
             "policies.size.type",
             "SizeBasedTriggeringPolicy",
-            "at a certain size; Kafka's own configuration starts a file each hour and deletes none",
+            "starts a new log file at a size limit; Kafka's own configuration starts a file each hour and deletes none",
         ),
         ("policies.size.size", "100MB", "the largest size of a file"),
         ("strategy.type", "DefaultRolloverStrategy", "how older files are kept"),
@@ -116,7 +120,7 @@ pub(super) fn log4j2(role: Role, copies: Option<&Path>) -> Properties {
 /// In ZooKeeper 3.5.8 the only INFO line of these two classes is "Processing srvr command from ..". It appears for each probe from kafka-node and
 /// from each other node. Their warnings are still logged.
 fn quiet_probes(file: &mut Properties) {
-    let why = "its only INFO message is \"Processing srvr command\", one for each probe; warnings are logged";
+    let why = "at INFO this logger only prints \"Processing srvr command\", one for each probe; warnings are logged";
     file.own("log4j.logger.org.apache.zookeeper.server.NIOServerCnxn", "WARN", why);
     file.own(
         "log4j.logger.org.apache.zookeeper.server.NettyServerCnxn",
@@ -128,7 +132,11 @@ fn quiet_probes(file: &mut Properties) {
 /// The stock log levels, except for the controller's TRACE: that is too much for the journal, while the stock setup sends it to a file of its own.
 fn broker_levels(file: &mut Properties) {
     let levels = [
-        ("kafka", "INFO", "as in Kafka's own file; the INFO messages of log recovery show kafka-node its progress"),
+        (
+            "kafka",
+            "INFO",
+            "as in Kafka's own logging configuration; kafka-node follows the progress of a log recovery by these INFO messages",
+        ),
         ("org.apache.kafka", "INFO", "as in Kafka's own file"),
         ("org.apache.zookeeper", "INFO", "as in Kafka's own file: the broker's ZooKeeper client"),
         ("kafka.request.logger", "WARN", "as in Kafka's own file; DEBUG and TRACE log each request"),
@@ -136,7 +144,11 @@ fn broker_levels(file: &mut Properties) {
         ("kafka.controller", "INFO", "Kafka's own configuration logs at TRACE, to a separate file"),
         ("kafka.log.LogCleaner", "INFO", "as in Kafka's own file"),
         ("state.change.logger", "INFO", "as in Kafka's own file"),
-        ("kafka.authorizer.logger", "INFO", "as in Kafka's own file: denied requests; DEBUG also logs allowed ones"),
+        (
+            "kafka.authorizer.logger",
+            "INFO",
+            "as in Kafka's own logging configuration: INFO logs denied requests, DEBUG also allowed ones",
+        ),
     ];
     for (logger, level, why) in levels {
         file.own(&format!("log4j.logger.{logger}"), level, why);

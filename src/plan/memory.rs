@@ -94,7 +94,7 @@ pub(super) fn budget(config: &Config, facts: &HostFacts) -> (MemoryBudget, Vec<C
     let mut warnings = Vec::new();
     if shrink(&mut member, &mut kafka, total.bytes, outside_heap) {
         warnings.push(ConfigWarning::of_all(format!(
-            "{} of memory are too little for both services under load: the heaps are reduced to {} ({quorum}) and {} (kafka); use 4 GB or more",
+            "{} of memory is too little for both services under load: the heaps are reduced to {} ({quorum}) and {} (kafka); give this machine 4 GB or more",
             size(total.bytes), size(member.share.bytes), size(kafka.share.bytes)
         )));
     }
@@ -164,7 +164,7 @@ fn rule(role: Role, total: u64, roles: Roles) -> (u64, &'static str) {
         ),
         Role::ZooKeeper => (
             rounded((total / 4).clamp(ZOOKEEPER_ALONE_BOUNDS.0, ZOOKEEPER_ALONE_BOUNDS.1)),
-            "a quarter of memory, 256 MB to 2 GB: ZooKeeper keeps its data tree in the heap, and has this node for itself",
+            "a quarter of memory, 256 MB to 2 GB: ZooKeeper keeps its data tree in the heap, and no broker runs on this node",
         ),
     }
 }

@@ -215,7 +215,7 @@ pub static METRICS: [Metric; 42] = [
     counter("kafka_node_log_records", "Log records of both JVMs and of kafka-node", |report| {
         alone(report.figures.log.records as f64)
     }),
-    counter("kafka_node_log_folded", "Log records in journal entries that stand for several records", |report| {
+    counter("kafka_node_log_folded", "Log records that were merged with others into one journal entry", |report| {
         alone(report.figures.log.folded as f64)
     }),
     counter("kafka_node_log_dropped", "Log records that were dropped", |report| {

@@ -300,8 +300,7 @@ impl<'a> Machine<'a> {
     fn configuration(&self, source: &Source, cluster: &str) -> SetupStep {
         let file = source.path.as_path();
         let shown = file.display().to_string();
-        let why =
-            "the cluster has migrated from ZooKeeper to KRaft; kafka-node remembers that only in [paths] state_dir";
+        let why = "the cluster has migrated from ZooKeeper to KRaft; the configuration file must now say so too";
         let step = |state, words: String| SetupStep::new(format!("configuration file {shown}"), why, state, words);
         let text = match fs::read_to_string(self.root.at(file)) {
             Ok(text) => text,

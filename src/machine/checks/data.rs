@@ -70,7 +70,7 @@ pub fn offline_directories(plan: &Plan, seen: &[DirectoryFacts]) -> Vec<WaitReas
             None => {
                 let path = path.display();
                 let text = format!(
-                    "{key} {path} is offline in Kafka after an I/O error (see kafka-node logs), but works again"
+                    "{key} {path} is offline in Kafka after an I/O error (see kafka-node logs), although the directory can be used again"
                 );
                 (text, RESTART.to_owned())
             }

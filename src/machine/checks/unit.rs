@@ -106,7 +106,9 @@ fn broken(plan: &Plan, code: &str, value: &str) -> Option<String> {
         "unit-oom-policy" if value != "continue" => {
             "if the kernel kills one JVM because memory is low, systemd stops the whole unit"
         }
-        "unit-write-execute" if is_yes(value) => "a JVM does not start, because it compiles code in memory",
+        "unit-write-execute" if is_yes(value) => {
+            "Java cannot start, because its JIT compiler needs memory that is both writable and executable"
+        }
         "unit-tasks" if value.parse::<u64>().is_ok_and(|tasks| tasks < 4096) => {
             "this is too few, because each thread of both JVMs is a task"
         }

@@ -82,7 +82,7 @@ impl Import<'_> {
                     true => self.note(NoteKind::Taken, "", format!("JAVA_HOME={home} ({role})"), "[java] home"),
                     false => self.warn(
                         format!("JAVA_HOME is {first} and {home}"),
-                        "kafka-node runs all services with the same Java: the first one is used",
+                        "kafka-node runs all services with the same Java: it uses the first of these",
                     ),
                 }
             }
@@ -149,7 +149,7 @@ impl Import<'_> {
                         NoteKind::Taken,
                         "",
                         what,
-                        format!("[{role}] heap; \"auto\" would choose it by the memory of the machine"),
+                        format!("[{role}] heap keeps this size; set it to \"auto\" to size the heap from the memory of the machine"),
                     );
                     self.draft.set(&format!("{role}.heap"), most);
                 }
@@ -179,7 +179,9 @@ impl Import<'_> {
         });
         let log4j = log4j(jvm).filter(|(_, file)| *own_log4j || !STOCK_LOG4J.iter().any(|stock| file.ends_with(stock)));
         if let Some((option, file)) = &log4j {
-            let why = format!("[{role}] log4j; without this key, records go to the journal with their level");
+            let why = format!(
+                "[{role}] log4j keeps this file; if you remove that key, log records go to the journal with their level"
+            );
             self.take(role, format!("{option} ({role})"), why);
             self.draft.set(&format!("{role}.log4j"), file.display().to_string());
             options.retain(|kept| kept != *option);

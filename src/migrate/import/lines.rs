@@ -173,8 +173,7 @@ impl<'a> Import<'a> {
             let what = format!("{key}={default}");
             if self.found.services.len() == 1 {
                 self.draft.set_nested("kafka", "properties", key, &default.to_string());
-                let why =
-                    "Kafka's default, kept because kafka-node would write a lower value: it knows only this broker";
+                let why = "import writes Kafka's default here, because kafka-node would choose a lower value for a configuration with only one broker";
                 self.note(NoteKind::Taken, key, what, why);
             } else {
                 let why = format!(

@@ -185,7 +185,7 @@ impl Import<'_> {
             let member = if kraft { "controller" } else { "myid" };
             let what = broker
                 .map_or("no broker on this node".to_owned(), |id| format!("broker {id} with {member} {}", own.id));
-            let why = "import assumes the same for the other nodes; to verify it, run kafka-node import --join with their files";
+            let why = "import assumes that the other nodes have the same setting; to verify it, run kafka-node import --join with their files";
             self.note(NoteKind::ByNode, "", what, why);
         }
         if !found.is_mine(&me.name) {
@@ -232,7 +232,7 @@ impl Import<'_> {
         if members.is_empty() {
             self.warn(
                 "no server.N line: a single ZooKeeper server",
-                "while its node is down, the whole cluster is down",
+                "while the node of this server is down, the whole cluster is down",
             );
             let id = my_id.or(broker.filter(is_id)).unwrap_or(1);
             let (text, host) = (String::new(), host_name.to_owned());
