@@ -456,6 +456,9 @@ mod tests {
 
     #[test]
     fn what_contradicts_itself_allows_nothing() {
+        let parse =
+            |line: &str| outcome_from_json(line.replace("\"remarks\"", "\"node\":\"a\",\"remarks\"").as_bytes());
+        assert!(parse("{\"allowed\":true,\"denials\":[],\"remarks\":[]}").is_ok());
         for line in [
             "",
             "{}",
@@ -467,7 +470,7 @@ mod tests {
             "{\"allowed\":false,\"denials\":[{\"code\":\"a\"}],\"remarks\":[]}",
             "{\"allowed\":true,\"denials\":[],\"remarks\":[]} {}",
         ] {
-            assert!(outcome_from_json(line.as_bytes()).is_err(), "{line}");
+            assert!(parse(line).is_err(), "{line}");
         }
     }
 }
