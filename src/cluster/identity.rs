@@ -5,7 +5,6 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::fs;
-use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -65,8 +64,10 @@ fn boot(runtime_dir: &Path) -> Result<String, String> {
     let read = || fs::read_to_string(&place).ok().map(|marker| marker.trim().to_owned()).filter(|marker| is_id(marker));
     let marker = read().or_else(|| {
         let fresh = id(RANDOM).ok()?;
-        let mut file = fs::File::create_new(&place).ok()?;
-        file.write_all(fresh.as_bytes()).ok()?;
+        // A link appears with its whole content, and never replaces an existing file.
+        let draft = place.with_extension(&fresh);
+        let _ = fs::write(&draft, &fresh).and_then(|()| fs::hard_link(&draft, &place));
+        let _ = fs::remove_file(&draft);
         read() // the content of the file, also if another process created it first
     });
     Ok(marker.map_or_else(|| kernel.clone(), |marker| format!("{kernel}/{marker}")))
@@ -164,6 +165,21 @@ pub(super) fn parse(node: NodeName, data: &[u8], lasting: Duration) -> Result<On
 mod tests {
     use super::*;
     use crate::model::SessionId;
+
+    #[test]
+    fn all_that_ask_at_the_same_time_get_the_same_boot_id() {
+        for _ in 0..100 {
+            let (dir, together) = (tempfile::tempdir().expect("a directory"), std::sync::Barrier::new(2));
+            let ask = || {
+                together.wait();
+                boot(dir.path()).expect("a boot id")
+            };
+            std::thread::scope(|scope| {
+                let other = scope.spawn(ask);
+                assert_eq!(ask(), other.join().expect("no panic"));
+            });
+        }
+    }
 
     #[test]
     fn the_first_place_with_an_id_counts_and_none_is_said_in_words() {
