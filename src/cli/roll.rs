@@ -147,10 +147,12 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
 
 /// Why a stage of an upgrade forbids another rolling restart now; `None` during the soak time.
 async fn in_upgrade(config: &Config, store: &Store) -> Option<String> {
-    let (doc, roll) = tokio::join!(store.read_upgrade(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT));
-    let seen = doc.ok()?.seen_by(&config.this_node().name, roll.ok()?.as_ref())?;
-    let soaks = seen.task.as_ref().is_none_or(|task| task.after_seconds > 0);
-    (seen.stages > 0 && !soaks)
+    let seen = match tokio::try_join!(store.read_upgrade(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT)) {
+        Ok((doc, roll)) => doc.seen_by(&config.this_node().name, roll.as_ref())?,
+        Err(error) => return Some(format!("cannot read whether an upgrade of Kafka is in progress: {error}")),
+    };
+    let is_due = seen.task.as_ref().is_some_and(|task| task.after_seconds == 0);
+    (seen.stages > 0 && is_due)
         .then(|| format!("an upgrade to Kafka {} is in progress: kafka-node upgrade status", seen.to))
 }
 
