@@ -114,7 +114,7 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
         }));
         // Without Java or Kafka nothing can start, but continue with the other checks to report all problems at once.
         let java = Java { home: "/".into(), version: "11".into(), major: 11, found: String::new() };
-        host::facts_without(&access.root, java, KafkaInstall::default())
+        host::facts_with(&access.root, java, KafkaInstall::default())
     });
     // Without Java, the warnings of the plan would be about a placeholder.
     let mut warnings = config.warnings.clone();

@@ -14,7 +14,7 @@ use crate::cluster::shared::Store;
 use crate::cluster::{CheckAnswer, MigrationPath, Stage, Upgrade, inventory, migration};
 use crate::config::Config;
 use crate::jvm::{Durability, write_whole};
-use crate::machine::host::bridge;
+use crate::machine::host::bridge_version;
 use crate::model::MigrationPhase;
 
 use super::Exit;
@@ -97,7 +97,7 @@ fn same_way(answers: &[CheckAnswer]) -> Result<(), Exit> {
 
 /// The release between the present one and `to`, and the id of the cluster.
 async fn way(config: &Config, to: &str) -> Result<(String, String), Exit> {
-    let Some(bridge) = bridge(config) else {
+    let Some(bridge) = bridge_version(config) else {
         let help = "unpack Kafka 3.9 on every node, as root: kafka-node setup --kafka kafka_2.13-3.9.1.tgz";
         let reason = "only Kafka 3.9 can migrate from ZooKeeper, but this node does not have that release";
         return Err(fail(Exit::No, &format!("cannot upgrade to Kafka {to}: {reason}\n  help: {help}")));
@@ -200,7 +200,7 @@ async fn begin_attempt(config: &Config) -> Result<(), String> {
 }
 
 /// Removes copies of ZooKeeper's data that are older than [`KEPT`]. If one cannot be removed, the next start tries again.
-pub(super) fn forget_copies(config: &Config) {
+pub(super) fn delete_old_zookeeper_copies(config: &Config) {
     let copies = fs::read_dir(config.paths.state_dir.join(COPIES)).into_iter().flatten().flatten();
     let is_old = |copy: &fs::DirEntry| {
         let written = copy.metadata().and_then(|meta| meta.modified()).ok();

@@ -14,7 +14,7 @@ use crate::runtime::{self, NodeEnd, OrphansEnd, SuccessorCheck};
 
 use super::check::option_findings;
 use super::common::{fail, print_error, print_remark, shortened};
-use super::migration::forget_copies;
+use super::migration::delete_old_zookeeper_copies;
 use super::{Exit, SourceArgs, load};
 
 pub(super) fn run(source: &SourceArgs) -> Exit {
@@ -41,7 +41,7 @@ fn fail_to_start(error: &StartError) -> Exit {
 fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     let config = load(source)?;
     let lock = NodeLock::create(&config).map_err(|error| fail_to_start(&error))?;
-    forget_copies(&config);
+    delete_old_zookeeper_copies(&config);
     let facts = host::facts(&config, &host::HostRoot::machine());
     let facts = facts.map_err(|error| fail(Exit::BadConfig, &error.to_string()))?;
     let mut plan = plan::make(config, facts);

@@ -107,7 +107,7 @@ impl BrokerProber {
     pub async fn offline_directories(&mut self, limit: Duration) -> Option<Vec<String>> {
         let mut link = self.link.take()?;
         let correlation = self.next_correlation();
-        let request = request(DESCRIBE_LOG_DIRS, correlation, &NO_TOPIC.to_be_bytes());
+        let request = request(DESCRIBE_LOG_DIRS, correlation, &ZERO_TOPICS.to_be_bytes());
         let reply = tokio::time::timeout(limit, exchange(&mut link, &request, LIVENESS_CAP)).await.ok()?.ok()?;
         let directories = log_dirs(&reply, correlation).ok()?;
         self.link = Some(link);
@@ -115,7 +115,7 @@ impl BrokerProber {
     }
 
     async fn liveness(&mut self) -> Result<Metadata, Failure> {
-        match self.metadata(NO_TOPIC, LIVENESS_CAP).await {
+        match self.metadata(ZERO_TOPICS, LIVENESS_CAP).await {
             Err(Failure::NoConnection(NoConnection::Access(_))) => self.responds_without_login().await,
             answer => answer,
         }
@@ -206,7 +206,7 @@ pub(super) const DESCRIBE_LOG_DIRS: (i16, i16) = (35, 1);
 const STORAGE_ERROR: i16 = 56;
 
 /// The number of topics in a Metadata or DescribeLogDirs request: 0 requests only what is not about topics, -1 requests all topics.
-const NO_TOPIC: i32 = 0;
+const ZERO_TOPICS: i32 = 0;
 pub(super) const ALL_TOPICS: i32 = -1;
 
 /// The part of a Metadata reply that concerns one broker.

@@ -27,7 +27,7 @@ const REPLY_CAP: i32 = 32 * 1024 * 1024;
 const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 
 /// A topic that does not exist. A client that may describe all topics gets the reply "unknown", every other client is refused.
-pub(super) const NO_TOPIC: &str = "no-such-topic.kafka-node";
+pub(super) const NONEXISTENT_TOPIC: &str = "no-such-topic.kafka-node";
 /// How ACLs name all topics.
 const ANY_TOPIC: &str = "*";
 
@@ -54,7 +54,7 @@ pub async fn hidden(
         let names = match &directories {
             Some(it) if it.partitions <= replicas => return Ok(None),
             Some(it) => it.topics.iter().copied().collect(),
-            None => vec![NO_TOPIC.as_bytes()],
+            None => vec![NONEXISTENT_TOPIC.as_bytes()],
         };
         let answer = exchange(&mut link, &request(METADATA, 2, &by_name(&names)), REPLY_CAP).await?;
         let refused = refused(&answer, 2).map_err(Failure::Invalid)?;

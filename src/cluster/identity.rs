@@ -36,6 +36,7 @@ pub struct NodeIdentity {
     /// Identifies one run of the supervisor. The caller chooses the value.
     pub life: String,
     pub version: String,
+    /// The fingerprint of its configuration.
     pub config: String,
 }
 
@@ -120,13 +121,13 @@ pub struct OnlineNode {
     pub seen: PresenceSeen,
 }
 
-/// The report of another node about unreachable machines. A presence that cannot be parsed reports none. `ordered`: there is an order to stop all
-/// nodes.
-pub(super) fn witness(node: NodeName, data: &[u8], ordered: bool) -> Witness {
+/// Reads two facts from the presence of another node: which machines it cannot reach, and whether its broker is stopping and needs the quorum for that.
+/// Only an old kafka-node needs the quorum to stop its broker. A presence that cannot be parsed reports neither.
+pub(super) fn witness(node: NodeName, data: &[u8], all_nodes_stop: bool) -> Witness {
     let presence: Presence = document::parse(data, "the presence").unwrap_or_default();
     // Every release that can stop a broker without a quorum publishes the list of silent machines, even if the list is empty.
-    let older = document::parse(data, "the presence").is_ok_and(|SilentField { silent }| silent.is_none());
-    let needs_quorum = older && (ordered || presence.status == Presence::STOPPING);
+    let is_old_kafka_node = document::parse(data, "the presence").is_ok_and(|SilentField { silent }| silent.is_none());
+    let needs_quorum = is_old_kafka_node && (all_nodes_stop || presence.status == Presence::STOPPING);
     Witness { node, session: presence.session, silent: presence.silent, needs_quorum }
 }
 
@@ -140,8 +141,9 @@ pub(super) fn age(now: i64, mtime: i64) -> Duration {
     Duration::from_millis(u64::try_from(now.saturating_sub(mtime)).unwrap_or(0))
 }
 
-/// `since` (milliseconds since 1970) is given only if the age of the record does not show how long the state has been the same.
-pub(super) fn line(identity: &NodeIdentity, presence: &Presence, since: Option<i64>) -> String {
+/// What a node publishes about itself. `since` is when its state began, in milliseconds since 1970. Only the topic needs it, because a node repeats its
+/// record there; a znode is written only when the state changes.
+pub(super) fn presence_json(identity: &NodeIdentity, presence: &Presence, since: Option<i64>) -> String {
     #[derive(Serialize)]
     struct Line<'a> {
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -246,7 +248,7 @@ mod tests {
 
     #[test]
     fn a_line_is_read_as_it_was_written() {
-        let line = line(
+        let line = presence_json(
             &identity(),
             &Presence {
                 healthy: false,

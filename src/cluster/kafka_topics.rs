@@ -58,7 +58,7 @@ const UPDATE_FEATURES: Api = (ApiKey::UpdateFeatures, 1, 2);
 /// UpdateFeatures: only raise the level.
 const UPGRADE: i8 = 1;
 const PRODUCE: Api = (ApiKey::Produce, 3, 7);
-const ALL_REPLICAS: i16 = -1;
+const ACKS_ALL: i16 = -1;
 /// Only v11: the request then has a rack, so the broker treats kafka-node as a client that may read from a follower (KIP-392). In Kafka 2.6,
 /// `fetchOnlyFromLeader` in ReplicaManager is false for a consumer with client metadata, and KafkaApis creates that metadata since v11.
 const FETCH: Api = (ApiKey::Fetch, 11, 11);
@@ -321,7 +321,7 @@ impl BrokerClient {
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
         let data = TopicProduceData::default().with_name(named(topic)).with_partition_data(vec![data]);
         let request = api::ProduceRequest::default();
-        let request = request.with_acks(ALL_REPLICAS).with_timeout_ms(millis(limit)).with_topic_data(vec![data]);
+        let request = request.with_acks(ACKS_ALL).with_timeout_ms(millis(limit)).with_topic_data(vec![data]);
         let answer: api::ProduceResponse = self.call(PRODUCE, limit, &request).await?;
         let result = answer.responses.first().and_then(|topic| topic.partition_responses.first());
         let result = result.ok_or_else(|| self.missing(PRODUCE, topic))?;
@@ -425,12 +425,12 @@ const LENGTH: Range<usize> = 8..12;
 /// Byte positions in a record batch: the base offset, the attributes (with the compression type), and the last offset delta.
 const FIRST_OFFSET: Range<usize> = 0..8;
 const ATTRIBUTES: Range<usize> = 21..23;
-const LAST_OFFSET: Range<usize> = 23..27;
+const LAST_OFFSET_DELTA: Range<usize> = 23..27;
 
 /// The offset after the last record of a batch.
 fn next_offset(batch: &Bytes) -> Option<i64> {
     let first = i64::from_be_bytes(batch.get(FIRST_OFFSET)?.try_into().ok()?);
-    let last = i32::from_be_bytes(batch.get(LAST_OFFSET)?.try_into().ok()?);
+    let last = i32::from_be_bytes(batch.get(LAST_OFFSET_DELTA)?.try_into().ok()?);
     first.checked_add(i64::from(last))?.checked_add(1)
 }
 

@@ -9,7 +9,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::hidden::NO_TOPIC;
+use super::hidden::NONEXISTENT_TOPIC;
 use super::kafka::{Api, BrokerClient, KafkaError};
 use super::kafka_topics::Reason;
 
@@ -86,7 +86,7 @@ impl DeniedRights {
 impl BrokerClient {
     /// The rights that kafka-node lacks, within `limit`; `None` if it has all of them, or if the cluster has no authorizer.
     pub async fn denied_rights(&mut self, limit: Duration) -> Result<Option<DeniedRights>, KafkaError> {
-        let topic = TopicName(StrBytes::from_static_str(NO_TOPIC));
+        let topic = TopicName(StrBytes::from_static_str(NONEXISTENT_TOPIC));
         let request = MetadataRequest::default()
             .with_topics(Some(vec![MetadataRequestTopic::default().with_name(Some(topic))]))
             .with_allow_auto_topic_creation(false)
@@ -94,7 +94,7 @@ impl BrokerClient {
         let answer: MetadataResponse = self.call(METADATA, limit, &request).await?;
         let may = |operation: u32| answer.cluster_authorized_operations & (1 << operation) != 0;
         let is_denied = |code: i16| Reason::try_from_code(code) == Some(Reason::TopicAuthorizationFailed);
-        let configs = self.topic_configs(&[NO_TOPIC.to_owned()], &["cleanup.policy"], limit).await?;
+        let configs = self.topic_configs(&[NONEXISTENT_TOPIC.to_owned()], &["cleanup.policy"], limit).await?;
         let configs_denied =
             |it: &Result<_, KafkaError>| it.as_ref().is_err_and(|error| error.is(Reason::TopicAuthorizationFailed));
         let denied = [

@@ -240,9 +240,9 @@ async fn write_presence(leaders: &Leaders, me: &NodeIdentity, presence: &Presenc
     let own = read.iter().rev().find(|entry| entry.key == me.node.as_str() && age(latest, entry.at) <= PRESENCE_LASTS);
     let since = own.and_then(|entry| {
         let Since { since } = document::parse(entry.value.as_bytes(), "the presence").ok()?;
-        (identity::line(me, presence, since) == entry.value).then_some(since.unwrap_or(entry.at))
+        (identity::presence_json(me, presence, since) == entry.value).then_some(since.unwrap_or(entry.at))
     });
-    log.write(me.node.as_str(), &identity::line(me, presence, since)).await?;
+    log.write(me.node.as_str(), &identity::presence_json(me, presence, since)).await?;
     Ok(())
 }
 

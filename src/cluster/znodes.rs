@@ -105,7 +105,7 @@ impl ZooKeeperSession {
         presence: &Presence,
         limit: Duration,
     ) -> Result<FollowedDocuments, StoreError> {
-        let (path, line) = (presence_path(&me.node), identity::line(me, presence, None));
+        let (path, line) = (presence_path(&me.node), identity::presence_json(me, presence, None));
         let needs_others = !presence.silent.is_empty() || presence.status == Presence::STOPPING;
         let (path, line) = (path.as_str(), line.as_str());
         let announced = self.retry(limit, path, |client| async move {

@@ -71,11 +71,11 @@ pub fn facts(config: &Config, root: &HostRoot) -> Result<HostFacts, HostError> {
 pub fn facts_of_release(config: &Config, root: &HostRoot, release: Option<Release>) -> Result<HostFacts, HostError> {
     let kafka = installed(config, release)?;
     let java = java::find(config, root, kafka.kafka.as_deref()).map_err(HostError::Java)?;
-    facts_without(root, java, kafka)
+    facts_with(root, java, kafka)
 }
 
 /// Machine facts, for a Java and a Kafka that the caller already knows.
-pub fn facts_without(root: &HostRoot, java: Java, kafka: KafkaInstall) -> Result<HostFacts, HostError> {
+pub fn facts_with(root: &HostRoot, java: Java, kafka: KafkaInstall) -> Result<HostFacts, HostError> {
     let path = root.at("/proc/meminfo");
     let memory = fs::read(&path).map_err(|error| HostError::Memory(format!("{}: {error}", path.display())))?;
     let memory =
@@ -149,11 +149,11 @@ fn home_of(config: &Config, kafka: &str) -> PathBuf {
 
 /// The release that this node can run on the way from ZooKeeper to KRaft: the present one, or the newest suitable one beside `[kafka] home`. Only 3.9
 /// supports both and can migrate (the upgrade notes of 4.0).
-pub fn bridge(config: &Config) -> Option<String> {
+pub fn bridge_version(config: &Config) -> Option<String> {
     let is_bridge = |version: &String| line_of(version) == Some((3, 9));
-    let present = facts(config, &HostRoot::machine()).ok().map(|facts| facts.kafka);
-    let present =
-        present.and_then(|install| install.bridge.map_or(install.kafka, |bridge| bridge.kafka)).filter(is_bridge);
+    let install = facts(config, &HostRoot::machine()).ok().map(|facts| facts.kafka);
+    let of_quorum_members = install.as_ref().map(|install| install.bridge.as_deref().unwrap_or(install));
+    let present = of_quorum_members.and_then(|install| install.kafka.clone()).filter(is_bridge);
     present.or_else(|| releases(config).into_iter().filter(is_bridge).max_by_key(|version| numbers(version)))
 }
 
@@ -202,6 +202,7 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     }
     let protocol = ClusterProtocol { last: last_run(config), ..ClusterProtocol::default() };
     let home = chosen.is_some().then(|| home.to_owned());
+    // During a migration, ZooKeeper and the controller may run another release than the broker. Find that one too.
     let bridge = chosen.as_ref().and_then(Release::bridge).map(|kafka| {
         let release = Release { kafka: kafka.to_owned(), ..Release::default() };
         installed(config.with_zookeeper().unwrap_or(config), Some(release)).map(Box::new)

@@ -249,7 +249,7 @@ impl Supervisor {
     fn handle_end(&mut self, now: Moment, role: Role, run: RunId, end: Result<(ExitStatus, Evidence), SpawnFailure>) {
         // A broker that did not log a complete stop may not have closed its session. A broker that kafka-node told that its session had expired did
         // not close it. KRaft controllers never learn from the broker that it has exited.
-        let expired = self.leaving.stop().is_some_and(|stop| stop.quorum == Quorum::GivenUp { answered: true });
+        let expired = self.leaving.stop().is_some_and(|stop| stop.quorum == Quorum::GivenUp { expires_session: true });
         let says = self.member.role != Role::Controller;
         let closed = says && !expired && matches!(&end, Ok((_, evidence)) if evidence.said_stopped);
         let wanted = self.wanted(role);
@@ -340,7 +340,7 @@ impl Supervisor {
             self.last_advance = now;
             self.tick_ensemble(now); // after the services: their states decide whether it is needed
         }
-        self.judge_node(now);
+        self.update_node_state(now);
     }
 }
 

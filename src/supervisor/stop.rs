@@ -58,9 +58,9 @@ pub(super) enum Quorum {
     There,
     /// There has been none since this moment, and a broker is stopping.
     Missing(Moment),
-    /// The supervisor no longer waits for a quorum: this node's ZooKeeper stops and stays down. `answered` is set once kafka-node was ordered to
-    /// respond in its place.
-    GivenUp { answered: bool },
+    /// The supervisor no longer waits for a quorum: this node's ZooKeeper stops and stays down. `expires_session` is set once kafka-node listens
+    /// in its place, and tells the broker that its session has expired.
+    GivenUp { expires_session: bool },
 }
 
 impl Supervisor {
@@ -218,16 +218,16 @@ impl Supervisor {
             Quorum::There => Quorum::Missing(now),
             Quorum::Missing(since) if now.since(since) >= patience => {
                 self.out.say(Notice::Waits { role: Role::Kafka, reason: WaitReason::StopWithoutQuorum });
-                Quorum::GivenUp { answered: false }
+                Quorum::GivenUp { expires_session: false }
             }
             quorum @ (Quorum::Missing(_) | Quorum::GivenUp { .. }) => quorum,
         };
-        if stop.quorum != (Quorum::GivenUp { answered: false }) {
+        if stop.quorum != (Quorum::GivenUp { expires_session: false }) {
             return;
         }
         self.stop_member(now);
         if let (Some(stop), true) = (self.leaving.stop_mut(), self.member.is_down()) {
-            stop.quorum = Quorum::GivenUp { answered: true };
+            stop.quorum = Quorum::GivenUp { expires_session: true };
             self.out.say(Notice::Waits { role: Role::Kafka, reason: WaitReason::SessionExpired });
             self.out.act(Action::AnswerAsZooKeeper { run });
         }

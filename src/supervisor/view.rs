@@ -91,7 +91,7 @@ impl Supervisor {
             }
             State::Stopping(stopping) => {
                 let shutdown = WaitReason::ControlledShutdown { since, drain: stopping.drain };
-                return [shutdown].into_iter().chain(self.stop_misses(now)).collect();
+                return [shutdown].into_iter().chain(self.quorum_wait_of_stop(now)).collect();
             }
             State::Backoff { until, cause } => {
                 vec![WaitReason::Backoff { left: until.since(now), cause: cause.clone() }]
@@ -154,10 +154,10 @@ impl Supervisor {
     }
 
     /// The quorum that a stopping broker waits for, besides its own work.
-    fn stop_misses(&self, now: Moment) -> Option<WaitReason> {
+    fn quorum_wait_of_stop(&self, now: Moment) -> Option<WaitReason> {
         match self.leaving.stop().map(|stop| stop.quorum) {
-            Some(Quorum::GivenUp { answered: false }) => Some(WaitReason::StopWithoutQuorum),
-            Some(Quorum::GivenUp { answered: true }) => Some(WaitReason::SessionExpired),
+            Some(Quorum::GivenUp { expires_session: false }) => Some(WaitReason::StopWithoutQuorum),
+            Some(Quorum::GivenUp { expires_session: true }) => Some(WaitReason::SessionExpired),
             // The controllers were asked before the broker got its SIGTERM.
             Some(Quorum::There | Quorum::Missing(_)) | None if self.member.role == Role::Controller => None,
             Some(Quorum::There | Quorum::Missing(_)) | None => {
@@ -202,7 +202,7 @@ impl Service {
 }
 
 impl Supervisor {
-    pub(super) fn judge_node(&mut self, now: Moment) {
+    pub(super) fn update_node_state(&mut self, now: Moment) {
         let reached = self.leaving.stop().is_none() && self.reaches(self.out.policy.level);
         let state = match (self.leaving.stop(), reached, self.was_ready) {
             (Some(_), _, _) => NodeState::Stopping,
