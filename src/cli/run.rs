@@ -104,7 +104,8 @@ fn successor_check(source: &SourceArgs) -> SuccessorCheck {
         if preflight::changed_voters(&config, config.quorum()).is_some() {
             return Err(TOO_MANY_VOTERS.to_owned());
         }
-        host::facts(&config, &host::HostRoot::machine()).map(drop).map_err(|error| error.to_string())
+        host::facts(&config, &host::HostRoot::machine()).map_err(|error| error.to_string())?;
+        Ok(config.paths.state_dir)
     })
 }
 

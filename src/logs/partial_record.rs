@@ -109,7 +109,7 @@ impl PartialRecord {
     }
 
     /// Finds the mark before the stack trace in `text`, the next line of this record. The message may contain the same byte, but only the real mark
-    /// is followed by an exception or by the end of the record. Until such a mark is found, it uses the first of these, because some exceptions print a
+    /// is followed by an exception or by the end of the record. Until such a mark is found, the first one is used, because some exceptions print a
     /// text of their own.
     pub fn find_trace(&mut self, text: &[u8], ends: bool) -> Option<usize> {
         if self.trace_found {

@@ -9,7 +9,7 @@
 
 use std::fs;
 use std::future::pending;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -42,7 +42,8 @@ const EVENT_QUEUE: usize = 64;
 const GATE_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Checks whether the next program version can run with the present configuration. If not, returns the reason as text.
-pub type SuccessorCheck = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+/// Returns the `state_dir` of that configuration.
+pub type SuccessorCheck = Arc<dyn Fn() -> Result<PathBuf, String> + Send + Sync>;
 
 /// How a node ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -292,6 +293,13 @@ impl Node {
         }
         let check = Arc::clone(&self.check);
         let checked = spawn_blocking(move || check()).await.unwrap_or_else(|error| Err(error.to_string()));
+        // The next supervisor would not find the running JVMs, and they hang when no process reads their output.
+        let checked = checked.and_then(|state_dir| match state_dir == self.plan.config.paths.state_dir {
+            true => Ok(()),
+            false => {
+                Err("[paths] state_dir has changed: stop this node, move the directory, and start the node".to_owned())
+            }
+        });
         let (severity, text) = match &checked {
             Ok(()) => {
                 (Priority::Info, "reloading the configuration and the program; both JVMs keep running".to_owned())

@@ -92,7 +92,7 @@ async fn wait_for_config(orphans: &[Orphans], check: &SuccessorCheck) -> Orphans
             },
             () = sleep(CHECK_INTERVAL) => {
                 let check = Arc::clone(check);
-                if let Ok(Ok(())) = spawn_blocking(move || check()).await {
+                if let Ok(Ok(_)) = spawn_blocking(move || check()).await {
                     return OrphansEnd::ConfigValid;
                 }
             }

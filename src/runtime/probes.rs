@@ -206,7 +206,7 @@ impl Probes {
             }
             Probe::Successor { ask } => {
                 let check = Arc::clone(&self.check);
-                self.begin_blocking(kind, move || Event::Successor { ask, outcome: check() });
+                self.begin_blocking(kind, move || Event::Successor { ask, outcome: check().map(drop) });
             }
             Probe::Progress { role, run } => {
                 // /proc responds at once, but the JVM's counters are a file in /tmp, whose disk may hang.

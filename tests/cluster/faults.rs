@@ -195,6 +195,9 @@ fn a_supervisor_that_is_killed_or_reloaded_costs_no_jvm_and_what_dies_meanwhile_
     fs::write(bed.config(), format!("{good}nonsense = 1\n")).expect("a broken configuration");
     signal(supervisor(&reloaded), Signal::SIGHUP);
     bed.until(1, "refusing the reload", START, |_| bed.log_text(1).contains("reload failed")); // status needs the file too
+    fs::write(bed.config(), good.replace("/state\"", "/moved\"")).expect("another state_dir");
+    signal(supervisor(&reloaded), Signal::SIGHUP);
+    bed.until(1, "refusing to lose its JVMs", START, |_| bed.log_text(1).contains("state_dir has changed"));
     fs::write(bed.config(), good).expect("the configuration again");
     let unmoved = bed.status(1);
     assert!(ready(&unmoved) && jvms(&unmoved) == jvms(&first), "{}", bed.story(1));
