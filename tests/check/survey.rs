@@ -329,3 +329,13 @@ fn the_heaviest_comes_first_and_one_mount_is_told_once() {
     let codes: Vec<&str> = findings.iter().map(|finding| finding.code).collect();
     assert_eq!(codes, ["clock-adrift", "no-noatime", "one-disk", "not-known"]);
 }
+
+#[test]
+fn one_read_only_disk_of_two_does_not_block_the_broker() {
+    let findings = judged(|_, seen| {
+        seen.disks.push(seen.disks[1].clone());
+        mount(seen, 2).options = vec!["ro".into()];
+    });
+    let [finding] = findings.as_slice() else { panic!("{findings:#?}") };
+    assert!(finding.to_string().starts_with("warning: mounted-read-only"), "{finding}");
+}

@@ -296,7 +296,12 @@ pub(super) fn disks(plan: &Plan, seen: &Survey, found: &mut Findings) {
     for disk in &seen.disks {
         let (key, path) = (disk.key, disk.path.display());
         if let Some(mount) = found.known(&format!("the file system of {path}"), &disk.mount) {
-            file_system(plan, disk, mount, found);
+            let is_writable = |other: &DiskFacts| {
+                other.mount.as_ref().is_ok_and(|it| !it.options.iter().any(|option| option == "ro"))
+            };
+            // Only `[kafka] log_dirs` has several directories, and Kafka runs as long as one of them works.
+            let has_other = seen.disks.iter().any(|other| other.key == key && is_writable(other));
+            file_system(plan, disk, mount, if has_other { Warn } else { Refuse }, found);
         }
         let own = disk.owner.as_ref().map(|owner| (format!("{key} {path}"), owner));
         let within = disk.stranger.as_ref().map(|(file, owner)| (file.display().to_string(), owner));
@@ -327,7 +332,7 @@ pub(super) fn disks(plan: &Plan, seen: &Survey, found: &mut Findings) {
     }
 }
 
-fn file_system(plan: &Plan, disk: &DiskFacts, mount: &Mount, found: &mut Findings) {
+fn file_system(plan: &Plan, disk: &DiskFacts, mount: &Mount, if_read_only: super::Weight, found: &mut Findings) {
     let (point, kind) = (mount.point.display(), mount.kind.as_str());
     let at = format!("{} {} is on {point}", disk.key, disk.path.display());
     let elsewhere = "move the data to a local disk with xfs or ext4";
@@ -354,7 +359,7 @@ fn file_system(plan: &Plan, disk: &DiskFacts, mount: &Mount, found: &mut Finding
     let has = |option: &str| mount.options.iter().any(|known| known == option);
     if has("ro") {
         let remedy = format!("find the cause (dmesg shows disk errors), then: mount -o remount,rw {point}");
-        found.add(Refuse, "mounted-read-only", format!("{at}, which is mounted read-only"), remedy);
+        found.add(if_read_only, "mounted-read-only", format!("{at}, which is mounted read-only"), remedy);
     } else if !has("noatime") && (GOOD.contains(&kind) || REMOTE.contains(&kind)) {
         let text = format!("{point} is mounted without noatime: each read of a log also causes a write");
         found.add(Advise, "no-noatime", text, "add noatime to its line in /etc/fstab");
