@@ -102,14 +102,14 @@ fn split_pair(text: &str) -> Option<(&str, &str)> {
 /// contains such a word is not a secret.
 pub(super) fn contains_secret(value: &str) -> bool {
     secret_word_end(value).is_some_and(|end| value.get(end..).unwrap_or("").contains(['=', ':']))
-        || has_url_password(value)
+        || url_passwords(value).next().is_some()
 }
 
-/// Whether the value contains `scheme://user:password@host`.
-fn has_url_password(value: &str) -> bool {
-    value.split("://").skip(1).any(|rest| {
+/// The password of each `scheme://user:password@host` in the value.
+fn url_passwords(value: &str) -> impl Iterator<Item = &str> {
+    value.split("://").skip(1).filter_map(|rest| {
         let authority = rest.split(['/', ',', ' ']).next().unwrap_or("");
-        authority.rsplit_once('@').is_some_and(|(user, _)| user.contains(':'))
+        Some(authority.rsplit_once('@')?.0.split_once(':')?.1)
     })
 }
 
@@ -161,10 +161,11 @@ struct FoundSecrets {
 impl FoundSecrets {
     fn pair(&mut self, key: &str, value: &str) {
         let harmless = key.starts_with(ENCODER) && !key.ends_with("secret");
-        if is_secret(key) && !harmless {
+        if (is_secret(key) && !harmless) || contains_secret(value) {
             self.add(value);
         }
         self.within(value);
+        url_passwords(value).for_each(|password| self.add(password));
     }
 
     /// Adds the secrets in the `name=value` pairs of a text. The values may be in quotes.

@@ -81,6 +81,13 @@ fn a_jaas_text_gives_its_passwords_and_itself() {
 }
 
 #[test]
+fn passwords_in_urls_and_in_json_are_found_under_any_key() {
+    let json = r#"{"secret": "x"}"#;
+    let values = found(&[("reporter.url", "https://me:geheim@host/"), ("reporter.options", json)]);
+    assert!(["geheim", json].iter().all(|secret| values.iter().any(|value| value == secret)), "{values:?}");
+}
+
+#[test]
 fn values_of_secret_keys_are_found_and_no_others() {
     let values = found(&[
         ("ssl.keystore.password", "changeit"),
