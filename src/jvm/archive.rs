@@ -5,7 +5,7 @@
 //! start uses it. The file name contains a hash of everything that the archive depends on, so an archive that does not fit is not found. The JVM
 //! checks the archive again, and starts without it if it does not fit.
 //!
-//! Effects: runs Java, until it is cancelled, at the lowest priority; writes only to `cache_dir`.
+//! Effects: runs Java, until it is cancelled; writes only to `cache_dir`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -28,6 +28,8 @@ const OLDEST: u32 = 11;
 /// Options with which an operator selects another archive. Java rejects each of them in combination with `ARCHIVE_OPTION` or `CLASS_LIST_OPTION`.
 const OTHER_ARCHIVE_OPTIONS: [&str; 5] =
     ["-Xshare", "-XX:SharedArchive", "-XX:AOT", "-XX:+AutoCreateSharedArchive", "-XX:ArchiveClassesAtExit"];
+/// The `nice` value for work that nothing waits for.
+const LOWEST_PRIORITY: u8 = 19;
 /// Interval between checks whether Java has exited or must be killed.
 const EXIT_CHECK_PAUSE: Duration = Duration::from_millis(100);
 
@@ -96,15 +98,15 @@ impl Archive {
         service: &ServiceSpec,
         is_cancelled: impl Fn() -> bool,
     ) -> Result<(), String> {
-        self.create(service, is_cancelled)?;
+        self.create(service, LOWEST_PRIORITY, is_cancelled)?;
         for path in self.outdated() {
             let _ = fs::remove_file(path); // a leftover only wastes disk space
         }
         Ok(())
     }
 
-    /// As [`Archive::create_and_remove_outdated`], but keeps the archives of other releases.
-    pub fn create(&self, service: &ServiceSpec, is_cancelled: impl Fn() -> bool) -> Result<(), String> {
+    /// As [`Archive::create_and_remove_outdated`], but keeps the archives of other releases, and runs Java with this `nice` value.
+    pub fn create(&self, service: &ServiceSpec, nice: u8, is_cancelled: impl Fn() -> bool) -> Result<(), String> {
         let failed = |what: &Path, error: &dyn ToString| format!("{}: {}", what.display(), error.to_string());
         if !self.class_list.is_file() {
             return Err("the JVM has not written the list of its classes yet; start the node once".to_owned());
@@ -118,7 +120,7 @@ impl Archive {
             let mut command = Command::new("nice");
             // Not the caller's working directory, because a JVM that crashes writes files there.
             command.current_dir(self.file.parent().unwrap_or(Path::new("/")));
-            command.args(["-n", "19"]).arg(&service.program).args(&service.proof_args).args(options);
+            command.args(["-n", &nice.to_string()]).arg(&service.program).args(&service.proof_args).args(options);
             command.args(["-cp", &self.class_path]).args(last).env_clear();
             command.envs(service.environment.iter().map(|(key, value)| (key, value)));
             // Java inherits the lock, so the lock is held until Java exits, even if this process exits earlier.

@@ -102,7 +102,8 @@ pub fn prepare(config: &Config, version: &str) -> Result<Vec<String>, String> {
             // This lists the classes of the first second of a start.
             let _ = rehearse(&next, Some(archive.class_list()));
         }
-        lines.push(match archive.create(service, || false) {
+        // The upgrade waits for this. With a low priority it would take many minutes on a busy node.
+        lines.push(match archive.create(service, 0, || false) {
             Ok(()) => format!("created a class data archive for {} of Kafka {version}", service.role),
             Err(error) => {
                 format!("could not create a class data archive for {} of Kafka {version}: {error}", service.role)
