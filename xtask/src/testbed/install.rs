@@ -31,9 +31,20 @@ const PROGRAMS: [Program; 6] = [
     ("ip", "iproute2", "iproute"),
     RPMBUILD,
 ];
-/// Small heaps, because one machine runs three nodes and may compile at the same time; and a short pause between nodes, so that tests need not wait
-/// long.
-const HEAPS: &str = "\n[QUORUM]\nheap = \"128m\"\n\n[kafka]\nheap = \"384m\"\n\n[reboot]\nsettle = \"5s\"\n";
+/// Small heaps and no optimising compiler, because one machine runs three nodes and may compile at the same time; and a short pause between nodes, so that
+/// tests need not wait long.
+const HEAPS: &str = r#"
+[QUORUM]
+heap = "128m"
+jvm_options = ["-XX:TieredStopAtLevel=1"]
+
+[kafka]
+heap = "384m"
+jvm_options = ["-XX:TieredStopAtLevel=1"]
+
+[reboot]
+settle = "5s"
+"#;
 
 /// What to install.
 #[derive(Debug, Args)]
