@@ -17,6 +17,12 @@ const SIZE_LIMIT: u64 = 10 * 1024 * 1024;
 pub fn cargo(task: &Task, args: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")));
     command.args(args).current_dir(&task.root);
+    // `cargo run` has set these for xtask. If they differ from the last build, cargo builds ring again, and all crates that depend on it.
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+            command.env_remove(name);
+        }
+    }
     command
 }
 

@@ -158,6 +158,9 @@ fn simulations(task: &Task) -> Command {
     let mut command = Command::new("nice");
     command.args(["-n", "19"]).arg(cargo.get_program()).args(cargo.get_args());
     command.current_dir(&task.root);
+    for (removed, _) in cargo.get_envs() {
+        command.env_remove(removed);
+    }
     command.args(SIMULATIONS.iter().flat_map(|test| ["--test", test]));
     command
 }
