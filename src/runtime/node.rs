@@ -24,7 +24,9 @@ use crate::machine::checks::data_directories;
 use crate::machine::node_lock::{StartError, mark_stop, unmark_stop};
 use crate::machine::reboot::{self, wall};
 use crate::model::clock::rfc3339_millis;
-use crate::model::{Denial, DownKind, GateOutcome, Moment, Notice, Priority, Progress, Rng, Role, RunId, StopCause};
+use crate::model::{
+    Denial, DownKind, GateOutcome, Moment, Notice, Priority, Progress, Rng, Role, RunId, StopCause, UpgradeSeen,
+};
 use crate::plan::{MIGRATION_KEY, Plan, properties};
 use crate::report::ask::ControlRequest;
 use crate::report::figures::{GateFigures, Measure, PeerFigures};
@@ -437,7 +439,9 @@ impl Node {
         let now = self.reporter.clock.now();
         let view = self.view(now);
         self.reporter.show(&view);
-        self.children.archive(view.healthy_since(), now);
+        // An upgrade makes the archives of the next release. Those of the present one would block that work, and then replace its result.
+        let soaks = |upgrade: UpgradeSeen| upgrade.task.is_some_and(|task| task.after_seconds > 0);
+        self.children.archive(view.healthy_since().filter(|_| self.probes.upgrade().is_none_or(soaks)), now);
     }
 }
 
