@@ -109,8 +109,8 @@ pub fn wait_until<T>(limit: Instant, what: &str, mut look: impl FnMut() -> Resul
             Err(seen) if Instant::now() >= limit => {
                 bail!("waited {} for {what}; last seen: {seen:#}", seconds(begun.elapsed()))
             }
-            // Most of these checks start a process, so check less often.
-            Err(_) => sleep(POLL * 8)?,
+            // Most of these checks start a process, so check less often, and even less in a long wait.
+            Err(_) => sleep((begun.elapsed() / 30).clamp(POLL * 8, POLL * 60))?,
         }
     }
 }
