@@ -70,6 +70,9 @@ enum Command {
         settings: Settings,
         #[command(flatten)]
         source: Source,
+        /// Records per second that the clients write; use fewer if several beds share the machine
+        #[arg(long, value_name = "RECORDS", default_value_t = bed::THROUGHPUT, value_parser = clap::value_parser!(u32).range(20..))]
+        throughput: u32,
         /// Leave the bed running
         #[arg(long)]
         keep: bool,
@@ -138,7 +141,8 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
         Command::Partition(Partition::Cut { one, other }) => network::cut(bed.named(one)?, bed.named(other)?)?,
         Command::Partition(Partition::Isolate { node }) => network::plug(bed.named(node)?, false)?,
         Command::Partition(Partition::Heal) => network::heal(&bed)?,
-        Command::Test { only, settings, source, keep } => {
+        Command::Test { only, settings, source, throughput, keep } => {
+            bed.throughput = *throughput;
             bed.program = source.program(task, settings.root)?;
             let scenarios = scenarios::chosen(only, bed.has_package(), settings.kafka)?;
             // First remove a bed with other settings, or the remains of a crashed run.

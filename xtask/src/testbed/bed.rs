@@ -24,6 +24,8 @@ use crate::task::{KAFKA, KAFKA_3, KAFKA_4, Task, name, wait, wait_until};
 pub const NODES: u8 = 3;
 /// The highest number of nodes: a scenario adds one.
 pub const MOST_NODES: u8 = NODES + 1;
+/// The default of [`Bed::throughput`].
+pub const THROUGHPUT: u32 = 200;
 /// The time limit of a short command in a node, and of `kafka-node verify`.
 const COMMAND_LIMIT: Duration = Duration::from_secs(20);
 const VERIFY_LIMIT: Duration = Duration::from_secs(75);
@@ -129,6 +131,8 @@ pub struct Bed<'a> {
     pub program: PathBuf,
     /// The deadline of the current scenario.
     pub until: Instant,
+    /// Records per second that the clients of a scenario write.
+    pub throughput: u32,
 }
 
 impl<'a> Bed<'a> {
@@ -144,7 +148,7 @@ impl<'a> Bed<'a> {
             settings = read.with_context(|| format!("the settings file in {} is invalid", dir.display()))?;
         }
         let until = Instant::now() + Duration::from_secs(600);
-        Ok(Self { task, name: name.to_owned(), dir, settings, program: PathBuf::new(), until })
+        Ok(Self { task, name: name.to_owned(), dir, settings, program: PathBuf::new(), until, throughput: THROUGHPUT })
     }
 
     /// Locks the bed, so that no other command changes it at the same time. Commands that only read need no lock.

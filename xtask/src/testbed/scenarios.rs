@@ -23,8 +23,6 @@ use crate::load::{Cost, Load, MEMBERS, PARTITIONS, TOPIC, Tools};
 use crate::suite;
 use crate::task::{now, wait};
 
-/// Records per second.
-const THROUGHPUT: u32 = 200;
 /// The commands whose output is saved for each node after a failure.
 const DIAGNOSTIC_COMMANDS: [&str; 5] = [
     "systemctl status --no-pager --full kafka-node",
@@ -214,7 +212,7 @@ impl Bed<'_> {
         // The topic exists only if the bed was kept after an earlier run.
         let _ = tools.delete_topic(TOPIC);
         self.wait("the topic to be created", || tools.create_topic(TOPIC, &[]))?;
-        let mut load = Load::begin(tools, THROUGHPUT, settings, MEMBERS, await_in_sync)?;
+        let mut load = Load::begin(tools, self.throughput, settings, MEMBERS, await_in_sync)?;
         load.quiet()?;
         Ok(load)
     }
