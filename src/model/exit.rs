@@ -245,6 +245,8 @@ pub enum SignalReason {
     StartTookTooLong,
     #[error("a second stop request stops the broker at once, even while it is starting")]
     SecondRequest,
+    #[error("the next step of the migration from ZooKeeper needs a restart of the controller")]
+    Migration,
     /// A reason for SIGTERM or SIGKILL.
     #[error("{0}")]
     Health(HangKind),
@@ -269,6 +271,7 @@ impl SignalReason {
             SignalReason::StartMadeNoProgress => "start-made-no-progress",
             SignalReason::StartTookTooLong => "start-took-too-long",
             SignalReason::SecondRequest => "second-request",
+            SignalReason::Migration => "migration",
             SignalReason::Health(kind) => kind.code(),
             SignalReason::GraceOver => "grace-over",
             SignalReason::StopTookTooLong => "stop-took-too-long",

@@ -121,11 +121,7 @@ impl Node {
         let keep: Vec<_> = running.iter().map(|record| (record.role, record.run)).collect();
         for record in running {
             if plan.service(record.role).is_some() {
-                let (role, run, outdated) = (record.role, record.run, is_of_earlier_phase(&plan, record.role));
                 children.adopt(record);
-                if outdated {
-                    children.order(role, run, Order::Terminate); // the supervisor starts it again
-                }
             } else if is_left_by_migration(&plan, record.role) {
                 children.retire(record);
             } else {
@@ -142,8 +138,12 @@ impl Node {
             reporter.log(Priority::Warning, None, format!("cannot remove the output pipes of earlier runs: {error}"));
         }
         let policy = Policy::from_config(&plan.config, first_run);
+        let mut supervisor = Supervisor::new(policy, &found, reporter.clock.now(), rng);
+        if controller_is_of_earlier_phase(&plan) {
+            supervisor.restart_controller(reporter.clock.now());
+        }
         Ok(Node {
-            supervisor: Supervisor::new(policy, &found, reporter.clock.now(), rng),
+            supervisor,
             children,
             probes: Probes::new(Arc::clone(&plan), Arc::clone(&check), reporter.journal.clone(), first_run.to_string()),
             plan,
@@ -445,9 +445,9 @@ impl Node {
     }
 }
 
-/// Whether this controller was started for an earlier phase of a migration, and has to restart for the present one.
-fn is_of_earlier_phase(plan: &Plan, role: Role) -> bool {
-    let Some(service) = plan.service(role).filter(|_| role == Role::Controller) else { return false };
+/// Whether the controller was started for an earlier phase of a migration, and has to restart for the present one.
+fn controller_is_of_earlier_phase(plan: &Plan) -> bool {
+    let Some(service) = plan.service(Role::Controller) else { return false };
     let planned = service.files.iter().find(|file| file.path.to_str() == service.properties_path());
     planned.is_some_and(|planned| {
         let setting = |text: &[u8]| properties::parse(text).into_iter().find(|(key, _)| key == MIGRATION_KEY);

@@ -202,6 +202,14 @@ impl Supervisor {
         self.kafka.terminate(now, reason, grace, Some(limit), &mut self.out);
     }
 
+    /// Restarts the adopted controller, which was started for an earlier phase of a migration. The previous supervisor has acquired the maintenance lock.
+    pub fn restart_controller(&mut self, now: Moment) {
+        if self.member.role == Role::Controller {
+            let grace = self.out.policy.zookeeper_grace();
+            self.member.terminate(now, SignalReason::Migration, grace, None, &mut self.out);
+        }
+    }
+
     /// A quorum member can take a SIGTERM at any time, even during its startup.
     fn stop_member(&mut self, now: Moment) {
         self.member.give_up_start(now);
@@ -302,7 +310,7 @@ impl Service {
     ) {
         let hang = match reason {
             SignalReason::Health(kind) => Some(kind),
-            // any: all other reasons belong to a stop
+            // any: with all other reasons the service does not hang
             _ => None,
         };
         let Some(run) = self.begin_stopping(now, hang, now + grace, limit) else { return };

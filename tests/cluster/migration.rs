@@ -66,6 +66,7 @@ fn a_cluster_with_zookeeper_becomes_one_without_it_and_returns_before_that() {
     let seen: Value = serde_json::from_str(&said).unwrap_or_default();
     assert_eq!(seen["unread"], serde_json::json!([]), "{said}");
     assert!(pid_of(&bed.status(1), "zookeeper").is_none());
+    assert!(!bed.log_text(1).contains("SIGTERM that kafka-node did not send"), "{}", bed.story(1));
     stop_all_cleanly(&mut bed, &[1]);
     assert_nothing_left(&bed);
 }
