@@ -30,7 +30,7 @@ use super::{Exit, SourceArgs};
 
 /// Timeout of one broker.
 const BROKER: Duration = Duration::from_secs(3);
-const STOPPED: &str = "the upgrade was paused, aborted or replaced before its next step";
+const STOPPED: &str = "another node has already done this step, or an operator has paused or ended the upgrade";
 
 pub(super) fn work(config: &Config, source: &SourceArgs) -> Exit {
     with_store(config, async |store| match next(config, source, store).await {
@@ -40,6 +40,7 @@ pub(super) fn work(config: &Config, source: &SourceArgs) -> Exit {
             }
             Exit::Yes
         }
+        Err(error) if error.ends_with(STOPPED) => Exit::Yes,
         Err(error) => fail(Exit::No, &error),
     })
 }
@@ -215,9 +216,7 @@ async fn leave_zookeeper(store: &Store, present: &Upgrade) -> Result<(), String>
         Some(upgrade) if upgrade.roll_id() == present.roll_id() && upgrade.state == RollState::Running => {
             Ok(UpgradeDoc { upgrade: Some(Upgrade { leaves_zookeeper: true, ..upgrade.clone() }), ..doc.clone() })
         }
-        Some(_) | None => {
-            Err("the upgrade was paused, aborted or replaced, or another node has already done this step".to_owned())
-        }
+        Some(_) | None => Err(STOPPED.to_owned()),
     });
     changed.await.map(drop).map_err(|error| error.to_string())
 }
