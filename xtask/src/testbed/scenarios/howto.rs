@@ -133,7 +133,7 @@ pub fn restore(bed: &Bed<'_>) -> Result<String> {
     install::share_file(bed, Path::new(&format!("/proc/{}/root/root/zookeeper.tgz", two.leader()?)))?;
     // A restart changes the leaders of partitions, so that the backup has older leader epochs.
     rolling::roll(bed, "restart")?;
-    load.await_more(1000, bed.left())?;
+    load.await_more(5 * bed.throughput as usize, bed.left())?;
     load.stop()?;
     bed.on_all_nodes(|node| node.systemctl("stop").map(|_| ()))?;
     bed.on_all_nodes(|node| script(node, RESTORE))?;

@@ -11,8 +11,8 @@ use crate::task::{now, seconds, sleep};
 use crate::testbed::bed::{Bed, Node};
 use crate::testbed::{network, power};
 
-/// The number of records that must be written while a node is partitioned, at 200 per second: more than fit into a session timeout of 18 s.
-const RECORDS: usize = 5000;
+/// The records of this many seconds must be written while a node is partitioned: longer than a session timeout of 18 s.
+const PARTITIONED_SECONDS: usize = 25;
 /// Settings of a producer that finds the new leaders of a dead broker's partitions within seconds, as in `docs/failures.md`.
 const QUICK: &str =
     "retries=2147483647\nrequest.timeout.ms=8000\ndelivery.timeout.ms=120000\nmetadata.max.age.ms=5000\n";
@@ -23,7 +23,8 @@ pub fn partition(bed: &Bed<'_>) -> Result<String> {
     let mut load = bed.clients(IDEMPOTENT)?;
     network::plug(cut_off, false)?;
     // Writes to partitions that the third node leads wait until its session expires, so require more records than fit into that time.
-    let served = load.await_more(RECORDS, bed.left());
+    let records = PARTITIONED_SECONDS * bed.throughput as usize;
+    let served = load.await_more(records, bed.left());
     network::heal(bed)?;
     let begun = Instant::now();
     let whole = served.and_then(|()| {
