@@ -5,7 +5,6 @@ use kafka_node::model::{HangKind, Role, RunId};
 use kafka_node::supervisor::policy;
 
 use crate::clock::{MIN, SEC, Time, short};
-use crate::driver::Driver;
 use crate::ensemble::bit;
 use crate::invariants::{Broken, hold};
 use crate::jvm::{Hang, Jvm, Phase};
@@ -42,7 +41,7 @@ impl Use {
     }
 }
 
-impl<D: Driver> World<D> {
+impl World {
     /// Checks the first signal of a health restart.
     pub fn check_health_end(&self, node: usize, role: Role, run: RunId, kind: HangKind) -> Result<(), Broken> {
         let Some(alive) = &self.nodes[node].alive else { return Ok(()) };

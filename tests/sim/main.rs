@@ -31,7 +31,7 @@
 //!
 //! # Invariants
 //! Each invariant is a function in `invariants.rs` whose name is the sentence. They judge by the records in `book.rs`, which are independent of the
-//! supervisor. `health.rs` and `requests.rs` contain what only the world knows. `mutants.rs` and `mutants_of_health.rs` contain supervisors that
+//! supervisor. `health.rs` and `requests.rs` contain what only the world knows. `mutants.rs` contains supervisors that
 //! break one promise each, to show that the invariants can fail.
 //!
 //! # What is not simulated
@@ -57,12 +57,10 @@ mod invariants;
 mod jvm;
 mod message;
 mod mutants;
-mod mutants_of_health;
 mod probes;
 mod processes;
 mod record;
 mod requests;
-mod runner;
 mod schedule;
 mod stages;
 mod succession;
@@ -71,11 +69,9 @@ mod world;
 use std::time::Instant;
 
 use kafka_node::model::{Rng, Role};
-use kafka_node::supervisor::Supervisor;
 
-use crate::mutants::*;
-use crate::mutants_of_health::*;
-use crate::runner::{from_environment, regressions, report, run, run_all};
+use crate::driver::Flaw;
+use crate::invariants::Broken;
 use crate::schedule::{Kind, Schedule};
 use crate::world::{Counts, Trace, World};
 
@@ -90,11 +86,36 @@ fn lane(role: Role) -> usize {
 /// The number of schedules in an ordinary test run; CI runs 10,000 in the `fast` profile.
 const SCHEDULES: u64 = 2000;
 
+fn from_environment(name: &str) -> Option<u64> {
+    std::env::var(name).ok()?.parse().ok()
+}
+
+fn run(seed: u64, flaw: Option<Flaw>) -> Result<Counts, Broken> {
+    World::new(seed, flaw, Trace::Off).run()
+}
+
+/// Runs the seeds, and returns their totals.
 fn expect_all_hold(seeds: impl Iterator<Item = u64>) -> Counts {
-    match run_all::<Supervisor>(seeds) {
-        Ok(counts) => counts,
-        Err(failure) => panic!("{}", report(&failure)),
+    let mut all = Counts::default();
+    for seed in seeds {
+        let counts = run(seed, None).unwrap_or_else(|broken| panic!("{}", report(seed, &broken)));
+        all.events += counts.events;
+        all.spawns += counts.spawns;
+        all.lasted += counts.lasted;
     }
+    all
+}
+
+/// Runs a failed seed again with a trace, and describes the failure.
+fn report(seed: u64, broken: &Broken) -> String {
+    let mut world = World::new(seed, None, Trace::Kept);
+    let same = if world.run().as_ref() == Err(broken) { "" } else { ", but only once: it is not deterministic" };
+    let (Broken { invariant, seen }, views, schedule) = (broken, world.views(), &world.schedule);
+    let trace = world.trace.make_contiguous().join("\n");
+    format!(
+        "seed {seed} broke `{invariant}`{same}\n{seen}\n\nschedule: {schedule:?}\n\nend of the trace:\n{trace}\n\n{views}\n\
+         replay: KAFKA_NODE_SIM_SEED={seed} cargo test --test sim replay -- --nocapture\n"
+    )
 }
 
 #[test]
@@ -112,9 +133,13 @@ fn schedules() {
     );
 }
 
+/// A line of a file in `regressions/` starts with a seed. All other text is a comment.
 #[test]
-fn regressions_stay_mended() {
-    expect_all_hold(regressions().into_iter());
+fn regressions_stay_fixed() {
+    for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/sim/regressions")).unwrap() {
+        let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
+        expect_all_hold(text.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok()));
+    }
 }
 
 /// The first seeds whose schedules are of this kind.
@@ -135,9 +160,8 @@ fn nodes_that_come_up_in_any_order_become_ready_and_stop_cleanly_where_they_can(
 #[test]
 fn the_same_seed_tells_the_same_story() {
     let story = |seed| {
-        let mut world = World::<Supervisor>::new(seed, Trace::Kept);
-        let counts = world.run().map(|counts| counts.events).map_err(|broken| broken.invariant);
-        (counts, world.trace)
+        let mut world = World::new(seed, None, Trace::Kept);
+        (world.run(), world.trace)
     };
     for seed in 0..20 {
         assert_eq!(story(seed), story(seed), "seed {seed}");
@@ -147,13 +171,11 @@ fn the_same_seed_tells_the_same_story() {
 #[test]
 fn replay() {
     let Some(seed) = from_environment("KAFKA_NODE_SIM_SEED") else { return };
-    let mut world = World::<Supervisor>::new(seed, Trace::Printed);
+    let mut world = World::new(seed, None, Trace::Printed);
     println!("{:?}", world.schedule);
     let end = world.run();
     println!("{end:?}\n{}", world.views());
-    if let Err(failure) = run::<Supervisor>(seed) {
-        panic!("{}", report(&failure));
-    }
+    assert!(end.is_ok(), "seed {seed} broke an invariant");
 }
 
 /// Counts the seeds that break each invariant and prints the first ones, for work on the model. It asserts nothing beyond `schedules`.
@@ -163,8 +185,8 @@ fn survey() {
     let first = from_environment("KAFKA_NODE_SIM_FIRST").unwrap_or(0);
     let mut broken = std::collections::BTreeMap::<&str, Vec<u64>>::new();
     for seed in first..first + number {
-        if let Err(failure) = run::<Supervisor>(seed) {
-            broken.entry(failure.broken.invariant).or_default().push(seed);
+        if let Err(failure) = run(seed, None) {
+            broken.entry(failure.invariant).or_default().push(seed);
         }
     }
     for (invariant, seeds) in broken {
@@ -180,78 +202,4 @@ fn events_per_second() {
     let seconds = began.elapsed().as_secs_f64();
     println!("sim: {} events, {seconds:.2} s, {:.0} events/s", counts.events, counts.events as f64 / seconds);
     assert!(counts.events > 0);
-}
-
-/// The flaw must break this invariant within the first seeds. With some seeds, another invariant may fail sooner.
-fn expect_caught<F: Flaw>(invariant: &str) {
-    const SEEDS: u64 = 400;
-    let mut others = Vec::new();
-    for seed in 0..SEEDS {
-        match run_all::<Mutant<F>>(seed..seed + 1) {
-            Err(failure) if failure.broken.invariant == invariant => return,
-            Err(failure) => others.push(failure.broken.invariant),
-            Ok(_) => {}
-        }
-    }
-    panic!("{SEEDS} schedules, and `{invariant}` never noticed; others did: {others:?}")
-}
-
-macro_rules! mutants {
-    ($($test:ident: $flaw:ty => $invariant:ident;)*) => {$(
-        #[test]
-        fn $test() {
-            expect_caught::<$flaw>(stringify!($invariant));
-        }
-    )*};
-}
-
-mutants! {
-    caught_killing_early: KillsEarly => kill_never_before_grace;
-    caught_dropping_the_deferral: DropsTheDeferral =>
-        term_never_during_start_or_recovery_unless_second_request_or_no_progress;
-    caught_starting_kafka_before_the_quorum: SpawnsBeforeQuorum => kafka_never_starts_before_quorum_ready;
-    caught_ignoring_run_ids: IgnoresRunIds => old_runs_are_ignored;
-    caught_ignoring_ask_numbers: IgnoresAskNumbers => old_runs_are_ignored;
-    caught_ignoring_the_registration: IgnoresTheRegistration => kafka_never_starts_against_a_registration_seen_held;
-    caught_stopping_zookeeper_first: StopsZooKeeperFirst => zookeeper_never_stops_before_kafka;
-    caught_waiting_for_a_quorum: WaitsForAQuorum => every_stop_ends_without_waiting_for_another_node;
-    caught_restarting_on_quorum_loss: RestartsOnQuorumLoss =>
-        zookeeper_is_never_signalled_unless_the_node_stops_or_for_health;
-    caught_stopping_zookeeper_with_kafka: StopsZooKeeperWithKafka => kafka_failure_never_stops_zookeeper;
-    caught_restarting_a_silent_broker: RestartsASilentBroker =>
-        kafka_is_never_signalled_unless_the_node_stops_or_for_health;
-    caught_starting_a_second_process: SpawnsTwice => never_two_live_runs_of_a_service;
-    caught_asking_twice: AsksTwice => probes_never_overlap;
-    caught_halving_pauses: HalvesPauses => backoff_follows_its_table;
-    caught_leaving_a_timer_armed: LeavesTimersArmed => timers_belong_to_states;
-    caught_never_resting: NeverRests => the_loop_is_never_busy;
-    caught_boasting_readiness: BoastsReadiness => ready_only_when_level_reached;
-    caught_waiting_in_silence: WaitsInSilence => every_wait_has_a_reason;
-    caught_finishing_early: FinishesEarly => finish_only_when_all_down;
-    caught_calling_every_stop_clean: CallsEveryStopClean => finish_clean_only_if_no_kill_and_clean_codes;
-    caught_never_fencing: NeverFences => a_dead_brokers_registration_goes_within_a_second_in_good_weather;
-    caught_waiting_for_the_evidence: WaitsForTheEvidence =>
-        a_dead_brokers_registration_goes_within_a_second_in_good_weather;
-    caught_closing_the_last_session: ClosesTheLastSession => a_living_broker_loses_the_session_of_its_registration;
-    caught_greeting_every_session: GreetsEverySession => a_broker_is_back_only_with_a_new_registration;
-    caught_forgetting_the_retired: ForgetsTheRetired => a_retired_broker_is_restarted_in_bounded_time;
-    caught_fencing_the_living: FencesTheLiving => a_living_broker_loses_its_session_by_the_holder_of_the_token_alone;
-    caught_fencing_whoever_is_there: FencesWhoeverIsThere => fence_never_touches_another_session;
-    caught_claiming_every_session: ClaimsEverySession => a_run_is_marked_with_its_own_sessions_only;
-    caught_striking_the_living: StrikesTheLiving => a_living_run_is_never_struck_from_the_record;
-    caught_needing_no_token: NeedsNoToken => a_living_broker_loses_its_session_by_the_holder_of_the_token_alone;
-    caught_giving_the_token_back_at_once: GivesTheTokenBackAtOnce => never_two_health_restarts_at_once;
-    caught_keeping_the_token: KeepsTheToken => nobody_keeps_the_restart_token_once_all_serve;
-    caught_leaving_the_hung: LeavesTheHung => a_hung_broker_is_ended_in_bounded_time;
-    caught_leaving_the_unregistered: LeavesTheUnregistered => an_unregistered_broker_is_ended_in_bounded_time;
-    caught_blaming_zookeeper_for_its_quorum: BlamesZooKeeperForItsQuorum =>
-        zookeeper_is_never_restarted_for_a_quorum_lost_elsewhere;
-    caught_blaming_a_recovering_broker: BlamesARecoveringBroker => recovering_broker_is_never_killed;
-    caught_ending_a_working_broker: EndsAWorkingBroker => a_working_jvm_is_never_ended_for_health;
-    caught_ending_without_a_quorum: EndsWithoutAQuorum => a_broker_is_never_ended_for_health_without_a_quorum;
-    caught_blaming_in_a_stop: BlamesInAStop => nothing_is_ended_for_health_in_a_stop;
-    caught_sweeping_the_living: SweepsTheLiving => supervisor_death_never_stops_a_jvm;
-    caught_forgetting_the_past: ForgetsThePast => never_two_live_runs_of_a_service;
-    caught_mistaking_the_pid: MistakesThePid => adopted_runs_keep_their_pid;
-    caught_never_starting_kafka: NeverStartsKafka => every_node_becomes_ready_once_all_is_well;
 }

@@ -1,539 +1,464 @@
-//! Supervisors with an intentional flaw. Each breaks one promise, and the invariant for that promise must fail.
-//!
-//! A mutant is a layer between the real supervisor and the world. It changes the events or the actions, as a bug would.
+//! Supervisors with an intentional flaw. Each test shows that an invariant can fail: the flaw must break it.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use kafka_node::model::{
-    BrokerOutcome, Moment, Notice, QuorumAnswer, QuorumRole, RegistrationOutcome, Rng, Role, RunId, SessionId,
+    BrokerOutcome, HangKind, NodeState, Notice, QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RunId,
+    ServiceState, SessionId, SignalReason, TokenOutcome,
 };
-use kafka_node::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, NodeView, Policy, Probe, Supervisor};
+use kafka_node::supervisor::{Action, Event, FoundRuns, NodeView, Policy, Probe, RunFact};
 
-use crate::driver::Driver;
-use crate::lane;
+use crate::driver::{CORRECT, Flaw, Memory};
+use crate::{lane, run};
 
-/// What a flaw knows about the supervisor's current state, so that it can act at the right moment.
-#[derive(Debug, Default)]
-pub struct Sight {
-    runs: [Option<RunId>; 2],
-    terminated: [Option<(RunId, Moment)>; 2],
-    pub answered: bool,
-    pub zookeeper_served: bool,
-    /// The supervisor was told to stop.
-    pub stops: bool,
-    pub ask: u64,
-    asks: u64,
+/// The number of schedules within which a flaw must be caught.
+const SEEDS: u64 = 400;
+
+/// The flaw must break this invariant. With some seeds, another invariant may fail sooner.
+fn expect_caught(flaw: Flaw, invariant: &str) {
+    let mut all = Vec::new();
+    let broken = (0..SEEDS).filter_map(|seed| Some(run(seed, Some(flaw)).err()?.invariant));
+    let caught = broken.inspect(|name| all.push(*name)).any(|name| name == invariant);
+    assert!(caught, "`{invariant}` held in {SEEDS} schedules; these failed: {all:?}");
 }
 
-/// A flaw.
-pub trait Flaw: Default {
-    /// Changes the runs that the supervisor finds at its start.
-    fn past(&mut self, past: &FoundRuns) -> FoundRuns {
-        past.clone()
-    }
-
-    /// Changes an event before the supervisor receives it.
-    fn event(&mut self, _sight: &Sight, event: Event) -> Event {
-        event
-    }
-
-    /// Changes an action before the world receives it.
-    fn action(&mut self, _sight: &Sight, action: Action, out: &mut VecDeque<Action>) {
-        out.push_back(action);
-    }
-
-    /// Adds actions after an event.
-    fn after(&mut self, _sight: &Sight, _event: &Event, _out: &mut VecDeque<Action>) {}
-
-    /// Adds actions at a timeout.
-    fn timeout(&mut self, _sight: &Sight, _now: Moment, _out: &mut VecDeque<Action>) {}
-
-    /// Changes the time of the next timeout.
-    fn wake(&self, _sight: &Sight, real: Option<Moment>) -> Option<Moment> {
-        real
-    }
-
-    /// Changes the view.
-    fn view(&self, view: NodeView) -> NodeView {
-        view
-    }
-
-    /// Returns `true` to drop the event.
-    fn deaf(&mut self, _event: &Event) -> bool {
-        false
-    }
+fn terminate(role: Role, run: RunId) -> Vec<Action> {
+    vec![Action::Terminate { role, run }]
 }
 
-/// A supervisor with a flaw.
-pub struct Mutant<F> {
-    real: Supervisor,
-    flaw: F,
-    sight: Sight,
-    out: VecDeque<Action>,
+/// The notice and the signal of a health restart.
+fn restart(role: Role, run: RunId) -> Vec<Action> {
+    let reason = SignalReason::Health(HangKind::Unresponsive { silent: Duration::from_secs(60) });
+    vec![Action::Announce(Notice::Terminates { role, run, reason }), Action::Terminate { role, run }]
 }
 
-impl<F: Flaw> Driver for Mutant<F> {
-    fn new(policy: Policy, past: &FoundRuns, now: Moment, rng: Rng) -> Self {
-        let (mut flaw, mut sight) = (F::default(), Sight::default());
-        for run in past.runs.iter().filter(|run| run.liveness != Liveness::Dead) {
-            sight.runs[lane(run.role)] = Some(run.run);
+fn fence(session: SessionId) -> Vec<Action> {
+    vec![Action::Probe(Probe::Fence { ask: u64::MAX, session })]
+}
+
+// Starts.
+
+#[test]
+fn caught_starting_kafka_before_the_quorum() {
+    let change_event = |_: &mut Memory, event: &mut Event| {
+        if let Event::QuorumMember { outcome, .. } = event {
+            *outcome = QuorumAnswer::Serving(QuorumRole::Follower);
         }
-        let real = Supervisor::new(policy, &flaw.past(past), now, rng);
-        Mutant { real, flaw, sight, out: VecDeque::new() }
-    }
+    };
+    expect_caught(Flaw { change_event, ..CORRECT }, "kafka_never_starts_before_quorum_ready");
+}
 
-    fn handle_event(&mut self, now: Moment, event: Event) {
-        if self.flaw.deaf(&event) {
-            return;
+#[test]
+fn caught_ignoring_the_registration() {
+    let change_event = |memory: &mut Memory, event: &mut Event| {
+        if let (Event::Registration { outcome, .. }, None) = (event, memory.run(Role::Kafka)) {
+            *outcome = RegistrationOutcome::Absent;
         }
-        let heard = self.flaw.event(&self.sight, event.clone());
-        self.real.handle_event(now, heard);
-        self.pull(now);
-        self.sight.hears(&event);
-        self.flaw.after(&self.sight, &event, &mut self.out);
-    }
+    };
+    expect_caught(Flaw { change_event, ..CORRECT }, "kafka_never_starts_against_a_registration_seen_held");
+}
 
-    fn handle_timeout(&mut self, now: Moment) {
-        self.real.handle_timeout(now);
-        self.pull(now);
-        self.flaw.timeout(&self.sight, now, &mut self.out);
-    }
+#[test]
+fn caught_starting_a_second_process() {
+    let after_action = |action: &Action| {
+        let Action::Spawn { role, run } = *action else { return None };
+        Some(Action::Spawn { role, run: run.next() })
+    };
+    expect_caught(Flaw { after_action, ..CORRECT }, "never_two_live_runs_of_a_service");
+}
 
-    fn poll_action(&mut self) -> Option<Action> {
-        if self.out.is_empty() {
-            self.pull(Moment::ZERO);
+#[test]
+fn caught_halving_the_backoff() {
+    let change_action = |_: &mut Memory, action: &mut Action| {
+        if let Action::Announce(Notice::Exited { again_in: Some(backoff), .. }) = action {
+            *backoff /= 2;
         }
-        self.out.pop_front()
-    }
-
-    fn poll_timeout(&self) -> Option<Moment> {
-        self.flaw.wake(&self.sight, self.real.poll_timeout())
-    }
-
-    fn view(&self, now: Moment) -> NodeView {
-        self.flaw.view(self.real.view(now))
-    }
+    };
+    expect_caught(Flaw { change_action, ..CORRECT }, "backoff_follows_its_table");
 }
 
-impl<F: Flaw> Mutant<F> {
-    fn pull(&mut self, now: Moment) {
-        while let Some(action) = self.real.poll_action() {
-            self.sight.sees(now, &action);
-            self.flaw.action(&self.sight, action, &mut self.out);
-        }
-    }
-}
-
-impl Sight {
-    fn sees(&mut self, now: Moment, action: &Action) {
-        match *action {
-            Action::Spawn { role, run } => {
-                self.runs[lane(role)] = Some(run);
-                match role {
-                    Role::Kafka => self.answered = false,
-                    Role::ZooKeeper | Role::Controller => self.zookeeper_served = false,
-                }
-            }
-            Action::Terminate { role, run } => self.terminated[lane(role)] = Some((run, now)),
-            Action::Probe(Probe::Registration { ask }) => {
-                self.ask = ask;
-                self.asks += 1;
-            }
-            _ => {}
-        }
-    }
-
-    fn hears(&mut self, event: &Event) {
-        match event {
-            Event::Exited { role, .. } | Event::SpawnFailed { role, .. } => {
-                self.runs[lane(*role)] = None;
-                self.terminated[lane(*role)] = None;
-            }
-            Event::Stop { .. } => self.stops = true,
-            Event::Broker { outcome: BrokerOutcome::Responds { .. }, .. } => self.answered = true,
-            Event::QuorumMember { outcome: QuorumAnswer::Serving(_), .. } => self.zookeeper_served = true,
-            _ => {}
-        }
-    }
-
-    pub fn run(&self, role: Role) -> Option<RunId> {
-        self.runs[lane(role)]
-    }
-}
-
-/// Reacts to the death of a run only when the exit status is known.
-#[derive(Default)]
-pub struct WaitsForTheEvidence;
-
-impl Flaw for WaitsForTheEvidence {
-    fn deaf(&mut self, event: &Event) -> bool {
-        matches!(event, Event::Died { .. })
-    }
-}
-
-/// Closes the session that was logged last.
-#[derive(Default)]
-pub struct ClosesTheLastSession {
-    last: Option<SessionId>,
-}
-
-impl Flaw for ClosesTheLastSession {
-    fn event(&mut self, _sight: &Sight, event: Event) -> Event {
-        if let Event::Session { session, .. } = event {
-            self.last = Some(session);
-        }
-        event
-    }
-
-    fn action(&mut self, _sight: &Sight, action: Action, out: &mut VecDeque<Action>) {
-        out.push_back(match (action, self.last) {
-            (Action::Probe(Probe::Fence { ask, .. }), Some(session)) => Action::Probe(Probe::Fence { ask, session }),
-            (other, _) => other,
-        });
-    }
-}
-
-/// Treats every logged session as a new registration of the broker.
-#[derive(Default)]
-pub struct GreetsEverySession;
-
-impl Flaw for GreetsEverySession {
-    fn after(&mut self, sight: &Sight, event: &Event, out: &mut VecDeque<Action>) {
-        if let Event::Session { run, session } = event
-            && sight.answered
-        {
-            out.push_back(Action::Announce(Notice::NewSession { run: *run, session: *session }));
-        }
-    }
-}
-
-/// Ignores the recorded fact that a broker was retired but never shut down.
-#[derive(Default)]
-pub struct ForgetsTheRetired;
-
-impl Flaw for ForgetsTheRetired {
-    fn past(&mut self, past: &FoundRuns) -> FoundRuns {
-        let runs = past.runs.iter().cloned();
-        FoundRuns { runs: runs.map(|run| FoundRun { shutdown_announced: false, ..run }).collect() }
-    }
-}
-
-/// Sends SIGKILL two seconds after SIGTERM.
-#[derive(Default)]
-pub struct KillsEarly;
-
-impl KillsEarly {
-    fn due(sight: &Sight, role: Role) -> Option<(RunId, Moment)> {
-        sight.terminated[lane(role)].map(|(run, at)| (run, at + Duration::from_secs(2)))
-    }
-}
-
-impl Flaw for KillsEarly {
-    fn timeout(&mut self, sight: &Sight, now: Moment, out: &mut VecDeque<Action>) {
-        for role in crate::ROLES {
-            if let Some((run, at)) = KillsEarly::due(sight, role)
-                && at <= now
-            {
-                out.push_back(Action::Kill { role, run });
-            }
-        }
-    }
-
-    fn wake(&self, sight: &Sight, real: Option<Moment>) -> Option<Moment> {
-        crate::ROLES.into_iter().filter_map(|role| KillsEarly::due(sight, role)).map(|(_, at)| at).chain(real).min()
-    }
-}
-
-/// Sends SIGTERM as soon as a stop is requested, even during the broker's startup.
-#[derive(Default)]
-pub struct DropsTheDeferral;
-
-impl Flaw for DropsTheDeferral {
-    fn after(&mut self, sight: &Sight, event: &Event, out: &mut VecDeque<Action>) {
-        if let (Event::Stop { .. }, Some(run), false) = (event, sight.run(Role::Kafka), sight.answered) {
-            out.push_back(Action::Terminate { role: Role::Kafka, run });
-        }
-    }
-}
-
-/// Treats any response of ZooKeeper as a quorum.
-#[derive(Default)]
-pub struct SpawnsBeforeQuorum;
-
-impl Flaw for SpawnsBeforeQuorum {
-    fn event(&mut self, _sight: &Sight, event: Event) -> Event {
-        match event {
-            Event::QuorumMember { run, .. } => {
-                Event::QuorumMember { run, outcome: QuorumAnswer::Serving(QuorumRole::Follower) }
-            }
-            other => other,
-        }
-    }
-}
-
-/// Applies messages about old runs to the current run.
-#[derive(Default)]
-pub struct IgnoresRunIds;
-
-impl Flaw for IgnoresRunIds {
-    fn event(&mut self, sight: &Sight, event: Event) -> Event {
-        let present = |role: Role, run: RunId| sight.run(role).unwrap_or(run);
-        match event {
-            Event::QuorumMember { run, outcome } => Event::QuorumMember { run: present(Role::ZooKeeper, run), outcome },
-            Event::Broker { run, outcome } => Event::Broker { run: present(Role::Kafka, run), outcome },
-            Event::InSync { run, outcome } => Event::InSync { run: present(Role::Kafka, run), outcome },
-            other => other,
-        }
-    }
-}
-
-/// Accepts the reply to an earlier request about the registration.
-#[derive(Default)]
-pub struct IgnoresAskNumbers;
-
-impl Flaw for IgnoresAskNumbers {
-    fn event(&mut self, sight: &Sight, event: Event) -> Event {
-        match event {
-            Event::Registration { outcome, .. } => Event::Registration { ask: sight.ask, outcome },
-            other => other,
-        }
-    }
-}
-
-/// Starts the broker although another session holds its registration.
-#[derive(Default)]
-pub struct IgnoresTheRegistration;
-
-impl Flaw for IgnoresTheRegistration {
-    fn event(&mut self, sight: &Sight, event: Event) -> Event {
-        match event {
-            Event::Registration { ask, .. } if sight.run(Role::Kafka).is_none() => {
-                Event::Registration { ask, outcome: RegistrationOutcome::Absent }
-            }
-            other => other,
-        }
-    }
-}
-
-/// Stops both services at the same time.
-#[derive(Default)]
-pub struct StopsZooKeeperFirst;
-
-impl Flaw for StopsZooKeeperFirst {
-    fn after(&mut self, sight: &Sight, event: &Event, out: &mut VecDeque<Action>) {
-        if let (Event::Stop { .. }, Some(run)) = (event, sight.run(Role::ZooKeeper)) {
-            out.push_back(Action::Terminate { role: Role::ZooKeeper, run });
-        }
-    }
-}
-
-/// Does not help a broker that stops without a quorum.
-#[derive(Default)]
-pub struct WaitsForAQuorum;
-
-impl Flaw for WaitsForAQuorum {
-    fn action(&mut self, _sight: &Sight, action: Action, out: &mut VecDeque<Action>) {
-        if !matches!(action, Action::AnswerAsZooKeeper { .. }) {
-            out.push_back(action);
-        }
-    }
-}
-
-/// Restarts a ZooKeeper that lost its quorum.
-#[derive(Default)]
-pub struct RestartsOnQuorumLoss;
-
-impl Flaw for RestartsOnQuorumLoss {
-    fn after(&mut self, sight: &Sight, event: &Event, out: &mut VecDeque<Action>) {
-        if let Event::QuorumMember { run, outcome: QuorumAnswer::NotServing } = event
-            && sight.zookeeper_served
-            && sight.run(Role::ZooKeeper) == Some(*run)
-        {
-            out.push_back(Action::Terminate { role: Role::ZooKeeper, run: *run });
-        }
-    }
-}
-
-/// Stops ZooKeeper when the broker has failed.
-#[derive(Default)]
-pub struct StopsZooKeeperWithKafka;
-
-impl Flaw for StopsZooKeeperWithKafka {
-    fn after(&mut self, sight: &Sight, event: &Event, out: &mut VecDeque<Action>) {
-        if let (Event::Exited { role: Role::Kafka, .. }, Some(run)) = (event, sight.run(Role::ZooKeeper))
-            && sight.terminated[lane(Role::ZooKeeper)].is_none()
-        {
-            out.push_back(Action::Terminate { role: Role::ZooKeeper, run });
-        }
-    }
-}
-
-/// Restarts a broker that does not respond.
-#[derive(Default)]
-pub struct RestartsASilentBroker;
-
-impl Flaw for RestartsASilentBroker {
-    fn after(&mut self, sight: &Sight, event: &Event, out: &mut VecDeque<Action>) {
-        if let Event::Broker { run, outcome: BrokerOutcome::TimedOut { .. } } = event
-            && sight.run(Role::Kafka) == Some(*run)
-        {
-            out.push_back(Action::Terminate { role: Role::Kafka, run: *run });
-        }
-    }
-}
-
-/// Starts a second process of the same service.
-#[derive(Default)]
-pub struct SpawnsTwice;
-
-impl Flaw for SpawnsTwice {
-    fn action(&mut self, _sight: &Sight, action: Action, out: &mut VecDeque<Action>) {
-        if let Action::Spawn { role, run } = action {
-            out.push_back(Action::Spawn { role, run });
-            out.push_back(Action::Spawn { role, run: run.next() });
-        } else {
-            out.push_back(action);
-        }
-    }
-}
-
-/// Sends every probe twice.
-#[derive(Default)]
-pub struct AsksTwice;
-
-impl Flaw for AsksTwice {
-    fn action(&mut self, _sight: &Sight, action: Action, out: &mut VecDeque<Action>) {
-        if let Action::Probe(Probe::Broker { .. }) = action {
-            out.push_back(action.clone());
-        }
-        out.push_back(action);
-    }
-}
-
-/// Halves the restart backoff.
-#[derive(Default)]
-pub struct HalvesPauses;
-
-impl Flaw for HalvesPauses {
-    fn action(&mut self, _sight: &Sight, mut action: Action, out: &mut VecDeque<Action>) {
-        if let Action::Announce(Notice::Exited { again_in: Some(pause), .. }) = &mut action {
-            *pause /= 2;
-        }
-        out.push_back(action);
-    }
-}
-
-/// Leaves a timer set whose time has passed.
-#[derive(Default)]
-pub struct LeavesTimersArmed {
-    armed: Option<Moment>,
-}
-
-impl Flaw for LeavesTimersArmed {
-    fn timeout(&mut self, sight: &Sight, now: Moment, _out: &mut VecDeque<Action>) {
-        if sight.answered {
-            self.armed.get_or_insert(now);
-        }
-    }
-
-    fn wake(&self, _sight: &Sight, real: Option<Moment>) -> Option<Moment> {
-        self.armed.into_iter().chain(real).min()
-    }
-}
-
-/// Wakes up every millisecond.
-#[derive(Default)]
-pub struct NeverRests {
-    last: Moment,
-}
-
-impl Flaw for NeverRests {
-    fn timeout(&mut self, _sight: &Sight, now: Moment, _out: &mut VecDeque<Action>) {
-        self.last = now;
-    }
-
-    fn wake(&self, _sight: &Sight, real: Option<Moment>) -> Option<Moment> {
-        real.map(|at| at.min(self.last + Duration::from_millis(1))).filter(|at| *at > self.last).or(real)
-    }
-}
-
-/// Reports `ready` from the start.
-#[derive(Default)]
-pub struct BoastsReadiness;
-
-impl Flaw for BoastsReadiness {
-    fn action(&mut self, _sight: &Sight, action: Action, out: &mut VecDeque<Action>) {
-        if let Action::Spawn { role: Role::ZooKeeper, .. } = action {
-            out.push_back(Action::Ready);
-        }
-        if action != Action::Ready {
-            out.push_back(action);
-        }
-    }
-
-    fn view(&self, mut view: NodeView) -> NodeView {
-        if view.state != kafka_node::model::NodeState::Stopping {
-            view.ready = true;
-            view.state = kafka_node::model::NodeState::Ready;
-        }
-        view
-    }
-}
-
-/// Gives no reason for waiting.
-#[derive(Default)]
-pub struct WaitsInSilence;
-
-impl Flaw for WaitsInSilence {
-    fn view(&self, mut view: NodeView) -> NodeView {
-        view.waiting_for.clear();
-        view
-    }
-}
-
-/// Finishes while its services are still running.
-#[derive(Default)]
-pub struct FinishesEarly;
-
-impl Flaw for FinishesEarly {
-    fn after(&mut self, _sight: &Sight, event: &Event, out: &mut VecDeque<Action>) {
-        if let Event::Stop { .. } = event {
-            out.push_back(Action::Finish { clean: true });
-        }
-    }
-}
-
-/// Reports every stop as clean.
-#[derive(Default)]
-pub struct CallsEveryStopClean;
-
-impl Flaw for CallsEveryStopClean {
-    fn action(&mut self, _sight: &Sight, action: Action, out: &mut VecDeque<Action>) {
-        out.push_back(match action {
-            Action::Finish { .. } => Action::Finish { clean: true },
-            other => other,
-        });
-    }
-}
-
-/// Never starts the broker.
-#[derive(Default)]
-pub struct NeverStartsKafka;
-
-impl Flaw for NeverStartsKafka {
-    fn action(&mut self, _sight: &Sight, action: Action, out: &mut VecDeque<Action>) {
-        if !matches!(action, Action::Spawn { role: Role::Kafka, .. }) {
-            out.push_back(action);
-        }
-    }
-
-    fn view(&self, mut view: NodeView) -> NodeView {
-        // Show the broker as waiting, so that the view agrees with the books and only the node's readiness is wrong.
+#[test]
+fn caught_never_starting_kafka() {
+    let drop_action = |action: &Action| matches!(action, Action::Spawn { role: Role::Kafka, .. });
+    let change_view = |_: &Memory, view: &mut NodeView| {
+        // Show the broker as waiting, so that only the node's readiness is wrong.
         for service in view.services.iter_mut().filter(|service| service.role == Role::Kafka) {
-            service.run = None;
-            service.state = kafka_node::model::ServiceState::Waiting;
+            (service.run, service.state) = (None, ServiceState::Waiting);
         }
-        view
-    }
+    };
+    expect_caught(Flaw { drop_action, change_view, ..CORRECT }, "every_node_becomes_ready_once_all_is_well");
+}
+
+// Signals and stops.
+
+#[test]
+fn caught_killing_two_seconds_after_sigterm() {
+    let timer = |memory: &Memory| memory.terminated.iter().flatten().map(|it| it.2 + Duration::from_secs(2)).min();
+    let after_timeout = |memory: &mut Memory| {
+        let due = memory.terminated.iter().flatten().filter(|(.., at)| *at + Duration::from_secs(2) <= memory.now);
+        due.map(|&(role, run, _)| Action::Kill { role, run }).collect()
+    };
+    expect_caught(Flaw { timer, after_timeout, ..CORRECT }, "kill_never_before_grace");
+}
+
+#[test]
+fn caught_stopping_a_broker_during_its_startup() {
+    let after_event = |memory: &mut Memory, event: &Event| {
+        let run = memory.run(Role::Kafka).filter(|_| !memory.broker_responded)?;
+        matches!(event, Event::Stop { .. }).then(|| terminate(Role::Kafka, run))
+    };
+    let flaw = Flaw { after_event, ..CORRECT };
+    expect_caught(flaw, "term_never_during_start_or_recovery_unless_second_request_or_no_progress");
+}
+
+#[test]
+fn caught_stopping_zookeeper_first() {
+    let after_event = |memory: &mut Memory, event: &Event| {
+        matches!(event, Event::Stop { .. }).then_some(terminate(Role::ZooKeeper, memory.run(Role::ZooKeeper)?))
+    };
+    expect_caught(Flaw { after_event, ..CORRECT }, "zookeeper_never_stops_before_kafka");
+}
+
+#[test]
+fn caught_waiting_for_a_quorum_to_stop() {
+    let drop_action = |action: &Action| matches!(action, Action::AnswerAsZooKeeper { .. });
+    expect_caught(Flaw { drop_action, ..CORRECT }, "every_stop_ends_without_waiting_for_another_node");
+}
+
+#[test]
+fn caught_restarting_on_quorum_loss() {
+    let after_event = |memory: &mut Memory, event: &Event| {
+        let Event::QuorumMember { run, outcome: QuorumAnswer::NotServing } = *event else { return None };
+        (memory.member_was_ready && memory.is_current(run)).then(|| terminate(Role::ZooKeeper, run))
+    };
+    expect_caught(Flaw { after_event, ..CORRECT }, "zookeeper_is_never_signalled_unless_the_node_stops_or_for_health");
+}
+
+#[test]
+fn caught_stopping_zookeeper_when_kafka_fails() {
+    let after_event = |memory: &mut Memory, event: &Event| {
+        let run = memory.run(Role::ZooKeeper).filter(|_| memory.terminated[lane(Role::ZooKeeper)].is_none())?;
+        matches!(event, Event::Exited { role: Role::Kafka, .. }).then(|| terminate(Role::ZooKeeper, run))
+    };
+    expect_caught(Flaw { after_event, ..CORRECT }, "kafka_failure_never_stops_zookeeper");
+}
+
+#[test]
+fn caught_restarting_a_silent_broker() {
+    let after_event = |memory: &mut Memory, event: &Event| {
+        let Event::Broker { run, outcome: BrokerOutcome::TimedOut { .. } } = *event else { return None };
+        memory.is_current(run).then(|| terminate(Role::Kafka, run))
+    };
+    expect_caught(Flaw { after_event, ..CORRECT }, "kafka_is_never_signalled_unless_the_node_stops_or_for_health");
+}
+
+#[test]
+fn caught_finishing_early() {
+    let after_event = |_: &mut Memory, event: &Event| {
+        matches!(event, Event::Stop { .. }).then(|| vec![Action::Finish { clean: true }])
+    };
+    expect_caught(Flaw { after_event, ..CORRECT }, "finish_only_when_all_down");
+}
+
+#[test]
+fn caught_calling_every_stop_clean() {
+    let change_action = |_: &mut Memory, action: &mut Action| {
+        if let Action::Finish { clean } = action {
+            *clean = true;
+        }
+    };
+    expect_caught(Flaw { change_action, ..CORRECT }, "finish_clean_only_if_no_kill_and_clean_codes");
+}
+
+// Probes, timers and the view.
+
+#[test]
+fn caught_ignoring_run_ids() {
+    let change_event = |memory: &mut Memory, event: &mut Event| match event {
+        Event::QuorumMember { run, .. } => *run = memory.run(Role::ZooKeeper).unwrap_or(*run),
+        Event::Broker { run, .. } | Event::InSync { run, .. } => *run = memory.run(Role::Kafka).unwrap_or(*run),
+        _ => {}
+    };
+    expect_caught(Flaw { change_event, ..CORRECT }, "old_runs_are_ignored");
+}
+
+#[test]
+fn caught_ignoring_request_numbers() {
+    let change_event = |memory: &mut Memory, event: &mut Event| {
+        if let Event::Registration { ask, .. } = event {
+            *ask = memory.ask;
+        }
+    };
+    expect_caught(Flaw { change_event, ..CORRECT }, "old_runs_are_ignored");
+}
+
+#[test]
+fn caught_probing_twice() {
+    let after_action = |action: &Action| matches!(action, Action::Probe(Probe::Broker { .. })).then(|| action.clone());
+    expect_caught(Flaw { after_action, ..CORRECT }, "probes_never_overlap");
+}
+
+#[test]
+fn caught_leaving_an_expired_timer_set() {
+    let timer = |memory: &Memory| memory.broker_responded.then_some(memory.now);
+    expect_caught(Flaw { timer, ..CORRECT }, "timers_belong_to_states");
+}
+
+#[test]
+fn caught_waking_up_every_millisecond() {
+    let timer = |memory: &Memory| Some(memory.now + Duration::from_millis(1));
+    expect_caught(Flaw { timer, ..CORRECT }, "the_loop_is_never_busy");
+}
+
+#[test]
+fn caught_reporting_ready_from_the_start() {
+    let drop_action = |action: &Action| *action == Action::Ready;
+    let after_action =
+        |action: &Action| matches!(action, Action::Spawn { role: Role::ZooKeeper, .. }).then_some(Action::Ready);
+    let change_view = |_: &Memory, view: &mut NodeView| {
+        if view.state != NodeState::Stopping {
+            (view.ready, view.state) = (true, NodeState::Ready);
+        }
+    };
+    expect_caught(Flaw { drop_action, after_action, change_view, ..CORRECT }, "ready_only_when_level_reached");
+}
+
+#[test]
+fn caught_waiting_without_a_reason() {
+    let change_view = |_: &Memory, view: &mut NodeView| view.waiting_for.clear();
+    expect_caught(Flaw { change_view, ..CORRECT }, "every_wait_has_a_reason");
+}
+
+// Sessions.
+
+#[test]
+fn caught_never_fencing() {
+    let drop_action = |action: &Action| matches!(action, Action::Probe(Probe::Fence { .. }));
+    expect_caught(Flaw { drop_action, ..CORRECT }, "a_dead_brokers_registration_goes_within_a_second_in_good_weather");
+}
+
+#[test]
+fn caught_fencing_only_after_the_exit_status() {
+    let drop_event = |event: &Event| matches!(event, Event::Died { .. });
+    expect_caught(Flaw { drop_event, ..CORRECT }, "a_dead_brokers_registration_goes_within_a_second_in_good_weather");
+}
+
+#[test]
+fn caught_closing_the_session_logged_last() {
+    let change_event = |memory: &mut Memory, event: &mut Event| {
+        if let Event::Session { session, .. } = event {
+            memory.session = Some(*session);
+        }
+    };
+    let change_action = |memory: &mut Memory, action: &mut Action| {
+        if let Action::Probe(Probe::Fence { session, .. }) = action {
+            *session = memory.session.unwrap_or(*session);
+        }
+    };
+    let flaw = Flaw { change_event, change_action, ..CORRECT };
+    expect_caught(flaw, "a_living_broker_loses_the_session_of_its_registration");
+}
+
+#[test]
+fn caught_taking_every_session_for_a_registration() {
+    let after_event = |memory: &mut Memory, event: &Event| {
+        let Event::Session { run, session } = *event else { return None };
+        memory.broker_responded.then(|| vec![Action::Announce(Notice::NewSession { run, session })])
+    };
+    expect_caught(Flaw { after_event, ..CORRECT }, "a_broker_is_back_only_with_a_new_registration");
+}
+
+#[test]
+fn caught_fencing_after_one_timeout() {
+    let change_action = |memory: &mut Memory, action: &mut Action| {
+        if let Action::RecordFact { fact: RunFact::Session(session), .. } = action {
+            memory.session = Some(*session);
+        }
+    };
+    let after_event = |memory: &mut Memory, event: &Event| {
+        let Event::Broker { run, outcome: BrokerOutcome::TimedOut { .. } } = *event else { return None };
+        memory.session.filter(|_| memory.is_current(run)).map(fence)
+    };
+    let flaw = Flaw { change_action, after_event, ..CORRECT };
+    expect_caught(flaw, "a_living_broker_loses_its_session_by_the_holder_of_the_token_alone");
+}
+
+#[test]
+fn caught_closing_any_session_that_blocks_a_start() {
+    let after_event = |memory: &mut Memory, event: &Event| {
+        let Event::Registration { outcome: RegistrationOutcome::Held { session, .. }, ask } = *event else {
+            return None;
+        };
+        (memory.run(Role::Kafka).is_none() && ask == memory.ask).then(|| fence(session))
+    };
+    expect_caught(Flaw { after_event, ..CORRECT }, "fence_never_touches_another_session");
+}
+
+#[test]
+fn caught_claiming_every_session() {
+    let change_event = |memory: &mut Memory, event: &mut Event| {
+        if let Event::Registration { outcome: RegistrationOutcome::Held { session, .. }, .. } = event {
+            memory.session = Some(*session);
+        }
+    };
+    let change_action = |memory: &mut Memory, action: &mut Action| {
+        if let Action::RecordFact { fact: RunFact::Session(session), .. } = action {
+            *session = memory.session.unwrap_or(*session);
+        }
+    };
+    expect_caught(Flaw { change_event, change_action, ..CORRECT }, "a_run_is_marked_with_its_own_sessions_only");
+}
+
+// Health restarts.
+
+#[test]
+fn caught_needing_no_token() {
+    let change_event = |_: &mut Memory, event: &mut Event| {
+        if let Event::Token { outcome, .. } = event {
+            *outcome = TokenOutcome::Held;
+        }
+    };
+    let flaw = Flaw { change_event, ..CORRECT };
+    expect_caught(flaw, "a_living_broker_loses_its_session_by_the_holder_of_the_token_alone");
+}
+
+#[test]
+fn caught_releasing_the_token_with_the_signal() {
+    let after_action = |action: &Action| {
+        let Action::Announce(Notice::Terminates { reason, .. } | Notice::Kills { reason, .. }) = action else {
+            return None;
+        };
+        matches!(reason, SignalReason::Health(_)).then_some(Action::ReleaseToken)
+    };
+    expect_caught(Flaw { after_action, ..CORRECT }, "never_two_health_restarts_at_once");
+}
+
+#[test]
+fn caught_keeping_the_token() {
+    let drop_action = |action: &Action| *action == Action::ReleaseToken;
+    expect_caught(Flaw { drop_action, ..CORRECT }, "nobody_keeps_the_restart_token_once_all_serve");
+}
+
+#[test]
+fn caught_ignoring_a_hung_broker() {
+    let drop_action = |action: &Action| {
+        let Action::Probe(Probe::Token { kind, .. }) = action else { return false };
+        !matches!(kind, HangKind::Unregistered { .. })
+    };
+    expect_caught(Flaw { drop_action, ..CORRECT }, "a_hung_broker_is_ended_in_bounded_time");
+}
+
+#[test]
+fn caught_ignoring_an_unregistered_broker() {
+    let drop_action =
+        |action: &Action| matches!(action, Action::Probe(Probe::Token { kind: HangKind::Unregistered { .. }, .. }));
+    expect_caught(Flaw { drop_action, ..CORRECT }, "an_unregistered_broker_is_ended_in_bounded_time");
+}
+
+#[test]
+fn caught_forgetting_an_announced_shutdown() {
+    let start =
+        |_: &mut Policy, found: &mut FoundRuns| found.runs.iter_mut().for_each(|run| run.shutdown_announced = false);
+    expect_caught(Flaw { start, ..CORRECT }, "a_retired_broker_is_restarted_in_bounded_time");
+}
+
+#[test]
+fn caught_taking_a_lost_quorum_for_a_hang() {
+    let after_event = |memory: &mut Memory, event: &Event| {
+        let Event::QuorumMember { run, outcome: QuorumAnswer::NotServing } = *event else { return None };
+        (memory.member_was_ready && memory.is_current(run) && !memory.stop_requested)
+            .then(|| restart(Role::ZooKeeper, run))
+    };
+    expect_caught(Flaw { after_event, ..CORRECT }, "zookeeper_is_never_restarted_for_a_quorum_lost_elsewhere");
+}
+
+#[test]
+fn caught_restarting_a_recovering_broker() {
+    let after_event = |memory: &mut Memory, event: &Event| {
+        let Event::Progress { role: Role::Kafka, run, progress } = *event else { return None };
+        (progress.recovering && memory.is_current(run) && !memory.stop_requested).then(|| restart(Role::Kafka, run))
+    };
+    expect_caught(Flaw { after_event, ..CORRECT }, "recovering_broker_is_never_killed");
+}
+
+#[test]
+fn caught_restarting_a_working_broker() {
+    let after_event = |memory: &mut Memory, event: &Event| {
+        let Event::Broker { run, outcome: BrokerOutcome::Responds { .. } } = *event else { return None };
+        memory.count += u32::from(memory.is_current(run) && !memory.stop_requested);
+        (memory.count == 8).then(|| restart(Role::Kafka, run))
+    };
+    expect_caught(Flaw { after_event, ..CORRECT }, "a_working_jvm_is_never_ended_for_health");
+}
+
+#[test]
+fn caught_restarting_a_broker_without_a_quorum() {
+    let after_event = |memory: &mut Memory, event: &Event| {
+        // Since when this node's own server is not ready, and how many probes in a row found no other ready member.
+        let Memory { since, count, now, .. } = memory;
+        match event {
+            Event::QuorumMember { outcome: QuorumAnswer::Serving(_), .. } => (*since, *count) = (None, 0),
+            Event::QuorumMember { outcome: QuorumAnswer::NotServing, .. } => *since = since.or(Some(*now)),
+            Event::Ensemble { view } => {
+                let any = view.peers.iter().any(|peer| matches!(peer.answer, QuorumAnswer::Serving(_)));
+                *count = if any { 0 } else { *count + 1 };
+            }
+            _ => {}
+        }
+        let lost =
+            matches!(event, Event::Ensemble { .. }) && *count > 3 && now.since((*since)?) > Duration::from_secs(25);
+        let run = memory.run(Role::Kafka)?;
+        (lost && memory.broker_responded && !memory.stop_requested).then(|| restart(Role::Kafka, run))
+    };
+    expect_caught(Flaw { after_event, ..CORRECT }, "a_broker_is_never_ended_for_health_without_a_quorum");
+}
+
+#[test]
+fn caught_restarting_in_a_stop() {
+    let after_event = |memory: &mut Memory, event: &Event| {
+        matches!(event, Event::Stop { .. }).then_some(restart(Role::ZooKeeper, memory.run(Role::ZooKeeper)?))
+    };
+    expect_caught(Flaw { after_event, ..CORRECT }, "nothing_is_ended_for_health_in_a_stop");
+}
+
+// The run record and adopted runs.
+
+#[test]
+fn caught_forgetting_a_run_at_its_start() {
+    let after_event = |_: &mut Memory, event: &Event| {
+        let Event::Spawned { role, run, .. } = *event else { return None };
+        Some(vec![Action::ForgetRun { role, run }])
+    };
+    expect_caught(Flaw { after_event, ..CORRECT }, "a_living_run_is_never_struck_from_the_record");
+}
+
+#[test]
+fn caught_killing_adopted_runs() {
+    let after_timeout =
+        |memory: &mut Memory| memory.adopted.drain(..).map(|(role, run, _)| Action::Kill { role, run }).collect();
+    expect_caught(Flaw { after_timeout, ..CORRECT }, "supervisor_death_never_stops_a_jvm");
+}
+
+#[test]
+fn caught_adopting_nothing() {
+    let start = |_: &mut Policy, found: &mut FoundRuns| found.runs.clear();
+    let change_view = |memory: &Memory, view: &mut NodeView| {
+        // Show the ignored runs, so that the view is correct until the supervisor starts a second process.
+        for &(role, run, pid) in &memory.adopted {
+            for service in view.services.iter_mut().filter(|service| service.role == role) {
+                (service.run, service.pid, service.state) = (Some(run), Some(pid), ServiceState::Starting);
+            }
+        }
+    };
+    expect_caught(Flaw { start, change_view, ..CORRECT }, "never_two_live_runs_of_a_service");
+}
+
+#[test]
+fn caught_showing_a_wrong_pid() {
+    let change_view = |memory: &Memory, view: &mut NodeView| {
+        for service in view.services.iter_mut().filter(|_| !memory.adopted.is_empty()) {
+            service.pid = service.pid.map(|pid| pid + 1);
+        }
+    };
+    expect_caught(Flaw { change_view, ..CORRECT }, "adopted_runs_keep_their_pid");
 }

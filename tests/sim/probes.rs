@@ -4,7 +4,6 @@ use kafka_node::model::{QuorumRole, Role, RunId};
 use kafka_node::supervisor::Probe;
 
 use crate::clock::{MS, SEC, Time};
-use crate::driver::Driver;
 use crate::ensemble::{MOST, bit};
 use crate::jvm::{Jvm, Phase};
 use crate::lane;
@@ -15,7 +14,7 @@ use crate::world::{What, World};
 /// The time limit of a probe.
 const PROBE_TIMEOUT: Time = 4 * SEC;
 
-impl<D: Driver> World<D> {
+impl World {
     /// Executes a probe and sends the reply.
     pub fn probe(&mut self, node: usize, probe: Probe) {
         let now = self.now;
@@ -125,7 +124,7 @@ impl<D: Driver> World<D> {
     /// Sends a reply, which may be lost, delayed or duplicated.
     pub fn answer(&mut self, node: usize, delay: Time, message: Message) {
         let weather = self.weather;
-        let roll = |world: &mut World<D>, percent: u64| percent > 0 && world.rng.chance(percent);
+        let roll = |world: &mut World, percent: u64| percent > 0 && world.rng.chance(percent);
         if roll(self, weather.lost) {
             self.nodes[node].robbed = self.now;
             return;

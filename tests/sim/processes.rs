@@ -4,7 +4,6 @@ use kafka_node::model::{ExitStatus, Role, RunId};
 use kafka_node::supervisor::Probe;
 
 use crate::clock::{MIN, MS, SEC, Time};
-use crate::driver::Driver;
 use crate::ensemble::{Consequences, Owner, Registration, bit};
 use crate::invariants::{Broken, hold};
 use crate::jvm::{Hang, Jvm, Phase, Speech, Stuck};
@@ -22,7 +21,7 @@ const REGISTERS_AGAIN: Time = 2 * SEC;
 const JVM_TERMINATED: ExitStatus = ExitStatus::Code(143);
 const SIGKILL: i32 = 9;
 
-impl<D: Driver> World<D> {
+impl World {
     /// Starts a process, unless a fault prevents that.
     pub fn spawn(&mut self, node: usize, role: Role, run: RunId) {
         let (until, temporary) = self.nodes[node].no_spawn;

@@ -9,7 +9,6 @@ use kafka_node::model::{Role, ServiceState};
 use kafka_node::supervisor::NodeView;
 
 use crate::clock::{MIN, MS, SEC, Time};
-use crate::driver::Driver;
 use crate::ensemble::{Owner, bit};
 use crate::lane;
 use crate::message::{Fenced, Message, Taking};
@@ -54,7 +53,7 @@ pub struct Restarting {
     pub since: Time,
 }
 
-impl<D: Driver> World<D> {
+impl World {
     /// Returns `true` if kafka-node's own session is connected.
     pub fn session_is_up(&self, node: usize) -> bool {
         self.ensemble.connected(node) && self.now >= self.nodes[node].no_session

@@ -3,7 +3,6 @@
 use kafka_node::model::{ExitStatus, ReadinessLevel, Role};
 
 use crate::clock::{MIN, SEC, Time};
-use crate::driver::Driver;
 use crate::ensemble::MOST;
 use crate::invariants::{Broken, hold};
 use crate::jvm::{Hang, Phase};
@@ -34,7 +33,7 @@ const READY_WITHIN: Time = 20 * MIN;
 /// By this time after the last fault, the last delayed reply has arrived.
 pub const LAST_LATE_ANSWER: Time = 65 * SEC;
 
-impl<D: Driver> World<D> {
+impl World {
     /// Causes a fault, unless the time of faults is over.
     pub fn strike(&mut self, fault: Fault) -> Result<(), Broken> {
         if self.stage != Stage::Weather {

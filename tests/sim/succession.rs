@@ -20,7 +20,7 @@ use crate::world::{Alive, What, World};
 /// The maximum time from an unclean exit of a broker with a known session to the removal of its registration.
 const FENCED_WITHIN: Time = SEC;
 
-impl<D: Driver> World<D> {
+impl World {
     /// Starts a supervisor of the node.
     pub fn begin(&mut self, node: usize) -> Result<(), Broken> {
         if self.nodes[node].alive.is_some() || self.stage == Stage::Stopping {
@@ -30,7 +30,7 @@ impl<D: Driver> World<D> {
         let policy = self.policy(node);
         let past = self.nodes[node].record.past(&self.nodes[node].jvms, self.now);
         let rng = Rng::new(self.rng.next_u64());
-        let supervisor = D::new(policy.clone(), &past, self.local(node), rng);
+        let supervisor = Driver::new(self.flaw, policy.clone(), past.clone(), self.local(node), rng);
         let book = Book::new(&policy, &past, self.now);
         self.nodes[node].alive = Some(Alive { supervisor, policy, book, wake: None, handled: 0, since: self.now });
         self.say(node, || format!("a supervisor begins; it is told of {:?}", past.runs));

@@ -11,7 +11,7 @@ use kafka_node::supervisor::{Action, NodeView, Policy, Probe, RunFact};
 
 use crate::book::{Book, world_time};
 use crate::clock::{MIN, SEC, Time, long};
-use crate::driver::Driver;
+use crate::driver::{Driver, Flaw};
 use crate::ensemble::{Ensemble, Mask, bit};
 use crate::invariants::{self, Broken, Serves, Truth, hold};
 use crate::jvm::{Jvm, Phase, Stuck};
@@ -28,7 +28,7 @@ const VIEW_EVERY: u64 = 48;
 pub const TRACE_KEPT: usize = 70;
 
 /// The totals of a run.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Counts {
     /// Calls of `handle_event` and `handle_timeout`.
     pub events: u64,
@@ -126,8 +126,8 @@ impl Ord for Entry {
 }
 
 /// A running supervisor and the records about it.
-pub struct Alive<D> {
-    pub supervisor: D,
+pub struct Alive {
+    pub supervisor: Driver,
     pub policy: Policy,
     pub book: Book,
     /// The time of its next timeout, in world time.
@@ -138,9 +138,9 @@ pub struct Alive<D> {
 }
 
 /// A machine.
-pub struct Node<D> {
+pub struct Node {
     pub plan: NodePlan,
-    pub alive: Option<Alive<D>>,
+    pub alive: Option<Alive>,
     /// The machine is powered on.
     pub powered: bool,
     /// The number of the current supervisor, or of the next one if none is running.
@@ -184,12 +184,14 @@ pub struct Node<D> {
 }
 
 /// The whole simulated cluster.
-pub struct World<D> {
+pub struct World {
     pub now: Time,
     pub rng: Rng,
     pub schedule: Schedule,
+    /// The flaw of every supervisor.
+    pub flaw: Option<Flaw>,
     pub weather: Weather,
-    pub nodes: Vec<Node<D>>,
+    pub nodes: Vec<Node>,
     pub ensemble: Ensemble,
     /// The restart token of the cluster.
     pub token: Option<TokenZnode>,
@@ -207,18 +209,15 @@ pub struct World<D> {
     batch: Vec<Action>,
 }
 
-impl<D: Driver> World<D> {
-    pub fn new(seed: u64, tracing: Trace) -> World<D> {
+impl World {
+    pub fn new(seed: u64, flaw: Option<Flaw>, tracing: Trace) -> World {
         let mut rng = Rng::new(seed);
         let schedule = Schedule::new(&mut rng);
-        World::of(schedule, rng, tracing)
-    }
 
-    /// Creates a world for a given schedule.
-    pub fn of(schedule: Schedule, rng: Rng, tracing: Trace) -> World<D> {
-        let nodes: Vec<Node<D>> = schedule.nodes.iter().map(|plan| Node::new(*plan)).collect();
+        let nodes: Vec<Node> = schedule.nodes.iter().map(|plan| Node::new(*plan)).collect();
         let mut world = World {
             now: 0,
+            flaw,
             rng,
             weather: schedule.weather,
             ensemble: Ensemble::new(nodes.len(), schedule.members(), schedule.quorum),
@@ -615,7 +614,7 @@ impl<D: Driver> World<D> {
         Ok(())
     }
 
-    pub fn view(&self, node: usize) -> Option<(NodeView, &Alive<D>)> {
+    pub fn view(&self, node: usize) -> Option<(NodeView, &Alive)> {
         let alive = self.nodes[node].alive.as_ref()?;
         Some((alive.supervisor.view(self.local(node)), alive))
     }
@@ -709,8 +708,8 @@ impl<D: Driver> World<D> {
     }
 }
 
-impl<D> Node<D> {
-    fn new(plan: NodePlan) -> Node<D> {
+impl Node {
+    fn new(plan: NodePlan) -> Node {
         Node {
             plan,
             alive: None,
