@@ -5,14 +5,14 @@
 use std::time::Duration;
 
 use kafka_node::model::{
-    ExitCause, ExitStatus, HangKind, Moment, Notice, Progress, ReadinessLevel, Role, Roles, RunId, SignalReason,
+    BrokerOutcome, ExitCause, ExitStatus, HangKind, Moment, Notice, PreflightOutcome, Progress, QuorumAnswer,
+    ReadinessLevel, RegistrationOutcome, Role, Roles, RunId, SignalReason,
 };
-use kafka_node::supervisor::{FoundRuns, Liveness, Policy, Probe, policy};
+use kafka_node::supervisor::{Event, FoundRuns, Liveness, Policy, Probe, policy};
 
 use crate::clock::{MS, SEC, Time, short};
 use crate::health::HANG_AFTER;
 use crate::lane;
-use crate::message::{Listener, Message, Seen, Srvr};
 
 /// One run of a service, from the start command to the exit.
 #[derive(Clone, Debug)]
@@ -56,8 +56,8 @@ pub struct LaneBook {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RegistrationBook {
     pub ask: u64,
-    /// The last known state; `None` if nothing was read since the broker's last run ended.
-    pub read: Option<Seen>,
+    /// The registration was read since the broker's last run ended.
+    pub read: bool,
     /// When the registration was last read. The end of the broker's last run and the start of the supervisor count too.
     pub read_at: Time,
     /// The last successful read returned `Held`.
@@ -87,7 +87,7 @@ pub struct Book {
     pub ready_said: u32,
     pub stopping_said: u32,
     /// The last response of the current ZooKeeper run. A missing response does not change it.
-    pub zookeeper: Option<Srvr>,
+    pub zookeeper: Option<QuorumAnswer>,
     /// When that run last reported that it was ready.
     pub zookeeper_served: Time,
     /// At the last check, another quorum member was ready.
@@ -137,23 +137,22 @@ fn unasked() -> ! {
     unreachable!("a question about the cluster that nobody here asks")
 }
 
-fn answered_kind(message: &Message) -> Option<(usize, u64)> {
-    Some(match *message {
-        Message::Preflight { role: Role::ZooKeeper | Role::Controller, .. } => (0, 0),
-        Message::Preflight { role: Role::Kafka, .. } => (1, 0),
-        Message::ZooKeeper { run, .. } => (2, run.0),
-        Message::Ensemble { .. } => (3, 0),
-        Message::Registration { ask, .. } => (4, ask),
-        Message::Broker { run, .. } => (5, run.0),
-        Message::InSync { run, .. } => (6, run.0),
-        Message::Progress { role: Role::ZooKeeper | Role::Controller, run, .. } => (7, run.0),
-        Message::Progress { role: Role::Kafka, run, .. } => (8, run.0),
-        Message::Fence { ask, .. } => (9, ask),
-        Message::Token { ask, .. } => (10, ask),
-        Message::SharedState { ask, .. } => (11, ask),
-        Message::Gate { ask, .. } => (12, ask),
-        Message::Session { .. } | Message::Died { .. } => return None,
-        Message::Spawned { .. } | Message::SpawnFailed { .. } | Message::Exited { .. } | Message::Stop => return None,
+fn answered_kind(event: &Event) -> Option<(usize, u64)> {
+    Some(match *event {
+        Event::Preflight { role: Role::ZooKeeper | Role::Controller, .. } => (0, 0),
+        Event::Preflight { role: Role::Kafka, .. } => (1, 0),
+        Event::QuorumMember { run, .. } => (2, run.0),
+        Event::Ensemble { .. } => (3, 0),
+        Event::Registration { ask, .. } => (4, ask),
+        Event::Broker { run, .. } => (5, run.0),
+        Event::InSync { run, .. } => (6, run.0),
+        Event::Progress { role: Role::ZooKeeper | Role::Controller, run, .. } => (7, run.0),
+        Event::Progress { role: Role::Kafka, run, .. } => (8, run.0),
+        Event::Fence { ask, .. } => (9, ask),
+        Event::Token { ask, .. } => (10, ask),
+        Event::SharedState { ask, .. } => (11, ask),
+        Event::Gate { ask, .. } => (12, ask),
+        _ => return None,
     })
 }
 
@@ -198,7 +197,7 @@ impl Book {
             zookeeper_served: 0,
             peers_serve: false,
             peers_serve_since: None,
-            registration: RegistrationBook { ask: 0, read: None, read_at: now, held: false },
+            registration: RegistrationBook { ask: 0, read: false, read_at: now, held: false },
             started_unread: false,
             awaited: [None; KINDS],
             asked: [(now, 0); KINDS],
@@ -227,41 +226,50 @@ impl Book {
     }
 
     /// Returns `true` for a message that must not change anything: about an ended run, or a reply to an earlier request.
-    pub fn is_old(&self, message: &Message) -> bool {
-        if let Message::Registration { ask, .. } = message {
-            return *ask != self.registration.ask;
-        }
-        message.run().is_some_and(|(role, run)| self.life_of(role, run).is_none())
+    pub fn is_old(&self, event: &Event) -> bool {
+        let (role, run) = match *event {
+            Event::Registration { ask, .. } => return ask != self.registration.ask,
+            Event::Spawned { role, run, .. }
+            | Event::SpawnFailed { role, run, .. }
+            | Event::Died { role, run }
+            | Event::Exited { role, run, .. }
+            | Event::Progress { role, run, .. } => (role, run),
+            Event::QuorumMember { run, .. } => (Role::ZooKeeper, run),
+            Event::Broker { run, .. } | Event::InSync { run, .. } | Event::Session { run, .. } => (Role::Kafka, run),
+            _ => return false,
+        };
+        self.life_of(role, run).is_none()
     }
 
     /// Records a message just before the supervisor receives it.
-    pub fn hears(&mut self, now: Time, message: &Message) {
-        if let Some((kind, key)) = answered_kind(message)
+    pub fn hears(&mut self, now: Time, event: &Event) {
+        if let Some((kind, key)) = answered_kind(event)
             && self.awaited[kind].is_some_and(|(awaited, _)| awaited == key)
         {
             self.awaited[kind] = None;
         }
-        if matches!(message, Message::Stop) {
+        if matches!(event, Event::Stop { .. }) {
             self.stops += 1;
             if self.stops == 1 {
                 self.stop_at = now;
             }
             return;
         }
-        if self.is_old(message) {
+        if self.is_old(event) {
             return;
         }
-        match *message {
-            Message::Spawned { role, .. } => {
+        match *event {
+            Event::Spawned { role, .. } => {
                 if let Some(life) = &mut self.lane_mut(role).life {
                     life.spawned = Some(now);
                 }
             }
-            Message::SpawnFailed { role, .. } => {
+            Event::SpawnFailed { role, .. } => {
                 self.unclean_end |= self.stops > 0 && !self.kafka_needs(role);
                 self.ends(now, role);
             }
-            Message::Exited { role, status, said, .. } => {
+            Event::Exited { role, status, ref evidence, .. } => {
+                let said = evidence.said_stopped;
                 let asked = self.life(role).is_some_and(|life| life.terminated.is_some() && life.health.is_none());
                 // The exit status of an adopted run is unknown. A ZooKeeper server cannot stop uncleanly, and a broker logs when its shutdown is
                 // complete.
@@ -280,53 +288,50 @@ impl Book {
                 self.unclean_end |= self.stops > 0 && !self.kafka_needs(role) && !(asked && clean);
                 self.ends(now, role);
             }
-            Message::Preflight { role, held } => self.lane_mut(role).clear = (!held).then_some(now),
-            Message::ZooKeeper { answer, .. } => {
-                let answered = matches!(answer, Srvr::Serving(_) | Srvr::NotServing);
+            Event::Preflight { role, ref outcome } => {
+                self.lane_mut(role).clear = (*outcome == PreflightOutcome::Passed).then_some(now)
+            }
+            Event::QuorumMember { ref outcome, .. } => {
+                let answered = matches!(outcome, QuorumAnswer::Serving(_) | QuorumAnswer::NotServing);
                 if answered {
-                    self.zookeeper = Some(answer);
+                    self.zookeeper = Some(outcome.clone());
                 }
                 if let Some(life) = &mut self.lane_mut(Role::ZooKeeper).life {
                     life.unanswered = !answered;
                 }
-                if matches!(answer, Srvr::Serving(_)) {
+                if matches!(outcome, QuorumAnswer::Serving(_)) {
                     self.zookeeper_served = now;
                     self.peers_serve_since = None;
                 }
             }
-            Message::Ensemble { answers, .. } => {
-                self.peers_serve = answers.iter().any(|answer| matches!(answer, Srvr::Serving(_)));
+            Event::Ensemble { ref view } => {
+                self.peers_serve = view.peers.iter().any(|peer| matches!(peer.answer, QuorumAnswer::Serving(_)));
                 if self.peers_serve {
                     self.peers_serve_since.get_or_insert(now);
                 }
             }
-            Message::Session { .. } => {
+            Event::Session { .. } => {
                 if let Some(life) = &mut self.lane_mut(Role::Kafka).life {
                     life.speaks = true;
                 }
             }
-            Message::Fence { .. } | Message::Token { .. } | Message::SharedState { .. } => {}
-            Message::Gate { .. } | Message::Died { .. } => {}
-            Message::Registration { seen, .. } => match seen {
-                Seen::Absent | Seen::Held(_) => {
-                    self.registration.read = Some(seen);
-                    self.registration.read_at = now;
-                    self.registration.held = seen != Seen::Absent;
-                }
-                Seen::Unreadable => {}
-            },
-            Message::Broker { answer, .. } => {
+            Event::Registration { outcome: RegistrationOutcome::Unreadable(_), .. } => {}
+            Event::Registration { ask, ref outcome } => {
+                let held = *outcome != RegistrationOutcome::Absent;
+                self.registration = RegistrationBook { ask, read: true, read_at: now, held };
+            }
+            Event::Broker { ref outcome, .. } => {
                 if let Some(life) = &mut self.lane_mut(Role::Kafka).life {
-                    life.unanswered = !matches!(answer, Listener::Answers { .. });
+                    life.unanswered = !matches!(outcome, BrokerOutcome::Responds { .. });
                     life.answered |= !life.unanswered;
                 }
             }
-            Message::Progress { role, progress, .. } => {
+            Event::Progress { role, progress, .. } => {
                 if let Some(life) = &mut self.lane_mut(role).life {
                     life.look(now, progress);
                 }
             }
-            Message::InSync { .. } | Message::Stop => {}
+            _ => {}
         }
     }
 
@@ -346,7 +351,8 @@ impl Book {
             life.terminated.is_some_and(|at| now - at >= short(policy::STOP_QUORUMLESS)) && life.health.is_none()
         };
         // A server counts as ready until it has been silent for `hang_after`.
-        let serves = matches!(self.zookeeper, Some(Srvr::Serving(_))) && now - self.zookeeper_served < HANG_AFTER;
+        let serves =
+            matches!(self.zookeeper, Some(QuorumAnswer::Serving(_))) && now - self.zookeeper_served < HANG_AFTER;
         self.life(Role::Kafka).is_some_and(patient) && !serves && !self.peers_serve
     }
 
@@ -358,7 +364,7 @@ impl Book {
         match role {
             Role::ZooKeeper | Role::Controller => self.zookeeper = None,
             Role::Kafka => {
-                self.registration.read = None;
+                self.registration.read = false;
                 self.registration.read_at = now;
             }
         }

@@ -46,7 +46,7 @@ impl World {
     pub fn check_health_end(&self, node: usize, role: Role, run: RunId, kind: HangKind) -> Result<(), Broken> {
         let Some(alive) = &self.nodes[node].alive else { return Ok(()) };
         let (book, now) = (&alive.book, self.now);
-        let jvm = self.nodes[node].jvms[lane(role)].as_ref().filter(|jvm| jvm.run == run);
+        let jvm = self.jvm(node, role).filter(|jvm| jvm.run == run);
         if jvm.is_none_or(|jvm| matches!(jvm.phase, Phase::Doomed(_))) {
             return Ok(()); // it is already dead, or still exiting after a signal from a previous supervisor
         }

@@ -3,7 +3,7 @@
 //!
 //! Statements about ZooKeeper also apply to controllers. Invariants that apply only to one of the two say so.
 
-use kafka_node::model::{HangKind, NodeState, ReadinessLevel, Role, RunId, ServiceState};
+use kafka_node::model::{HangKind, NodeState, QuorumAnswer, ReadinessLevel, Role, RunId, ServiceState};
 use kafka_node::supervisor::{Action, NodeView, PROBE_LIMIT, ServiceView, policy};
 
 use crate::book::{Book, Pause};
@@ -11,7 +11,6 @@ use crate::clock::{SEC, Time, short};
 use crate::ensemble::Owner;
 use crate::health::{HANG_AFTER, SLOW_AFTER, Use};
 use crate::jvm::Hang;
-use crate::message::Srvr;
 use crate::requests::{Restarting, TokenZnode};
 
 /// `Ok` if the invariant holds, else what was found.
@@ -68,7 +67,8 @@ const BELIEVED: Time = 30 * SEC;
 
 /// `woke`: the end of the time for which the supervisor was frozen. What happened during that time does not invalidate what it knew before.
 pub fn kafka_never_starts_before_quorum_ready(book: &Book, woke: Time, now: Time) -> Verdict {
-    let own = matches!(book.zookeeper, Some(Srvr::Serving(_))) && now - book.zookeeper_served.max(woke) <= BELIEVED;
+    let own =
+        matches!(book.zookeeper, Some(QuorumAnswer::Serving(_))) && now - book.zookeeper_served.max(woke) <= BELIEVED;
     let patience = short(policy::LOCAL_QUORUM_PATIENCE);
     let theirs = match book.roles.member() {
         false => book.peers_serve,
@@ -92,9 +92,7 @@ pub fn kafka_never_starts_against_a_registration_seen_held(book: &Book, now: Tim
 }
 
 pub fn kafka_never_starts_before_its_registration_was_read(book: &Book, now: Time) -> Verdict {
-    require(book.registration.read.is_some() || unread_for_long(book, now), || {
-        format!("{:?}, now {now}", book.registration)
-    })
+    require(book.registration.read || unread_for_long(book, now), || format!("{:?}, now {now}", book.registration))
 }
 
 pub fn a_broker_never_meets_its_own_stale_registration(started_unread: bool, session: i64) -> Verdict {

@@ -55,7 +55,6 @@ mod ensemble;
 mod health;
 mod invariants;
 mod jvm;
-mod message;
 mod mutants;
 mod probes;
 mod processes;
@@ -68,7 +67,7 @@ mod world;
 
 use std::time::Instant;
 
-use kafka_node::model::{Rng, Role};
+use kafka_node::model::{NodeName, Rng, Role};
 
 use crate::driver::Flaw;
 use crate::invariants::Broken;
@@ -81,6 +80,10 @@ const ROLES: [Role; 2] = [Role::ZooKeeper, Role::Kafka];
 /// The index of a service on its node. A node has at most one quorum member, of either kind, and one broker.
 fn lane(role: Role) -> usize {
     usize::from(role == Role::Kafka)
+}
+
+fn name(node: usize) -> NodeName {
+    NodeName::new(["node1", "node2", "node3", "node4", "node5"][node])
 }
 
 /// The number of schedules in an ordinary test run; CI runs 10,000 in the `fast` profile.

@@ -1,61 +1,78 @@
 //! The probes: what they find in the world, and how their replies reach the supervisor.
 
-use kafka_node::model::{QuorumRole, Role, RunId};
-use kafka_node::supervisor::Probe;
+use kafka_node::model::{
+    BrokerOutcome, EnsembleView, GateMessage, GateOutcome, InSyncOutcome, LockSeen, Partitions, PeerView,
+    PreflightOutcome, QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RollTask, RunId, SessionId, SharedOutcome,
+    SharedState, WaitReason,
+};
+use kafka_node::supervisor::{Event, Probe};
 
 use crate::clock::{MS, SEC, Time};
-use crate::ensemble::{MOST, bit};
+use crate::ensemble::bit;
 use crate::jvm::{Jvm, Phase};
-use crate::lane;
-use crate::message::{Listener, Message, Seen, Srvr};
 use crate::schedule::between;
 use crate::world::{What, World};
+use crate::{lane, name};
 
 /// The time limit of a probe.
 const PROBE_TIMEOUT: Time = 4 * SEC;
+/// The error of a request that failed.
+pub const NO_SESSION: &str = "no session";
 
 impl World {
     /// Executes a probe and sends the reply.
     pub fn probe(&mut self, node: usize, probe: Probe) {
         let now = self.now;
-        let (quickest, slowest) = (MS, 8 * MS);
-        let message = match probe {
+        let event = match probe {
             Probe::Fence { ask, session } => return self.ask_fence(node, ask, session.0),
             Probe::Token { ask, .. } => return self.ask_token(node, ask),
-            Probe::Preflight { role } => Message::Preflight { role, held: now < self.nodes[node].preflight_held },
+            Probe::Preflight { role } if now < self.nodes[node].preflight_held => {
+                let reason = WaitReason::PortHeld { port: 2181, holder: String::from("nc") };
+                Event::Preflight { role, outcome: PreflightOutcome::Blocked(vec![reason]) }
+            }
+            Probe::Preflight { role } => Event::Preflight { role, outcome: PreflightOutcome::Passed },
             Probe::QuorumMember { run, .. } => {
                 if self.waits_for_answer(node, Role::ZooKeeper, run) {
                     return;
                 }
-                let ours = self.nodes[node].jvms[lane(Role::ZooKeeper)].as_ref().is_some_and(|jvm| jvm.run == run);
-                Message::ZooKeeper { run, answer: if ours { self.srvr(node) } else { Srvr::Refused } }
+                let ours = self.jvm(node, Role::ZooKeeper).is_some_and(|jvm| jvm.run == run);
+                Event::QuorumMember { run, outcome: if ours { self.srvr(node) } else { QuorumAnswer::Refused } }
             }
-            Probe::Ensemble => Message::Ensemble { answers: self.ensemble_view(node) },
-            Probe::Registration { ask } => Message::Registration { ask, seen: self.registration(node) },
+            Probe::Ensemble => Event::Ensemble { view: self.ensemble_view(node) },
+            Probe::Registration { ask } => Event::Registration { ask, outcome: self.registration(node) },
             Probe::Machines => return, // tests/council tests unreachable machines
             Probe::Broker { run } => {
                 if self.waits_for_answer(node, Role::Kafka, run) {
                     return;
                 }
-                let jvm = self.nodes[node].jvms[lane(Role::Kafka)].as_ref().filter(|jvm| jvm.run == run);
-                let answer = match jvm {
-                    None => Listener::Refused,
-                    Some(jvm) if jvm.is_silent(now) => Listener::TimedOut,
-                    Some(jvm) if matches!(jvm.phase, Phase::Serves | Phase::Stops) => Listener::Answers {
+                let jvm = self.broker(node).filter(|jvm| jvm.run == run);
+                let outcome = match jvm {
+                    None => BrokerOutcome::Refused,
+                    Some(jvm) if jvm.is_silent(now) => BrokerOutcome::TimedOut { accepts: true },
+                    Some(jvm) if matches!(jvm.phase, Phase::Serves | Phase::Stops) => BrokerOutcome::Responds {
                         lists_itself: self.ensemble.registrations[node].is_some() || self.is_unaware(node),
+                        controller: None,
                     },
-                    Some(_) => Listener::Refused,
+                    Some(_) => BrokerOutcome::Refused,
                 };
-                Message::Broker { run, answer }
+                Event::Broker { run, outcome }
             }
-            Probe::InSync { run } => {
-                let jvm = self.nodes[node].jvms[lane(Role::Kafka)].as_ref();
-                let serves = jvm.filter(|jvm| jvm.run == run && jvm.phase == Phase::Serves && !jvm.is_silent(now));
-                let behind = |jvm: &Jvm| if now >= jvm.in_sync && jvm.retired.is_none() { 0 } else { 3 };
-                Message::InSync { run, behind: serves.map(behind) }
+            Probe::InSync { run } => Event::InSync { run, outcome: self.in_sync(node, run) },
+            Probe::SharedState { ask, .. } if self.shares(node) => {
+                let (lock, roll) = (LockSeen::Free, RollTask::Rest);
+                let shared = SharedState { lock, roll, cluster_stop: None, witnesses: Vec::new(), upgrade: None };
+                Event::SharedState { ask, outcome: SharedOutcome::Seen(shared) }
             }
-            Probe::SharedState { ask, .. } => Message::SharedState { ask, readable: self.shares(node) },
-            Probe::Gate { ask, .. } => Message::Gate { ask, allowed: self.weather.lost == 0 || self.rng.chance(70) },
+            Probe::SharedState { ask, .. } => {
+                Event::SharedState { ask, outcome: SharedOutcome::Unread(NO_SESSION.into()) }
+            }
+            Probe::Gate { ask, .. } if self.weather.lost == 0 || self.rng.chance(70) => {
+                Event::Gate { ask, outcome: GateOutcome::Allowed(Vec::new()) }
+            }
+            Probe::Gate { ask, .. } => {
+                let denial = GateMessage { code: "offline".into(), text: "a partition has no leader".into() };
+                Event::Gate { ask, outcome: GateOutcome::Denied(vec![denial]) }
+            }
             Probe::Lock { .. }
             | Probe::Unlock { .. }
             | Probe::RecordStep { .. }
@@ -66,18 +83,17 @@ impl World {
             }
             Probe::Progress { role, run } => {
                 let jvm = self.nodes[node].jvms[lane(role)].as_mut().filter(|jvm| jvm.run == run);
-                Message::Progress { role, run, progress: jvm.map(|jvm| jvm.progress(now)).unwrap_or_default() }
+                Event::Progress { role, run, progress: jvm.map(|jvm| jvm.progress(now)).unwrap_or_default() }
             }
         };
-        let delay = match message {
-            Message::ZooKeeper { answer: Srvr::TimedOut, .. } | Message::Broker { answer: Listener::TimedOut, .. } => {
-                PROBE_TIMEOUT
-            }
-            Message::Ensemble { answers, .. } if answers.contains(&Srvr::TimedOut) => 2 * SEC,
-            Message::Preflight { .. } => between(&mut self.rng, MS, 200 * MS),
-            _ => between(&mut self.rng, quickest, slowest),
+        let delay = match &event {
+            Event::QuorumMember { outcome: QuorumAnswer::TimedOut, .. }
+            | Event::Broker { outcome: BrokerOutcome::TimedOut { accepts: true }, .. } => PROBE_TIMEOUT,
+            Event::Ensemble { view } if view.peers.iter().any(|peer| peer.answer == QuorumAnswer::TimedOut) => 2 * SEC,
+            Event::Preflight { .. } => between(&mut self.rng, MS, 200 * MS),
+            _ => between(&mut self.rng, MS, 8 * MS),
         };
-        self.answer(node, delay, message);
+        self.answer(node, delay, event);
     }
 
     /// Handles a probe of a hung process: the process responds when its hang ends, or the probe times out.
@@ -101,28 +117,28 @@ impl World {
             return;
         }
         jvm.asked = None;
-        let message = match role {
-            Role::ZooKeeper | Role::Controller => Message::ZooKeeper { run, answer: Srvr::TimedOut },
-            Role::Kafka => Message::Broker { run, answer: Listener::TimedOut },
+        let event = match role {
+            Role::ZooKeeper | Role::Controller => Event::QuorumMember { run, outcome: QuorumAnswer::TimedOut },
+            Role::Kafka => Event::Broker { run, outcome: BrokerOutcome::TimedOut { accepts: true } },
         };
         if self.nodes[node].boot == asked.0 {
-            self.answer(node, 0, message);
+            self.answer(node, 0, event);
         }
     }
 
     /// The process exited while the probe was open, so the connection is reset.
     fn refuses(&mut self, node: usize, role: Role, run: RunId, boot: u32) {
-        let message = match role {
-            Role::ZooKeeper | Role::Controller => Message::ZooKeeper { run, answer: Srvr::Refused },
-            Role::Kafka => Message::Broker { run, answer: Listener::Refused },
+        let event = match role {
+            Role::ZooKeeper | Role::Controller => Event::QuorumMember { run, outcome: QuorumAnswer::Refused },
+            Role::Kafka => Event::Broker { run, outcome: BrokerOutcome::Refused },
         };
         if self.nodes[node].boot == boot {
-            self.answer(node, 0, message);
+            self.answer(node, 0, event);
         }
     }
 
     /// Sends a reply, which may be lost, delayed or duplicated.
-    pub fn answer(&mut self, node: usize, delay: Time, message: Message) {
+    pub fn answer(&mut self, node: usize, delay: Time, event: Event) {
         let weather = self.weather;
         let roll = |world: &mut World, percent: u64| percent > 0 && world.rng.chance(percent);
         if roll(self, weather.lost) {
@@ -138,54 +154,66 @@ impl World {
         } else {
             delay
         };
-        self.send(node, delay, message);
         if roll(self, weather.twice) {
             let again = delay + between(&mut self.rng, MS, 20 * SEC);
-            self.send(node, again, message);
+            self.send(node, again, event.clone());
         }
+        self.send(node, delay, event);
     }
 
     /// The response of the node's ZooKeeper to a client that can reach it.
-    fn srvr(&self, node: usize) -> Srvr {
-        match &self.nodes[node].jvms[lane(Role::ZooKeeper)] {
-            None => Srvr::Refused,
-            Some(jvm) if jvm.is_silent(self.now) => Srvr::TimedOut,
-            Some(jvm) if matches!(jvm.phase, Phase::Loads | Phase::Stops | Phase::Doomed(_)) => Srvr::Refused,
-            Some(_) if self.ensemble.serving() & bit(node) == 0 => Srvr::NotServing,
-            Some(_) if self.ensemble.standalone() && !self.is_kraft() => Srvr::Serving(QuorumRole::Standalone),
-            Some(_) if self.ensemble.leads(node) => Srvr::Serving(QuorumRole::Leader),
-            Some(_) => Srvr::Serving(QuorumRole::Follower),
+    fn srvr(&self, node: usize) -> QuorumAnswer {
+        match self.jvm(node, Role::ZooKeeper) {
+            None => QuorumAnswer::Refused,
+            Some(jvm) if jvm.is_silent(self.now) => QuorumAnswer::TimedOut,
+            Some(jvm) if matches!(jvm.phase, Phase::Loads | Phase::Stops | Phase::Doomed(_)) => QuorumAnswer::Refused,
+            Some(_) if self.ensemble.serving() & bit(node) == 0 => QuorumAnswer::NotServing,
+            Some(_) if self.ensemble.standalone() && !self.is_kraft() => QuorumAnswer::Serving(QuorumRole::Standalone),
+            Some(_) if self.ensemble.leads(node) => QuorumAnswer::Serving(QuorumRole::Leader),
+            Some(_) => QuorumAnswer::Serving(QuorumRole::Follower),
         }
     }
 
-    fn ensemble_view(&self, node: usize) -> [Srvr; MOST] {
-        let mut answers = [Srvr::Refused; MOST];
-        let members = (0..self.nodes.len()).filter(|n| *n != node && self.nodes[*n].plan.roles.member());
-        for (answer, peer) in answers.iter_mut().zip(members) {
-            let reached = self.ensemble.reaches(node, peer) && self.nodes[peer].powered;
-            *answer = if !reached { Srvr::TimedOut } else { self.srvr(peer) };
-        }
-        answers
+    fn ensemble_view(&self, node: usize) -> EnsembleView {
+        let peers = self.others(node).filter(|n| self.nodes[*n].plan.roles.member());
+        let peers = peers.map(|peer| PeerView { name: name(peer), answer: self.srvr_from(node, peer) });
+        EnsembleView { peers: peers.collect(), session: false }
+    }
+
+    pub fn srvr_from(&self, node: usize, peer: usize) -> QuorumAnswer {
+        if self.reaches(node, peer) { self.srvr(peer) } else { QuorumAnswer::TimedOut }
+    }
+
+    /// Returns `true` if the machine of `other` responds to `node`.
+    pub fn reaches(&self, node: usize, other: usize) -> bool {
+        self.ensemble.reaches(node, other) && self.nodes[other].powered
+    }
+
+    fn in_sync(&self, node: usize, run: RunId) -> InSyncOutcome {
+        let ready = |jvm: &&Jvm| jvm.run == run && jvm.phase == Phase::Serves && !jvm.is_silent(self.now);
+        let Some(jvm) = self.broker(node).filter(ready) else { return InSyncOutcome::Unreadable("no leader".into()) };
+        let behind = if self.now >= jvm.in_sync && jvm.retired.is_none() { 0 } else { 3 };
+        InSyncOutcome::Seen(Partitions { replicas: 10, behind, leads: 4, ..Partitions::default() })
     }
 
     /// In KRaft mode, a broker that was fenced because the controllers did not hear from it does not know that. Until it reconnects, it answers with
     /// the last metadata that it received.
     pub fn is_unaware(&self, node: usize) -> bool {
         let able = |jvm: &Jvm| jvm.phase == Phase::Serves && !jvm.gives_up && !jvm.is_silent(self.now);
-        self.is_kraft() && self.nodes[node].jvms[lane(Role::Kafka)].as_ref().is_some_and(able)
+        self.is_kraft() && self.broker(node).is_some_and(able)
     }
 
     /// In KRaft mode the registration is not read: a new broker itself waits until the controllers have forgotten its previous run.
-    fn registration(&self, node: usize) -> Seen {
+    fn registration(&self, node: usize) -> RegistrationOutcome {
         if self.is_kraft() {
-            return Seen::Absent;
+            return RegistrationOutcome::Absent;
         }
         if !self.session_is_up(node) {
-            return Seen::Unreadable;
+            return RegistrationOutcome::Unreadable(NO_SESSION.into());
         }
         match self.ensemble.registrations[node] {
-            Some(registration) => Seen::Held(registration.session),
-            None => Seen::Absent,
+            Some(held) => RegistrationOutcome::Held { session: SessionId(held.session), endpoint: String::new() },
+            None => RegistrationOutcome::Absent,
         }
     }
 }

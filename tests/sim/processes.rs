@@ -1,14 +1,13 @@
 //! The model JVMs: their phases, their reaction to signals, and what remains after they exit.
 
-use kafka_node::model::{ExitStatus, Role, RunId};
-use kafka_node::supervisor::Probe;
+use kafka_node::model::{Evidence, ExitStatus, Role, RunId, SessionId, SpawnFailure};
+use kafka_node::supervisor::{Event, Probe};
 
 use crate::clock::{MIN, MS, SEC, Time};
 use crate::ensemble::{Consequences, Owner, Registration, bit};
 use crate::invariants::{Broken, hold};
 use crate::jvm::{Hang, Jvm, Phase, Speech, Stuck};
 use crate::lane;
-use crate::message::Message;
 use crate::schedule::{between, pick, skewed};
 use crate::stages::Stage;
 use crate::world::{What, World};
@@ -27,7 +26,8 @@ impl World {
         let (until, temporary) = self.nodes[node].no_spawn;
         if self.now < until {
             let delay = between(&mut self.rng, MS, 50 * MS);
-            return self.send(node, delay, Message::SpawnFailed { role, run, temporary });
+            let failure = if temporary { SpawnFailure::Resources } else { SpawnFailure::Missing };
+            return self.send(node, delay, Event::SpawnFailed { role, run, failure: failure(String::new()) });
         }
         let pid = self.next_pid(node);
         let told = self.now + between(&mut self.rng, MS, 20 * MS);
@@ -41,7 +41,7 @@ impl World {
         jvm.heap = between(&mut self.rng, 20, 95);
         self.nodes[node].record.spawned(run, pid, self.now);
         self.nodes[node].jvms[lane(role)] = Some(jvm);
-        self.send(node, told - self.now, Message::Spawned { role, run, pid });
+        self.send(node, told - self.now, Event::Spawned { role, run, pid });
         let loads = match role {
             Role::ZooKeeper | Role::Controller => between(&mut self.rng, 200 * MS, 1500 * MS),
             Role::Kafka => between(&mut self.rng, 400 * MS, 2 * SEC),
@@ -64,7 +64,7 @@ impl World {
 
     /// The current phase of the process ends.
     pub fn step(&mut self, node: usize, role: Role, run: RunId, token: u32) -> Result<(), Broken> {
-        let Some(jvm) = &self.nodes[node].jvms[lane(role)] else { return Ok(()) };
+        let Some(jvm) = self.jvm(node, role) else { return Ok(()) };
         if jvm.run != run || jvm.token != token {
             return Ok(());
         }
@@ -125,7 +125,7 @@ impl World {
 
     /// Gives the broker a new session. Most brokers log its id.
     fn give_session(&mut self, node: usize) -> i64 {
-        let run = self.nodes[node].jvms[lane(Role::Kafka)].as_ref().map_or(RunId(0), |jvm| jvm.run);
+        let run = self.broker(node).map_or(RunId(0), |jvm| jvm.run);
         let session = self.ensemble.new_session(Owner::Run { node, run });
         if let Some(jvm) = &mut self.nodes[node].jvms[lane(Role::Kafka)] {
             jvm.session = session;
@@ -138,7 +138,7 @@ impl World {
     fn name_session(&mut self, node: usize, session: i64) {
         let delay = between(&mut self.rng, MS, 20 * MS);
         let late = between(&mut self.rng, 500 * MS, 8 * SEC);
-        let Some(jvm) = &self.nodes[node].jvms[lane(Role::Kafka)] else { return };
+        let Some(jvm) = self.broker(node) else { return };
         let run = jvm.run;
         match jvm.speech {
             Speech::Prompt => self.after(delay, What::Prints { node, run, session }),
@@ -149,7 +149,7 @@ impl World {
 
     /// Some authorizers open their own session after the broker has registered.
     fn authorize(&mut self, node: usize) {
-        let Some(jvm) = &self.nodes[node].jvms[lane(Role::Kafka)] else { return };
+        let Some(jvm) = self.broker(node) else { return };
         if self.is_kraft() || jvm.run.0 % 2 == 0 {
             return;
         }
@@ -166,7 +166,7 @@ impl World {
             return;
         }
         for node in 0..self.nodes.len() {
-            let jvm = self.nodes[node].jvms[lane(Role::Kafka)].as_ref().filter(|jvm| !jvm.is_still(self.now));
+            let jvm = self.broker(node).filter(|jvm| !jvm.is_still(self.now));
             let Some(jvm) = jvm.filter(|jvm| jvm.session != 0 && self.ensemble.connected(node)) else { continue };
             let sessions = [Some(jvm.session), jvm.authorizer];
             for session in sessions.into_iter().flatten() {
@@ -192,12 +192,12 @@ impl World {
 
     /// The broker logs its session id. If no supervisor is running, the line waits in the pipe.
     pub fn prints(&mut self, node: usize, run: RunId, session: i64) {
-        if self.nodes[node].jvms[lane(Role::Kafka)].as_ref().is_none_or(|jvm| jvm.run != run) {
+        if self.broker(node).is_none_or(|jvm| jvm.run != run) {
             return;
         }
-        let told = self.nodes[node].jvms[lane(Role::Kafka)].as_ref().map_or(0, |jvm| jvm.told);
+        let told = self.broker(node).map_or(0, |jvm| jvm.told);
         if self.nodes[node].alive.is_some() {
-            self.send(node, told.saturating_sub(self.now) + MS, Message::Session { run, session });
+            self.send(node, told.saturating_sub(self.now) + MS, Event::Session { run, session: SessionId(session) });
         } else {
             self.nodes[node].unread.push((run, session));
         }
@@ -215,11 +215,11 @@ impl World {
         if !self.ensemble.connected(node) {
             return Ok(());
         }
-        let session = self.nodes[node].jvms[lane(Role::Kafka)].as_ref().map_or(0, |jvm| jvm.session);
+        let session = self.broker(node).map_or(0, |jvm| jvm.session);
         match self.ensemble.registrations[node] {
             Some(other) if other.session != session => {
                 let strange = matches!(self.ensemble.owner(other.session), Some(Owner::Stranger { .. }));
-                let unread = self.nodes[node].jvms[lane(Role::Kafka)].as_ref().is_none_or(|jvm| jvm.unread);
+                let unread = self.broker(node).is_none_or(|jvm| jvm.unread);
                 let excused = strange || unread;
                 hold!(a_broker_never_meets_its_own_stale_registration(excused, other.session));
                 self.doom(node, Role::Kafka, ExitStatus::Code(1), 6 * SEC);
@@ -242,7 +242,7 @@ impl World {
     /// A running broker whose session expired registers with a new one. If another broker has taken its id, it gives up permanently.
     pub fn reregister(&mut self, node: usize, run: RunId) {
         let now = self.now;
-        let Some(jvm) = &self.nodes[node].jvms[lane(Role::Kafka)] else { return };
+        let Some(jvm) = self.broker(node) else { return };
         let wants = jvm.run == run && matches!(jvm.phase, Phase::Serves | Phase::Stops) && !jvm.gives_up;
         if wants && !jvm.is_still(now) && self.ensemble.connected(node) {
             match self.ensemble.registrations[node] {
@@ -349,7 +349,7 @@ impl World {
         match role {
             Role::ZooKeeper | Role::Controller => self.note_member(node),
             Role::Kafka => {
-                let heard = self.nodes[node].jvms[lane(Role::Kafka)].as_ref().filter(|jvm| !jvm.is_still(now));
+                let heard = self.broker(node).filter(|jvm| !jvm.is_still(now));
                 let session = heard.map(|jvm| jvm.session);
                 if let Some(registration) = &mut self.ensemble.registrations[node]
                     && !registration.elsewhere
@@ -365,9 +365,8 @@ impl World {
     /// A server is part of the ensemble while it has joined and responds.
     fn note_member(&mut self, node: usize) {
         let now = self.now;
-        let takes_part = self.nodes[node].jvms[lane(Role::ZooKeeper)]
-            .as_ref()
-            .is_some_and(|jvm| jvm.phase == Phase::Joined && !jvm.is_silent(now));
+        let takes_part =
+            self.jvm(node, Role::ZooKeeper).is_some_and(|jvm| jvm.phase == Phase::Joined && !jvm.is_silent(now));
         if takes_part {
             self.ensemble.join(node);
         } else {
@@ -395,7 +394,7 @@ impl World {
 
     /// SIGTERM arrives at the process.
     pub fn sigterm(&mut self, node: usize, role: Role, run: RunId) {
-        let Some(jvm) = &self.nodes[node].jvms[lane(role)] else { return };
+        let Some(jvm) = self.jvm(node, role) else { return };
         if jvm.run != run {
             return;
         }
@@ -480,8 +479,8 @@ impl World {
     fn stopped(&mut self, node: usize, role: Role) {
         if role == Role::Kafka {
             self.nodes[node].dirty = false;
-            let session = self.nodes[node].jvms[lane(Role::Kafka)].as_ref().map_or(0, |jvm| jvm.session);
-            let expired = self.nodes[node].jvms[lane(Role::Kafka)].as_ref().is_some_and(|jvm| jvm.expired);
+            let session = self.broker(node).map_or(0, |jvm| jvm.session);
+            let expired = self.broker(node).is_some_and(|jvm| jvm.expired);
             let held = self.ensemble.registrations[node].is_some_and(|r| r.session == session);
             if self.ensemble.connected(node) && held && !expired {
                 self.unregister(node);
@@ -492,7 +491,7 @@ impl World {
 
     /// SIGKILL arrives at the process. During the faults, the kernel sometimes takes long to end it.
     pub fn sigkill(&mut self, node: usize, role: Role, run: RunId) {
-        let Some(jvm) = &self.nodes[node].jvms[lane(role)] else { return };
+        let Some(jvm) = self.jvm(node, role) else { return };
         if jvm.run != run || matches!(jvm.phase, Phase::Doomed(ExitStatus::Signal(SIGKILL))) {
             return;
         }
@@ -520,10 +519,11 @@ impl World {
             let status = if ours { status } else { ExitStatus::Unseen };
             let most = if ours { 5 * MS } else { 200 * MS };
             let told = jvm.told.max(self.now) - self.now + between(&mut self.rng, MS, most);
-            self.send(node, told, Message::Died { role, run: jvm.run });
+            self.send(node, told, Event::Died { role, run: jvm.run });
             // The last log lines arrive later if another process still holds the pipe; so does the kernel's report.
-            let evidence = if self.rng.chance(80) { MS } else { between(&mut self.rng, MS, 1200 * MS) };
-            self.send(node, told + evidence, Message::Exited { role, run: jvm.run, status, said });
+            let later = if self.rng.chance(80) { MS } else { between(&mut self.rng, MS, 1200 * MS) };
+            let evidence = Evidence { said_stopped: said, ..Evidence::default() };
+            self.send(node, told + later, Event::Exited { role, run: jvm.run, status, evidence });
         }
         self.vanish(node, role, &jvm);
     }
@@ -574,7 +574,7 @@ impl World {
 
     /// The broker reacts to a new or lost quorum.
     fn broker_follows(&mut self, node: usize) {
-        let Some(jvm) = &self.nodes[node].jvms[lane(Role::Kafka)] else { return };
+        let Some(jvm) = self.broker(node) else { return };
         let (run, token, connected) = (jvm.run, jvm.token, self.ensemble.connected(node));
         match jvm.phase {
             Phase::Connects => self.connect(node),

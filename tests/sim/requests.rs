@@ -5,13 +5,13 @@
 //! In KRaft mode the token is a record in a topic. It remains after its holder has died, for at most eleven minutes, and the holder tries only once
 //! to release it. If the topic cannot be written to, each node has the token in its own minute.
 
-use kafka_node::model::{Role, ServiceState};
-use kafka_node::supervisor::NodeView;
+use kafka_node::model::{FenceOutcome, Role, ServiceState, TokenOutcome};
+use kafka_node::supervisor::{Event, NodeView};
 
 use crate::clock::{MIN, MS, SEC, Time};
 use crate::ensemble::{Owner, bit};
-use crate::lane;
-use crate::message::{Fenced, Message, Taking};
+use crate::name;
+use crate::probes::NO_SESSION;
 use crate::schedule::between;
 use crate::stages::Stage;
 use crate::world::{What, World};
@@ -93,7 +93,7 @@ impl World {
         let fence = Fence { node, life: self.nodes[node].boot, ask, session, asked: self.now };
         self.after(takes, What::Fence(fence));
         if takes > PATIENCE {
-            self.answer(node, PATIENCE, Message::Fence { ask, fenced: Fenced::Failed });
+            self.answer(node, PATIENCE, Event::Fence { ask, outcome: FenceOutcome::Failed(NO_SESSION.into()) });
         }
     }
 
@@ -103,8 +103,8 @@ impl World {
         if self.nodes[node].boot != life && self.rng.chance(50) {
             return; // the supervisor died before it sent the request
         }
-        let fenced = match self.ensemble.registrations[node] {
-            _ if !self.session_is_up(node) => Fenced::Failed,
+        let outcome = match self.ensemble.registrations[node] {
+            _ if !self.session_is_up(node) => FenceOutcome::Failed(NO_SESSION.into()),
             Some(there) if there.session == session => {
                 self.say(node, || format!("   session {session} is ended from outside"));
                 self.unregister(node);
@@ -112,16 +112,16 @@ impl World {
                     // This request, sent in the name of the dead broker, is the last that the controllers hear from it.
                     self.ensemble.bar(node, false, self.now);
                 }
-                Fenced::Ended
+                FenceOutcome::Closed
             }
-            Some(_) | None => Fenced::Gone,
+            Some(_) | None => FenceOutcome::AlreadyClosed,
         };
         let current = self.nodes[node].boot == life && self.nodes[node].alive.is_some();
         if current && self.now - asked <= PATIENCE {
             let back = between(&mut self.rng, MS, 4 * MS);
             let unsure = self.weather.unsure > 0 && self.rng.chance(self.weather.unsure);
-            let fenced = if unsure { Fenced::Failed } else { fenced };
-            self.answer(node, back, Message::Fence { ask, fenced });
+            let outcome = if unsure { FenceOutcome::Failed(NO_SESSION.into()) } else { outcome };
+            self.answer(node, back, Event::Fence { ask, outcome });
         }
     }
 
@@ -129,7 +129,7 @@ impl World {
     pub fn session_answers(&self, session: i64) -> bool {
         const NEWS: Time = 60 * SEC; // replies may be 40 s late, and the next ones may be lost
         let Some(Owner::Run { node, .. }) = self.ensemble.owner(session) else { return self.session_lives(session) };
-        let jvm = self.nodes[node].jvms[lane(Role::Kafka)].as_ref();
+        let jvm = self.broker(node);
         let hung = jvm.and_then(|jvm| jvm.hanging).is_some_and(|hanging| self.now < hanging.until.saturating_add(NEWS));
         self.session_lives(session) && !hung && self.now >= self.nodes[node].robbed.saturating_add(NEWS)
     }
@@ -137,9 +137,7 @@ impl World {
     /// Returns `true` if the run with this session is alive.
     pub fn session_lives(&self, session: i64) -> bool {
         match self.ensemble.owner(session) {
-            Some(Owner::Run { node, run }) => {
-                self.nodes[node].jvms[lane(Role::Kafka)].as_ref().is_some_and(|jvm| jvm.run == run)
-            }
+            Some(Owner::Run { node, run }) => self.broker(node).is_some_and(|jvm| jvm.run == run),
             Some(Owner::Stranger { .. }) => true,
             None => false,
         }
@@ -156,7 +154,7 @@ impl World {
         let (life, asked, at) = (self.nodes[node].boot, self.now, self.in_turn(node));
         self.at(at, What::TokenTake { node, life, ask, asked });
         if at - asked > PATIENCE {
-            self.answer(node, PATIENCE, Message::Token { ask, taking: Taking::Unreadable });
+            self.answer(node, PATIENCE, Event::Token { ask, outcome: TokenOutcome::Unreadable(NO_SESSION.into()) });
         }
     }
 
@@ -165,31 +163,31 @@ impl World {
         if self.nodes[node].boot != life || self.nodes[node].alive.is_none() {
             return;
         }
-        let taking = match self.token {
+        let outcome = match self.token {
             _ if !self.shares(node) && self.is_kraft() => {
                 let whose = self.by_the_clock(node);
                 if whose == node {
                     self.nodes[node].minute = self.now;
-                    Taking::Held
+                    TokenOutcome::Held
                 } else {
-                    Taking::Taken(whose)
+                    TokenOutcome::Taken(name(whose).to_string())
                 }
             }
-            _ if !self.session_is_up(node) => Taking::Unreadable,
-            Some(token) if token.node != node => Taking::Taken(token.node),
+            _ if !self.session_is_up(node) => TokenOutcome::Unreadable(NO_SESSION.into()),
+            Some(token) if token.node != node => TokenOutcome::Taken(name(token.node).to_string()),
             // The token is free, or this node holds it, perhaps from an earlier supervisor, whose token is replaced.
             Some(_) | None => {
                 let lapses = self.is_kraft().then_some(self.now + TOKEN_LASTS);
                 self.token = Some(TokenZnode { node, life, lapses });
                 self.say(node, || String::from("   has the restart token"));
-                Taking::Held
+                TokenOutcome::Held
             }
         };
         if self.now - asked <= PATIENCE {
             let back = between(&mut self.rng, MS, 4 * MS);
             let unsure = self.weather.unsure > 0 && self.rng.chance(self.weather.unsure);
-            let taking = if unsure { Taking::Unreadable } else { taking };
-            self.answer(node, back, Message::Token { ask, taking });
+            let outcome = if unsure { TokenOutcome::Unreadable(NO_SESSION.into()) } else { outcome };
+            self.answer(node, back, Event::Token { ask, outcome });
         }
     }
 

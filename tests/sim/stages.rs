@@ -1,13 +1,13 @@
 //! The faults and the end of a schedule: first a time with faults, then recovery until all nodes are ready, then a quiet time, then perhaps a stop.
 
-use kafka_node::model::{ExitStatus, ReadinessLevel, Role};
+use kafka_node::model::{ExitStatus, ReadinessLevel, Role, StopCause};
+use kafka_node::supervisor::Event;
 
 use crate::clock::{MIN, SEC, Time};
 use crate::ensemble::MOST;
 use crate::invariants::{Broken, hold};
 use crate::jvm::{Hang, Phase};
 use crate::lane;
-use crate::message::Message;
 use crate::schedule::{Fault, Weather};
 use crate::world::{What, World};
 
@@ -26,6 +26,8 @@ pub enum Stage {
     Done,
 }
 
+/// `kafka-node stop`.
+const STOP_COMMAND: Event = Event::Stop { cause: StopCause::Command { uid: 0 } };
 /// How long a ready cluster is observed.
 const QUIET_FOR: Time = 15 * SEC;
 /// The maximum time from the end of all faults until the last node is ready.
@@ -78,7 +80,7 @@ impl World {
             Fault::Whole => self.whole(),
             Fault::PowerOff { node } => self.power_off(node),
             Fault::PowerOn { node } => self.begin(node)?,
-            Fault::Stop { node } => self.send(node, 0, Message::Stop),
+            Fault::Stop { node } => self.send(node, 0, STOP_COMMAND),
             Fault::Oversleep { node, by } => self.nodes[node].oversleep = now + by,
         }
         Ok(())
@@ -236,7 +238,7 @@ impl World {
         let spread = if self.rng.chance(50) { SEC } else { 10 * SEC };
         for node in 0..self.nodes.len() {
             let at = self.rng.below(spread);
-            self.send(node, at, Message::Stop);
+            self.send(node, at, STOP_COMMAND);
         }
         Stage::Stopping
     }

@@ -4,15 +4,15 @@
 //! pipes remain. No process observes the exit of a JVM until the next supervisor starts.
 
 use kafka_node::config::Gate;
-use kafka_node::model::{BrokerId, ExitStatus, Rng, Role, RunId};
-use kafka_node::supervisor::{Action, FoundRuns, Liveness, Policy, Probe};
+use kafka_node::model::{BrokerId, ExitStatus, Rng, Role, RunId, SessionId};
+use kafka_node::supervisor::{Action, Event, FoundRuns, Liveness, Policy, Probe};
 
 use crate::book::Book;
 use crate::clock::{MS, SEC, Time, long};
 use crate::driver::Driver;
 use crate::health::{HANG_AFTER, SLOW_AFTER};
 use crate::invariants::Broken;
-use crate::message::{Message, name};
+use crate::name;
 use crate::schedule::{End, between};
 use crate::stages::Stage;
 use crate::world::{Alive, What, World};
@@ -32,18 +32,18 @@ impl World {
         let rng = Rng::new(self.rng.next_u64());
         let supervisor = Driver::new(self.flaw, policy.clone(), past.clone(), self.local(node), rng);
         let book = Book::new(&policy, &past, self.now);
-        self.nodes[node].alive = Some(Alive { supervisor, policy, book, wake: None, handled: 0, since: self.now });
+        self.nodes[node].alive = Some(Alive { supervisor, book, wake: None, handled: 0, since: self.now });
         self.say(node, || format!("a supervisor begins; it is told of {:?}", past.runs));
         self.expect_fence_of_past(node, &past);
         for (run, session) in std::mem::take(&mut self.nodes[node].unread) {
             let soon = between(&mut self.rng, MS, 100 * MS);
-            self.send(node, soon, Message::Session { run, session });
+            self.send(node, soon, Event::Session { run, session: SessionId(session) });
         }
         self.drain(node, false)
     }
 
     fn policy(&self, node: usize) -> Policy {
-        let others = (0..self.nodes.len()).filter(|n| *n != node);
+        let others = self.others(node);
         let peers = others.clone().filter(|n| self.nodes[*n].plan.roles.member());
         Policy {
             roles: self.nodes[node].plan.roles,

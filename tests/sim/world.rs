@@ -7,7 +7,7 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::{BinaryHeap, VecDeque};
 
 use kafka_node::model::{Moment, Notice, Rng, Role, RunId};
-use kafka_node::supervisor::{Action, NodeView, Policy, Probe, RunFact};
+use kafka_node::supervisor::{Action, Event, NodeView, Probe, RunFact};
 
 use crate::book::{Book, world_time};
 use crate::clock::{MIN, SEC, Time, long};
@@ -16,7 +16,6 @@ use crate::ensemble::{Ensemble, Mask, bit};
 use crate::invariants::{self, Broken, Serves, Truth, hold};
 use crate::jvm::{Jvm, Phase, Stuck};
 use crate::lane;
-use crate::message::Message;
 use crate::record::Record;
 use crate::requests::{Fence, Restarting, TokenZnode};
 use crate::schedule::{Fault, Kind, NodePlan, Schedule, Weather};
@@ -50,10 +49,9 @@ pub enum Trace {
 }
 
 /// A future event.
-#[derive(Clone, Copy, Debug)]
 pub enum What {
     /// A message arrives at the supervisor with this boot number.
-    Tell { node: usize, boot: u32, message: Message },
+    Tell { node: usize, boot: u32, event: Box<Event> },
     /// The current phase of a process ends.
     Step { node: usize, role: Role, run: RunId, token: u32 },
     /// An election ends.
@@ -98,7 +96,6 @@ pub enum What {
     Look,
 }
 
-#[derive(Clone, Copy, Debug)]
 struct Entry {
     at: Time,
     number: u64,
@@ -128,7 +125,6 @@ impl Ord for Entry {
 /// A running supervisor and the records about it.
 pub struct Alive {
     pub supervisor: Driver,
-    pub policy: Policy,
     pub book: Book,
     /// The time of its next timeout, in world time.
     pub wake: Option<Time>,
@@ -284,7 +280,7 @@ impl World {
 
     fn happens(&mut self, what: What) -> Result<(), Broken> {
         match what {
-            What::Tell { node, boot, message } => self.tell(node, boot, message)?,
+            What::Tell { node, boot, event } => self.tell(node, boot, event)?,
             What::Step { node, role, run, token } => self.step(node, role, run, token)?,
             What::Elected { epoch } => {
                 let follows = self.ensemble.elected(epoch, self.now);
@@ -330,6 +326,19 @@ impl World {
         self.schedule.quorum == Role::Controller
     }
 
+    pub fn jvm(&self, node: usize, role: Role) -> Option<&Jvm> {
+        self.nodes[node].jvms[lane(role)].as_ref()
+    }
+
+    pub fn broker(&self, node: usize) -> Option<&Jvm> {
+        self.jvm(node, Role::Kafka)
+    }
+
+    /// All nodes except this one.
+    pub fn others(&self, node: usize) -> impl Iterator<Item = usize> + Clone + use<> {
+        (0..self.nodes.len()).filter(move |other| *other != node)
+    }
+
     /// The services of a node.
     pub fn roles(&self) -> [Role; 2] {
         [self.schedule.quorum, Role::Kafka]
@@ -361,36 +370,34 @@ impl World {
     }
 
     /// Delivers a message, unless the supervisor that it was meant for has been replaced.
-    fn tell(&mut self, node: usize, boot: u32, message: Message) -> Result<(), Broken> {
+    fn tell(&mut self, node: usize, boot: u32, event: Box<Event>) -> Result<(), Broken> {
         if self.nodes[node].boot != boot {
             return Ok(());
         }
         if self.now < self.nodes[node].asleep {
-            self.at(self.nodes[node].asleep, What::Tell { node, boot, message });
+            self.at(self.nodes[node].asleep, What::Tell { node, boot, event });
             return Ok(());
         }
-        self.say(node, || format!("<- {message:?}"));
-        match message {
-            Message::Exited { role: Role::Kafka, run, .. } => self.expect_fence(node, run),
-            Message::Died { role: Role::Kafka, run } if !self.closes_its_session(node) => self.expect_fence(node, run),
+        self.say(node, || format!("<- {event:?}"));
+        match *event {
+            Event::Exited { role: Role::Kafka, run, .. } => self.expect_fence(node, run),
+            Event::Died { role: Role::Kafka, run } if !self.closes_its_session(node) => self.expect_fence(node, run),
             _ => {}
         }
         // First handle due timeouts. Then every action after an outdated message was caused by the message itself.
-        if self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.is_old(&message)) {
+        if self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.is_old(&event)) {
             self.wake(self.now, node)?;
         }
         let (local, now) = (self.local(node), self.now);
         let Some(alive) = &mut self.nodes[node].alive else { return Ok(()) };
-        let old = alive.book.is_old(&message);
+        let old = alive.book.is_old(&event);
         let before = old.then(|| alive.supervisor.view(local));
-        alive.book.hears(now, &message);
-        alive.supervisor.handle_event(local, message.event(&alive.policy.peers));
+        alive.book.hears(now, &event);
         self.counts.events += 1;
         alive.handled += 1;
-        let kafka_failed = matches!(
-            message,
-            Message::Exited { role: Role::Kafka, .. } | Message::SpawnFailed { role: Role::Kafka, .. }
-        );
+        let kafka_failed =
+            matches!(*event, Event::Exited { role: Role::Kafka, .. } | Event::SpawnFailed { role: Role::Kafka, .. });
+        alive.supervisor.handle_event(local, *event);
         if let Some(before) = before {
             let after = alive.supervisor.view(local);
             while let Some(action) = alive.supervisor.poll_action() {
@@ -450,7 +457,7 @@ impl World {
         hold!(nothing_is_done_after_the_finish(book));
         match *action {
             Action::Spawn { role, run } => {
-                let lives = self.nodes[node].jvms[lane(role)].as_ref().map(|jvm| jvm.run);
+                let lives = self.jvm(node, role).map(|jvm| jvm.run);
                 hold!(never_two_live_runs_of_a_service(book, role, run, lives));
                 hold!(runs_count_up(book, role, run));
                 hold!(nothing_starts_in_a_stop_but_the_zookeeper_that_kafka_needs(book, role));
@@ -497,7 +504,7 @@ impl World {
                 hold!(a_run_is_marked_with_its_own_sessions_only(run, session.0, self.ensemble.owner(session.0)));
             }
             Action::ForgetRun { role, run } => {
-                let lives = self.nodes[node].jvms[lane(role)].as_ref().is_some_and(|jvm| jvm.run == run);
+                let lives = self.jvm(node, role).is_some_and(|jvm| jvm.run == run);
                 hold!(a_living_run_is_never_struck_from_the_record(role, run, lives));
             }
             Action::AnswerAsZooKeeper { run } => hold!(signals_go_to_the_present_run(book, Role::Kafka, run)),
@@ -605,7 +612,7 @@ impl World {
         hold!(every_wait_has_a_reason(&view, book));
         hold!(the_states_words_agree(&view, book));
         for service in &view.services {
-            let jvm = self.nodes[node].jvms[lane(service.role)].as_ref().filter(|jvm| service.run == Some(jvm.run));
+            let jvm = self.jvm(node, service.role).filter(|jvm| service.run == Some(jvm.run));
             hold!(adopted_runs_keep_their_pid(service, book, jvm.map(|jvm| jvm.pid)));
         }
         hold!(ready_is_said_once(book, &view));
@@ -641,7 +648,7 @@ impl World {
 
     /// The broker is stopping because a previous supervisor told it to. It responds until it exits.
     fn stops_unseen(&self, node: usize) -> bool {
-        let jvm = self.nodes[node].jvms[lane(Role::Kafka)].as_ref();
+        let jvm = self.broker(node);
         jvm.is_some_and(|jvm| jvm.phase == Phase::Stops && jvm.parent != self.nodes[node].boot)
     }
 
@@ -672,9 +679,9 @@ impl World {
     }
 
     /// Sends a message that is never lost.
-    pub fn send(&mut self, node: usize, delay: Time, message: Message) {
+    pub fn send(&mut self, node: usize, delay: Time, event: Event) {
         let boot = self.nodes[node].boot;
-        self.after(delay, What::Tell { node, boot, message });
+        self.after(delay, What::Tell { node, boot, event: Box::new(event) });
     }
 
     /// Writes a line of the trace, if tracing is on.
