@@ -98,7 +98,8 @@ impl Supervisor {
         if self.cluster.published.as_ref().is_some_and(|published| *published != presence) {
             self.cluster.exchange.bring_forward(now);
         }
-        if !self.quorum(now) {
+        // If only this node's own server is down, the other nodes must still learn that this node is not healthy.
+        if !self.quorum(now) && !self.others_serve(now) {
             // There is no quorum that could answer a pending request, and a late answer would be outdated.
             self.cluster.exchange.stop();
             self.follow_stopped_nodes(now);
