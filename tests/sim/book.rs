@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
+use kafka_node::config::Gate;
 use kafka_node::model::{
-    BrokerOutcome, ExitCause, ExitStatus, HangKind, Moment, Notice, PreflightOutcome, Progress, QuorumAnswer,
-    ReadinessLevel, RegistrationOutcome, Role, Roles, RunId, SignalReason,
+    BrokerOutcome, ExitCause, ExitStatus, HangKind, Moment, NodeState, Notice, PreflightOutcome, Progress,
+    QuorumAnswer, ReadinessLevel, RegistrationOutcome, Role, Roles, RunId, SignalReason,
 };
 use kafka_node::supervisor::{Event, FoundRuns, Liveness, Policy, Probe, policy};
 
@@ -75,8 +76,12 @@ pub struct Book {
     pub zookeeper_grace: Time,
     pub stop_limit: Time,
     lanes: [LaneBook; 2],
-    /// The number of stop requests, and the time of the first one.
+    /// A stop may wait for the safety check.
+    gated: bool,
+    /// The number of stop requests.
     pub stops: u32,
+    /// The stop itself has begun, and when.
+    pub stopping: bool,
     pub stop_at: Time,
     /// A SIGKILL of the supervisor ended a run. It does not count if the run had already ended.
     pub killed_any: bool,
@@ -108,7 +113,7 @@ pub struct Book {
     pub window: Time,
 }
 
-const KINDS: usize = 14;
+const KINDS: usize = 20;
 
 fn kind(probe: &Probe) -> (usize, u64) {
     match *probe {
@@ -127,14 +132,13 @@ fn kind(probe: &Probe) -> (usize, u64) {
         Probe::SharedState { ask, .. } => (11, ask),
         Probe::Gate { ask, .. } => (12, ask),
         Probe::Machines => (13, 0),
-        Probe::Lock { .. } | Probe::Unlock { .. } | Probe::RecordStep { .. } => unasked(),
-        Probe::System { .. } | Probe::Successor { .. } | Probe::Elect { .. } => unasked(),
+        Probe::Lock { ask, .. } => (14, ask),
+        Probe::Unlock { ask, .. } => (15, ask),
+        Probe::RecordStep { ask, .. } => (16, ask),
+        Probe::System { ask, .. } => (17, ask),
+        Probe::Successor { ask, .. } => (18, ask),
+        Probe::Elect { ask, .. } => (19, ask),
     }
-}
-
-/// In these schedules no safety check precedes a stop, and there are no rolling restarts: `tests/council` tests them.
-fn unasked() -> ! {
-    unreachable!("a question about the cluster that nobody here asks")
 }
 
 fn answered_kind(event: &Event) -> Option<(usize, u64)> {
@@ -152,6 +156,13 @@ fn answered_kind(event: &Event) -> Option<(usize, u64)> {
         Event::Token { ask, .. } => (10, ask),
         Event::SharedState { ask, .. } => (11, ask),
         Event::Gate { ask, .. } => (12, ask),
+        Event::Machines { .. } => (13, 0),
+        Event::Lock { ask, .. } => (14, ask),
+        Event::Unlock { ask, .. } => (15, ask),
+        Event::StepRecorded { ask, .. } => (16, ask),
+        Event::System { ask, .. } => (17, ask),
+        Event::Successor { ask, .. } => (18, ask),
+        Event::Elect { ask, .. } => (19, ask),
         _ => return None,
     })
 }
@@ -185,7 +196,9 @@ impl Book {
             zookeeper_grace: short(policy.zookeeper_grace()),
             stop_limit: short(policy.stop_limit()),
             lanes: [LaneBook::default(), LaneBook::default()],
+            gated: policy.gate != Gate::Never,
             stops: 0,
+            stopping: false,
             stop_at: 0,
             killed_any: false,
             quorum_given_up: false,
@@ -250,8 +263,8 @@ impl Book {
         }
         if matches!(event, Event::Stop { .. }) {
             self.stops += 1;
-            if self.stops == 1 {
-                self.stop_at = now;
+            if self.stops == 1 && !self.gated {
+                (self.stopping, self.stop_at) = (true, now);
             }
             return;
         }
@@ -265,7 +278,7 @@ impl Book {
                 }
             }
             Event::SpawnFailed { role, .. } => {
-                self.unclean_end |= self.stops > 0 && !self.kafka_needs(role);
+                self.unclean_end |= self.stopping && !self.kafka_needs(role);
                 self.ends(now, role);
             }
             Event::Exited { role, status, ref evidence, .. } => {
@@ -283,9 +296,9 @@ impl Book {
                     ExitStatus::Unseen if self.life(role).is_some_and(|life| life.killed.is_some()) => said,
                     ExitStatus::Unseen => role != Role::Kafka || said,
                 };
-                let counts = self.stops > 0 && !self.kafka_needs(role);
+                let counts = self.stopping && !self.kafka_needs(role);
                 self.killed_any |= counts && self.life(role).is_some_and(|life| life.killed.is_some()) && !clean;
-                self.unclean_end |= self.stops > 0 && !self.kafka_needs(role) && !(asked && clean);
+                self.unclean_end |= self.stopping && !self.kafka_needs(role) && !(asked && clean);
                 self.ends(now, role);
             }
             Event::Preflight { role, ref outcome } => {
@@ -418,7 +431,7 @@ impl Book {
         life.looked = None;
         life.progressed = None;
         let health = life.health.is_some();
-        self.quorum_given_up |= role != Role::Kafka && self.stops > 0 && !health;
+        self.quorum_given_up |= role != Role::Kafka && self.stopping && !health;
         health
     }
 
@@ -455,8 +468,11 @@ impl Book {
     }
 
     /// Handles a notice in its order among the actions: it may end a state, and then the requests of that state no longer count.
-    pub fn passes(&mut self, notice: &Notice) {
+    pub fn passes(&mut self, now: Time, notice: &Notice) {
         match notice {
+            // `history.rs` checks whether such a stop may begin.
+            Notice::Node { state: NodeState::Stopping } if self.gated => (self.stopping, self.stop_at) = (true, now),
+            Notice::ClusterStop { .. } if self.gated => self.stops = self.stops.max(1),
             // A request belongs to the state that sent it. When the state ends, the next state may send the request again.
             Notice::NotReady { role: Role::Kafka, .. } => self.awaited[6] = None,
             Notice::MemberReady { .. } | Notice::Starts { role: Role::Kafka, .. } => self.awaited[3] = None,

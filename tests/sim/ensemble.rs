@@ -25,6 +25,10 @@ pub fn bit(node: usize) -> Mask {
     1 << node
 }
 
+pub fn nodes_of(mask: Mask) -> impl Iterator<Item = usize> {
+    (0..MOST).filter(move |node| mask & bit(*node) != 0)
+}
+
 /// The owner of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
@@ -65,13 +69,13 @@ pub struct Ensemble {
     quorum: Role,
     nodes: usize,
     members: Mask,
-    joined: Mask,
-    sides: [u8; MOST],
-    leader: Option<usize>,
+    pub joined: Mask,
+    pub sides: [u8; MOST],
+    pub leader: Option<usize>,
     serving: Mask,
     syncing: Mask,
     electing: bool,
-    epoch: u32,
+    pub epoch: u32,
     led_since: Time,
     owners: Vec<Owner>,
     /// The sessions of authorizers, which hold no registration.
@@ -148,8 +152,9 @@ impl Ensemble {
         self.sides[one] == self.sides[other]
     }
 
-    pub fn set_sides(&mut self, sides: [u8; MOST]) {
-        self.sides = sides;
+    /// Returns `true` if this session holds the registration of the node's broker id.
+    pub fn holds(&self, node: usize, session: i64) -> bool {
+        self.registrations[node].is_some_and(|registration| registration.session == session)
     }
 
     pub fn join(&mut self, node: usize) {
@@ -250,14 +255,14 @@ impl Ensemble {
         follows
     }
 
-    /// The election of `epoch` ends, unless a newer one has started.
-    pub fn elected(&mut self, epoch: u32, now: Time) -> Consequences {
+    /// The election of `epoch` ends, unless a newer one has started. The candidates are tried downwards from the node below `first`.
+    pub fn elected(&mut self, epoch: u32, first: usize, now: Time) -> Consequences {
         if !self.electing || epoch != self.epoch {
             return Consequences::default();
         }
         self.electing = false;
         let Some(reach) = self.majority() else { return Consequences::default() };
-        let leader = (0..self.nodes).rev().find(|n| reach & bit(*n) != 0);
+        let leader = (0..self.nodes).rev().map(|n| (n + first) % self.nodes).find(|n| reach & bit(*n) != 0);
         self.leader = leader;
         self.led_since = now;
         self.serving = leader.map_or(0, bit);

@@ -96,6 +96,10 @@ impl World {
     /// Checks once a second whether a deadline has passed.
     pub fn inspect(&mut self) -> Result<(), Broken> {
         self.note_token();
+        if self.is_maintenance() && self.ensemble.is_led() {
+            let caught_up = self.mask(|node| self.broker(node).is_some_and(|jvm| self.now >= jvm.in_sync));
+            self.topics.replicate(self.brokers, self.brokers & caught_up);
+        }
         for node in 0..self.nodes.len() {
             self.note_peace(node);
             self.check_bound(node)?;
@@ -118,7 +122,7 @@ impl World {
             && self.session_is_up(node)
             && (!this.plan.roles.member() || serves(node));
         let attended = calm
-            && this.alive.as_ref().is_some_and(|alive| alive.book.stops == 0)
+            && this.alive.as_ref().is_some_and(|alive| !alive.book.stopping)
             && self.token.is_none_or(|token| token.node == node);
         let this = &mut self.nodes[node];
         this.calm = if calm { this.calm.or(Some(now)) } else { None };
@@ -175,7 +179,7 @@ impl World {
         let Some((since, work)) = this.stopping else { return Ok(()) };
         let undisturbed =
             self.schedule.weather.is_clear() && alive.since <= since && this.asleep.max(this.oversleep) <= since;
-        if undisturbed && alive.book.stops > 0 && this.plan.roles.kafka && this.plan.roles.member() {
+        if undisturbed && alive.book.stopping && this.plan.roles.kafka && this.plan.roles.member() {
             let waited = self.now - since;
             hold!(every_stop_ends_without_waiting_for_another_node(waited, work, self.schedule.grace));
         }
@@ -189,7 +193,7 @@ impl World {
         let well = self.ensemble.led_since() + SEC <= since
             && this.calm.is_some_and(|calm| calm + SEC <= since)
             && self.nodes[node].boot == life;
-        let stands = this.alive.is_some() && self.ensemble.registrations[node].is_some_and(|r| r.session == session);
+        let stands = this.alive.is_some() && self.ensemble.holds(node, session);
         hold!(a_dead_brokers_registration_goes_within_a_second_in_good_weather(well, stands, session));
         Ok(())
     }

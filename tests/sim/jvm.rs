@@ -110,6 +110,8 @@ pub struct Jvm {
     /// When the supervisor learns of the start. It never learns of the exit earlier.
     pub told: Time,
     pub phase: Phase,
+    /// When the current phase began.
+    pub entered: Time,
     /// A queued step with another token is outdated.
     pub token: u32,
     /// When the current phase ends, if it ends by time.
@@ -160,6 +162,7 @@ impl Jvm {
             pid,
             told: now,
             phase: Phase::Loads,
+            entered: now,
             token: 0,
             due: 0,
             left: 0,
@@ -187,7 +190,7 @@ impl Jvm {
 
     pub fn enter(&mut self, phase: Phase, now: Time) {
         self.counters.bring_up_to(now);
-        self.phase = phase;
+        (self.phase, self.entered) = (phase, now);
         self.pace(now);
         self.token = self.token.wrapping_add(1);
     }

@@ -20,6 +20,9 @@
 //! fence:      requested -> the session is closed, up to 5 s later; a running broker then registers with a new one
 //! token:      free -> held by the session of a supervisor -> released, taken over by the next supervisor of the same node, or
 //!             expired 10 s after its holder died or was disconnected
+//! machine:    off -> on -> shutting down -> off; it may lose power at any time, and may be broken until an operator replaces it
+//! presence:   an ephemeral znode of a supervisor; it remains for seconds if the supervisor did not close its session
+//! replica:    in sync -> (its broker stops or loses its registration, unless it is the last one) -> behind -> in sync
 //! ```
 //! # Events
 //! - JVMs: deaths by signals and exit codes; stops that hang with and without progress; all kinds of hangs, of one JVM and of all brokers at once;
@@ -28,13 +31,16 @@
 //! - Machines and network: partitions, power cuts, frozen machines, clocks that differ, a second broker with the same id, reused pids.
 //! - Messages: slow, lost, late (about runs that ended long ago), duplicated, or with a wrong report of a failure; a ZooKeeper session that cannot be
 //!   opened; brokers that log their session late or never.
+//! - Operators, in maintenance schedules: stops, reboots, reloads, rolling restarts, cluster stops, reassignments, deleted documents.
 //!
 //! # Invariants
-//! Each invariant is a function in `invariants.rs` whose name is the sentence. They judge by the records in `book.rs`, which are independent of the
-//! supervisor. `health.rs` and `requests.rs` contain what only the world knows. `mutants.rs` contains supervisors that
-//! break one promise each, to show that the invariants can fail.
+//! Each invariant is a function in `invariants/` whose name is the sentence. The invariants use records that are independent of the supervisor:
+//! `book.rs` for each supervisor, `history.rs` for the cluster. `health.rs` and `requests.rs` contain what only the world knows. `mutants.rs`
+//! contains supervisors with one flaw each, to show that the invariants can fail.
 //!
 //! # What is not simulated
+//! - Maintenance schedules have three or five nodes with ZooKeeper, and no hung JVMs. The other schedules have no topics, no safety check before a
+//!   stop, and no replies to the probes of other machines.
 //! - If no supervisor saw a run ready, and the run then hangs forever, the supervisor never restarts it, because it may recover. The world ends such
 //!   hangs when the faults are over.
 //! - In KRaft mode, no supervisor sees a broker vanish together with its machine, no other broker removes a broker from the list, and the model does
@@ -45,33 +51,37 @@
 //!
 //! # Replay
 //! `KAFKA_NODE_SIM_SEED=n cargo test --test sim replay -- --nocapture` prints all events of a seed. `KAFKA_NODE_SIM_SCHEDULES=n` sets how many seeds
-//! `schedules` runs, `KAFKA_NODE_SIM_FIRST=n` sets the first one. A seed that broke an invariant is added to `regressions/` in the commit with the
-//! fix.
+//! `schedules` runs, `KAFKA_NODE_SIM_MAINTENANCE=n` how many `maintenance_schedules` runs; `KAFKA_NODE_SIM_FIRST=n` skips the first n seeds of each.
+//! A seed that broke an invariant is added to `regressions/` in the commit with the fix.
 
 mod book;
 mod clock;
 mod driver;
 mod ensemble;
 mod health;
+mod history;
 mod invariants;
 mod jvm;
 mod mutants;
+mod operator;
 mod probes;
 mod processes;
 mod record;
 mod requests;
 mod schedule;
 mod stages;
+mod store;
 mod succession;
+mod topics;
 mod world;
 
 use std::time::Instant;
 
-use kafka_node::model::{NodeName, Rng, Role};
+use kafka_node::model::{BrokerId, NodeName, Rng, Role};
 
 use crate::driver::Flaw;
 use crate::invariants::Broken;
-use crate::schedule::{Kind, Schedule};
+use crate::schedule::{FIRST_MAINTENANCE_SEED, Kind, Schedule};
 use crate::world::{Counts, Trace, World};
 
 /// The two services of a node in the models. `Role::ZooKeeper` also means a controller where the quorum consists of controllers: see [`lane`].
@@ -86,8 +96,9 @@ fn name(node: usize) -> NodeName {
     NodeName::new(["node1", "node2", "node3", "node4", "node5"][node])
 }
 
-/// The number of schedules in an ordinary test run; CI runs 10,000 in the `fast` profile.
-const SCHEDULES: u64 = 2000;
+fn broker_id(node: usize) -> BrokerId {
+    BrokerId(node as i32 + 1)
+}
 
 fn from_environment(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
@@ -104,6 +115,8 @@ fn expect_all_hold(seeds: impl Iterator<Item = u64>) -> Counts {
         let counts = run(seed, None).unwrap_or_else(|broken| panic!("{}", report(seed, &broken)));
         all.events += counts.events;
         all.spawns += counts.spawns;
+        all.permissions += counts.permissions;
+        all.roll_steps += counts.roll_steps;
         all.lasted += counts.lasted;
     }
     all
@@ -121,19 +134,24 @@ fn report(seed: u64, broken: &Broken) -> String {
     )
 }
 
+/// Runs `number` seeds from `first` on, and prints their totals.
+fn run_schedules(first: u64, number: u64) -> Counts {
+    let (first, began) = (first + from_environment("KAFKA_NODE_SIM_FIRST").unwrap_or(0), Instant::now());
+    let counts = expect_all_hold(first..first + number);
+    println!("sim: {number} schedules from seed {first}, {counts:?}, {:.1} s", began.elapsed().as_secs_f64());
+    counts
+}
+
 #[test]
 fn schedules() {
-    let first = from_environment("KAFKA_NODE_SIM_FIRST").unwrap_or(0);
-    let number = from_environment("KAFKA_NODE_SIM_SCHEDULES").unwrap_or(SCHEDULES);
-    let began = Instant::now();
-    let counts = expect_all_hold(first..first + number);
-    println!(
-        "sim: {number} schedules, {} events, {} starts, {} h of virtual time, {:.1} s",
-        counts.events,
-        counts.spawns,
-        counts.lasted / (60 * clock::MIN),
-        began.elapsed().as_secs_f64()
-    );
+    run_schedules(0, from_environment("KAFKA_NODE_SIM_SCHEDULES").unwrap_or(2000));
+}
+
+#[test]
+fn maintenance_schedules() {
+    let number = from_environment("KAFKA_NODE_SIM_MAINTENANCE").unwrap_or(150);
+    let counts = run_schedules(FIRST_MAINTENANCE_SEED, number);
+    assert!(counts.permissions > number / 4, "the safety check hardly ever lets a node go down");
 }
 
 /// A line of a file in `regressions/` starts with a seed. All other text is a comment.
@@ -147,7 +165,7 @@ fn regressions_stay_fixed() {
 
 /// The first seeds whose schedules are of this kind.
 fn seeds_of(kind: Kind, number: usize) -> impl Iterator<Item = u64> {
-    (0..).filter(move |seed| Schedule::new(&mut Rng::new(*seed)).kind == kind).take(number)
+    (0..).filter(move |seed| Schedule::new(*seed, &mut Rng::new(*seed)).kind == kind).take(number)
 }
 
 #[test]
@@ -166,7 +184,7 @@ fn the_same_seed_tells_the_same_story() {
         let mut world = World::new(seed, None, Trace::Kept);
         (world.run(), world.trace)
     };
-    for seed in 0..20 {
+    for seed in (0..20).chain((FIRST_MAINTENANCE_SEED..).take(10)) {
         assert_eq!(story(seed), story(seed), "seed {seed}");
     }
 }

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use kafka_node::model::{
-    BrokerOutcome, HangKind, NodeState, Notice, QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RunId,
-    ServiceState, SessionId, SignalReason, TokenOutcome,
+    BrokerOutcome, GateOutcome, HangKind, MarkOutcome, NodeState, Notice, QuorumAnswer, QuorumRole,
+    RegistrationOutcome, Role, RunId, ServiceState, SessionId, SharedOutcome, SignalReason, StepResult, TokenOutcome,
 };
 use kafka_node::supervisor::{Action, Event, FoundRuns, NodeView, Policy, Probe, RunFact};
 
 use crate::driver::{CORRECT, Flaw, Memory};
+use crate::schedule::FIRST_MAINTENANCE_SEED;
 use crate::{lane, run};
 
 /// The number of schedules within which a flaw must be caught.
@@ -20,6 +21,12 @@ fn expect_caught(flaw: Flaw, invariant: &str) {
     let broken = (0..SEEDS).filter_map(|seed| Some(run(seed, Some(flaw)).err()?.invariant));
     let caught = broken.inspect(|name| all.push(*name)).any(|name| name == invariant);
     assert!(caught, "`{invariant}` held in {SEEDS} schedules; these failed: {all:?}");
+}
+
+/// The flaw must break one of these invariants in a maintenance schedule, and no other one before.
+fn expect_caught_in_maintenance(flaw: Flaw, invariants: &[&str]) {
+    let broken = (0..SEEDS).find_map(|seed| run(FIRST_MAINTENANCE_SEED + seed, Some(flaw)).err());
+    assert!(broken.as_ref().is_some_and(|it| invariants.contains(&it.invariant)), "{broken:?}, not {invariants:?}");
 }
 
 fn terminate(role: Role, run: RunId) -> Vec<Action> {
@@ -461,4 +468,75 @@ fn caught_showing_a_wrong_pid() {
         }
     };
     expect_caught(Flaw { change_view, ..CORRECT }, "adopted_runs_keep_their_pid");
+}
+
+// Maintenance.
+
+#[test]
+fn caught_acquiring_no_lock() {
+    let fake_reply = |_: &mut Memory, probe: &Probe| {
+        let Probe::Lock { ask, .. } = *probe else { return None };
+        Some(Event::Lock { ask, outcome: TokenOutcome::Held })
+    };
+    expect_caught_in_maintenance(
+        Flaw { fake_reply, ..CORRECT },
+        &["no_node_goes_down_without_the_lock", "lock_has_one_holder"],
+    );
+}
+
+#[test]
+fn caught_skipping_the_second_safety_check() {
+    let change_event = |memory: &mut Memory, event: &mut Event| {
+        memory.count += u32::from(matches!(event, Event::Lock { outcome: TokenOutcome::Held, .. }));
+    };
+    let fake_reply = |memory: &mut Memory, probe: &Probe| {
+        let Probe::Gate { ask, .. } = *probe else { return None };
+        (std::mem::take(&mut memory.count) > 0).then(|| Event::Gate { ask, outcome: GateOutcome::Allowed(Vec::new()) })
+    };
+    expect_caught_in_maintenance(
+        Flaw { change_event, fake_reply, ..CORRECT },
+        &["the_safety_check_is_repeated_under_the_lock"],
+    );
+}
+
+#[test]
+fn caught_releasing_the_lock_as_soon_as_healthy() {
+    let start = |policy: &mut Policy, _: &mut FoundRuns| policy.settle = Duration::ZERO;
+    expect_caught_in_maintenance(
+        Flaw { start, ..CORRECT },
+        &["the_lock_is_released_only_when_healthy", "a_step_recorded_as_done_has_happened"],
+    );
+}
+
+#[test]
+fn caught_not_recording_the_beginning_of_a_step() {
+    let fake_reply = |_: &mut Memory, probe: &Probe| {
+        let Probe::RecordStep { ask, result: StepResult::Began, .. } = *probe else { return None };
+        Some(Event::StepRecorded { ask, outcome: MarkOutcome::Marked })
+    };
+    expect_caught_in_maintenance(
+        Flaw { fake_reply, ..CORRECT },
+        &["roll_touches_each_node_once", "all_maintenance_finishes"],
+    );
+}
+
+#[test]
+fn caught_following_an_old_cluster_stop() {
+    let change_event = |memory: &mut Memory, event: &mut Event| {
+        if let Event::SharedState { outcome: SharedOutcome::Seen(shared), .. } = event {
+            memory.count += 1;
+            shared.cluster_stop.take_if(|_| memory.count == 1);
+        }
+    };
+    expect_caught_in_maintenance(Flaw { change_event, ..CORRECT }, &["a_cluster_stop_is_followed_only_once"]);
+}
+
+#[test]
+fn caught_ignoring_denials() {
+    let change_event = |_: &mut Memory, event: &mut Event| {
+        if let Event::Gate { outcome, .. } = event {
+            *outcome = GateOutcome::Allowed(Vec::new());
+        }
+    };
+    expect_caught_in_maintenance(Flaw { change_event, ..CORRECT }, &["the_lock_is_never_requested_after_a_denial"]);
 }

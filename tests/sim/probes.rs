@@ -1,9 +1,8 @@
 //! The probes: what they find in the world, and how their replies reach the supervisor.
 
 use kafka_node::model::{
-    BrokerOutcome, EnsembleView, GateMessage, GateOutcome, InSyncOutcome, LockSeen, Partitions, PeerView,
-    PreflightOutcome, QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RollTask, RunId, SessionId, SharedOutcome,
-    SharedState, WaitReason,
+    BrokerOutcome, EnsembleView, GateMessage, GateOutcome, InSyncOutcome, Partitions, PeerView, PreflightOutcome,
+    QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RunId, SessionId, SharedOutcome, WaitReason,
 };
 use kafka_node::supervisor::{Event, Probe};
 
@@ -40,7 +39,11 @@ impl World {
             }
             Probe::Ensemble => Event::Ensemble { view: self.ensemble_view(node) },
             Probe::Registration { ask } => Event::Registration { ask, outcome: self.registration(node) },
-            Probe::Machines => return, // tests/council tests unreachable machines
+            // Only maintenance schedules watch machines: a reply every second would slow down all other schedules.
+            Probe::Machines if !self.is_maintenance() => return,
+            Probe::Machines => {
+                Event::Machines { answered: self.others(node).map(|other| self.reaches(node, other)).collect() }
+            }
             Probe::Broker { run } => {
                 if self.waits_for_answer(node, Role::Kafka, run) {
                     return;
@@ -58,14 +61,16 @@ impl World {
                 Event::Broker { run, outcome }
             }
             Probe::InSync { run } => Event::InSync { run, outcome: self.in_sync(node, run) },
-            Probe::SharedState { ask, .. } if self.shares(node) => {
-                let (lock, roll) = (LockSeen::Free, RollTask::Rest);
-                let shared = SharedState { lock, roll, cluster_stop: None, witnesses: Vec::new(), upgrade: None };
-                Event::SharedState { ask, outcome: SharedOutcome::Seen(shared) }
+            Probe::SharedState { .. } | Probe::Gate { .. } if self.is_maintenance() => {
+                return self.send_request(node, probe);
+            }
+            Probe::SharedState { ask, presence } if self.shares(node) => {
+                Event::SharedState { ask, outcome: self.exchange(node, presence) }
             }
             Probe::SharedState { ask, .. } => {
                 Event::SharedState { ask, outcome: SharedOutcome::Unread(NO_SESSION.into()) }
             }
+            // Without topics, chance decides whether other replicas can take over from a hung broker.
             Probe::Gate { ask, .. } if self.weather.lost == 0 || self.rng.chance(70) => {
                 Event::Gate { ask, outcome: GateOutcome::Allowed(Vec::new()) }
             }
@@ -78,9 +83,7 @@ impl World {
             | Probe::RecordStep { .. }
             | Probe::System { .. }
             | Probe::Elect { .. }
-            | Probe::Successor { .. } => {
-                unreachable!("no gate stands before a stop here, and nothing is rolled: {probe:?}")
-            }
+            | Probe::Successor { .. } => return self.send_request(node, probe),
             Probe::Progress { role, run } => {
                 let jvm = self.nodes[node].jvms[lane(role)].as_mut().filter(|jvm| jvm.run == run);
                 Event::Progress { role, run, progress: jvm.map(|jvm| jvm.progress(now)).unwrap_or_default() }
@@ -90,6 +93,13 @@ impl World {
             Event::QuorumMember { outcome: QuorumAnswer::TimedOut, .. }
             | Event::Broker { outcome: BrokerOutcome::TimedOut { accepts: true }, .. } => PROBE_TIMEOUT,
             Event::Ensemble { view } if view.peers.iter().any(|peer| peer.answer == QuorumAnswer::TimedOut) => 2 * SEC,
+            Event::Machines { answered } => {
+                if answered.contains(&false) {
+                    800 * MS
+                } else {
+                    MS
+                }
+            }
             Event::Preflight { .. } => between(&mut self.rng, MS, 200 * MS),
             _ => between(&mut self.rng, MS, 8 * MS),
         };
@@ -192,6 +202,9 @@ impl World {
     fn in_sync(&self, node: usize, run: RunId) -> InSyncOutcome {
         let ready = |jvm: &&Jvm| jvm.run == run && jvm.phase == Phase::Serves && !jvm.is_silent(self.now);
         let Some(jvm) = self.broker(node).filter(ready) else { return InSyncOutcome::Unreadable("no leader".into()) };
+        if self.is_maintenance() {
+            return InSyncOutcome::Seen(self.topics.partitions_of(node));
+        }
         let behind = if self.now >= jvm.in_sync && jvm.retired.is_none() { 0 } else { 3 };
         InSyncOutcome::Seen(Partitions { replicas: 10, behind, leads: 4, ..Partitions::default() })
     }

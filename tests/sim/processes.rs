@@ -277,10 +277,10 @@ impl World {
     pub fn unregister(&mut self, node: usize) {
         self.ensemble.unregister(node);
         self.note_broker(node);
+        self.topics.remove_broker(node, self.brokers);
         self.settle();
         if self.now < self.nodes[node].stranger {
-            let soon = between(&mut self.rng, MS, 500 * MS);
-            self.after(soon, What::Stranger { node });
+            self.within(MS..500 * MS, What::Stranger { node });
         }
     }
 
@@ -431,11 +431,12 @@ impl World {
                 if let Some(jvm) = &mut self.nodes[node].jvms[lane(Role::Kafka)] {
                     (jvm.left, jvm.expired) = (left, kraft);
                 }
-                let asked = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.stops > 0);
+                let asked = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.stopping);
                 let able = asked && self.nodes[node].stuck == [None, None];
                 self.nodes[node].stopping = able.then_some((self.now, left));
                 self.enter(node, role, Phase::Stops, None);
                 self.note_broker(node);
+                self.topics.remove_broker(node, self.brokers);
                 self.go_on_stopping(node);
             }
             (Role::Kafka, Phase::Listens | Phase::Joined | Phase::Stops | Phase::Doomed(_)) => {}
@@ -481,7 +482,7 @@ impl World {
             self.nodes[node].dirty = false;
             let session = self.broker(node).map_or(0, |jvm| jvm.session);
             let expired = self.broker(node).is_some_and(|jvm| jvm.expired);
-            let held = self.ensemble.registrations[node].is_some_and(|r| r.session == session);
+            let held = self.ensemble.holds(node, session);
             if self.ensemble.connected(node) && held && !expired {
                 self.unregister(node);
             }
@@ -580,8 +581,7 @@ impl World {
             Phase::Connects => self.connect(node),
             Phase::Registers if connected => self.after(MS, What::Step { node, role: Role::Kafka, run, token }),
             Phase::Serves if connected && jvm.unregistered.is_some() && !jvm.gives_up => {
-                let soon = between(&mut self.rng, 100 * MS, 5 * SEC);
-                self.after(soon, What::Reregister { node, run });
+                self.within(100 * MS..5 * SEC, What::Reregister { node, run });
             }
             Phase::Stops => self.go_on_stopping(node),
             _ => {}

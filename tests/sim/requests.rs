@@ -19,7 +19,7 @@ use crate::world::{What, World};
 /// After this time the requesting side gives up and reports a failure.
 const PATIENCE: Time = 4900 * MS;
 /// The session timeout of kafka-node's own session.
-const OWN_SESSION: Time = 10 * SEC;
+pub const OWN_SESSION: Time = 10 * SEC;
 /// A token in a topic expires after this time.
 const TOKEN_LASTS: Time = 11 * MIN;
 
@@ -103,14 +103,15 @@ impl World {
         if self.nodes[node].boot != life && self.rng.chance(50) {
             return; // the supervisor died before it sent the request
         }
-        let outcome = match self.ensemble.registrations[node] {
+        let target = self.other_owner(node, session).unwrap_or(node);
+        let outcome = match self.ensemble.registrations[target] {
             _ if !self.session_is_up(node) => FenceOutcome::Failed(NO_SESSION.into()),
             Some(there) if there.session == session => {
                 self.say(node, || format!("   session {session} is ended from outside"));
-                self.unregister(node);
+                self.unregister(target);
                 if self.is_kraft() {
                     // This request, sent in the name of the dead broker, is the last that the controllers hear from it.
-                    self.ensemble.bar(node, false, self.now);
+                    self.ensemble.bar(target, false, self.now);
                 }
                 FenceOutcome::Closed
             }
@@ -123,6 +124,12 @@ impl World {
             let outcome = if unsure { FenceOutcome::Failed(NO_SESSION.into()) } else { outcome };
             self.answer(node, back, Event::Fence { ask, outcome });
         }
+    }
+
+    /// The node whose broker has this session, if that is not `node`.
+    pub fn other_owner(&self, node: usize, session: i64) -> Option<usize> {
+        let Owner::Run { node: owner, .. } = self.ensemble.owner(session)? else { return None };
+        (owner != node).then_some(owner)
     }
 
     /// Returns `true` if the run with this session is alive and responds, and its supervisor could know that.
@@ -240,7 +247,7 @@ impl World {
             // A supervisor that is disconnected or dead, or that took too long, does not block the others.
             let excused = !self.is_heard(restarting.node, restarting.life)
                 || now - restarting.since >= crate::clock::short(kafka_node::supervisor::policy::TOKEN_LIMIT)
-                || self.nodes[restarting.node].alive.as_ref().is_none_or(|alive| alive.book.stops > 0);
+                || self.nodes[restarting.node].alive.as_ref().is_none_or(|alive| alive.book.stopping);
             let serves = self.serves_in_truth(restarting.node, restarting.role);
             if excused || (serves && now - restarting.since > SEC) {
                 self.restarting = None;

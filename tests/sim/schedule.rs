@@ -1,10 +1,17 @@
 //! A schedule: everything that a seed decides before the simulation starts. Random decisions during the run come from the same seed.
 
-use kafka_node::model::{ReadinessLevel, Rng, Role, Roles};
+use kafka_node::config::Gate;
+use kafka_node::model::{ReadinessLevel, Rng, Role, Roles, RollVerb};
 
 use crate::clock::{MIN, MS, SEC, Time};
 use crate::ensemble::{MOST, Mask, bit};
 use crate::jvm::{Hang, Stuck};
+use crate::operator::Operation;
+use crate::store::Document;
+use crate::topics::Topics;
+
+/// All seeds from this one on are maintenance schedules. They are much longer than the others, so tests choose the number of each.
+pub const FIRST_MAINTENANCE_SEED: u64 = 1_000_000_000;
 
 /// The kind of a schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +28,8 @@ pub enum Kind {
     Successions,
     /// All kinds of faults.
     Faults,
+    /// Operators stop, reboot and roll a cluster with topics and a safety check. In half of these schedules, faults interrupt them.
+    Maintenance,
 }
 
 /// How a supervisor ends while its JVMs keep running.
@@ -73,6 +82,16 @@ pub enum Fault {
     Stop { node: usize },
     /// The next timeout of the supervisor's event loop is delayed.
     Oversleep { node: usize, by: Time },
+    /// The machine loses power, and stays off until an operator replaces it.
+    MachineBreaks { node: usize },
+    /// For this time, the machine has no network.
+    Isolate { node: usize, lasts: Time },
+    /// kafka-node's own ZooKeeper session expires, but a new one can be opened.
+    SessionExpires { node: usize },
+    /// From now on, the requests in `store.rs` are this unreliable.
+    Requests(RequestFaults),
+    /// An operator acts.
+    Operator(Operation),
 }
 
 /// How unreliable messages are. Each value is a percentage of the replies.
@@ -97,6 +116,17 @@ impl Weather {
     }
 }
 
+/// How unreliable the requests in `store.rs` are, in percent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RequestFaults {
+    /// Executed, but the reply is lost.
+    pub lost: u64,
+    /// Executed, but the reply arrives seconds later or reports a failure.
+    pub late: u64,
+    /// Not executed; the reply reports a failure.
+    pub failed: u64,
+}
+
 /// The settings of a node.
 #[derive(Clone, Copy, Debug)]
 pub struct NodePlan {
@@ -119,6 +149,12 @@ pub struct Schedule {
     pub level: ReadinessLevel,
     pub grace: Time,
     pub probe_interval: Time,
+    pub gate: Gate,
+    pub gate_limit: Time,
+    pub settle: Time,
+    pub topics: Topics,
+    /// The probability in percent of an unplanned fault after each notice or request of a supervisor.
+    pub interrupts: u64,
     pub weather: Weather,
     pub faults: Vec<(Time, Fault)>,
     /// All faults end at this time.
@@ -128,9 +164,10 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Creates the schedule of the seed in `rng`.
-    pub fn new(rng: &mut Rng) -> Schedule {
+    /// Creates the schedule of a seed. `rng` starts with that seed.
+    pub fn new(seed: u64, rng: &mut Rng) -> Schedule {
         let kind = match rng.below(100) {
+            _ if seed >= FIRST_MAINTENANCE_SEED => Kind::Maintenance,
             0..6 => Kind::Alone,
             6..14 => Kind::Calm,
             14..25 => Kind::Stops,
@@ -139,7 +176,7 @@ impl Schedule {
             _ => Kind::Faults,
         };
         // Use a separate random sequence, so that a seed has the same cluster and faults with both kinds of quorum.
-        let kraft = Rng::new(rng.clone().next_u64()).below(3) == 0;
+        let kraft = Rng::new(rng.clone().next_u64()).below(3) == 0 && kind != Kind::Maintenance;
         let quorum = if kraft { Role::Controller } else { Role::ZooKeeper };
         let mut nodes = cluster(kind, rng);
         for roles in nodes.iter_mut().map(|node| &mut node.roles) {
@@ -167,6 +204,11 @@ impl Schedule {
             ),
             grace: pick(rng, &[10 * SEC, 30 * SEC, 5 * MIN]),
             probe_interval: pick(rng, &[SEC, 2 * SEC, 2 * SEC, 5 * SEC]),
+            gate: Gate::Never,
+            gate_limit: 0,
+            settle: MIN,
+            topics: Topics::default(),
+            interrupts: 0,
             weather: Weather::default(),
             faults: Vec::new(),
             heal_at: last_on,
@@ -182,6 +224,7 @@ impl Schedule {
             Kind::Hangs => schedule.add_hangs(last_on, rng),
             Kind::Successions => schedule.add_successions(last_on, rng),
             Kind::Faults => schedule.add_faults(rng),
+            Kind::Maintenance => schedule.add_maintenance(rng),
         }
         schedule
     }
@@ -266,7 +309,92 @@ impl Schedule {
         self.heal_at = at + pick(rng, &[5 * SEC, 30 * SEC, 60 * SEC]);
     }
 
-    fn a_node(&self, rng: &mut Rng) -> usize {
+    fn add_maintenance(&mut self, rng: &mut Rng) {
+        (self.level, self.probe_interval, self.grace) = (ReadinessLevel::InSync, 5 * SEC, pick(rng, &[MIN, 5 * MIN]));
+        (self.gate, self.gate_limit) = (pick(rng, &[Gate::Shutdown, Gate::Always]), between(rng, 3, 21) * MIN);
+        (self.settle, self.topics) = (pick(rng, &[20 * SEC, 30 * SEC, MIN]), Topics::random(self.nodes.len(), rng));
+        for node in &mut self.nodes {
+            (node.first_on, node.dirty) = (rng.below(20 * SEC), false);
+        }
+        let with_faults = rng.chance(50);
+        self.interrupts = if with_faults { pick(rng, &[0, 3, 10]) } else { 0 };
+        let (lost, late, failed) = pick(rng, &[(0, 0, 0), (0, 0, 0), (4, 8, 6), (15, 15, 15)]);
+        let usual = Fault::Requests(RequestFaults { lost, late, failed });
+        let mut at = between(rng, 90 * SEC, 200 * SEC);
+        self.faults.push((at, usual));
+        for _ in 0..=rng.below(6) {
+            let node = self.a_node(rng);
+            match rng.below(if with_faults { 20 } else { 10 }) {
+                0 => {
+                    // With `--now`, the command sends two requests.
+                    let requests = if rng.chance(30) { 2 } else { 1 };
+                    self.faults.extend(vec![(at, Fault::Stop { node }); requests]);
+                }
+                choice @ 1..12 => self.add_operation(choice, at, node, rng),
+                12 => {
+                    let worst = Fault::Requests(RequestFaults { lost: 30, late: 30, failed: 50 });
+                    self.faults.extend([(at, worst), (at + between(rng, SEC, MIN), usual)]);
+                }
+                _ => self.faults.push((at, self.an_outage(node, rng))),
+            }
+            at += if rng.chance(40) { rng.below(8 * SEC) } else { between(rng, SEC, 4 * MIN) };
+        }
+        self.heal_at = self.faults.iter().map(|(at, _)| *at).max().unwrap_or(0) + between(rng, SEC, 6 * MIN);
+    }
+
+    /// A `choice` of 10 or more disturbs other operations.
+    fn add_operation(&mut self, choice: u64, at: Time, node: usize, rng: &mut Rng) {
+        use Operation::*;
+        let mut add = |delay: Time, operation| self.faults.push((at + delay, Fault::Operator(operation)));
+        match choice {
+            1 | 2 => {
+                for n in 0..self.nodes.len() {
+                    if n == node || rng.chance(50) {
+                        add(rng.below(3 * SEC), pick(rng, &[SystemctlReboot(n), Reboot(n)]));
+                        // Sometimes repeat the request while the node is booting, or while another node is down.
+                        if rng.chance(30) {
+                            add(between(rng, 30 * SEC, 3 * MIN), Reboot(n));
+                        }
+                    }
+                }
+            }
+            3 => add(0, SystemctlStop(node)),
+            4..=6 => {
+                add(0, Roll(pick(rng, &[RollVerb::Restart, RollVerb::Reboot, RollVerb::Reload])));
+                if rng.chance(35) {
+                    let pause = rng.below(3 * MIN);
+                    add(pause, PauseRoll);
+                    add(pause + rng.below(2 * MIN), if rng.chance(70) { ResumeRoll } else { AbortRoll });
+                }
+            }
+            7 => add(0, ClusterStop),
+            8 => {
+                for n in 0..self.nodes.len() {
+                    let operation = if rng.chance(80) { SystemctlStop(n) } else { SystemctlReboot(n) };
+                    add(n as u64 * rng.below(7 * SEC), operation);
+                }
+            }
+            9 => add(0, Reload(node)),
+            10 if rng.chance(50) => add(0, StopAgain(node)),
+            10 => add(0, Delete(if rng.chance(70) { Document::Lock } else { Document::Roll })),
+            _ => add(0, Reassign { topic: node % self.topics.0.len(), lasts: between(rng, 5 * SEC, 2 * MIN) }),
+        }
+    }
+
+    /// A fault for a maintenance schedule.
+    pub fn an_outage(&self, node: usize, rng: &mut Rng) -> Fault {
+        match rng.below(17) {
+            0..5 => Fault::Death { node, role: self.a_role(node, rng), how: rng.below(5) as u8 },
+            5..9 => Fault::SupervisorDies { node, end: pick(rng, &[End::Kill, End::Kill, End::HalfWay]) },
+            9..12 => Fault::PowerOff { node },
+            12 => Fault::MachineBreaks { node },
+            13 => Fault::Isolate { node, lasts: between(rng, 100 * MS, 90 * SEC) },
+            14 => Fault::NoSession { node, lasts: between(rng, 100 * MS, 90 * SEC) },
+            _ => Fault::SessionExpires { node },
+        }
+    }
+
+    pub fn a_node(&self, rng: &mut Rng) -> usize {
         rng.below(self.nodes.len() as u64) as usize
     }
 
@@ -388,6 +516,8 @@ fn cluster(kind: Kind, rng: &mut Rng) -> Vec<NodePlan> {
     let both = Roles::BOTH;
     let roles: &[Roles] = match (kind, rng.below(100)) {
         (Kind::Alone, _) => &[both, both, both],
+        (Kind::Maintenance, 0..60) => &[both; 3],
+        (Kind::Maintenance, _) => &[both; 5],
         (_, 0..45) => &[both],
         (_, 45..85) => &[both, both, both],
         (_, 85..91) => &[ZOOKEEPER, ZOOKEEPER, ZOOKEEPER, KAFKA, KAFKA],

@@ -4,11 +4,12 @@ use kafka_node::model::{ExitStatus, ReadinessLevel, Role, StopCause};
 use kafka_node::supervisor::Event;
 
 use crate::clock::{MIN, SEC, Time};
-use crate::ensemble::MOST;
-use crate::invariants::{Broken, hold};
+use crate::ensemble::{MOST, bit};
+use crate::invariants::{self, Broken, hold};
 use crate::jvm::{Hang, Phase};
 use crate::lane;
-use crate::schedule::{Fault, Weather};
+use crate::requests::OWN_SESSION;
+use crate::schedule::{End, Fault, RequestFaults, Weather};
 use crate::world::{What, World};
 
 /// The progress of a schedule.
@@ -32,6 +33,8 @@ const STOP_COMMAND: Event = Event::Stop { cause: StopCause::Command { uid: 0 } }
 const QUIET_FOR: Time = 15 * SEC;
 /// The maximum time from the end of all faults until the last node is ready.
 const READY_WITHIN: Time = 20 * MIN;
+/// The same until the last rolling restart or stop of a maintenance schedule has finished.
+const FINISHED_WITHIN: Time = 120 * MIN;
 /// By this time after the last fault, the last delayed reply has arrived.
 pub const LAST_LATE_ANSWER: Time = 65 * SEC;
 
@@ -43,6 +46,18 @@ impl World {
         }
         self.say(0, || format!("== {fault:?}"));
         let now = self.now;
+        if let Fault::Death { node, .. }
+        | Fault::SupervisorDies { node, end: End::Kill }
+        | Fault::PowerOff { node }
+        | Fault::MachineBreaks { node }
+        | Fault::Isolate { node, .. }
+        | Fault::NoSession { node, .. }
+        | Fault::SessionExpires { node }
+        | Fault::Stop { node } = fault
+            && self.nodes[node].powered
+        {
+            self.history.allow_repeated_step(node);
+        }
         match fault {
             Fault::Death { node, role, how } => {
                 if self.nodes[node].jvms[lane(role)].is_some() {
@@ -72,29 +87,72 @@ impl World {
             }
             Fault::NoSpawn { node, lasts, temporary } => self.nodes[node].no_spawn = (now + lasts, temporary),
             Fault::Preflight { node, lasts } => self.nodes[node].preflight_held = now + lasts,
-            Fault::NoSession { node, lasts } => self.nodes[node].no_session = now + lasts,
+            Fault::NoSession { node, lasts } => {
+                self.nodes[node].no_session = now + lasts;
+                self.disconnect(node, lasts);
+            }
             Fault::Partition { sides } => {
-                self.ensemble.set_sides(sides);
+                self.ensemble.sides = sides;
                 self.settle();
             }
             Fault::Whole => self.whole(),
+            Fault::PowerOff { node } | Fault::MachineBreaks { node }
+                if self.is_maintenance() && !self.nodes[node].powered => {}
+            Fault::MachineBreaks { node } => {
+                // Operators replace only one machine at a time.
+                self.nodes[node].machine.broken = !self.nodes.iter().any(|other| other.machine.broken);
+                self.power_off(node);
+            }
             Fault::PowerOff { node } => self.power_off(node),
             Fault::PowerOn { node } => self.begin(node)?,
             Fault::Stop { node } => self.send(node, 0, STOP_COMMAND),
             Fault::Oversleep { node, by } => self.nodes[node].oversleep = now + by,
+            Fault::Isolate { node, .. } if now < self.nodes[node].machine.isolated => {}
+            Fault::Isolate { node, lasts } => {
+                if lasts.min(self.schedule.heal_at - now) > 8 * SEC {
+                    self.machine_vanishes(node);
+                }
+                (self.nodes[node].machine.isolated, self.ensemble.sides[node]) = (now + lasts, bit(node));
+                self.disconnect(node, lasts);
+                self.after(lasts, What::Reconnect { node });
+                self.settle();
+            }
+            Fault::SessionExpires { node } => self.remove_presence(node, self.nodes[node].boot),
+            Fault::Requests(faults) if faults == self.request_faults => {}
+            Fault::Requests(faults) => {
+                (self.request_faults, self.request_faults_since) = (faults, now);
+                self.history.order_readable = self.history.order_readable.and(Some(now));
+            }
+            Fault::Operator(operation) => self.operate(operation),
         }
         Ok(())
     }
 
     fn whole(&mut self) {
-        self.ensemble.set_sides([0; MOST]);
+        self.ensemble.sides = [0; MOST];
         self.settle();
     }
 
-    fn power_off(&mut self, node: usize) {
+    /// The supervisor's own session expires if the supervisor cannot reach ZooKeeper for too long.
+    fn disconnect(&mut self, node: usize, lasts: Time) {
+        if lasts > OWN_SESSION {
+            self.after(OWN_SESSION, What::RemovePresence { node, instance: self.nodes[node].boot });
+        }
+    }
+
+    pub fn power_off(&mut self, node: usize) {
+        if self.is_maintenance() {
+            self.machine_vanishes(node);
+            self.history.nodes[node].down_under_lock = true;
+            self.history.nodes[node].off_with_lock = (self.store.holders & bit(node) != 0).then_some(self.now);
+            self.nodes[node].plan.offset = self.rng.below(1000 * SEC); // the monotonic clock restarts at a boot
+            if !self.nodes[node].machine.broken {
+                self.within(20 * SEC..MIN, What::PowerOn { node });
+            }
+        }
+        self.drop_supervisor(node);
         let this = &mut self.nodes[node];
-        this.boot += 1;
-        (this.alive, this.powered, this.half_way, this.asleep, this.starved) = (None, false, false, 0, 0);
+        (this.powered, this.machine.shutting_down, this.starved) = (false, false, 0);
         this.unread.clear();
         for role in self.roles() {
             if let Some(jvm) = self.nodes[node].jvms[lane(role)].take() {
@@ -106,7 +164,7 @@ impl World {
     /// The broker loses its registration and never registers again.
     fn unregister_permanently(&mut self, node: usize) {
         let Some(jvm) = &mut self.nodes[node].jvms[lane(Role::Kafka)] else { return };
-        let own = self.ensemble.registrations[node].is_some_and(|there| there.session == jvm.session);
+        let own = self.ensemble.holds(node, jvm.session);
         if own && jvm.phase == Phase::Serves {
             jvm.gives_up = true;
             self.unregister(node);
@@ -118,6 +176,9 @@ impl World {
         self.say(0, || String::from("== all is well from here on"));
         self.stage = Stage::Healing { since: self.now };
         self.weather = Weather::default();
+        if std::mem::take(&mut self.request_faults) != RequestFaults::default() {
+            self.request_faults_since = self.now;
+        }
         self.whole();
         for node in 0..self.nodes.len() {
             let now = self.now;
@@ -125,7 +186,8 @@ impl World {
             this.stuck = [None, None];
             this.no_spawn = (0, true);
             this.preflight_held = 0;
-            this.no_session = 0;
+            this.no_session = this.no_session.min(now);
+            this.machine.isolated = this.machine.isolated.min(now);
             this.oversleep = 0;
             this.half_way = false;
             this.stranger = this.stranger.min(now);
@@ -138,19 +200,19 @@ impl World {
             for role in self.roles() {
                 self.end_what_nobody_mends(node, role);
             }
-            if self.nodes[node].alive.is_none() {
+            if self.nodes[node].alive.is_none() && !self.is_maintenance() {
                 let soon = self.rng.below(3 * SEC);
                 self.after(soon, What::PowerOn { node });
             }
             self.note_broker(node);
         }
-        self.after(SEC, What::Look);
+        self.after(if self.is_maintenance() { 10 * SEC } else { SEC }, What::Look);
     }
 
     /// Ends a hang, except for a permanent one that the supervisor must fix: it must know that the run has been ready before.
     fn end_what_nobody_mends(&mut self, node: usize, role: Role) {
         let now = self.now;
-        let stopping = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.stops > 0);
+        let stopping = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.stopping);
         let this = &mut self.nodes[node];
         let Some(jvm) = &mut this.jvms[lane(role)] else { return };
         let Some(hanging) = jvm.hanging.filter(|hanging| now < hanging.until) else { return };
@@ -175,10 +237,16 @@ impl World {
         let roles = self.nodes[node].plan.roles;
         let short = roles.kafka && roles.member() && self.schedule.grace >= 5 * MIN;
         hold!(a_calm_stop_is_clean(calm && short, clean));
-        self.nodes[node].boot += 1;
-        self.nodes[node].stopping = None;
-        (self.nodes[node].alive, self.nodes[node].powered) = (None, false);
-        if matches!(self.stage, Stage::Healing { .. }) {
+        self.remove_presence(node, self.nodes[node].boot);
+        let boot = self.nodes[node].boot + 1;
+        // In a maintenance schedule only the unit has stopped. In the others the machine is off too.
+        let (powered, this) = (self.is_maintenance(), &mut self.nodes[node]);
+        (this.alive, this.powered, this.stopping, this.boot) = (None, powered, None, boot);
+        if this.machine.shutting_down {
+            self.within(SEC..4 * SEC, What::PowerOff { node, boot });
+        } else if powered && self.store.cluster_stop.is_none() {
+            self.within(10 * SEC..2 * MIN, What::Begin { node, boot });
+        } else if !powered && matches!(self.stage, Stage::Healing { .. }) {
             self.after(SEC, What::PowerOn { node });
         }
         Ok(())
@@ -192,6 +260,15 @@ impl World {
         let now = self.now;
         match self.stage {
             Stage::Weather | Stage::Done => return Ok(()),
+            Stage::Healing { since } if self.is_maintenance() => {
+                self.repair();
+                if now - since > FINISHED_WITHIN {
+                    hold!(all_maintenance_finishes(self));
+                }
+                if invariants::all_maintenance_finishes(self).is_ok() {
+                    self.stage = Stage::Done;
+                }
+            }
             Stage::Healing { since } => {
                 if self.all_ready() {
                     self.stage = Stage::Quiet { since: now };
@@ -224,7 +301,7 @@ impl World {
                 }
             }
         }
-        self.after(SEC, What::Look);
+        self.after(if self.is_maintenance() { 10 * SEC } else { SEC }, What::Look);
         Ok(())
     }
 

@@ -3,19 +3,21 @@
 //! When a supervisor dies, everything in its memory is lost, including actions that it had not executed yet. The record on disk and the lines in the
 //! pipes remain. No process observes the exit of a JVM until the next supervisor starts.
 
-use kafka_node::config::Gate;
-use kafka_node::model::{BrokerId, ExitStatus, Rng, Role, RunId, SessionId};
+use kafka_node::model::{ExitStatus, Rng, Role, RunId, SessionId};
 use kafka_node::supervisor::{Action, Event, FoundRuns, Liveness, Policy, Probe};
 
 use crate::book::Book;
 use crate::clock::{MS, SEC, Time, long};
 use crate::driver::Driver;
 use crate::health::{HANG_AFTER, SLOW_AFTER};
+use crate::history::Permission;
 use crate::invariants::Broken;
-use crate::name;
+use crate::operator::SIGTERM;
+use crate::requests::OWN_SESSION;
 use crate::schedule::{End, between};
 use crate::stages::Stage;
 use crate::world::{Alive, What, World};
+use crate::{broker_id, name};
 
 /// The maximum time from an unclean exit of a broker with a known session to the removal of its registration.
 const FENCED_WITHIN: Time = SEC;
@@ -26,7 +28,13 @@ impl World {
         if self.nodes[node].alive.is_some() || self.stage == Stage::Stopping {
             return Ok(());
         }
-        self.nodes[node].powered = true;
+        let (this, history) = (&mut self.nodes[node], &mut self.history.nodes[node]);
+        this.machine.boots += u32::from(!std::mem::replace(&mut this.powered, true));
+        history.permission = Permission::default();
+        history.leaving.take_if(|_| history.healthy_since.is_some());
+        if this.machine.shutting_down {
+            self.send(node, 10 * MS, SIGTERM);
+        }
         let policy = self.policy(node);
         let past = self.nodes[node].record.past(&self.nodes[node].jvms, self.now);
         let rng = Rng::new(self.rng.next_u64());
@@ -49,7 +57,7 @@ impl World {
             roles: self.nodes[node].plan.roles,
             quorum: self.schedule.quorum,
             other_member: None,
-            broker: BrokerId(node as i32 + 1),
+            broker: broker_id(node),
             advertised: String::new(),
             peers: peers.map(name).collect(),
             level: self.schedule.level,
@@ -57,11 +65,11 @@ impl World {
             hang_after: long(HANG_AFTER),
             slow_after: long(SLOW_AFTER),
             grace: long(self.schedule.grace),
-            gate: Gate::Never,
-            gate_limit: std::time::Duration::ZERO,
-            settle: std::time::Duration::from_secs(60),
-            // With ZooKeeper this list only matters when machines vanish, which tests/council tests.
-            others: others.filter(|_| self.is_kraft()).map(name).collect(),
+            gate: self.schedule.gate,
+            gate_limit: long(self.schedule.gate_limit),
+            settle: long(self.schedule.settle),
+            // With ZooKeeper this list only serves to watch the other machines.
+            others: others.filter(|_| self.is_kraft() || self.is_maintenance()).map(name).collect(),
             first_run: RunId(u64::from(self.nodes[node].boot) << 32),
         }
     }
@@ -82,6 +90,7 @@ impl World {
                 }
             }
             End::Reload => {
+                self.remove_presence(node, boot);
                 self.supervisor_is_gone(node);
                 let life = self.nodes[node].boot;
                 for jvm in self.nodes[node].jvms.iter_mut().flatten() {
@@ -89,8 +98,7 @@ impl World {
                         jvm.parent = life;
                     }
                 }
-                let soon = between(&mut self.rng, MS, 50 * MS);
-                self.after(soon, What::Begin { node, boot: life });
+                self.within(MS..50 * MS, What::Begin { node, boot: life });
             }
         }
     }
@@ -99,14 +107,13 @@ impl World {
     pub fn supervisor_is_gone(&mut self, node: usize) {
         self.say(node, || String::from("the supervisor is dead"));
         let stopping = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.stops > 0);
-        let this = &mut self.nodes[node];
-        this.alive = None;
-        this.half_way = false;
-        this.asleep = 0;
-        this.boot += 1;
-        let boot = this.boot;
+        let boot = self.drop_supervisor(node);
+        if self.nodes[node].machine.shutting_down {
+            return self.after(3 * SEC, What::PowerOff { node, boot });
+        }
         let soon = between(&mut self.rng, 100 * MS, 3 * SEC);
-        if stopping {
+        // Maintenance schedules also let the next supervisor adopt JVMs in the middle of their stop.
+        if stopping && !(self.is_maintenance() && self.rng.chance(70)) {
             // The unit was stopping: systemd kills the remaining processes, and an operator starts the unit again later.
             for role in self.roles() {
                 self.doom(node, role, ExitStatus::Signal(9), 2 * SEC);
@@ -116,10 +123,22 @@ impl World {
         self.after(soon, What::Begin { node, boot });
     }
 
+    /// Removes the supervisor, whose session then expires. Returns the number of the next one.
+    pub fn drop_supervisor(&mut self, node: usize) -> u32 {
+        let this = &mut self.nodes[node];
+        let instance = this.boot;
+        (this.alive, this.half_way, this.asleep, this.boot) = (None, false, 0, instance + 1);
+        if self.is_maintenance() {
+            self.within(4 * SEC..OWN_SESSION, What::RemovePresence { node, instance });
+        }
+        instance + 1
+    }
+
     /// The number of actions that a supervisor still executes if it dies in the middle of this batch; `None` if it does not die.
     pub fn cut(&mut self, node: usize, batch: &[Action]) -> Option<usize> {
         let matters = |action: &Action| match action {
             Action::Probe(Probe::Fence { .. } | Probe::Token { .. }) => true,
+            Action::Probe(Probe::Lock { .. } | Probe::Unlock { .. } | Probe::RecordStep { .. }) => true,
             Action::Probe(_) | Action::Announce(_) => false,
             _ => true,
         };
@@ -141,7 +160,7 @@ impl World {
     pub fn expect_fence(&mut self, node: usize, run: RunId) {
         let Some(entry) = self.nodes[node].record.entry(run) else { return };
         let Some(session) = entry.sessions.last().copied() else { return };
-        if self.ensemble.registrations[node].is_some_and(|there| there.session == session) {
+        if self.ensemble.holds(node, session) {
             let (life, since) = (self.nodes[node].boot, self.now);
             self.after(FENCED_WITHIN, What::FenceDue { node, life, session, since });
         }

@@ -5,26 +5,33 @@
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BinaryHeap, VecDeque};
+use std::ops::Range;
 
-use kafka_node::model::{Moment, Notice, Rng, Role, RunId};
+use kafka_node::model::{GateOutcome, Moment, Notice, Rng, Role, RunId};
 use kafka_node::supervisor::{Action, Event, NodeView, Probe, RunFact};
 
 use crate::book::{Book, world_time};
-use crate::clock::{MIN, SEC, Time, long};
+use crate::clock::{MIN, MS, SEC, Time, long};
 use crate::driver::{Driver, Flaw};
 use crate::ensemble::{Ensemble, Mask, bit};
+use crate::history::History;
 use crate::invariants::{self, Broken, Serves, Truth, hold};
 use crate::jvm::{Jvm, Phase, Stuck};
 use crate::lane;
+use crate::operator::Machine;
 use crate::record::Record;
 use crate::requests::{Fence, Restarting, TokenZnode};
-use crate::schedule::{Fault, Kind, NodePlan, Schedule, Weather};
+use crate::schedule::{End, Fault, Kind, NodePlan, RequestFaults, Schedule, Weather, between};
 use crate::stages::Stage;
+use crate::store::{Request, Store};
+use crate::topics::Topics;
 
 /// The whole view of a supervisor is checked after this many events, and after every event with a notice.
 const VIEW_EVERY: u64 = 48;
 /// The number of trace lines that the report shows.
-pub const TRACE_KEPT: usize = 70;
+pub const TRACE_KEPT: usize = 200;
+/// How often in a row a supervisor may request an immediate timeout, to take the next step on its way down.
+const IMMEDIATE_TIMEOUTS: u32 = 4;
 
 /// The totals of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -33,8 +40,11 @@ pub struct Counts {
     pub events: u64,
     /// Processes that supervisors started.
     pub spawns: u64,
-    /// The virtual time that passed.
-    pub lasted: Time,
+    /// How often the safety check let a node go down.
+    pub permissions: u64,
+    pub roll_steps: u64,
+    /// The virtual time that passed, in seconds.
+    pub lasted: u64,
 }
 
 /// The output while the simulation runs.
@@ -88,6 +98,18 @@ pub enum What {
     Inspect,
     /// The machine is powered on.
     PowerOn { node: usize },
+    /// systemd starts to reboot the machine, unless the machine has booted since.
+    Reboot { node: usize, boots: u32 },
+    /// The shutdown of the machine ends, unless a supervisor has started since.
+    PowerOff { node: usize, boot: u32 },
+    /// The network of an isolated machine works again.
+    Reconnect { node: usize },
+    /// By now the other nodes must have closed the session of a broker whose machine vanished.
+    MachineFenceDue { node: usize, session: i64, since: Time },
+    /// A request arrives at its receiver.
+    Request(Box<Request>),
+    /// The session of a supervisor ends.
+    RemovePresence { node: usize, instance: u32 },
     /// A fault occurs.
     Fault(Fault),
     /// The last fault is over.
@@ -136,6 +158,7 @@ pub struct Alive {
 /// A machine.
 pub struct Node {
     pub plan: NodePlan,
+    pub machine: Machine,
     pub alive: Option<Alive>,
     /// The machine is powered on.
     pub powered: bool,
@@ -175,6 +198,8 @@ pub struct Node {
     /// When a reply to the supervisor was last lost or delayed.
     pub robbed: Time,
     pub oversleep: Time,
+    /// The next timer fires this much too late.
+    timer_delay: Time,
     /// When each service really stopped being ready.
     pub lost: [Option<Time>; 2],
 }
@@ -187,8 +212,15 @@ pub struct World {
     /// The flaw of every supervisor.
     pub flaw: Option<Flaw>,
     pub weather: Weather,
+    pub request_faults: RequestFaults,
+    pub request_faults_since: Time,
+    /// The number of unplanned faults so far.
+    pub interruptions: u32,
     pub nodes: Vec<Node>,
     pub ensemble: Ensemble,
+    pub topics: Topics,
+    pub store: Store,
+    pub history: History,
     /// The restart token of the cluster.
     pub token: Option<TokenZnode>,
     /// The health restart in progress.
@@ -208,7 +240,7 @@ pub struct World {
 impl World {
     pub fn new(seed: u64, flaw: Option<Flaw>, tracing: Trace) -> World {
         let mut rng = Rng::new(seed);
-        let schedule = Schedule::new(&mut rng);
+        let schedule = Schedule::new(seed, &mut rng);
 
         let nodes: Vec<Node> = schedule.nodes.iter().map(|plan| Node::new(*plan)).collect();
         let mut world = World {
@@ -216,6 +248,12 @@ impl World {
             flaw,
             rng,
             weather: schedule.weather,
+            request_faults: RequestFaults::default(),
+            request_faults_since: 0,
+            interruptions: 0,
+            topics: schedule.topics.clone(),
+            store: Store::default(),
+            history: History::default(),
             ensemble: Ensemble::new(nodes.len(), schedule.members(), schedule.quorum),
             nodes,
             token: None,
@@ -254,6 +292,12 @@ impl World {
         self.at(self.now + delay, what);
     }
 
+    /// Adds an event after a random delay.
+    pub fn within(&mut self, delay: Range<Time>, what: What) {
+        let delay = between(&mut self.rng, delay.start, delay.end);
+        self.after(delay, what);
+    }
+
     /// Runs the simulation to the end of the schedule.
     pub fn run(&mut self) -> Result<Counts, Broken> {
         while self.stage != Stage::Done {
@@ -272,9 +316,12 @@ impl World {
             }
             self.note_truth();
             self.note_token();
+            if self.is_maintenance() {
+                self.check_cluster()?;
+            }
             hold!(the_story_comes_to_an_end(self.counts.events, self.number));
         }
-        self.counts.lasted = self.now;
+        self.counts.lasted = self.now / SEC;
         Ok(self.counts)
     }
 
@@ -283,7 +330,8 @@ impl World {
             What::Tell { node, boot, event } => self.tell(node, boot, event)?,
             What::Step { node, role, run, token } => self.step(node, role, run, token)?,
             What::Elected { epoch } => {
-                let follows = self.ensemble.elected(epoch, self.now);
+                let first = if self.is_maintenance() { self.schedule.a_node(&mut self.rng) } else { 0 };
+                let follows = self.ensemble.elected(epoch, first, self.now);
                 self.follow(follows);
                 self.reconnect();
             }
@@ -308,12 +356,25 @@ impl World {
             }
             What::Begin { node, boot } if self.nodes[node].boot == boot => self.begin(node)?,
             What::WatchdogKills { node, boot } if self.nodes[node].boot == boot => self.supervisor_is_gone(node),
-            What::Begin { .. } | What::WatchdogKills { .. } => {} // outdated
+            What::Reboot { node, boots } if self.nodes[node].machine.boots == boots => self.shut_down(node),
+            What::PowerOff { node, boot } if self.nodes[node].boot == boot && self.nodes[node].alive.is_none() => {
+                self.power_off(node)
+            }
+            What::Reboot { .. } | What::PowerOff { .. } | What::Begin { .. } | What::WatchdogKills { .. } => {} // outdated
             What::Inspect => {
                 self.inspect()?;
                 self.after(SEC, What::Inspect);
             }
             What::PowerOn { node } => self.begin(node)?,
+            What::Reconnect { node } => {
+                self.ensemble.sides[node] = 0;
+                self.settle();
+            }
+            What::MachineFenceDue { node, session, since } => {
+                hold!(a_vanished_machine_is_fenced_in_five_seconds(self, node, session, since))
+            }
+            What::Request(request) => self.receive_request(request)?,
+            What::RemovePresence { node, instance } => self.remove_presence(node, instance),
             What::Fault(fault) => self.strike(fault)?,
             What::Heal => self.heal(),
             What::Look => self.look()?,
@@ -334,6 +395,15 @@ impl World {
         self.jvm(node, Role::Kafka)
     }
 
+    pub fn is_maintenance(&self) -> bool {
+        self.schedule.kind == Kind::Maintenance
+    }
+
+    /// The nodes for which `test` is true.
+    pub fn mask(&self, test: impl Fn(usize) -> bool) -> Mask {
+        (0..self.nodes.len()).filter(|node| test(*node)).fold(0, |mask, node| mask | bit(node))
+    }
+
     /// All nodes except this one.
     pub fn others(&self, node: usize) -> impl Iterator<Item = usize> + Clone + use<> {
         (0..self.nodes.len()).filter(move |other| *other != node)
@@ -351,6 +421,22 @@ impl World {
 
     fn wake(&mut self, at: Time, node: usize) -> Result<(), Broken> {
         self.now = self.now.max(at);
+        let next = |world: &World| world.nodes[node].alive.as_ref().and_then(|alive| alive.wake);
+        for _ in 0..=if self.is_maintenance() { IMMEDIATE_TIMEOUTS } else { 0 } {
+            self.handle_timeout(node)?;
+            if next(self).is_none_or(|at| at > self.now) {
+                break;
+            }
+        }
+        let finished = self.nodes[node].alive.as_ref().is_none_or(|alive| alive.book.finished.is_some());
+        hold!(timers_belong_to_states(next(self), self.now, finished));
+        if self.is_maintenance() {
+            self.nodes[node].timer_delay = self.rng.below(3 * MS);
+        }
+        Ok(())
+    }
+
+    fn handle_timeout(&mut self, node: usize) -> Result<(), Broken> {
         let local = self.local(node);
         let Some(alive) = &mut self.nodes[node].alive else { return Ok(()) };
         alive.supervisor.handle_timeout(local);
@@ -362,11 +448,7 @@ impl World {
         }
         alive.book.timeouts += 1;
         hold!(the_loop_is_never_busy(&alive.book));
-        self.drain(node, false)?;
-        let finished = self.nodes[node].alive.as_ref().is_none_or(|alive| alive.book.finished.is_some());
-        let wants = self.nodes[node].alive.as_ref().and_then(|alive| alive.wake);
-        hold!(timers_belong_to_states(wants, self.now, finished));
-        Ok(())
+        self.drain(node, false)
     }
 
     /// Delivers a message, unless the supervisor that it was meant for has been replaced.
@@ -387,6 +469,9 @@ impl World {
         // First handle due timeouts. Then every action after an outdated message was caused by the message itself.
         if self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.is_old(&event)) {
             self.wake(self.now, node)?;
+        }
+        if self.is_maintenance() && self.nodes[node].alive.is_some() {
+            self.check_cluster_event(node, &event)?;
         }
         let (local, now) = (self.local(node), self.now);
         let Some(alive) = &mut self.nodes[node].alive else { return Ok(()) };
@@ -431,11 +516,15 @@ impl World {
         let cut = self.cut(node, &batch);
         for action in batch.drain(..).take(cut.unwrap_or(usize::MAX)) {
             self.say(node, || format!("-> {}", shown(&action)));
+            if self.is_maintenance() && self.nodes[node].alive.is_some() {
+                self.check_cluster_action(node, &action)?;
+            }
             self.check(node, &action, kafka_failed)?;
             self.perform(node, action);
         }
         self.batch = batch;
         if cut.is_some() {
+            self.history.allow_repeated_step(node);
             self.supervisor_is_gone(node);
             return Ok(());
         }
@@ -448,7 +537,7 @@ impl World {
         if self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.finished.is_some()) {
             self.finished(node)?;
         }
-        Ok(())
+        self.check_reasons(node)
     }
 
     fn check(&self, node: usize, action: &Action, kafka_failed: bool) -> Result<(), Broken> {
@@ -488,6 +577,12 @@ impl World {
                 Probe::Progress { role, run } => hold!(probes_ask_the_present_run(book, role, run)),
                 Probe::Preflight { .. } | Probe::Ensemble | Probe::Registration { .. } => {}
                 Probe::Fence { session, .. } => {
+                    if let Some(owner) = self.other_owner(node, session.0).filter(|_| self.is_maintenance()) {
+                        if self.session_is_up(node) {
+                            hold!(a_reachable_machine_keeps_its_session(self, owner, session.0));
+                        }
+                        return Ok(());
+                    }
                     hold!(fence_never_touches_another_session(node, session.0, self.ensemble.owner(session.0)));
                     let token = self.token.is_some_and(|token| token.node == node);
                     let (lives, answers) = (self.session_lives(session.0), self.session_answers(session.0));
@@ -519,13 +614,11 @@ impl World {
             }
             Action::Announce(_) | Action::Ready | Action::Stopping | Action::ReleaseToken => {}
             Action::RecordFact { fact: RunFact::Served | RunFact::ShutdownAnnounced, .. } | Action::SyncSnapshots => {}
-            Action::RestartInPlace
-            | Action::Reboot
-            | Action::AnswerReboot(_)
-            | Action::WithdrawClusterStop
-            | Action::OrderClusterStop => {
-                unreachable!("nobody holds the lock here, and nothing is rolled: {action:?}")
+            Action::RestartInPlace if book.stopping && self.is_maintenance() => hold!(finish_only_when_all_down(book)),
+            Action::RestartInPlace | Action::Reboot | Action::AnswerReboot(_) | Action::WithdrawClusterStop => {
+                assert!(self.is_maintenance(), "{action:?} without an operator");
             }
+            Action::OrderClusterStop => unreachable!("machines reboot, but operators never power them off"),
         }
         Ok(())
     }
@@ -545,7 +638,7 @@ impl World {
     }
 
     fn perform(&mut self, node: usize, action: Action) {
-        let now = self.now;
+        let (now, boots) = (self.now, self.nodes[node].machine.boots);
         let Some(alive) = &mut self.nodes[node].alive else { return };
         match action {
             Action::Spawn { role, run } => {
@@ -578,7 +671,7 @@ impl World {
                 }
                 self.probe(node, probe);
             }
-            Action::Announce(notice) => alive.book.passes(&notice),
+            Action::Announce(notice) => alive.book.passes(now, &notice),
             Action::Ready => alive.book.ready_said += 1,
             Action::Stopping => alive.book.stopping_said += 1,
             Action::Finish { clean } => alive.book.finished = Some(clean),
@@ -595,8 +688,16 @@ impl World {
             }
             Action::ReleaseToken => self.ask_release(node),
             Action::Dump { .. } | Action::SyncSnapshots => {}
-            Action::RestartInPlace | Action::Reboot | Action::AnswerReboot(_) => {}
-            Action::WithdrawClusterStop | Action::OrderClusterStop => {}
+            Action::RestartInPlace => self.end_supervisor(node, End::Reload),
+            // A reboot may fail to start, and the command that requested one may have been interrupted.
+            Action::Reboot if self.rng.chance(97) => self.within(300 * MS..5 * SEC, What::Reboot { node, boots }),
+            Action::AnswerReboot(GateOutcome::Allowed(_)) if self.rng.chance(90) => {
+                self.within(MS..SEC, What::Reboot { node, boots })
+            }
+            Action::WithdrawClusterStop if self.session_is_up(node) => {
+                (self.store.cluster_stop, self.history.order_readable) = (None, None)
+            }
+            Action::Reboot | Action::AnswerReboot(_) | Action::WithdrawClusterStop | Action::OrderClusterStop => {}
         }
     }
 
@@ -693,6 +794,12 @@ impl World {
         if self.tracing == Trace::Printed {
             println!("{line}");
         }
+        // Maintenance takes minutes, so its report leaves out the periodic probes.
+        let periodic =
+            ["QuorumMember", "Ensemble", "Broker", "InSync", "Progress", "Registration", "SharedState", "Machines"];
+        if self.is_maintenance() && line.split([' ', '(', ')']).any(|word| periodic.contains(&word)) {
+            return;
+        }
         if self.trace.len() == TRACE_KEPT {
             self.trace.pop_front();
         }
@@ -719,6 +826,7 @@ impl Node {
     fn new(plan: NodePlan) -> Node {
         Node {
             plan,
+            machine: Machine::default(),
             alive: None,
             powered: false,
             boot: 1,
@@ -743,13 +851,28 @@ impl Node {
             minute: 0,
             robbed: 0,
             oversleep: 0,
+            timer_delay: 0,
             lost: [None; 2],
         }
     }
 
+    /// A supervisor is running, and a stop was requested or is in progress.
+    pub fn is_stopping(&self) -> bool {
+        self.alive.as_ref().is_some_and(|alive| alive.supervisor.real.is_stopping())
+    }
+
+    pub fn is_staying(&self) -> bool {
+        self.alive.is_some() && !self.is_stopping()
+    }
+
+    /// The end of the last fault that kept the supervisor from ZooKeeper.
+    pub fn disconnected_until(&self) -> Time {
+        self.machine.isolated.max(self.no_session)
+    }
+
     /// The time of the supervisor's next timeout, or a later time if its event loop is delayed.
     fn wake(&self) -> Option<Time> {
-        let wanted = self.alive.as_ref()?.wake?;
+        let wanted = self.alive.as_ref()?.wake? + self.timer_delay;
         Some(wanted.max(self.oversleep).max(self.asleep))
     }
 }

@@ -18,10 +18,10 @@ use crate::task::{KAFKA_3, KAFKA_4, Task, check_interrupt, name, seconds};
 use crate::testbed;
 
 /// The simulations in `tests/`. They run in an optimised build, so the step `test` leaves them out.
-const SIMULATIONS: [&str; 3] = ["sim", "council", "upgrade"];
-/// The number of simulated schedules: of single nodes, and of a whole cluster with its safety check, lock and rolling restarts.
+const SIMULATIONS: [&str; 2] = ["sim", "upgrade"];
+/// The number of simulated schedules: of faults, and of maintenance with its safety check, lock and rolling restarts.
 const SCHEDULES: &str = "10000";
-const COUNCILS: &str = "2000";
+const MAINTENANCE: &str = "2000";
 
 /// The steps of the test command, in the order in which they run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -34,7 +34,7 @@ pub enum Step {
     Clippy,
     /// cargo test: all tests except the simulations, including those on real JVMs
     Test,
-    /// The simulations in an optimised build: 10,000 schedules of nodes, 2,000 of a cluster
+    /// The simulations in an optimised build: 10,000 schedules of faults, 2,000 of maintenance
     Sim,
     /// Build the release binary and check its size (runs only if named: it takes minutes, and `cargo xtask rpm` builds it too)
     Size,
@@ -114,7 +114,7 @@ fn perform(task: &Task, step: Step, all: bool) -> Result<String> {
         }
         Step::Sim => {
             let mut command = simulations(task);
-            command.env("KAFKA_NODE_SIM_SCHEDULES", SCHEDULES).env("KAFKA_NODE_COUNCIL_SCHEDULES", COUNCILS);
+            command.env("KAFKA_NODE_SIM_SCHEDULES", SCHEDULES).env("KAFKA_NODE_SIM_MAINTENANCE", MAINTENANCE);
             return counted(&mut command, None);
         }
         Step::Size => return cargo::size(&cargo::kafka_node(task, "release")?),

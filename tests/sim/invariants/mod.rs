@@ -3,9 +3,12 @@
 //!
 //! Statements about ZooKeeper also apply to controllers. Invariants that apply only to one of the two say so.
 
+mod cluster;
+
 use kafka_node::model::{HangKind, NodeState, QuorumAnswer, ReadinessLevel, Role, RunId, ServiceState};
 use kafka_node::supervisor::{Action, NodeView, PROBE_LIMIT, ServiceView, policy};
 
+pub use self::cluster::*;
 use crate::book::{Book, Pause};
 use crate::clock::{SEC, Time, short};
 use crate::ensemble::Owner;
@@ -53,7 +56,7 @@ pub fn runs_count_up(book: &Book, role: Role, run: RunId) -> Verdict {
 }
 
 pub fn nothing_starts_in_a_stop_but_the_zookeeper_that_kafka_needs(book: &Book, role: Role) -> Verdict {
-    require(book.stops == 0 || book.kafka_needs(role), || format!("{role} ordered in a stop"))
+    require(!book.stopping || book.kafka_needs(role), || format!("{role} ordered in a stop"))
 }
 
 pub fn nothing_starts_before_its_preflight_is_clear(book: &Book, role: Role, now: Time) -> Verdict {
@@ -116,7 +119,7 @@ pub fn backoff_follows_its_table(role: Role, pause: Pause) -> Verdict {
 
 /// A signal needs a reason: the node stops, or a health restart.
 fn signalled_for_a_reason(book: &Book, role: Role) -> bool {
-    book.stops > 0 || book.life(role).is_some_and(|life| life.health.is_some())
+    book.stopping || book.life(role).is_some_and(|life| life.health.is_some())
 }
 
 pub fn supervisor_death_never_stops_a_jvm(book: &Book, role: Role, run: RunId) -> Verdict {
@@ -203,7 +206,7 @@ pub fn kill_never_while_stop_progresses_before_the_limit(book: &Book, role: Role
 // Health restarts.
 
 pub fn nothing_is_ended_for_health_in_a_stop(book: &Book) -> Verdict {
-    require(book.stops == 0, || String::from("an end for health in a stop"))
+    require(!book.stopping, || String::from("an end for health in a stop"))
 }
 
 pub fn recovering_broker_is_never_killed(role: Role, truth: Use) -> Verdict {
@@ -362,7 +365,7 @@ pub fn old_runs_are_ignored(before: &NodeView, after: &NodeView, actions: &[Acti
 // The end of a stop.
 
 pub fn finish_only_when_all_down(book: &Book) -> Verdict {
-    require(book.all_down() && book.stops > 0, || {
+    require(book.all_down() && book.stopping, || {
         format!("stops {}, {:?}, {:?}", book.stops, book.life(Role::ZooKeeper), book.life(Role::Kafka))
     })
 }
@@ -380,7 +383,7 @@ pub fn nothing_is_done_after_the_finish(book: &Book) -> Verdict {
 
 pub fn a_stop_ends_in_bounded_time(book: &Book, now: Time, slack: Time) -> Verdict {
     let bound = book.stop_limit + book.zookeeper_grace + slack;
-    require(book.stops == 0 || book.finished.is_some() || now - book.stop_at <= bound, || {
+    require(!book.stopping || book.finished.is_some() || now - book.stop_at <= bound, || {
         format!("asked to stop {} ago, bound {}", s(now - book.stop_at), s(bound))
     })
 }
@@ -403,7 +406,7 @@ pub fn every_wait_has_a_reason(view: &NodeView, book: &Book) -> Verdict {
 
 pub fn the_states_words_agree(view: &NodeView, book: &Book) -> Verdict {
     require(view.ready == (view.state == NodeState::Ready), || format!("node: {view:?}"))?;
-    require((book.stops > 0) == (view.state == NodeState::Stopping), || format!("node in a stop: {view:?}"))?;
+    require(book.stopping == (view.state == NodeState::Stopping), || format!("node in a stop: {view:?}"))?;
     for service in &view.services {
         let life = book.life(service.role);
         let run = life.map(|life| life.run);
