@@ -35,7 +35,7 @@
 //!
 //! # Invariants
 //! Each invariant is a function in `invariants/` whose name is the sentence. The invariants use records that are independent of the supervisor:
-//! `book.rs` for each supervisor, `history.rs` for the cluster. `health.rs` and `requests.rs` contain what only the world knows. `mutants.rs`
+//! `observer.rs` for each supervisor, `history.rs` for the cluster. `health.rs` and `requests.rs` contain what only the world knows. `mutants.rs`
 //! contains supervisors with one flaw each, to show that the invariants can fail.
 //!
 //! # What is not simulated
@@ -54,7 +54,6 @@
 //! `schedules` runs, `KAFKA_NODE_SIM_MAINTENANCE=n` how many `maintenance_schedules` runs; `KAFKA_NODE_SIM_FIRST=n` skips the first n seeds of each.
 //! A seed that broke an invariant is added to `regressions/` in the commit with the fix.
 
-mod book;
 mod clock;
 mod driver;
 mod ensemble;
@@ -63,6 +62,7 @@ mod history;
 mod invariants;
 mod jvm;
 mod mutants;
+mod observer;
 mod operator;
 mod probes;
 mod processes;
@@ -71,7 +71,7 @@ mod requests;
 mod schedule;
 mod stages;
 mod store;
-mod succession;
+mod supervisors;
 mod topics;
 mod world;
 

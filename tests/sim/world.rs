@@ -1,7 +1,7 @@
 //! The simulated world: a queue of future events, the nodes with their supervisors, and the loop that advances the virtual time.
 //!
 //! Other files contain the model JVMs (`processes.rs`), the probes (`probes.rs`), the requests to ZooKeeper (`requests.rs`), the restart of
-//! supervisors (`succession.rs`), the checks of health restarts (`health.rs`), the faults and the end of a schedule (`stages.rs`).
+//! supervisors (`supervisors.rs`), the checks of health restarts (`health.rs`), the faults and the end of a schedule (`stages.rs`).
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BinaryHeap, VecDeque};
@@ -10,7 +10,6 @@ use std::ops::Range;
 use kafka_node::model::{GateOutcome, Moment, Notice, Rng, Role, RunId};
 use kafka_node::supervisor::{Action, Event, NodeView, Probe, RunFact};
 
-use crate::book::{Book, world_time};
 use crate::clock::{MIN, MS, SEC, Time, long};
 use crate::driver::{Driver, Flaw};
 use crate::ensemble::{Ensemble, Mask, bit};
@@ -18,6 +17,7 @@ use crate::history::History;
 use crate::invariants::{self, Broken, Serves, Truth, hold};
 use crate::jvm::{Jvm, Phase, Stuck};
 use crate::lane;
+use crate::observer::{Book, world_time};
 use crate::operator::Machine;
 use crate::record::Record;
 use crate::requests::{Fence, Restarting, TokenZnode};

@@ -9,11 +9,11 @@ use kafka_node::model::{HangKind, NodeState, QuorumAnswer, ReadinessLevel, Role,
 use kafka_node::supervisor::{Action, NodeView, PROBE_LIMIT, ServiceView, policy};
 
 pub use self::cluster::*;
-use crate::book::{Book, Pause};
 use crate::clock::{SEC, Time, short};
 use crate::ensemble::Owner;
 use crate::health::{HANG_AFTER, SLOW_AFTER, Use};
 use crate::jvm::Hang;
+use crate::observer::{Book, Pause};
 use crate::requests::{Restarting, TokenZnode};
 
 /// `Ok` if the invariant holds, else what was found.

@@ -6,12 +6,12 @@
 use kafka_node::model::{ExitStatus, Rng, Role, RunId, SessionId};
 use kafka_node::supervisor::{Action, Event, FoundRuns, Liveness, Policy, Probe};
 
-use crate::book::Book;
 use crate::clock::{MS, SEC, Time, long};
 use crate::driver::Driver;
 use crate::health::{HANG_AFTER, SLOW_AFTER};
 use crate::history::Permission;
 use crate::invariants::Broken;
+use crate::observer::Book;
 use crate::operator::SIGTERM;
 use crate::requests::OWN_SESSION;
 use crate::schedule::{End, between};
