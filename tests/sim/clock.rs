@@ -11,11 +11,11 @@ pub const SEC: Time = 1000 * MS;
 pub const MIN: Time = 60 * SEC;
 
 /// Converts virtual time to a `Duration`.
-pub fn long(time: Time) -> std::time::Duration {
+pub fn to_duration(time: Time) -> std::time::Duration {
     std::time::Duration::from_nanos(time)
 }
 
 /// Converts a `Duration` to virtual time.
-pub fn short(duration: std::time::Duration) -> Time {
+pub fn to_time(duration: std::time::Duration) -> Time {
     duration.as_nanos() as Time
 }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use kafka_node::model::{BrokerOutcome, Moment, QuorumAnswer, Rng, Role, RunId, SessionId};
 use kafka_node::supervisor::{Action, Event, FoundRuns, Liveness, NodeView, Policy, Probe, Supervisor};
 
-use crate::lane;
+use crate::slot;
 
 /// An intentional bug. Each function is a place where the bug can act.
 #[derive(Clone, Copy)]
@@ -74,7 +74,7 @@ impl Driver {
         let mut memory = Memory::default();
         for run in &found.runs {
             if let Liveness::Alive { pid, .. } = run.liveness {
-                memory.runs[lane(run.role)] = Some(run.run);
+                memory.runs[slot(run.role)] = Some(run.run);
                 memory.adopted.push((run.role, run.run, pid));
             }
         }
@@ -142,7 +142,7 @@ impl Driver {
 
 impl Memory {
     pub fn run(&self, role: Role) -> Option<RunId> {
-        self.runs[lane(role)]
+        self.runs[slot(role)]
     }
 
     pub fn is_current(&self, run: RunId) -> bool {
@@ -152,11 +152,11 @@ impl Memory {
     fn note_action(&mut self, action: &Action) {
         match *action {
             Action::Spawn { role, run } => {
-                self.runs[lane(role)] = Some(run);
+                self.runs[slot(role)] = Some(run);
                 self.broker_responded &= role != Role::Kafka;
                 self.member_was_ready &= role == Role::Kafka;
             }
-            Action::Terminate { role, run } => self.terminated[lane(role)] = Some((role, run, self.now)),
+            Action::Terminate { role, run } => self.terminated[slot(role)] = Some((role, run, self.now)),
             Action::Probe(Probe::Registration { ask }) => self.ask = ask,
             _ => {}
         }
@@ -165,7 +165,7 @@ impl Memory {
     fn note_event(&mut self, event: &Event) {
         match *event {
             Event::Exited { role, .. } | Event::SpawnFailed { role, .. } => {
-                (self.runs[lane(role)], self.terminated[lane(role)]) = (None, None);
+                (self.runs[slot(role)], self.terminated[slot(role)]) = (None, None);
             }
             Event::Stop { .. } => self.stop_requested = true,
             Event::Broker { outcome: BrokerOutcome::Responds { .. }, .. } => self.broker_responded = true,

@@ -13,7 +13,7 @@ use kafka_node::model::{Role, RunId};
 use crate::clock::{SEC, Time};
 
 /// The maximum number of nodes.
-pub const MOST: usize = 5;
+pub const MAX_NODES: usize = 5;
 
 const FIRST_SESSION: i64 = 0x1001;
 
@@ -26,7 +26,7 @@ pub fn bit(node: usize) -> Mask {
 }
 
 pub fn nodes_of(mask: Mask) -> impl Iterator<Item = usize> {
-    (0..MOST).filter(move |node| mask & bit(*node) != 0)
+    (0..MAX_NODES).filter(move |node| mask & bit(*node) != 0)
 }
 
 /// The owner of a session.
@@ -35,7 +35,7 @@ pub enum Owner {
     /// A broker run of this node.
     Run { node: usize, run: RunId },
     /// A broker on another machine with the id of this node.
-    Stranger { node: usize },
+    Duplicate { node: usize },
 }
 
 /// The content of `/brokers/ids/N`.
@@ -48,7 +48,7 @@ pub struct Registration {
     /// The owner is on another machine, which can always reach the leader.
     pub elsewhere: bool,
     /// When the session expires; `None` while the owner is connected or there is no leader.
-    pub lapses: Option<Time>,
+    pub expires: Option<Time>,
 }
 
 /// What the world must do after a change of the ensemble.
@@ -59,7 +59,7 @@ pub struct Consequences {
     /// These members start to sync with the leader.
     pub sync: Mask,
     /// These registrations got an expiry time.
-    pub lapses: Mask,
+    pub expires: Mask,
 }
 
 /// The ensemble, and the network between the nodes.
@@ -70,7 +70,7 @@ pub struct Ensemble {
     nodes: usize,
     members: Mask,
     pub joined: Mask,
-    pub sides: [u8; MOST],
+    pub sides: [u8; MAX_NODES],
     pub leader: Option<usize>,
     serving: Mask,
     syncing: Mask,
@@ -83,9 +83,9 @@ pub struct Ensemble {
     /// The session that holds `/controller`.
     pub controller: Option<i64>,
     /// `/brokers/ids/N` of each node.
-    pub registrations: [Option<Registration>; MOST],
+    pub registrations: [Option<Registration>; MAX_NODES],
     /// Until then the controllers reject another run of this broker; `Time::MAX` while one is alive.
-    barred: [Time; MOST],
+    barred: [Time; MAX_NODES],
 }
 
 impl Ensemble {
@@ -95,7 +95,7 @@ impl Ensemble {
             nodes,
             members,
             joined: 0,
-            sides: [0; MOST],
+            sides: [0; MAX_NODES],
             leader: None,
             serving: 0,
             syncing: 0,
@@ -105,8 +105,8 @@ impl Ensemble {
             owners: Vec::new(),
             authorizers: Vec::new(),
             controller: None,
-            registrations: [None; MOST],
-            barred: [0; MOST],
+            registrations: [None; MAX_NODES],
+            barred: [0; MAX_NODES],
         }
     }
 
@@ -189,8 +189,8 @@ impl Ensemble {
 
     /// `session` creates `/brokers/ids/N`, and `/controller` if that does not exist.
     pub fn register(&mut self, node: usize, session: i64) {
-        let elsewhere = matches!(self.owner(session), Some(Owner::Stranger { .. }));
-        let registration = Registration { session, owner_lives: true, elsewhere, lapses: None };
+        let elsewhere = matches!(self.owner(session), Some(Owner::Duplicate { .. }));
+        let registration = Registration { session, owner_lives: true, elsewhere, expires: None };
         self.registrations[node] = Some(registration);
         self.controller.get_or_insert(session);
     }
@@ -229,7 +229,7 @@ impl Ensemble {
     }
 
     /// Updates the leader and the sessions after members joined or left, or after the network changed.
-    pub fn settle(&mut self, now: Time) -> Consequences {
+    pub fn update(&mut self, now: Time) -> Consequences {
         let mut follows = Consequences::default();
         if let Some(leader) = self.leader {
             let reach = self.joined_on_side_of(leader);
@@ -251,7 +251,7 @@ impl Ensemble {
             }
             self.electing = possible;
         }
-        follows.lapses = self.refresh_sessions(now);
+        follows.expires = self.refresh_sessions(now);
         follows
     }
 
@@ -269,9 +269,9 @@ impl Ensemble {
         self.syncing = 0;
         // A new leader gives every session its full timeout again.
         for registration in self.registrations.iter_mut().flatten() {
-            registration.lapses = None;
+            registration.expires = None;
         }
-        self.settle(now)
+        self.update(now)
     }
 
     /// `node` has synced with the leader.
@@ -289,9 +289,9 @@ impl Ensemble {
             let led = self.leader.is_some();
             let Some(registration) = &mut self.registrations[node] else { continue };
             if !led || (registration.owner_lives && (connected || registration.elsewhere)) {
-                registration.lapses = None;
-            } else if registration.lapses.is_none() {
-                registration.lapses = Some(now + timeout);
+                registration.expires = None;
+            } else if registration.expires.is_none() {
+                registration.expires = Some(now + timeout);
                 armed |= bit(node);
             }
         }

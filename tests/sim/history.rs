@@ -11,13 +11,13 @@ use kafka_node::model::{
 use kafka_node::supervisor::{Action, Event, Probe};
 
 use crate::clock::Time;
-use crate::ensemble::{MOST, Mask, nodes_of};
+use crate::ensemble::{MAX_NODES, Mask, nodes_of};
 use crate::invariants::{Broken, hold};
 use crate::world::World;
 
 #[derive(Default)]
 pub struct History {
-    pub nodes: [NodeHistory; MOST],
+    pub nodes: [NodeHistory; MAX_NODES],
     /// The nodes whose quorum member has joined, and whose broker is ready and in sync.
     pub healthy: Mask,
     pub rolls: BTreeMap<String, Roll>,
@@ -113,7 +113,7 @@ impl World {
             RollVerb::Restart => self.broker(node).map_or(0, |jvm| jvm.run.0),
             RollVerb::Reboot => self.nodes[node].machine.boots.into(),
             // While no supervisor runs, the node already has the number of the next one.
-            RollVerb::Reload => u64::from(self.nodes[node].boot) - u64::from(self.nodes[node].alive.is_none()),
+            RollVerb::Reload => u64::from(self.nodes[node].instance) - u64::from(self.nodes[node].alive.is_none()),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use kafka_node::model::{ExitStatus, JvmCounters, ProcessState, Progress, RunId};
 
-use crate::clock::{MS, SEC, Time, long};
+use crate::clock::{MS, SEC, Time, to_duration};
 
 /// The phase of a ZooKeeper server or of a broker. The two have different phases, so that they cannot be confused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum Phase {
     /// Both: a ready process received SIGTERM, and exits when its work is done.
     Stops,
     /// Both: the process will exit with this status.
-    Doomed(ExitStatus),
+    Exiting(ExitStatus),
 }
 
 /// A stop that never finishes.
@@ -75,7 +75,7 @@ impl Hang {
     }
 
     /// Returns `true` if a supervisor should restart the process when the hang lasts.
-    pub fn deserves_an_end(self) -> bool {
+    pub fn justifies_restart(self) -> bool {
         match self {
             Hang::Frozen | Hang::Deadlocked | Hang::Busy | Hang::Spiral | Hang::SlowSpiral => true,
             Hang::Traced | Hang::ForcedGc | Hang::Starved => false,
@@ -93,7 +93,7 @@ pub struct Hanging {
 
 /// Whether the run logs the ids of its ZooKeeper sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Speech {
+pub enum SessionLogging {
     /// Immediately.
     Prompt,
     /// Seconds later.
@@ -125,7 +125,7 @@ pub struct Jvm {
     /// Broker: the session of its authorizer, if that has its own.
     pub authorizer: Option<i64>,
     /// Broker: since when the controllers know that it will shut down, and keep it out of every ISR.
-    pub retired: Option<Time>,
+    pub shutdown_announced: Option<Time>,
     /// Broker: from then on it is in sync for all partitions.
     pub in_sync: Time,
     /// The number of the supervisor that is its parent process.
@@ -146,7 +146,7 @@ pub struct Jvm {
     pub unregistered: Option<Time>,
     /// Broker: it was started although its registration could not be read.
     pub unread: bool,
-    pub speech: Speech,
+    pub logging: SessionLogging,
     /// The JVM's own counters can be read.
     pub counted: bool,
     /// The heap usage after a collection in percent, while the JVM is healthy.
@@ -169,7 +169,7 @@ impl Jvm {
             expired: false,
             session: 0,
             authorizer: None,
-            retired: None,
+            shutdown_announced: None,
             in_sync: 0,
             parent: 0,
             born: now,
@@ -180,7 +180,7 @@ impl Jvm {
             gives_up: false,
             unregistered: None,
             unread: false,
-            speech: Speech::Prompt,
+            logging: SessionLogging::Prompt,
             counted: true,
             heap: 40,
             stuck: None,
@@ -263,7 +263,7 @@ impl Jvm {
             _ => self.heap,
         };
         let counters = JvmCounters {
-            stopped: long(self.counters.stopped),
+            stopped: to_duration(self.counters.stopped),
             heap_used: heap,
             heap_max: 100,
             ..JvmCounters::default()
@@ -271,7 +271,7 @@ impl Jvm {
         Progress {
             state,
             jvm: self.counted.then_some(counters),
-            cpu: long(self.counters.cpu),
+            cpu: to_duration(self.counters.cpu),
             storage_bytes: self.counters.bytes,
             recovery_steps: self.counters.steps / SEC,
             recovering: self.phase == Phase::Recovers,

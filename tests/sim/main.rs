@@ -84,11 +84,11 @@ use crate::invariants::Broken;
 use crate::schedule::{FIRST_MAINTENANCE_SEED, Kind, Schedule};
 use crate::world::{Counts, Trace, World};
 
-/// The two services of a node in the models. `Role::ZooKeeper` also means a controller where the quorum consists of controllers: see [`lane`].
+/// The two services of a node in the models. `Role::ZooKeeper` also means a controller where the quorum consists of controllers: see [`slot`].
 const ROLES: [Role; 2] = [Role::ZooKeeper, Role::Kafka];
 
 /// The index of a service on its node. A node has at most one quorum member, of either kind, and one broker.
-fn lane(role: Role) -> usize {
+fn slot(role: Role) -> usize {
     usize::from(role == Role::Kafka)
 }
 
@@ -179,7 +179,7 @@ fn nodes_that_come_up_in_any_order_become_ready_and_stop_cleanly_where_they_can(
 }
 
 #[test]
-fn the_same_seed_tells_the_same_story() {
+fn the_same_seed_produces_the_same_events() {
     let story = |seed| {
         let mut world = World::new(seed, None, Trace::Kept);
         (world.run(), world.trace)

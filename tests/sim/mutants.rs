@@ -10,7 +10,7 @@ use kafka_node::supervisor::{Action, Event, FoundRuns, NodeView, Policy, Probe, 
 
 use crate::driver::{CORRECT, Flaw, Memory};
 use crate::schedule::FIRST_MAINTENANCE_SEED;
-use crate::{lane, run};
+use crate::{run, slot};
 
 /// The number of schedules within which a flaw must be caught.
 const SEEDS: u64 = 400;
@@ -93,7 +93,7 @@ fn caught_never_starting_kafka() {
             (service.run, service.state) = (None, ServiceState::Waiting);
         }
     };
-    expect_caught(Flaw { drop_action, change_view, ..CORRECT }, "every_node_becomes_ready_once_all_is_well");
+    expect_caught(Flaw { drop_action, change_view, ..CORRECT }, "every_node_becomes_ready_after_the_last_fault");
 }
 
 // Signals and stops.
@@ -144,7 +144,7 @@ fn caught_restarting_on_quorum_loss() {
 #[test]
 fn caught_stopping_zookeeper_when_kafka_fails() {
     let after_event = |memory: &mut Memory, event: &Event| {
-        let run = memory.run(Role::ZooKeeper).filter(|_| memory.terminated[lane(Role::ZooKeeper)].is_none())?;
+        let run = memory.run(Role::ZooKeeper).filter(|_| memory.terminated[slot(Role::ZooKeeper)].is_none())?;
         matches!(event, Event::Exited { role: Role::Kafka, .. }).then(|| terminate(Role::ZooKeeper, run))
     };
     expect_caught(Flaw { after_event, ..CORRECT }, "kafka_failure_never_stops_zookeeper");
@@ -241,13 +241,13 @@ fn caught_waiting_without_a_reason() {
 #[test]
 fn caught_never_fencing() {
     let drop_action = |action: &Action| matches!(action, Action::Probe(Probe::Fence { .. }));
-    expect_caught(Flaw { drop_action, ..CORRECT }, "a_dead_brokers_registration_goes_within_a_second_in_good_weather");
+    expect_caught(Flaw { drop_action, ..CORRECT }, "a_dead_broker_is_fenced_within_a_second");
 }
 
 #[test]
 fn caught_fencing_only_after_the_exit_status() {
     let drop_event = |event: &Event| matches!(event, Event::Died { .. });
-    expect_caught(Flaw { drop_event, ..CORRECT }, "a_dead_brokers_registration_goes_within_a_second_in_good_weather");
+    expect_caught(Flaw { drop_event, ..CORRECT }, "a_dead_broker_is_fenced_within_a_second");
 }
 
 #[test]
@@ -263,7 +263,7 @@ fn caught_closing_the_session_logged_last() {
         }
     };
     let flaw = Flaw { change_event, change_action, ..CORRECT };
-    expect_caught(flaw, "a_living_broker_loses_the_session_of_its_registration");
+    expect_caught(flaw, "fencing_a_running_broker_closes_its_registration");
 }
 
 #[test]
@@ -287,7 +287,7 @@ fn caught_fencing_after_one_timeout() {
         memory.session.filter(|_| memory.is_current(run)).map(fence)
     };
     let flaw = Flaw { change_action, after_event, ..CORRECT };
-    expect_caught(flaw, "a_living_broker_loses_its_session_by_the_holder_of_the_token_alone");
+    expect_caught(flaw, "fencing_a_running_broker_needs_the_token");
 }
 
 #[test]
@@ -313,7 +313,7 @@ fn caught_claiming_every_session() {
             *session = memory.session.unwrap_or(*session);
         }
     };
-    expect_caught(Flaw { change_event, change_action, ..CORRECT }, "a_run_is_marked_with_its_own_sessions_only");
+    expect_caught(Flaw { change_event, change_action, ..CORRECT }, "a_run_is_recorded_with_its_own_sessions_only");
 }
 
 // Health restarts.
@@ -326,7 +326,7 @@ fn caught_needing_no_token() {
         }
     };
     let flaw = Flaw { change_event, ..CORRECT };
-    expect_caught(flaw, "a_living_broker_loses_its_session_by_the_holder_of_the_token_alone");
+    expect_caught(flaw, "fencing_a_running_broker_needs_the_token");
 }
 
 #[test]
@@ -343,7 +343,7 @@ fn caught_releasing_the_token_with_the_signal() {
 #[test]
 fn caught_keeping_the_token() {
     let drop_action = |action: &Action| *action == Action::ReleaseToken;
-    expect_caught(Flaw { drop_action, ..CORRECT }, "nobody_keeps_the_restart_token_once_all_serve");
+    expect_caught(Flaw { drop_action, ..CORRECT }, "a_ready_node_releases_the_restart_token");
 }
 
 #[test]
@@ -352,21 +352,21 @@ fn caught_ignoring_a_hung_broker() {
         let Action::Probe(Probe::Token { kind, .. }) = action else { return false };
         !matches!(kind, HangKind::Unregistered { .. })
     };
-    expect_caught(Flaw { drop_action, ..CORRECT }, "a_hung_broker_is_ended_in_bounded_time");
+    expect_caught(Flaw { drop_action, ..CORRECT }, "a_hung_broker_is_restarted_in_bounded_time");
 }
 
 #[test]
 fn caught_ignoring_an_unregistered_broker() {
     let drop_action =
         |action: &Action| matches!(action, Action::Probe(Probe::Token { kind: HangKind::Unregistered { .. }, .. }));
-    expect_caught(Flaw { drop_action, ..CORRECT }, "an_unregistered_broker_is_ended_in_bounded_time");
+    expect_caught(Flaw { drop_action, ..CORRECT }, "an_unregistered_broker_is_restarted_in_bounded_time");
 }
 
 #[test]
 fn caught_forgetting_an_announced_shutdown() {
     let start =
         |_: &mut Policy, found: &mut FoundRuns| found.runs.iter_mut().for_each(|run| run.shutdown_announced = false);
-    expect_caught(Flaw { start, ..CORRECT }, "a_retired_broker_is_restarted_in_bounded_time");
+    expect_caught(Flaw { start, ..CORRECT }, "an_announced_shutdown_happens_in_bounded_time");
 }
 
 #[test]
@@ -395,7 +395,7 @@ fn caught_restarting_a_working_broker() {
         memory.count += u32::from(memory.is_current(run) && !memory.stop_requested);
         (memory.count == 8).then(|| restart(Role::Kafka, run))
     };
-    expect_caught(Flaw { after_event, ..CORRECT }, "a_working_jvm_is_never_ended_for_health");
+    expect_caught(Flaw { after_event, ..CORRECT }, "a_working_jvm_is_never_restarted");
 }
 
 #[test]
@@ -417,7 +417,7 @@ fn caught_restarting_a_broker_without_a_quorum() {
         let run = memory.run(Role::Kafka)?;
         (lost && memory.broker_responded && !memory.stop_requested).then(|| restart(Role::Kafka, run))
     };
-    expect_caught(Flaw { after_event, ..CORRECT }, "a_broker_is_never_ended_for_health_without_a_quorum");
+    expect_caught(Flaw { after_event, ..CORRECT }, "a_broker_is_never_restarted_without_a_quorum");
 }
 
 #[test]
@@ -425,7 +425,7 @@ fn caught_restarting_in_a_stop() {
     let after_event = |memory: &mut Memory, event: &Event| {
         matches!(event, Event::Stop { .. }).then_some(restart(Role::ZooKeeper, memory.run(Role::ZooKeeper)?))
     };
-    expect_caught(Flaw { after_event, ..CORRECT }, "nothing_is_ended_for_health_in_a_stop");
+    expect_caught(Flaw { after_event, ..CORRECT }, "no_health_restart_begins_in_a_stop");
 }
 
 // The run record and adopted runs.
@@ -436,7 +436,7 @@ fn caught_forgetting_a_run_at_its_start() {
         let Event::Spawned { role, run, .. } = *event else { return None };
         Some(vec![Action::ForgetRun { role, run }])
     };
-    expect_caught(Flaw { after_event, ..CORRECT }, "a_living_run_is_never_struck_from_the_record");
+    expect_caught(Flaw { after_event, ..CORRECT }, "a_running_process_stays_in_the_run_record");
 }
 
 #[test]

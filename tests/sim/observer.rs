@@ -1,6 +1,6 @@
 //! Records what a supervisor was told and what it did. The invariants use only these records, not the supervisor's own state.
 //!
-//! Each supervisor process has its own book. It contains only numbers and flags, so that it costs almost nothing.
+//! Each supervisor process has its own observer. It contains only numbers and flags, so that it costs almost nothing.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use kafka_node::model::{
 };
 use kafka_node::supervisor::{Event, FoundRuns, Liveness, Policy, Probe, policy};
 
-use crate::clock::{MS, SEC, Time, short};
+use crate::clock::{MS, SEC, Time, to_time};
 use crate::health::HANG_AFTER;
-use crate::lane;
+use crate::slot;
 
 /// One run of a service, from the start command to the exit.
 #[derive(Clone, Debug)]
-pub struct Life {
+pub struct ObservedRun {
     pub run: RunId,
     pub ordered: Time,
     pub spawned: Option<Time>,
@@ -30,7 +30,7 @@ pub struct Life {
     /// Since when the run is known to have been ready.
     pub served_at: Option<Time>,
     /// The broker has logged a session id.
-    pub speaks: bool,
+    pub logged_session: bool,
     /// The broker's listener has responded.
     pub answered: bool,
     /// The last probe got no response.
@@ -42,20 +42,20 @@ pub struct Life {
 
 /// The records of one service.
 #[derive(Clone, Debug, Default)]
-pub struct LaneBook {
-    pub life: Option<Life>,
+pub struct ObservedService {
+    pub current: Option<ObservedRun>,
     pub last_run: Option<RunId>,
     /// When the last run ended, and for how long it was running and ready by the world's clock.
     pub ended: Option<(Time, Time, Time)>,
     pub not_before: Time,
-    pub useless: usize,
+    pub short_runs: usize,
     /// When the last check before the start passed; `None` after a check with findings.
     pub clear: Option<Time>,
 }
 
 /// The last current reply about the registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RegistrationBook {
+pub struct ObservedRegistration {
     pub ask: u64,
     /// The registration was read since the broker's last run ended.
     pub read: bool,
@@ -67,7 +67,7 @@ pub struct RegistrationBook {
 
 /// One supervisor process.
 #[derive(Clone, Debug)]
-pub struct Book {
+pub struct Observer {
     /// The service that forms the quorum: ZooKeeper or the controller.
     pub quorum: Role,
     pub roles: Roles,
@@ -75,7 +75,7 @@ pub struct Book {
     pub grace: Time,
     pub zookeeper_grace: Time,
     pub stop_limit: Time,
-    lanes: [LaneBook; 2],
+    services: [ObservedService; 2],
     /// A stop may wait for the safety check.
     gated: bool,
     /// The number of stop requests.
@@ -89,8 +89,8 @@ pub struct Book {
     quorum_given_up: bool,
     pub unclean_end: bool,
     pub finished: Option<bool>,
-    pub ready_said: u32,
-    pub stopping_said: u32,
+    pub ready_sent: u32,
+    pub stopping_sent: u32,
     /// The last response of the current ZooKeeper run. A missing response does not change it.
     pub zookeeper: Option<QuorumAnswer>,
     /// When that run last reported that it was ready.
@@ -99,7 +99,7 @@ pub struct Book {
     pub peers_serve: bool,
     /// When another quorum member was first ready since this node's ZooKeeper was last ready.
     pub peers_serve_since: Option<Time>,
-    pub registration: RegistrationBook,
+    pub registration: ObservedRegistration,
     /// The supervisor announced that it started the broker without reading the registration.
     pub started_unread: bool,
     awaited: [Option<(u64, Time)>; KINDS],
@@ -167,35 +167,35 @@ fn answered_kind(event: &Event) -> Option<(usize, u64)> {
     })
 }
 
-impl Book {
-    pub fn new(policy: &Policy, past: &FoundRuns, now: Time) -> Book {
-        let mut book = Book::empty(policy, now);
-        for run in &past.runs {
+impl Observer {
+    pub fn new(policy: &Policy, found: &FoundRuns, now: Time) -> Observer {
+        let mut observer = Observer::empty(policy, now);
+        for run in &found.runs {
             if let Liveness::Alive { age, .. } = run.liveness {
-                book.orders(now - short(age), run.role, run.run);
-                if let Some(life) = &mut book.lane_mut(run.role).life {
-                    life.spawned = Some(now);
-                    life.adopted = true;
-                    life.speaks = !run.sessions.is_empty();
-                    life.answered = run.served;
-                    life.served_at = run.served.then_some(now);
-                    life.progressed = Some(now); // this supervisor counts from its own start
+                observer.note_spawn(now - to_time(age), run.role, run.run);
+                if let Some(current) = &mut observer.service_mut(run.role).current {
+                    current.spawned = Some(now);
+                    current.adopted = true;
+                    current.logged_session = !run.sessions.is_empty();
+                    current.answered = run.served;
+                    current.served_at = run.served.then_some(now);
+                    current.progressed = Some(now); // this supervisor counts from its own start
                 }
-                book.lane_mut(run.role).last_run = None;
+                observer.service_mut(run.role).last_run = None;
             }
         }
-        book
+        observer
     }
 
-    fn empty(policy: &Policy, now: Time) -> Book {
-        Book {
+    fn empty(policy: &Policy, now: Time) -> Observer {
+        Observer {
             quorum: policy.quorum,
             roles: policy.roles,
             level: policy.level,
-            grace: short(policy.grace),
-            zookeeper_grace: short(policy.zookeeper_grace()),
-            stop_limit: short(policy.stop_limit()),
-            lanes: [LaneBook::default(), LaneBook::default()],
+            grace: to_time(policy.grace),
+            zookeeper_grace: to_time(policy.zookeeper_grace()),
+            stop_limit: to_time(policy.stop_limit()),
+            services: [ObservedService::default(), ObservedService::default()],
             gated: policy.gate != Gate::Never,
             stops: 0,
             stopping: false,
@@ -204,13 +204,13 @@ impl Book {
             quorum_given_up: false,
             unclean_end: false,
             finished: None,
-            ready_said: 0,
-            stopping_said: 0,
+            ready_sent: 0,
+            stopping_sent: 0,
             zookeeper: None,
             zookeeper_served: 0,
             peers_serve: false,
             peers_serve_since: None,
-            registration: RegistrationBook { ask: 0, read: false, read_at: now, held: false },
+            registration: ObservedRegistration { ask: 0, read: false, read_at: now, held: false },
             started_unread: false,
             awaited: [None; KINDS],
             asked: [(now, 0); KINDS],
@@ -221,21 +221,21 @@ impl Book {
         }
     }
 
-    pub fn lane(&self, role: Role) -> &LaneBook {
-        &self.lanes[lane(role)]
+    pub fn service(&self, role: Role) -> &ObservedService {
+        &self.services[slot(role)]
     }
 
-    pub fn lane_mut(&mut self, role: Role) -> &mut LaneBook {
-        &mut self.lanes[lane(role)]
+    pub fn service_mut(&mut self, role: Role) -> &mut ObservedService {
+        &mut self.services[slot(role)]
     }
 
-    pub fn life(&self, role: Role) -> Option<&Life> {
-        self.lane(role).life.as_ref()
+    pub fn run(&self, role: Role) -> Option<&ObservedRun> {
+        self.service(role).current.as_ref()
     }
 
     /// The record of this run, if it is the current one.
-    pub fn life_of(&self, role: Role, run: RunId) -> Option<&Life> {
-        self.life(role).filter(|life| life.run == run)
+    pub fn run_with_id(&self, role: Role, run: RunId) -> Option<&ObservedRun> {
+        self.run(role).filter(|current| current.run == run)
     }
 
     /// Returns `true` for a message that must not change anything: about an ended run, or a reply to an earlier request.
@@ -251,11 +251,11 @@ impl Book {
             Event::Broker { run, .. } | Event::InSync { run, .. } | Event::Session { run, .. } => (Role::Kafka, run),
             _ => return false,
         };
-        self.life_of(role, run).is_none()
+        self.run_with_id(role, run).is_none()
     }
 
     /// Records a message just before the supervisor receives it.
-    pub fn hears(&mut self, now: Time, event: &Event) {
+    pub fn note_event(&mut self, now: Time, event: &Event) {
         if let Some((kind, key)) = answered_kind(event)
             && self.awaited[kind].is_some_and(|(awaited, _)| awaited == key)
         {
@@ -273,44 +273,47 @@ impl Book {
         }
         match *event {
             Event::Spawned { role, .. } => {
-                if let Some(life) = &mut self.lane_mut(role).life {
-                    life.spawned = Some(now);
+                if let Some(current) = &mut self.service_mut(role).current {
+                    current.spawned = Some(now);
                 }
             }
             Event::SpawnFailed { role, .. } => {
                 self.unclean_end |= self.stopping && !self.kafka_needs(role);
-                self.ends(now, role);
+                self.note_exit(now, role);
             }
             Event::Exited { role, status, ref evidence, .. } => {
                 let said = evidence.said_stopped;
-                let asked = self.life(role).is_some_and(|life| life.terminated.is_some() && life.health.is_none());
+                let asked =
+                    self.run(role).is_some_and(|current| current.terminated.is_some() && current.health.is_none());
                 // The exit status of an adopted run is unknown. A ZooKeeper server cannot stop uncleanly, and a broker logs when its shutdown is
                 // complete.
                 let clean = match status {
                     // A KRaft broker that is stopped during its startup exits with the same code as after a clean stop.
                     ExitStatus::Code(143) if role == Role::Kafka && self.quorum == Role::Controller => {
-                        said || self.life(role).is_some_and(|life| !life.speaks && life.served_at.is_some())
+                        said || self
+                            .run(role)
+                            .is_some_and(|current| !current.logged_session && current.served_at.is_some())
                     }
                     ExitStatus::Code(0 | 143) | ExitStatus::Signal(15) => true,
                     ExitStatus::Code(_) | ExitStatus::Signal(_) => false,
-                    ExitStatus::Unseen if self.life(role).is_some_and(|life| life.killed.is_some()) => said,
+                    ExitStatus::Unseen if self.run(role).is_some_and(|current| current.killed.is_some()) => said,
                     ExitStatus::Unseen => role != Role::Kafka || said,
                 };
                 let counts = self.stopping && !self.kafka_needs(role);
-                self.killed_any |= counts && self.life(role).is_some_and(|life| life.killed.is_some()) && !clean;
+                self.killed_any |= counts && self.run(role).is_some_and(|current| current.killed.is_some()) && !clean;
                 self.unclean_end |= self.stopping && !self.kafka_needs(role) && !(asked && clean);
-                self.ends(now, role);
+                self.note_exit(now, role);
             }
             Event::Preflight { role, ref outcome } => {
-                self.lane_mut(role).clear = (*outcome == PreflightOutcome::Passed).then_some(now)
+                self.service_mut(role).clear = (*outcome == PreflightOutcome::Passed).then_some(now)
             }
             Event::QuorumMember { ref outcome, .. } => {
                 let answered = matches!(outcome, QuorumAnswer::Serving(_) | QuorumAnswer::NotServing);
                 if answered {
                     self.zookeeper = Some(outcome.clone());
                 }
-                if let Some(life) = &mut self.lane_mut(Role::ZooKeeper).life {
-                    life.unanswered = !answered;
+                if let Some(current) = &mut self.service_mut(Role::ZooKeeper).current {
+                    current.unanswered = !answered;
                 }
                 if matches!(outcome, QuorumAnswer::Serving(_)) {
                     self.zookeeper_served = now;
@@ -324,24 +327,24 @@ impl Book {
                 }
             }
             Event::Session { .. } => {
-                if let Some(life) = &mut self.lane_mut(Role::Kafka).life {
-                    life.speaks = true;
+                if let Some(current) = &mut self.service_mut(Role::Kafka).current {
+                    current.logged_session = true;
                 }
             }
             Event::Registration { outcome: RegistrationOutcome::Unreadable(_), .. } => {}
             Event::Registration { ask, ref outcome } => {
                 let held = *outcome != RegistrationOutcome::Absent;
-                self.registration = RegistrationBook { ask, read: true, read_at: now, held };
+                self.registration = ObservedRegistration { ask, read: true, read_at: now, held };
             }
             Event::Broker { ref outcome, .. } => {
-                if let Some(life) = &mut self.lane_mut(Role::Kafka).life {
-                    life.unanswered = !matches!(outcome, BrokerOutcome::Responds { .. });
-                    life.answered |= !life.unanswered;
+                if let Some(current) = &mut self.service_mut(Role::Kafka).current {
+                    current.unanswered = !matches!(outcome, BrokerOutcome::Responds { .. });
+                    current.answered |= !current.unanswered;
                 }
             }
             Event::Progress { role, progress, .. } => {
-                if let Some(life) = &mut self.lane_mut(role).life {
-                    life.look(now, progress);
+                if let Some(current) = &mut self.service_mut(role).current {
+                    current.note_progress(now, progress);
                 }
             }
             _ => {}
@@ -350,7 +353,7 @@ impl Book {
 
     /// During a stop, a ZooKeeper that exits while Kafka is still running is started again, and its exit does not count.
     pub fn kafka_needs(&self, role: Role) -> bool {
-        role != Role::Kafka && self.life(Role::Kafka).is_some() && !self.quorum_given_up
+        role != Role::Kafka && self.run(Role::Kafka).is_some() && !self.quorum_given_up
     }
 
     /// The broker stops without a quorum, so it no longer needs this node's ZooKeeper.
@@ -360,19 +363,20 @@ impl Book {
 
     /// Returns `true` if the broker was told to stop some time ago and the supervisor knows of no quorum.
     pub fn stops_without_quorum(&self, now: Time) -> bool {
-        let patient = |life: &Life| {
-            life.terminated.is_some_and(|at| now - at >= short(policy::STOP_QUORUMLESS)) && life.health.is_none()
+        let patient = |current: &ObservedRun| {
+            current.terminated.is_some_and(|at| now - at >= to_time(policy::STOP_QUORUMLESS))
+                && current.health.is_none()
         };
         // A server counts as ready until it has been silent for `hang_after`.
         let serves =
             matches!(self.zookeeper, Some(QuorumAnswer::Serving(_))) && now - self.zookeeper_served < HANG_AFTER;
-        self.life(Role::Kafka).is_some_and(patient) && !serves && !self.peers_serve
+        self.run(Role::Kafka).is_some_and(patient) && !serves && !self.peers_serve
     }
 
-    fn ends(&mut self, now: Time, role: Role) {
-        let lane = self.lane_mut(role);
-        if let Some(life) = lane.life.take() {
-            lane.ended = Some((now, now - life.ordered, life.served_at.map_or(0, |since| now - since)));
+    fn note_exit(&mut self, now: Time, role: Role) {
+        let service = self.service_mut(role);
+        if let Some(current) = service.current.take() {
+            service.ended = Some((now, now - current.ordered, current.served_at.map_or(0, |since| now - since)));
         }
         match role {
             Role::ZooKeeper | Role::Controller => self.zookeeper = None,
@@ -384,7 +388,7 @@ impl Book {
     }
 
     /// Records a probe. Returns the time of an earlier identical probe that is still unanswered.
-    pub fn asks(&mut self, now: Time, probe: &Probe) -> Option<Time> {
+    pub fn note_probe(&mut self, now: Time, probe: &Probe) -> Option<Time> {
         let (kind, key) = kind(probe);
         if let Probe::Registration { ask } = *probe {
             self.registration.ask = ask;
@@ -399,10 +403,10 @@ impl Book {
         before.filter(|(awaited, _)| *awaited == key).map(|(_, at)| at)
     }
 
-    pub fn orders(&mut self, now: Time, role: Role, run: RunId) {
-        let lane = self.lane_mut(role);
-        lane.last_run = Some(run);
-        lane.life = Some(Life {
+    pub fn note_spawn(&mut self, now: Time, role: Role, run: RunId) {
+        let service = self.service_mut(role);
+        service.last_run = Some(run);
+        service.current = Some(ObservedRun {
             run,
             ordered: now,
             spawned: None,
@@ -411,7 +415,7 @@ impl Book {
             health: None,
             adopted: false,
             served_at: None,
-            speaks: false,
+            logged_session: false,
             answered: false,
             unanswered: false,
             progressed: None,
@@ -423,44 +427,46 @@ impl Book {
     }
 
     /// Records SIGTERM. Returns `true` if it is part of a health restart.
-    pub fn terminates(&mut self, now: Time, role: Role) -> bool {
+    pub fn note_sigterm(&mut self, now: Time, role: Role) -> bool {
         // The request about progress belonged to the previous state, so it may be repeated now.
-        self.awaited[7 + lane(role)] = None;
-        let Some(life) = &mut self.lane_mut(role).life else { return false };
-        life.terminated = Some(now);
-        life.looked = None;
-        life.progressed = None;
-        let health = life.health.is_some();
+        self.awaited[7 + slot(role)] = None;
+        let Some(current) = &mut self.service_mut(role).current else { return false };
+        current.terminated = Some(now);
+        current.looked = None;
+        current.progressed = None;
+        let health = current.health.is_some();
         self.quorum_given_up |= role != Role::Kafka && self.stopping && !health;
         health
     }
 
     /// Records SIGKILL. Returns `true` if it is the first signal of a health restart.
-    pub fn kills(&mut self, now: Time, role: Role) -> bool {
-        let Some(life) = &mut self.lane_mut(role).life else { return false };
-        life.killed.get_or_insert(now);
-        life.health.is_some() && life.terminated.is_none()
+    pub fn note_sigkill(&mut self, now: Time, role: Role) -> bool {
+        let Some(current) = &mut self.service_mut(role).current else { return false };
+        current.killed.get_or_insert(now);
+        current.health.is_some() && current.terminated.is_none()
     }
 
     /// Records that the current run has been ready.
-    pub fn serves(&mut self, now: Time, run: RunId) {
-        for life in self.lanes.iter_mut().filter_map(|lane| lane.life.as_mut()).filter(|life| life.run == run) {
-            life.served_at.get_or_insert(now);
+    pub fn note_ready(&mut self, now: Time, run: RunId) {
+        for current in
+            self.services.iter_mut().filter_map(|service| service.current.as_mut()).filter(|current| current.run == run)
+        {
+            current.served_at.get_or_insert(now);
         }
     }
 
     /// Records a notice. If it announces a restart backoff, returns what the policy's table allows.
-    pub fn reads(&mut self, now: Time, notice: &Notice) -> Option<Pause> {
+    pub fn note_notice(&mut self, now: Time, notice: &Notice) -> Option<Backoff> {
         match notice {
             Notice::StartsUnread { .. } => self.started_unread = true,
             Notice::Terminates { role, run, reason: SignalReason::Health(kind) }
             | Notice::Kills { role, run, reason: SignalReason::Health(kind) } => {
-                if let Some(life) = self.lane_mut(*role).life.as_mut().filter(|life| life.run == *run) {
-                    life.health.get_or_insert(*kind);
+                if let Some(current) = self.service_mut(*role).current.as_mut().filter(|current| current.run == *run) {
+                    current.health.get_or_insert(*kind);
                 }
             }
             Notice::Exited { role, cause, lived, again_in: Some(announced), .. } => {
-                return Some(self.pauses(now, *role, cause, *lived, *announced));
+                return Some(self.backoff(now, *role, cause, *lived, *announced));
             }
             _ => {}
         }
@@ -468,7 +474,7 @@ impl Book {
     }
 
     /// Handles a notice in its order among the actions: it may end a state, and then the requests of that state no longer count.
-    pub fn passes(&mut self, now: Time, notice: &Notice) {
+    pub fn note_notice_in_order(&mut self, now: Time, notice: &Notice) {
         match notice {
             // `history.rs` checks whether such a stop may begin.
             Notice::Node { state: NodeState::Stopping } if self.gated => (self.stopping, self.stop_at) = (true, now),
@@ -481,29 +487,35 @@ impl Book {
         }
     }
 
-    fn pauses(&mut self, now: Time, role: Role, cause: &ExitCause, said: Duration, announced: Duration) -> Pause {
-        let lane = self.lane_mut(role);
-        let (_, lived, served) = lane.ended.unwrap_or_default();
-        if served >= short(policy::BACKOFF_RESET) {
-            lane.useless = 0;
+    fn backoff(&mut self, now: Time, role: Role, cause: &ExitCause, said: Duration, announced: Duration) -> Backoff {
+        let service = self.service_mut(role);
+        let (_, lived, served) = service.ended.unwrap_or_default();
+        if served >= to_time(policy::BACKOFF_RESET) {
+            service.short_runs = 0;
         }
-        let step = policy::BACKOFF.get(lane.useless).copied().unwrap_or(policy::BACKOFF_CAP);
-        lane.useless += 1;
-        let middle = short(if cause.restart_may_help() { step } else { policy::BACKOFF_CAP });
-        lane.not_before = now + short(announced);
+        let step = policy::BACKOFF.get(service.short_runs).copied().unwrap_or(policy::BACKOFF_CAP);
+        service.short_runs += 1;
+        let middle = to_time(if cause.restart_may_help() { step } else { policy::BACKOFF_CAP });
+        service.not_before = now + to_time(announced);
         let spread = middle / 100 * policy::JITTER_PERCENT;
-        Pause { announced: short(announced), least: middle - spread, most: middle + spread, said: short(said), lived }
+        Backoff {
+            announced: to_time(announced),
+            least: middle - spread,
+            most: middle + spread,
+            said: to_time(said),
+            lived,
+        }
     }
 
     /// Returns `true` if all started processes have exited.
     pub fn all_down(&self) -> bool {
-        self.lanes.iter().all(|lane| lane.life.is_none())
+        self.services.iter().all(|service| service.current.is_none())
     }
 }
 
 /// A restart backoff: the announced one, and the limits of the policy's table.
 #[derive(Clone, Copy, Debug)]
-pub struct Pause {
+pub struct Backoff {
     pub announced: Time,
     pub least: Time,
     pub most: Time,
@@ -512,9 +524,9 @@ pub struct Pause {
     pub lived: Time,
 }
 
-impl Life {
+impl ObservedRun {
     /// Records a progress reading. Only certain progress counts: four times what the policy requires.
-    fn look(&mut self, now: Time, seen: Progress) {
+    fn note_progress(&mut self, now: Time, seen: Progress) {
         // Counters never decrease. A smaller value comes from an older reply that arrived late.
         if self.looked.is_some_and(|(_, before)| seen.cpu < before.cpu) {
             return;
@@ -530,5 +542,5 @@ impl Life {
 
 /// Converts a time on a node's clock to world time.
 pub fn world_time(moment: Moment, offset: Time) -> Time {
-    short(moment.since_origin()).saturating_sub(offset)
+    to_time(moment.since_origin()).saturating_sub(offset)
 }

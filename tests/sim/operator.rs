@@ -11,7 +11,7 @@ use crate::record::Record;
 use crate::schedule::{End, between};
 use crate::stages::Stage;
 use crate::store::Document;
-use crate::world::{What, World};
+use crate::world::{Task, World};
 
 /// The stop request of systemd.
 pub const SIGTERM: Event = Event::Stop { cause: StopCause::Signal { signal: 15, pid: Some(1), uid: Some(0) } };
@@ -112,12 +112,12 @@ impl World {
 
     /// Sometimes causes an unplanned fault right after an action of this node, so that faults hit the middle of a stop or of a rolling restart.
     pub fn maybe_interrupt(&mut self, node: usize) {
-        let possible = self.stage == Stage::Weather && self.interruptions < MAX_INTERRUPTIONS;
+        let possible = self.stage == Stage::Faults && self.interruptions < MAX_INTERRUPTIONS;
         if possible && self.schedule.interrupts > 0 && self.rng.chance(self.schedule.interrupts) {
             self.interruptions += 1;
             let node = if self.rng.chance(80) { node } else { self.schedule.a_node(&mut self.rng) };
             let fault = self.schedule.an_outage(node, &mut self.rng);
-            self.within(0..300 * MS, What::Fault(fault));
+            self.within(0..300 * MS, Task::Fault(fault));
         }
     }
 
@@ -130,7 +130,7 @@ impl World {
         if this.alive.is_some() {
             self.send(node, 0, SIGTERM);
         } else {
-            self.after(5 * SEC, What::PowerOff { node, boot: self.nodes[node].boot });
+            self.after(5 * SEC, Task::PowerOff { node, instance: self.nodes[node].instance });
         }
     }
 
@@ -142,9 +142,9 @@ impl World {
             }
         }
         // If the supervisor died just before, its presence is about to expire too. Then the broker's session expires without help.
-        let znode = self.store.presences[node].as_ref().filter(|znode| znode.instance == self.nodes[node].boot);
+        let znode = self.store.presences[node].as_ref().filter(|znode| znode.instance == self.nodes[node].instance);
         if let Some(SessionId(session)) = znode.and_then(|znode| znode.presence.session) {
-            self.after(5 * SEC, What::MachineFenceDue { node, session, since: self.now });
+            self.after(5 * SEC, Task::MachineFenceDue { node, session, since: self.now });
         }
     }
 
@@ -156,7 +156,7 @@ impl World {
             if this.machine.broken {
                 self.replace_machine(node);
             } else if this.powered && this.alive.is_none() && !this.machine.shutting_down && !cluster_stops {
-                self.within(0..10 * SEC, What::Begin { node, boot: this.boot });
+                self.within(0..10 * SEC, Task::StartSupervisor { node, instance: this.instance });
             }
         }
         match self.store.roll.as_ref().map(|roll| &roll.state) {
@@ -176,6 +176,6 @@ impl World {
         let this = &mut self.nodes[node];
         this.machine.replacements += 1;
         (this.machine.broken, this.record, this.dirty) = (false, Record::default(), false);
-        self.after(10 * SEC, What::PowerOn { node });
+        self.after(10 * SEC, Task::PowerOn { node });
     }
 }

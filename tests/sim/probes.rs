@@ -10,8 +10,8 @@ use crate::clock::{MS, SEC, Time};
 use crate::ensemble::bit;
 use crate::jvm::{Jvm, Phase};
 use crate::schedule::between;
-use crate::world::{What, World};
-use crate::{lane, name};
+use crate::world::{Task, World};
+use crate::{name, slot};
 
 /// The time limit of a probe.
 const PROBE_TIMEOUT: Time = 4 * SEC;
@@ -71,7 +71,7 @@ impl World {
                 Event::SharedState { ask, outcome: SharedOutcome::Unread(NO_SESSION.into()) }
             }
             // Without topics, chance decides whether other replicas can take over from a hung broker.
-            Probe::Gate { ask, .. } if self.weather.lost == 0 || self.rng.chance(70) => {
+            Probe::Gate { ask, .. } if self.reply_faults.lost == 0 || self.rng.chance(70) => {
                 Event::Gate { ask, outcome: GateOutcome::Allowed(Vec::new()) }
             }
             Probe::Gate { ask, .. } => {
@@ -85,7 +85,7 @@ impl World {
             | Probe::Elect { .. }
             | Probe::Successor { .. } => return self.send_request(node, probe),
             Probe::Progress { role, run } => {
-                let jvm = self.nodes[node].jvms[lane(role)].as_mut().filter(|jvm| jvm.run == run);
+                let jvm = self.nodes[node].jvms[slot(role)].as_mut().filter(|jvm| jvm.run == run);
                 Event::Progress { role, run, progress: jvm.map(|jvm| jvm.progress(now)).unwrap_or_default() }
             }
         };
@@ -108,19 +108,19 @@ impl World {
 
     /// Handles a probe of a hung process: the process responds when its hang ends, or the probe times out.
     fn waits_for_answer(&mut self, node: usize, role: Role, run: RunId) -> bool {
-        let (now, boot) = (self.now, self.nodes[node].boot);
-        let Some(jvm) = &mut self.nodes[node].jvms[lane(role)] else { return false };
+        let (now, instance) = (self.now, self.nodes[node].instance);
+        let Some(jvm) = &mut self.nodes[node].jvms[slot(role)] else { return false };
         if jvm.run != run || !jvm.is_silent(now) || !matches!(jvm.phase, Phase::Joined | Phase::Serves | Phase::Stops) {
             return false;
         }
-        jvm.asked = Some((boot, now));
-        self.after(PROBE_TIMEOUT, What::Unanswered { node, role, run, asked: (boot, now) });
+        jvm.asked = Some((instance, now));
+        self.after(PROBE_TIMEOUT, Task::Unanswered { node, role, run, asked: (instance, now) });
         true
     }
 
     /// The probe has timed out.
     pub fn unanswered(&mut self, node: usize, role: Role, run: RunId, asked: (u32, Time)) {
-        let Some(jvm) = &mut self.nodes[node].jvms[lane(role)] else {
+        let Some(jvm) = &mut self.nodes[node].jvms[slot(role)] else {
             return self.refuses(node, role, run, asked.0);
         };
         if jvm.run != run || jvm.asked != Some(asked) {
@@ -131,40 +131,40 @@ impl World {
             Role::ZooKeeper | Role::Controller => Event::QuorumMember { run, outcome: QuorumAnswer::TimedOut },
             Role::Kafka => Event::Broker { run, outcome: BrokerOutcome::TimedOut { accepts: true } },
         };
-        if self.nodes[node].boot == asked.0 {
+        if self.nodes[node].instance == asked.0 {
             self.answer(node, 0, event);
         }
     }
 
     /// The process exited while the probe was open, so the connection is reset.
-    fn refuses(&mut self, node: usize, role: Role, run: RunId, boot: u32) {
+    fn refuses(&mut self, node: usize, role: Role, run: RunId, instance: u32) {
         let event = match role {
             Role::ZooKeeper | Role::Controller => Event::QuorumMember { run, outcome: QuorumAnswer::Refused },
             Role::Kafka => Event::Broker { run, outcome: BrokerOutcome::Refused },
         };
-        if self.nodes[node].boot == boot {
+        if self.nodes[node].instance == instance {
             self.answer(node, 0, event);
         }
     }
 
     /// Sends a reply, which may be lost, delayed or duplicated.
     pub fn answer(&mut self, node: usize, delay: Time, event: Event) {
-        let weather = self.weather;
+        let reply_faults = self.reply_faults;
         let roll = |world: &mut World, percent: u64| percent > 0 && world.rng.chance(percent);
-        if roll(self, weather.lost) {
-            self.nodes[node].robbed = self.now;
+        if roll(self, reply_faults.lost) {
+            self.nodes[node].reply_missed = self.now;
             return;
         }
-        let delay = if roll(self, weather.late) {
-            self.nodes[node].robbed = self.now;
+        let delay = if roll(self, reply_faults.late) {
+            self.nodes[node].reply_missed = self.now;
             between(&mut self.rng, 5 * SEC, 40 * SEC)
-        } else if roll(self, weather.slow) {
-            self.nodes[node].robbed = self.now;
+        } else if roll(self, reply_faults.slow) {
+            self.nodes[node].reply_missed = self.now;
             between(&mut self.rng, delay, 5 * SEC)
         } else {
             delay
         };
-        if roll(self, weather.twice) {
+        if roll(self, reply_faults.twice) {
             let again = delay + between(&mut self.rng, MS, 20 * SEC);
             self.send(node, again, event.clone());
         }
@@ -176,7 +176,7 @@ impl World {
         match self.jvm(node, Role::ZooKeeper) {
             None => QuorumAnswer::Refused,
             Some(jvm) if jvm.is_silent(self.now) => QuorumAnswer::TimedOut,
-            Some(jvm) if matches!(jvm.phase, Phase::Loads | Phase::Stops | Phase::Doomed(_)) => QuorumAnswer::Refused,
+            Some(jvm) if matches!(jvm.phase, Phase::Loads | Phase::Stops | Phase::Exiting(_)) => QuorumAnswer::Refused,
             Some(_) if self.ensemble.serving() & bit(node) == 0 => QuorumAnswer::NotServing,
             Some(_) if self.ensemble.standalone() && !self.is_kraft() => QuorumAnswer::Serving(QuorumRole::Standalone),
             Some(_) if self.ensemble.leads(node) => QuorumAnswer::Serving(QuorumRole::Leader),
@@ -205,7 +205,7 @@ impl World {
         if self.is_maintenance() {
             return InSyncOutcome::Seen(self.topics.partitions_of(node));
         }
-        let behind = if self.now >= jvm.in_sync && jvm.retired.is_none() { 0 } else { 3 };
+        let behind = if self.now >= jvm.in_sync && jvm.shutdown_announced.is_none() { 0 } else { 3 };
         InSyncOutcome::Seen(Partitions { replicas: 10, behind, leads: 4, ..Partitions::default() })
     }
 

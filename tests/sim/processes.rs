@@ -6,11 +6,11 @@ use kafka_node::supervisor::{Event, Probe};
 use crate::clock::{MIN, MS, SEC, Time};
 use crate::ensemble::{Consequences, Owner, Registration, bit};
 use crate::invariants::{Broken, hold};
-use crate::jvm::{Hang, Jvm, Phase, Speech, Stuck};
-use crate::lane;
+use crate::jvm::{Hang, Jvm, Phase, SessionLogging, Stuck};
 use crate::schedule::{between, pick, skewed};
+use crate::slot;
 use crate::stages::Stage;
-use crate::world::{What, World};
+use crate::world::{Task, World};
 
 /// Kafka 2.6's `zookeeper.connection.timeout.ms`.
 const CONNECTION_TIMEOUT: Time = 18 * SEC;
@@ -33,14 +33,17 @@ impl World {
         let told = self.now + between(&mut self.rng, MS, 20 * MS);
         let mut jvm = Jvm::new(run, pid, self.now);
         jvm.told = told;
-        jvm.stuck = self.nodes[node].stuck[lane(role)];
-        jvm.parent = self.nodes[node].boot;
-        jvm.unread = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.started_unread);
-        jvm.speech = pick(&mut self.rng, &[Speech::Prompt, Speech::Prompt, Speech::Late, Speech::Never]);
+        jvm.stuck = self.nodes[node].stuck[slot(role)];
+        jvm.parent = self.nodes[node].instance;
+        jvm.unread = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.observer.started_unread);
+        jvm.logging = pick(
+            &mut self.rng,
+            &[SessionLogging::Prompt, SessionLogging::Prompt, SessionLogging::Late, SessionLogging::Never],
+        );
         jvm.counted = self.rng.chance(85);
         jvm.heap = between(&mut self.rng, 20, 95);
         self.nodes[node].record.spawned(run, pid, self.now);
-        self.nodes[node].jvms[lane(role)] = Some(jvm);
+        self.nodes[node].jvms[slot(role)] = Some(jvm);
         self.send(node, told - self.now, Event::Spawned { role, run, pid });
         let loads = match role {
             Role::ZooKeeper | Role::Controller => between(&mut self.rng, 200 * MS, 1500 * MS),
@@ -52,14 +55,14 @@ impl World {
     /// Puts the process into a phase that ends after `lasts`, or never.
     fn enter(&mut self, node: usize, role: Role, phase: Phase, lasts: Option<Time>) {
         let now = self.now;
-        let Some(jvm) = &mut self.nodes[node].jvms[lane(role)] else { return };
+        let Some(jvm) = &mut self.nodes[node].jvms[slot(role)] else { return };
         jvm.enter(phase, now);
         let (run, token, pid) = (jvm.run, jvm.token, jvm.pid);
         if let Some(lasts) = lasts {
             jvm.due = now + lasts;
-            self.after(lasts, What::Step { node, role, run, token });
+            self.after(lasts, Task::Step { node, role, run, token });
         }
-        self.say(node, || format!("   {role} {pid} {phase:?} for {lasts:?}"));
+        self.log(node, || format!("   {role} {pid} {phase:?} for {lasts:?}"));
     }
 
     /// The current phase of the process ends.
@@ -68,12 +71,12 @@ impl World {
         if jvm.run != run || jvm.token != token {
             return Ok(());
         }
-        if jvm.is_still(self.now) && !matches!(jvm.phase, Phase::Doomed(_)) {
-            self.after(SEC, What::Step { node, role, run, token });
+        if jvm.is_still(self.now) && !matches!(jvm.phase, Phase::Exiting(_)) {
+            self.after(SEC, Task::Step { node, role, run, token });
             return Ok(());
         }
         match (role, jvm.phase) {
-            (_, Phase::Doomed(status)) => self.die(node, role, status),
+            (_, Phase::Exiting(status)) => self.die(node, role, status),
             (_, Phase::Stops) => self.stopped(node, role),
             (Role::ZooKeeper | Role::Controller, Phase::Loads) => {
                 let joins = skewed(&mut self.rng, 10 * MS, 5 * SEC);
@@ -83,7 +86,9 @@ impl World {
                 self.enter(node, role, Phase::Joined, None);
                 self.note_member(node);
             }
-            (Role::Kafka, Phase::Connects) if !self.is_kraft() => self.doom(node, role, ExitStatus::Code(1), 3 * SEC),
+            (Role::Kafka, Phase::Connects) if !self.is_kraft() => {
+                self.exit_within(node, role, ExitStatus::Code(1), 3 * SEC)
+            }
             (Role::Kafka, Phase::Loads | Phase::Connects) => {
                 let patience = if self.is_kraft() { REGISTERS_AGAIN } else { CONNECTION_TIMEOUT };
                 self.enter(node, role, Phase::Connects, Some(patience));
@@ -127,23 +132,23 @@ impl World {
     fn give_session(&mut self, node: usize) -> i64 {
         let run = self.broker(node).map_or(RunId(0), |jvm| jvm.run);
         let session = self.ensemble.new_session(Owner::Run { node, run });
-        if let Some(jvm) = &mut self.nodes[node].jvms[lane(Role::Kafka)] {
+        if let Some(jvm) = &mut self.nodes[node].jvms[slot(Role::Kafka)] {
             jvm.session = session;
         }
-        self.name_session(node, session);
+        self.log_session(node, session);
         session
     }
 
     /// A ZooKeeper client logs its session id when it starts and whenever it reconnects.
-    fn name_session(&mut self, node: usize, session: i64) {
+    fn log_session(&mut self, node: usize, session: i64) {
         let delay = between(&mut self.rng, MS, 20 * MS);
         let late = between(&mut self.rng, 500 * MS, 8 * SEC);
         let Some(jvm) = self.broker(node) else { return };
         let run = jvm.run;
-        match jvm.speech {
-            Speech::Prompt => self.after(delay, What::Prints { node, run, session }),
-            Speech::Late => self.after(late, What::Prints { node, run, session }),
-            Speech::Never => {}
+        match jvm.logging {
+            SessionLogging::Prompt => self.after(delay, Task::LogSession { node, run, session }),
+            SessionLogging::Late => self.after(late, Task::LogSession { node, run, session }),
+            SessionLogging::Never => {}
         }
     }
 
@@ -154,10 +159,10 @@ impl World {
             return;
         }
         let session = self.ensemble.new_authorizer(Owner::Run { node, run: jvm.run });
-        if let Some(jvm) = &mut self.nodes[node].jvms[lane(Role::Kafka)] {
+        if let Some(jvm) = &mut self.nodes[node].jvms[slot(Role::Kafka)] {
             jvm.authorizer = Some(session);
         }
-        self.name_session(node, session);
+        self.log_session(node, session);
     }
 
     /// After an election the clients of all brokers reconnect, in any order.
@@ -170,28 +175,28 @@ impl World {
             let Some(jvm) = jvm.filter(|jvm| jvm.session != 0 && self.ensemble.connected(node)) else { continue };
             let sessions = [Some(jvm.session), jvm.authorizer];
             for session in sessions.into_iter().flatten() {
-                self.name_session(node, session);
+                self.log_session(node, session);
             }
         }
     }
 
     /// Tells the controllers that the broker will shut down, then sends SIGTERM. If the supervisor dies in between, the broker keeps running but is
     /// in no ISR.
-    pub fn retire(&mut self, node: usize, run: RunId, health: bool) {
-        let (boot, lasts) = (self.nodes[node].boot, between(&mut self.rng, MS, 3 * SEC));
+    pub fn announce_shutdown(&mut self, node: usize, run: RunId, health: bool) {
+        let (instance, lasts) = (self.nodes[node].instance, between(&mut self.rng, MS, 3 * SEC));
         let now = self.now;
-        let jvm = self.nodes[node].jvms[lane(Role::Kafka)].as_mut();
+        let jvm = self.nodes[node].jvms[slot(Role::Kafka)].as_mut();
         if let Some(jvm) = jvm.filter(|jvm| jvm.run == run && jvm.session != 0) {
-            jvm.retired.get_or_insert(now);
+            jvm.shutdown_announced.get_or_insert(now);
         }
-        self.after(lasts, What::Terms { node, boot, run });
-        if health && self.stage == Stage::Weather && self.rng.chance(30) {
-            self.after(lasts / 2, What::WatchdogKills { node, boot });
+        self.after(lasts, Task::Sigterm { node, instance, run });
+        if health && self.stage == Stage::Faults && self.rng.chance(30) {
+            self.after(lasts / 2, Task::WatchdogKills { node, instance });
         }
     }
 
     /// The broker logs its session id. If no supervisor is running, the line waits in the pipe.
-    pub fn prints(&mut self, node: usize, run: RunId, session: i64) {
+    pub fn session_logged(&mut self, node: usize, run: RunId, session: i64) {
         if self.broker(node).is_none_or(|jvm| jvm.run != run) {
             return;
         }
@@ -218,18 +223,18 @@ impl World {
         let session = self.broker(node).map_or(0, |jvm| jvm.session);
         match self.ensemble.registrations[node] {
             Some(other) if other.session != session => {
-                let strange = matches!(self.ensemble.owner(other.session), Some(Owner::Stranger { .. }));
+                let duplicated = matches!(self.ensemble.owner(other.session), Some(Owner::Duplicate { .. }));
                 let unread = self.broker(node).is_none_or(|jvm| jvm.unread);
-                let excused = strange || unread;
+                let excused = duplicated || unread;
                 hold!(a_broker_never_meets_its_own_stale_registration(excused, other.session));
-                self.doom(node, Role::Kafka, ExitStatus::Code(1), 6 * SEC);
+                self.exit_within(node, Role::Kafka, ExitStatus::Code(1), 6 * SEC);
             }
             Some(_) | None => {
                 self.ensemble.register(node, session);
                 self.authorize(node);
                 self.enter(node, Role::Kafka, Phase::Serves, None);
                 let in_sync = self.now + skewed(&mut self.rng, 100 * MS, 30 * SEC);
-                if let Some(jvm) = &mut self.nodes[node].jvms[lane(Role::Kafka)] {
+                if let Some(jvm) = &mut self.nodes[node].jvms[slot(Role::Kafka)] {
                     jvm.in_sync = in_sync;
                     jvm.served = true;
                 }
@@ -252,7 +257,7 @@ impl World {
                     self.authorize(node);
                 }
                 Some(other) if other.session != jvm.session => {
-                    if let Some(jvm) = &mut self.nodes[node].jvms[lane(Role::Kafka)] {
+                    if let Some(jvm) = &mut self.nodes[node].jvms[slot(Role::Kafka)] {
                         jvm.gives_up = true;
                     }
                 }
@@ -263,12 +268,12 @@ impl World {
     }
 
     /// The session that holds the registration expires, if its owner has not returned.
-    pub fn lapse(&mut self, node: usize, session: i64) {
+    pub fn expire_session(&mut self, node: usize, session: i64) {
         let now = self.now;
-        let lapsed = self.ensemble.registrations[node]
-            .is_some_and(|r| r.session == session && r.lapses.is_some_and(|at| at <= now));
-        if lapsed {
-            self.say(node, || format!("   session {session} lapsed"));
+        let expired = self.ensemble.registrations[node]
+            .is_some_and(|r| r.session == session && r.expires.is_some_and(|at| at <= now));
+        if expired {
+            self.log(node, || format!("   session {session} expired"));
             self.unregister(node);
         }
     }
@@ -278,23 +283,23 @@ impl World {
         self.ensemble.unregister(node);
         self.note_broker(node);
         self.topics.remove_broker(node, self.brokers);
-        self.settle();
-        if self.now < self.nodes[node].stranger {
-            self.within(MS..500 * MS, What::Stranger { node });
+        self.update_ensemble();
+        if self.now < self.nodes[node].duplicate {
+            self.within(MS..500 * MS, Task::Duplicate { node });
         }
     }
 
     /// A broker on another machine with the id of this node registers when the id is free, and leaves when its time is over.
-    pub fn stranger(&mut self, node: usize) {
-        let wants = self.now < self.nodes[node].stranger;
+    pub fn duplicate(&mut self, node: usize) {
+        let wants = self.now < self.nodes[node].duplicate;
         let holds = self.ensemble.registrations[node].is_some_and(|r| r.elsewhere);
         if wants && self.ensemble.is_led() && self.ensemble.is_free(node, self.now) {
-            let session = self.ensemble.new_session(Owner::Stranger { node });
-            self.say(node, || format!("   a stranger registers with session {session}"));
+            let session = self.ensemble.new_session(Owner::Duplicate { node });
+            self.log(node, || format!("   a broker with the same id registers with session {session}"));
             self.ensemble.register(node, session);
             self.note_broker(node);
         } else if wants && !holds {
-            self.after(SEC, What::Stranger { node });
+            self.after(SEC, Task::Duplicate { node });
         } else if !wants && holds {
             self.unregister(node);
         }
@@ -303,29 +308,29 @@ impl World {
     /// The process starts to hang.
     pub fn hang(&mut self, node: usize, role: Role, hang: Hang, lasts: Time) {
         let now = self.now;
-        let Some(jvm) = &mut self.nodes[node].jvms[lane(role)] else { return };
-        if matches!(jvm.phase, Phase::Doomed(_)) || jvm.hang(now).is_some() {
+        let Some(jvm) = &mut self.nodes[node].jvms[slot(role)] else { return };
+        if matches!(jvm.phase, Phase::Exiting(_)) || jvm.hang(now).is_some() {
             return; // one at a time
         }
         jvm.hang_from(hang, now, now.saturating_add(lasts));
         let run = jvm.run;
         self.nodes[node].stopping = None;
         if lasts != Time::MAX {
-            self.after(lasts, What::HangOver { node, role, run });
+            self.after(lasts, Task::HangOver { node, role, run });
         }
-        self.note_heard(node, role);
+        self.note_heartbeats(node, role);
     }
 
     /// If the hang is over, the process handles what has arrived meanwhile.
     pub fn hang_over(&mut self, node: usize, role: Role, run: RunId) {
         let now = self.now;
-        let Some(jvm) = self.nodes[node].jvms[lane(role)].as_mut().filter(|jvm| jvm.run == run) else { return };
+        let Some(jvm) = self.nodes[node].jvms[slot(role)].as_mut().filter(|jvm| jvm.run == run) else { return };
         if jvm.hang(now).is_some() {
             return; // another hang has started meanwhile
         }
         jvm.hang_ends(now);
-        if let Some((boot, _)) = jvm.asked.take()
-            && boot == self.nodes[node].boot
+        if let Some((instance, _)) = jvm.asked.take()
+            && instance == self.nodes[node].instance
         {
             let probe = match role {
                 Role::ZooKeeper | Role::Controller => Probe::QuorumMember { role, run },
@@ -333,18 +338,18 @@ impl World {
             };
             self.probe(node, probe);
         }
-        let Some(jvm) = &mut self.nodes[node].jvms[lane(role)] else { return };
+        let Some(jvm) = &mut self.nodes[node].jvms[slot(role)] else { return };
         if std::mem::take(&mut jvm.termed) {
             self.sigterm(node, role, run);
         }
-        self.note_heard(node, role);
+        self.note_heartbeats(node, role);
         if role == Role::Kafka {
             self.reregister(node, run);
         }
     }
 
     /// Updates whether other processes still hear from this one.
-    fn note_heard(&mut self, node: usize, role: Role) {
+    fn note_heartbeats(&mut self, node: usize, role: Role) {
         let now = self.now;
         match role {
             Role::ZooKeeper | Role::Controller => self.note_member(node),
@@ -357,7 +362,7 @@ impl World {
                     registration.owner_lives = session == Some(registration.session);
                 }
                 self.note_broker(node);
-                self.settle();
+                self.update_ensemble();
             }
         }
     }
@@ -372,14 +377,14 @@ impl World {
         } else {
             self.ensemble.leave(node);
         }
-        self.settle();
+        self.update_ensemble();
     }
 
     /// Updates the mask of ready brokers.
     pub fn note_broker(&mut self, node: usize) {
         let now = self.now;
         let registration = self.ensemble.registrations[node];
-        let serves = self.nodes[node].jvms[lane(Role::Kafka)].as_mut().is_some_and(|jvm| {
+        let serves = self.nodes[node].jvms[slot(Role::Kafka)].as_mut().is_some_and(|jvm| {
             let holds = registration.is_some_and(|r| r.session == jvm.session);
             let lost = jvm.phase == Phase::Serves && !holds;
             jvm.unregistered = lost.then(|| jvm.unregistered.unwrap_or(now));
@@ -400,8 +405,8 @@ impl World {
         }
         let stuck = jvm.stuck;
         let (still, silent) = (jvm.is_still(self.now), jvm.is_silent(self.now));
-        if still && !matches!(jvm.phase, Phase::Doomed(_)) {
-            if let Some(jvm) = &mut self.nodes[node].jvms[lane(role)] {
+        if still && !matches!(jvm.phase, Phase::Exiting(_)) {
+            if let Some(jvm) = &mut self.nodes[node].jvms[slot(role)] {
                 jvm.termed = true;
             }
             return;
@@ -410,11 +415,11 @@ impl World {
             // The shutdown hook of a hung process may run or not.
             (_, Phase::Serves | Phase::Joined) if silent => {
                 if self.rng.chance(50) {
-                    self.doom(node, role, JVM_TERMINATED, 8 * SEC);
+                    self.exit_within(node, role, JVM_TERMINATED, 8 * SEC);
                 }
             }
             // There is no shutdown hook yet, so the signal ends the process.
-            (_, Phase::Loads) => self.doom(node, role, JVM_TERMINATED, 5 * MS),
+            (_, Phase::Loads) => self.exit_within(node, role, JVM_TERMINATED, 5 * MS),
             (Role::ZooKeeper | Role::Controller, _) => {
                 let lasts = between(&mut self.rng, 10 * MS, 500 * MS);
                 self.enter(node, role, Phase::Stops, stuck.is_none().then_some(lasts));
@@ -422,43 +427,43 @@ impl World {
             // Kafka halts, and its log recovery must start again.
             (Role::Kafka, Phase::Connects | Phase::Recovers | Phase::LoadsLogs | Phase::Registers) => {
                 let status = if self.is_kraft() { JVM_TERMINATED } else { ExitStatus::Code(1) };
-                self.doom(node, role, status, 2 * SEC);
+                self.exit_within(node, role, status, 2 * SEC);
             }
             (Role::Kafka, Phase::Serves) => {
                 let most = if self.rng.chance(85) { 5 * SEC } else { 6 * MIN };
                 let left = skewed(&mut self.rng, 500 * MS, most);
                 let kraft = self.is_kraft();
-                if let Some(jvm) = &mut self.nodes[node].jvms[lane(Role::Kafka)] {
+                if let Some(jvm) = &mut self.nodes[node].jvms[slot(Role::Kafka)] {
                     (jvm.left, jvm.expired) = (left, kraft);
                 }
-                let asked = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.stopping);
+                let asked = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.observer.stopping);
                 let able = asked && self.nodes[node].stuck == [None, None];
                 self.nodes[node].stopping = able.then_some((self.now, left));
                 self.enter(node, role, Phase::Stops, None);
                 self.note_broker(node);
                 self.topics.remove_broker(node, self.brokers);
-                self.go_on_stopping(node);
+                self.continue_stop(node);
             }
-            (Role::Kafka, Phase::Listens | Phase::Joined | Phase::Stops | Phase::Doomed(_)) => {}
+            (Role::Kafka, Phase::Listens | Phase::Joined | Phase::Stops | Phase::Exiting(_)) => {}
         }
     }
 
     /// A broker that hangs in its stop gives up its controlled shutdown, because kafka-node answers in place of the node's ZooKeeper.
     pub fn expire(&mut self, node: usize, run: RunId) {
         let left = between(&mut self.rng, 4 * SEC, 6 * SEC);
-        let answered = self.nodes[node].jvms[lane(Role::ZooKeeper)].is_none() && !self.ensemble.connected(node);
-        let Some(jvm) = &mut self.nodes[node].jvms[lane(Role::Kafka)] else { return };
+        let answered = self.nodes[node].jvms[slot(Role::ZooKeeper)].is_none() && !self.ensemble.connected(node);
+        let Some(jvm) = &mut self.nodes[node].jvms[slot(Role::Kafka)] else { return };
         if jvm.run == run && answered {
             (jvm.expired, jvm.left) = (true, left);
-            self.go_on_stopping(node);
+            self.continue_stop(node);
         }
     }
 
     /// A controlled shutdown makes progress only while there is a quorum.
-    fn go_on_stopping(&mut self, node: usize) {
+    fn continue_stop(&mut self, node: usize) {
         let connected = self.ensemble.connected(node);
         let now = self.now;
-        let Some(jvm) = &mut self.nodes[node].jvms[lane(Role::Kafka)] else { return };
+        let Some(jvm) = &mut self.nodes[node].jvms[slot(Role::Kafka)] else { return };
         if jvm.phase != Phase::Stops || jvm.stuck.is_some() {
             return;
         }
@@ -467,7 +472,7 @@ impl World {
             jvm.pause(false, now);
             jvm.due = now + jvm.left;
             let (run, token, left) = (jvm.run, jvm.token, jvm.left);
-            self.after(left, What::Step { node, role: Role::Kafka, run, token });
+            self.after(left, Task::Step { node, role: Role::Kafka, run, token });
         } else if !connected && works {
             jvm.left = jvm.due - now;
             jvm.due = 0;
@@ -493,30 +498,30 @@ impl World {
     /// SIGKILL arrives at the process. During the faults, the kernel sometimes takes long to end it.
     pub fn sigkill(&mut self, node: usize, role: Role, run: RunId) {
         let Some(jvm) = self.jvm(node, role) else { return };
-        if jvm.run != run || matches!(jvm.phase, Phase::Doomed(ExitStatus::Signal(SIGKILL))) {
+        if jvm.run != run || matches!(jvm.phase, Phase::Exiting(ExitStatus::Signal(SIGKILL))) {
             return;
         }
-        let slow = self.stage == Stage::Weather && self.rng.chance(10);
+        let slow = self.stage == Stage::Faults && self.rng.chance(10);
         let most = if slow { 50 * SEC } else { 20 * MS };
         self.nodes[node].stopping.take_if(|_| slow); // do not count the time of the kernel
-        self.doom(node, role, ExitStatus::Signal(SIGKILL), most);
+        self.exit_within(node, role, ExitStatus::Signal(SIGKILL), most);
     }
 
     /// Decides when and how the process exits.
-    pub fn doom(&mut self, node: usize, role: Role, status: ExitStatus, most: Time) {
+    pub fn exit_within(&mut self, node: usize, role: Role, status: ExitStatus, most: Time) {
         let lasts = between(&mut self.rng, MS, most);
-        self.enter(node, role, Phase::Doomed(status), Some(lasts));
+        self.enter(node, role, Phase::Exiting(status), Some(lasts));
         self.note_broker(node);
     }
 
     /// The process has exited.
     pub fn die(&mut self, node: usize, role: Role, status: ExitStatus) {
-        let Some(jvm) = self.nodes[node].jvms[lane(role)].take() else { return };
-        self.say(node, || format!("   {role} {} ended: {status}", jvm.pid));
+        let Some(jvm) = self.nodes[node].jvms[slot(role)].take() else { return };
+        self.log(node, || format!("   {role} {} exited: {status}", jvm.pid));
         let said = jvm.phase == Phase::Stops && status == JVM_TERMINATED;
         if self.nodes[node].alive.is_some() {
             // An adopted run is not a child of this supervisor, which sees only the end of its pipe, not its exit status.
-            let ours = jvm.parent == self.nodes[node].boot;
+            let ours = jvm.parent == self.nodes[node].instance;
             let status = if ours { status } else { ExitStatus::Unseen };
             let most = if ours { 5 * MS } else { 200 * MS };
             let told = jvm.told.max(self.now) - self.now + between(&mut self.rng, MS, most);
@@ -545,29 +550,29 @@ impl World {
                 self.note_broker(node);
             }
         }
-        self.settle();
+        self.update_ensemble();
     }
 
     /// Updates the ensemble after a change, then the brokers.
-    pub fn settle(&mut self) {
-        let follows = self.ensemble.settle(self.now);
+    pub fn update_ensemble(&mut self) {
+        let follows = self.ensemble.update(self.now);
         self.follow(follows);
     }
 
     pub fn follow(&mut self, follows: Consequences) {
         if let Some(epoch) = follows.election {
             let lasts = if self.ensemble.standalone() { MS } else { skewed(&mut self.rng, 200 * MS, 8 * SEC) };
-            self.after(lasts, What::Elected { epoch });
+            self.after(lasts, Task::Elected { epoch });
         }
         for node in (0..self.nodes.len()).filter(|n| follows.sync & bit(*n) != 0) {
             let lasts = skewed(&mut self.rng, 20 * MS, 2 * SEC);
-            self.after(lasts, What::Synced { node });
+            self.after(lasts, Task::Synced { node });
         }
         for node in 0..self.nodes.len() {
-            if follows.lapses & bit(node) != 0
-                && let Some(Registration { session, lapses: Some(at), .. }) = self.ensemble.registrations[node]
+            if follows.expires & bit(node) != 0
+                && let Some(Registration { session, expires: Some(at), .. }) = self.ensemble.registrations[node]
             {
-                self.at(at, What::Lapse { node, session });
+                self.at(at, Task::ExpireSession { node, session });
             }
             self.broker_follows(node);
         }
@@ -579,20 +584,20 @@ impl World {
         let (run, token, connected) = (jvm.run, jvm.token, self.ensemble.connected(node));
         match jvm.phase {
             Phase::Connects => self.connect(node),
-            Phase::Registers if connected => self.after(MS, What::Step { node, role: Role::Kafka, run, token }),
+            Phase::Registers if connected => self.after(MS, Task::Step { node, role: Role::Kafka, run, token }),
             Phase::Serves if connected && jvm.unregistered.is_some() && !jvm.gives_up => {
-                self.within(100 * MS..5 * SEC, What::Reregister { node, run });
+                self.within(100 * MS..5 * SEC, Task::Reregister { node, run });
             }
-            Phase::Stops => self.go_on_stopping(node),
+            Phase::Stops => self.continue_stop(node),
             _ => {}
         }
     }
 
     /// From now on a stop of this process never finishes.
     pub fn stick(&mut self, node: usize, role: Role, stuck: Stuck) {
-        self.nodes[node].stuck[lane(role)] = Some(stuck);
-        if let Some(jvm) = &mut self.nodes[node].jvms[lane(role)]
-            && !matches!(jvm.phase, Phase::Stops | Phase::Doomed(_))
+        self.nodes[node].stuck[slot(role)] = Some(stuck);
+        if let Some(jvm) = &mut self.nodes[node].jvms[slot(role)]
+            && !matches!(jvm.phase, Phase::Stops | Phase::Exiting(_))
         {
             jvm.stuck = Some(stuck);
         }

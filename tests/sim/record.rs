@@ -6,7 +6,7 @@
 use kafka_node::model::{Role, RunId, SessionId};
 use kafka_node::supervisor::{FoundRun, FoundRuns, Liveness, RunFact};
 
-use crate::clock::{Time, long};
+use crate::clock::{Time, to_duration};
 use crate::jvm::Jvm;
 
 /// A run on disk.
@@ -18,7 +18,7 @@ pub struct Entry {
     pub process: Option<(i32, Time)>,
     pub sessions: Vec<i64>,
     pub served: bool,
-    pub retired: bool,
+    pub shutdown_announced: bool,
 }
 
 /// The whole record.
@@ -29,8 +29,15 @@ pub struct Record {
 
 impl Record {
     /// A process is about to be started.
-    pub fn intends(&mut self, role: Role, run: RunId) {
-        self.entries.push(Entry { role, run, process: None, sessions: Vec::new(), served: false, retired: false });
+    pub fn add(&mut self, role: Role, run: RunId) {
+        self.entries.push(Entry {
+            role,
+            run,
+            process: None,
+            sessions: Vec::new(),
+            served: false,
+            shutdown_announced: false,
+        });
     }
 
     /// The process was started.
@@ -40,11 +47,11 @@ impl Record {
         }
     }
 
-    pub fn marks(&mut self, run: RunId, mark: RunFact) {
+    pub fn add_fact(&mut self, run: RunId, fact: RunFact) {
         let Some(entry) = self.entry_mut(run) else { return };
-        match mark {
+        match fact {
             RunFact::Served => entry.served = true,
-            RunFact::ShutdownAnnounced => entry.retired = true,
+            RunFact::ShutdownAnnounced => entry.shutdown_announced = true,
             RunFact::Session(session) => {
                 entry.sessions.retain(|known| *known != session.0);
                 entry.sessions.push(session.0);
@@ -52,7 +59,7 @@ impl Record {
         }
     }
 
-    pub fn settles(&mut self, run: RunId) {
+    pub fn forget(&mut self, run: RunId) {
         self.entries.retain(|entry| entry.run != run);
     }
 
@@ -65,17 +72,17 @@ impl Record {
     }
 
     /// What the next supervisor finds when it compares the record with the running processes.
-    pub fn past(&self, jvms: &[Option<Jvm>; 2], now: Time) -> FoundRuns {
+    pub fn found(&self, jvms: &[Option<Jvm>; 2], now: Time) -> FoundRuns {
         let runs = self.entries.iter().map(|entry| FoundRun {
             role: entry.role,
             run: entry.run,
             liveness: match entry.process.and_then(|identity| lives(identity, jvms)) {
-                Some(jvm) => Liveness::Alive { pid: jvm.pid, age: long(now - jvm.born) },
+                Some(jvm) => Liveness::Alive { pid: jvm.pid, age: to_duration(now - jvm.born) },
                 None => Liveness::Dead,
             },
             sessions: entry.sessions.iter().map(|session| SessionId(*session)).collect(),
             served: entry.served,
-            shutdown_announced: entry.retired,
+            shutdown_announced: entry.shutdown_announced,
         });
         FoundRuns { runs: runs.collect() }
     }

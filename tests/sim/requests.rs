@@ -14,7 +14,7 @@ use crate::name;
 use crate::probes::NO_SESSION;
 use crate::schedule::between;
 use crate::stages::Stage;
-use crate::world::{What, World};
+use crate::world::{Task, World};
 
 /// After this time the requesting side gives up and reports a failure.
 const PATIENCE: Time = 4900 * MS;
@@ -28,16 +28,16 @@ const TOKEN_LASTS: Time = 11 * MIN;
 pub struct TokenZnode {
     pub node: usize,
     /// The number of the supervisor whose session holds the token.
-    pub life: u32,
+    pub instance: u32,
     /// When that session expires; `None` while it is connected or there is no leader.
-    pub lapses: Option<Time>,
+    pub expires: Option<Time>,
 }
 
 /// A request to close a session.
 #[derive(Clone, Copy, Debug)]
 pub struct Fence {
     pub node: usize,
-    pub life: u32,
+    pub instance: u32,
     pub ask: u64,
     pub session: i64,
     /// The time of the request.
@@ -49,7 +49,7 @@ pub struct Fence {
 pub struct Restarting {
     pub node: usize,
     pub role: Role,
-    pub life: u32,
+    pub instance: u32,
     pub since: Time,
 }
 
@@ -79,9 +79,9 @@ impl World {
 
     /// The duration of a request: milliseconds, or seconds if messages are slow.
     fn step_takes(&mut self) -> Time {
-        if self.weather.slow > 0 && self.rng.chance(self.weather.slow) {
+        if self.reply_faults.slow > 0 && self.rng.chance(self.reply_faults.slow) {
             between(&mut self.rng, 100 * MS, 5 * SEC)
-        } else if self.stage == Stage::Weather {
+        } else if self.stage == Stage::Faults {
             between(&mut self.rng, MS, 60 * MS)
         } else {
             between(&mut self.rng, MS, 5 * MS)
@@ -90,8 +90,8 @@ impl World {
 
     pub fn ask_fence(&mut self, node: usize, ask: u64, session: i64) {
         let takes = self.step_takes();
-        let fence = Fence { node, life: self.nodes[node].boot, ask, session, asked: self.now };
-        self.after(takes, What::Fence(fence));
+        let fence = Fence { node, instance: self.nodes[node].instance, ask, session, asked: self.now };
+        self.after(takes, Task::Fence(fence));
         if takes > PATIENCE {
             self.answer(node, PATIENCE, Event::Fence { ask, outcome: FenceOutcome::Failed(NO_SESSION.into()) });
         }
@@ -99,15 +99,15 @@ impl World {
 
     /// Closes the session. A late request does no harm.
     pub fn fence(&mut self, fence: Fence) {
-        let Fence { node, life, ask, session, asked } = fence;
-        if self.nodes[node].boot != life && self.rng.chance(50) {
+        let Fence { node, instance, ask, session, asked } = fence;
+        if self.nodes[node].instance != instance && self.rng.chance(50) {
             return; // the supervisor died before it sent the request
         }
         let target = self.other_owner(node, session).unwrap_or(node);
         let outcome = match self.ensemble.registrations[target] {
             _ if !self.session_is_up(node) => FenceOutcome::Failed(NO_SESSION.into()),
             Some(there) if there.session == session => {
-                self.say(node, || format!("   session {session} is ended from outside"));
+                self.log(node, || format!("   session {session} is closed by a supervisor"));
                 self.unregister(target);
                 if self.is_kraft() {
                     // This request, sent in the name of the dead broker, is the last that the controllers hear from it.
@@ -117,10 +117,10 @@ impl World {
             }
             Some(_) | None => FenceOutcome::AlreadyClosed,
         };
-        let current = self.nodes[node].boot == life && self.nodes[node].alive.is_some();
+        let current = self.nodes[node].instance == instance && self.nodes[node].alive.is_some();
         if current && self.now - asked <= PATIENCE {
             let back = between(&mut self.rng, MS, 4 * MS);
-            let unsure = self.weather.unsure > 0 && self.rng.chance(self.weather.unsure);
+            let unsure = self.reply_faults.unsure > 0 && self.rng.chance(self.reply_faults.unsure);
             let outcome = if unsure { FenceOutcome::Failed(NO_SESSION.into()) } else { outcome };
             self.answer(node, back, Event::Fence { ask, outcome });
         }
@@ -134,40 +134,41 @@ impl World {
 
     /// Returns `true` if the run with this session is alive and responds, and its supervisor could know that.
     pub fn session_answers(&self, session: i64) -> bool {
-        const NEWS: Time = 60 * SEC; // replies may be 40 s late, and the next ones may be lost
+        const MAX_AGE: Time = 60 * SEC; // replies may be 40 s late, and the next ones may be lost
         let Some(Owner::Run { node, .. }) = self.ensemble.owner(session) else { return self.session_lives(session) };
         let jvm = self.broker(node);
-        let hung = jvm.and_then(|jvm| jvm.hanging).is_some_and(|hanging| self.now < hanging.until.saturating_add(NEWS));
-        self.session_lives(session) && !hung && self.now >= self.nodes[node].robbed.saturating_add(NEWS)
+        let hung =
+            jvm.and_then(|jvm| jvm.hanging).is_some_and(|hanging| self.now < hanging.until.saturating_add(MAX_AGE));
+        self.session_lives(session) && !hung && self.now >= self.nodes[node].reply_missed.saturating_add(MAX_AGE)
     }
 
     /// Returns `true` if the run with this session is alive.
     pub fn session_lives(&self, session: i64) -> bool {
         match self.ensemble.owner(session) {
             Some(Owner::Run { node, run }) => self.broker(node).is_some_and(|jvm| jvm.run == run),
-            Some(Owner::Stranger { .. }) => true,
+            Some(Owner::Duplicate { .. }) => true,
             None => false,
         }
     }
 
     /// The requests of one session are executed in order.
-    fn in_turn(&mut self, node: usize) -> Time {
-        let at = (self.now + self.step_takes()).max(self.nodes[node].turn + 1);
-        self.nodes[node].turn = at;
+    fn next_request_time(&mut self, node: usize) -> Time {
+        let at = (self.now + self.step_takes()).max(self.nodes[node].last_request + 1);
+        self.nodes[node].last_request = at;
         at
     }
 
     pub fn ask_token(&mut self, node: usize, ask: u64) {
-        let (life, asked, at) = (self.nodes[node].boot, self.now, self.in_turn(node));
-        self.at(at, What::TokenTake { node, life, ask, asked });
+        let (instance, asked, at) = (self.nodes[node].instance, self.now, self.next_request_time(node));
+        self.at(at, Task::TokenTake { node, instance, ask, asked });
         if at - asked > PATIENCE {
             self.answer(node, PATIENCE, Event::Token { ask, outcome: TokenOutcome::Unreadable(NO_SESSION.into()) });
         }
     }
 
-    pub fn take_token(&mut self, node: usize, life: u32, ask: u64, asked: Time) {
+    pub fn take_token(&mut self, node: usize, instance: u32, ask: u64, asked: Time) {
         self.note_token();
-        if self.nodes[node].boot != life || self.nodes[node].alive.is_none() {
+        if self.nodes[node].instance != instance || self.nodes[node].alive.is_none() {
             return;
         }
         let outcome = match self.token {
@@ -184,50 +185,50 @@ impl World {
             Some(token) if token.node != node => TokenOutcome::Taken(name(token.node).to_string()),
             // The token is free, or this node holds it, perhaps from an earlier supervisor, whose token is replaced.
             Some(_) | None => {
-                let lapses = self.is_kraft().then_some(self.now + TOKEN_LASTS);
-                self.token = Some(TokenZnode { node, life, lapses });
-                self.say(node, || String::from("   has the restart token"));
+                let expires = self.is_kraft().then_some(self.now + TOKEN_LASTS);
+                self.token = Some(TokenZnode { node, instance, expires });
+                self.log(node, || String::from("   has the restart token"));
                 TokenOutcome::Held
             }
         };
         if self.now - asked <= PATIENCE {
             let back = between(&mut self.rng, MS, 4 * MS);
-            let unsure = self.weather.unsure > 0 && self.rng.chance(self.weather.unsure);
+            let unsure = self.reply_faults.unsure > 0 && self.rng.chance(self.reply_faults.unsure);
             let outcome = if unsure { TokenOutcome::Unreadable(NO_SESSION.into()) } else { outcome };
             self.answer(node, back, Event::Token { ask, outcome });
         }
     }
 
     pub fn ask_release(&mut self, node: usize) {
-        let (life, at) = (self.nodes[node].boot, self.in_turn(node));
-        self.at(at, What::TokenRelease { node, life });
+        let (instance, at) = (self.nodes[node].instance, self.next_request_time(node));
+        self.at(at, Task::TokenRelease { node, instance });
     }
 
     /// Releases the token as soon as the session is connected, if the supervisor is still running.
-    pub fn release_token(&mut self, node: usize, life: u32) {
+    pub fn release_token(&mut self, node: usize, instance: u32) {
         self.note_token();
-        if self.nodes[node].boot != life || self.nodes[node].alive.is_none() {
+        if self.nodes[node].instance != instance || self.nodes[node].alive.is_none() {
             return;
         }
-        let ours = |token: &TokenZnode| token.node == node && token.life == life;
+        let ours = |token: &TokenZnode| token.node == node && token.instance == instance;
         if !self.shares(node) && self.is_kraft() {
             // The token has no holder from now on, but stays in the topic until it expires.
-            return self.token.iter_mut().filter(|token| ours(token)).for_each(|token| token.life = 0);
+            return self.token.iter_mut().filter(|token| ours(token)).for_each(|token| token.instance = 0);
         }
         if !self.shares(node) {
             let at = self.now + 500 * MS;
-            self.nodes[node].turn = self.nodes[node].turn.max(at);
-            return self.at(at, What::TokenRelease { node, life });
+            self.nodes[node].last_request = self.nodes[node].last_request.max(at);
+            return self.at(at, Task::TokenRelease { node, instance });
         }
         if self.token.take_if(|token| ours(token)).is_some() {
-            self.say(node, || String::from("   gave the restart token back"));
+            self.log(node, || String::from("   released the restart token"));
         }
     }
 
     /// Returns `true` if this supervisor is running and its session is connected.
-    fn is_heard(&self, node: usize, life: u32) -> bool {
+    fn is_connected(&self, node: usize, instance: u32) -> bool {
         let this = &self.nodes[node];
-        this.alive.is_some() && this.boot == life && self.now >= this.asleep && self.session_is_up(node)
+        this.alive.is_some() && this.instance == instance && self.now >= this.frozen_until && self.session_is_up(node)
     }
 
     /// Updates the token: the session that holds it may have expired, and the health restart may be over.
@@ -236,19 +237,19 @@ impl World {
         if let Some(mut token) = self.token {
             if self.is_kraft() {
                 // In KRaft mode the token belongs to no session.
-            } else if !self.ensemble.is_led() || self.is_heard(token.node, token.life) {
-                token.lapses = None;
+            } else if !self.ensemble.is_led() || self.is_connected(token.node, token.instance) {
+                token.expires = None;
             } else {
-                token.lapses = Some(token.lapses.unwrap_or(now + OWN_SESSION));
+                token.expires = Some(token.expires.unwrap_or(now + OWN_SESSION));
             }
-            self.token = Some(token).filter(|token| token.lapses.is_none_or(|at| at > now));
+            self.token = Some(token).filter(|token| token.expires.is_none_or(|at| at > now));
         }
         if let Some(restarting) = self.restarting {
             // A supervisor that is disconnected or dead, or that took too long, does not block the others.
-            let excused = !self.is_heard(restarting.node, restarting.life)
-                || now - restarting.since >= crate::clock::short(kafka_node::supervisor::policy::TOKEN_LIMIT)
-                || self.nodes[restarting.node].alive.as_ref().is_none_or(|alive| alive.book.stopping);
-            let serves = self.serves_in_truth(restarting.node, restarting.role);
+            let excused = !self.is_connected(restarting.node, restarting.instance)
+                || now - restarting.since >= crate::clock::to_time(kafka_node::supervisor::policy::TOKEN_LIMIT)
+                || self.nodes[restarting.node].alive.as_ref().is_none_or(|alive| alive.observer.stopping);
+            let serves = self.is_really_ready(restarting.node, restarting.role);
             if excused || (serves && now - restarting.since > SEC) {
                 self.restarting = None;
             }
@@ -256,12 +257,12 @@ impl World {
     }
 
     /// Returns `true` if the supervisor of this node knows that all its services are ready.
-    pub fn knows_that_all_serve(&self, node: usize) -> bool {
+    pub fn knows_it_is_ready(&self, node: usize) -> bool {
         let ready = |view: &NodeView| view.services.iter().all(|service| service.state == ServiceState::Ready);
         self.view(node).is_some_and(|(view, _)| ready(&view))
     }
 
-    fn serves_in_truth(&self, node: usize, role: Role) -> bool {
+    fn is_really_ready(&self, node: usize, role: Role) -> bool {
         let serving = match role {
             Role::ZooKeeper | Role::Controller => self.ensemble.serving(),
             Role::Kafka => self.brokers,

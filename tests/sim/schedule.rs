@@ -4,7 +4,7 @@ use kafka_node::config::Gate;
 use kafka_node::model::{ReadinessLevel, Rng, Role, Roles, RollVerb};
 
 use crate::clock::{MIN, MS, SEC, Time};
-use crate::ensemble::{MOST, Mask, bit};
+use crate::ensemble::{MAX_NODES, Mask, bit};
 use crate::jvm::{Hang, Stuck};
 use crate::operator::Operation;
 use crate::store::Document;
@@ -25,7 +25,7 @@ pub enum Kind {
     /// In a running cluster, JVMs start to hang. Messages are usually reliable.
     Hangs,
     /// In a running cluster, supervisors die repeatedly, and so do JVMs.
-    Successions,
+    SupervisorDeaths,
     /// All kinds of faults.
     Faults,
     /// Operators stop, reboot and roll a cluster with topics and a safety check. In half of these schedules, faults interrupt them.
@@ -63,7 +63,7 @@ pub enum Fault {
     /// The supervisor ends.
     SupervisorDies { node: usize, end: End },
     /// For this time, a broker with the same id on another machine registers whenever the id is free.
-    Stranger { node: usize, lasts: Time },
+    Duplicate { node: usize, lasts: Time },
     /// For this time, no process can be started.
     NoSpawn { node: usize, lasts: Time, temporary: bool },
     /// For this time, the check before a start reports a finding.
@@ -71,9 +71,9 @@ pub enum Fault {
     /// For this time, kafka-node cannot open its own ZooKeeper session, although there is a quorum.
     NoSession { node: usize, lasts: Time },
     /// The network is partitioned.
-    Partition { sides: [u8; MOST] },
+    Partition { sides: [u8; MAX_NODES] },
     /// The partition ends.
-    Whole,
+    EndPartition,
     /// The node loses power.
     PowerOff { node: usize },
     /// The node boots.
@@ -81,7 +81,7 @@ pub enum Fault {
     /// An operator stops the node.
     Stop { node: usize },
     /// The next timeout of the supervisor's event loop is delayed.
-    Oversleep { node: usize, by: Time },
+    DelayLoop { node: usize, by: Time },
     /// The machine loses power, and stays off until an operator replaces it.
     MachineBreaks { node: usize },
     /// For this time, the machine has no network.
@@ -96,7 +96,7 @@ pub enum Fault {
 
 /// How unreliable messages are. Each value is a percentage of the replies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Weather {
+pub struct ReplyFaults {
     /// Lost.
     pub lost: u64,
     /// Delayed beyond the time limit of a probe, by up to 40 s.
@@ -109,10 +109,10 @@ pub struct Weather {
     pub unsure: u64,
 }
 
-impl Weather {
+impl ReplyFaults {
     /// Returns `true` if no message is lost, delayed or duplicated.
-    pub fn is_clear(self) -> bool {
-        self == Weather::default()
+    pub fn is_reliable(self) -> bool {
+        self == ReplyFaults::default()
     }
 }
 
@@ -155,7 +155,7 @@ pub struct Schedule {
     pub topics: Topics,
     /// The probability in percent of an unplanned fault after each notice or request of a supervisor.
     pub interrupts: u64,
-    pub weather: Weather,
+    pub reply_faults: ReplyFaults,
     pub faults: Vec<(Time, Fault)>,
     /// All faults end at this time.
     pub heal_at: Time,
@@ -172,7 +172,7 @@ impl Schedule {
             6..14 => Kind::Calm,
             14..25 => Kind::Stops,
             25..42 => Kind::Hangs,
-            42..60 => Kind::Successions,
+            42..60 => Kind::SupervisorDeaths,
             _ => Kind::Faults,
         };
         // Use a separate random sequence, so that a seed has the same cluster and faults with both kinds of quorum.
@@ -209,7 +209,7 @@ impl Schedule {
             settle: MIN,
             topics: Topics::default(),
             interrupts: 0,
-            weather: Weather::default(),
+            reply_faults: ReplyFaults::default(),
             faults: Vec::new(),
             heal_at: last_on,
             stops_at_the_end: rng.chance(if kind == Kind::Calm { 90 } else { 40 }),
@@ -222,7 +222,7 @@ impl Schedule {
             Kind::Calm | Kind::Alone => {}
             Kind::Stops => schedule.add_stops(last_on, rng),
             Kind::Hangs => schedule.add_hangs(last_on, rng),
-            Kind::Successions => schedule.add_successions(last_on, rng),
+            Kind::SupervisorDeaths => schedule.add_supervisor_deaths(last_on, rng),
             Kind::Faults => schedule.add_faults(rng),
             Kind::Maintenance => schedule.add_maintenance(rng),
         }
@@ -251,9 +251,9 @@ impl Schedule {
         self.heal_at = last_on + 30 * SEC + rng.below(2 * self.grace.min(MIN));
     }
 
-    fn add_weather(&mut self, percent: u64, rng: &mut Rng) {
+    fn add_reply_faults(&mut self, percent: u64, rng: &mut Rng) {
         if rng.chance(percent) {
-            self.weather = Weather {
+            self.reply_faults = ReplyFaults {
                 lost: pick(rng, &[0, 1, 5, 20]),
                 late: pick(rng, &[0, 1, 5, 10]),
                 slow: pick(rng, &[0, 5, 30]),
@@ -265,7 +265,7 @@ impl Schedule {
 
     /// In a running cluster, JVMs hang; there are few other faults.
     fn add_hangs(&mut self, last_on: Time, rng: &mut Rng) {
-        self.add_weather(25, rng);
+        self.add_reply_faults(25, rng);
         let ready = last_on + between(rng, 20 * SEC, 100 * SEC);
         let mut last = ready;
         for _ in 0..=rng.below(3) {
@@ -274,7 +274,7 @@ impl Schedule {
             let fault = match rng.below(10) {
                 0..8 => self.a_hang(rng),
                 8 => self.a_death(rng),
-                _ => self.an_end(rng),
+                _ => self.a_supervisor_death(rng),
             };
             self.faults.push((at, fault));
         }
@@ -282,21 +282,21 @@ impl Schedule {
     }
 
     /// In a running cluster, supervisors die, and JVMs die at about the same time.
-    fn add_successions(&mut self, last_on: Time, rng: &mut Rng) {
-        self.add_weather(30, rng);
+    fn add_supervisor_deaths(&mut self, last_on: Time, rng: &mut Rng) {
+        self.add_reply_faults(30, rng);
         let ready = last_on + pick(rng, &[SEC, 10 * SEC, 40 * SEC, 90 * SEC]);
         let mut at = ready;
         for _ in 0..=rng.below(6) {
             at += rng.below(30 * SEC);
             let close = at + pick(rng, &[20 * MS, 500 * MS, 2 * SEC, 20 * SEC]);
             let (first, second) = if rng.chance(50) { (at, close) } else { (close, at) };
-            let end = self.an_end(rng);
+            let end = self.a_supervisor_death(rng);
             self.faults.push((first, end));
             let other = match rng.below(12) {
                 0..7 => self.a_death(rng),
                 7 => self.a_hang(rng),
-                8 => self.an_end(rng),
-                9 => Fault::Stranger { node: self.a_node(rng), lasts: pick(rng, &[5 * SEC, 40 * SEC]) },
+                8 => self.a_supervisor_death(rng),
+                9 => Fault::Duplicate { node: self.a_node(rng), lasts: pick(rng, &[5 * SEC, 40 * SEC]) },
                 10 => Fault::NoSession { node: self.a_node(rng), lasts: pick(rng, &[SEC, 15 * SEC]) },
                 _ => {
                     let node = self.a_node(rng);
@@ -422,14 +422,14 @@ impl Schedule {
         }
     }
 
-    fn an_end(&self, rng: &mut Rng) -> Fault {
+    fn a_supervisor_death(&self, rng: &mut Rng) -> Fault {
         let stop = End::Stop { lasts: pick(rng, &[SEC, 10 * SEC, 30 * SEC]), killed: rng.chance(70) };
         let end = pick(rng, &[End::Kill, End::HalfWay, End::HalfWay, stop, End::Reload]);
         Fault::SupervisorDies { node: self.a_node(rng), end }
     }
 
     fn add_faults(&mut self, rng: &mut Rng) {
-        self.add_weather(50, rng);
+        self.add_reply_faults(50, rng);
         let horizon = match rng.below(100) {
             0..85 => between(rng, 20 * SEC, 100 * SEC),
             85..98 => between(rng, 100 * SEC, 5 * MIN),
@@ -448,9 +448,9 @@ impl Schedule {
         let lasts = pick(rng, &[SEC, 8 * SEC, 30 * SEC, 90 * SEC]);
         let later = at + lasts / 2 + rng.below(lasts);
         let fault = match rng.below(130) {
-            100..110 => self.an_end(rng),
+            100..110 => self.a_supervisor_death(rng),
             110..122 => self.a_hang(rng),
-            122..130 => Fault::Stranger { node, lasts },
+            122..130 => Fault::Duplicate { node, lasts },
             0..30 => Fault::Death { node, role, how: rng.below(5) as u8 },
             30..36 => {
                 let stuck = if rng.chance(50) { Stuck::Idle } else { Stuck::Busy };
@@ -462,7 +462,7 @@ impl Schedule {
             50..56 => Fault::Preflight { node, lasts },
             56..61 => Fault::NoSession { node, lasts },
             61..73 => {
-                self.faults.push((later, Fault::Whole));
+                self.faults.push((later, Fault::EndPartition));
                 Fault::Partition { sides: sides(rng) }
             }
             73..83 => {
@@ -476,7 +476,7 @@ impl Schedule {
                 self.faults.push((at + 2 * lasts, Fault::PowerOn { node }));
                 Fault::Stop { node }
             }
-            _ => Fault::Oversleep { node, by: rng.below(4 * SEC) },
+            _ => Fault::DelayLoop { node, by: rng.below(4 * SEC) },
         };
         self.faults.push((at, fault));
     }
@@ -498,8 +498,8 @@ pub fn skewed(rng: &mut Rng, least: Time, most: Time) -> Time {
     least + rng.below(most.max(MS))
 }
 
-fn sides(rng: &mut Rng) -> [u8; MOST] {
-    let mut sides = [0; MOST];
+fn sides(rng: &mut Rng) -> [u8; MAX_NODES] {
+    let mut sides = [0; MAX_NODES];
     if rng.chance(70) {
         sides[rng.below(3) as usize] = 1;
     } else {

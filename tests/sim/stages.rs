@@ -4,19 +4,19 @@ use kafka_node::model::{ExitStatus, ReadinessLevel, Role, StopCause};
 use kafka_node::supervisor::Event;
 
 use crate::clock::{MIN, SEC, Time};
-use crate::ensemble::{MOST, bit};
+use crate::ensemble::{MAX_NODES, bit};
 use crate::invariants::{self, Broken, hold};
 use crate::jvm::{Hang, Phase};
-use crate::lane;
 use crate::requests::OWN_SESSION;
-use crate::schedule::{End, Fault, RequestFaults, Weather};
-use crate::world::{What, World};
+use crate::schedule::{End, Fault, ReplyFaults, RequestFaults};
+use crate::slot;
+use crate::world::{Task, World};
 
 /// The progress of a schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// Faults occur.
-    Weather,
+    Faults,
     /// There have been no faults since this time, but not every node is ready yet.
     Healing { since: Time },
     /// Every node has been ready since this time.
@@ -40,11 +40,11 @@ pub const LAST_LATE_ANSWER: Time = 65 * SEC;
 
 impl World {
     /// Causes a fault, unless the time of faults is over.
-    pub fn strike(&mut self, fault: Fault) -> Result<(), Broken> {
-        if self.stage != Stage::Weather {
+    pub fn inject(&mut self, fault: Fault) -> Result<(), Broken> {
+        if self.stage != Stage::Faults {
             return Ok(());
         }
-        self.say(0, || format!("== {fault:?}"));
+        self.log(0, || format!("== {fault:?}"));
         let now = self.now;
         if let Fault::Death { node, .. }
         | Fault::SupervisorDies { node, end: End::Kill }
@@ -60,8 +60,8 @@ impl World {
         }
         match fault {
             Fault::Death { node, role, how } => {
-                if self.nodes[node].jvms[lane(role)].is_some() {
-                    self.doom(node, role, death(role, how), 2_000_000);
+                if self.nodes[node].jvms[slot(role)].is_some() {
+                    self.exit_within(node, role, death(role, how), 2_000_000);
                 }
             }
             Fault::StuckStop { node, role, stuck } => self.stick(node, role, stuck),
@@ -73,17 +73,17 @@ impl World {
             }
             Fault::Unregistered { node } => self.unregister_permanently(node),
             Fault::Starved { node, lasts } => {
-                self.nodes[node].asleep = self.nodes[node].asleep.max(now + lasts);
-                self.nodes[node].starved = self.nodes[node].asleep;
+                self.nodes[node].frozen_until = self.nodes[node].frozen_until.max(now + lasts);
+                self.nodes[node].starved = self.nodes[node].frozen_until;
                 for role in self.roles() {
                     self.hang(node, role, Hang::Starved, lasts);
                 }
             }
             Fault::SupervisorDies { node, end } => self.end_supervisor(node, end),
-            Fault::Stranger { node, lasts } => {
-                self.nodes[node].stranger = now + lasts;
-                self.after(0, What::Stranger { node });
-                self.after(lasts, What::Stranger { node });
+            Fault::Duplicate { node, lasts } => {
+                self.nodes[node].duplicate = now + lasts;
+                self.after(0, Task::Duplicate { node });
+                self.after(lasts, Task::Duplicate { node });
             }
             Fault::NoSpawn { node, lasts, temporary } => self.nodes[node].no_spawn = (now + lasts, temporary),
             Fault::Preflight { node, lasts } => self.nodes[node].preflight_held = now + lasts,
@@ -93,9 +93,9 @@ impl World {
             }
             Fault::Partition { sides } => {
                 self.ensemble.sides = sides;
-                self.settle();
+                self.update_ensemble();
             }
-            Fault::Whole => self.whole(),
+            Fault::EndPartition => self.end_partition(),
             Fault::PowerOff { node } | Fault::MachineBreaks { node }
                 if self.is_maintenance() && !self.nodes[node].powered => {}
             Fault::MachineBreaks { node } => {
@@ -104,9 +104,9 @@ impl World {
                 self.power_off(node);
             }
             Fault::PowerOff { node } => self.power_off(node),
-            Fault::PowerOn { node } => self.begin(node)?,
+            Fault::PowerOn { node } => self.start_supervisor(node)?,
             Fault::Stop { node } => self.send(node, 0, STOP_COMMAND),
-            Fault::Oversleep { node, by } => self.nodes[node].oversleep = now + by,
+            Fault::DelayLoop { node, by } => self.nodes[node].delayed_until = now + by,
             Fault::Isolate { node, .. } if now < self.nodes[node].machine.isolated => {}
             Fault::Isolate { node, lasts } => {
                 if lasts.min(self.schedule.heal_at - now) > 8 * SEC {
@@ -114,10 +114,10 @@ impl World {
                 }
                 (self.nodes[node].machine.isolated, self.ensemble.sides[node]) = (now + lasts, bit(node));
                 self.disconnect(node, lasts);
-                self.after(lasts, What::Reconnect { node });
-                self.settle();
+                self.after(lasts, Task::Reconnect { node });
+                self.update_ensemble();
             }
-            Fault::SessionExpires { node } => self.remove_presence(node, self.nodes[node].boot),
+            Fault::SessionExpires { node } => self.remove_presence(node, self.nodes[node].instance),
             Fault::Requests(faults) if faults == self.request_faults => {}
             Fault::Requests(faults) => {
                 (self.request_faults, self.request_faults_since) = (faults, now);
@@ -128,15 +128,15 @@ impl World {
         Ok(())
     }
 
-    fn whole(&mut self) {
-        self.ensemble.sides = [0; MOST];
-        self.settle();
+    fn end_partition(&mut self) {
+        self.ensemble.sides = [0; MAX_NODES];
+        self.update_ensemble();
     }
 
     /// The supervisor's own session expires if the supervisor cannot reach ZooKeeper for too long.
     fn disconnect(&mut self, node: usize, lasts: Time) {
         if lasts > OWN_SESSION {
-            self.after(OWN_SESSION, What::RemovePresence { node, instance: self.nodes[node].boot });
+            self.after(OWN_SESSION, Task::RemovePresence { node, instance: self.nodes[node].instance });
         }
     }
 
@@ -147,7 +147,7 @@ impl World {
             self.history.nodes[node].off_with_lock = (self.store.holders & bit(node) != 0).then_some(self.now);
             self.nodes[node].plan.offset = self.rng.below(1000 * SEC); // the monotonic clock restarts at a boot
             if !self.nodes[node].machine.broken {
-                self.within(20 * SEC..MIN, What::PowerOn { node });
+                self.within(20 * SEC..MIN, Task::PowerOn { node });
             }
         }
         self.drop_supervisor(node);
@@ -155,7 +155,7 @@ impl World {
         (this.powered, this.machine.shutting_down, this.starved) = (false, false, 0);
         this.unread.clear();
         for role in self.roles() {
-            if let Some(jvm) = self.nodes[node].jvms[lane(role)].take() {
+            if let Some(jvm) = self.nodes[node].jvms[slot(role)].take() {
                 self.vanish(node, role, &jvm);
             }
         }
@@ -163,7 +163,7 @@ impl World {
 
     /// The broker loses its registration and never registers again.
     fn unregister_permanently(&mut self, node: usize) {
-        let Some(jvm) = &mut self.nodes[node].jvms[lane(Role::Kafka)] else { return };
+        let Some(jvm) = &mut self.nodes[node].jvms[slot(Role::Kafka)] else { return };
         let own = self.ensemble.holds(node, jvm.session);
         if own && jvm.phase == Phase::Serves {
             jvm.gives_up = true;
@@ -173,13 +173,13 @@ impl World {
 
     /// Ends all faults, and boots every node that is off.
     pub fn heal(&mut self) {
-        self.say(0, || String::from("== all is well from here on"));
+        self.log(0, || String::from("== the faults are over"));
         self.stage = Stage::Healing { since: self.now };
-        self.weather = Weather::default();
+        self.reply_faults = ReplyFaults::default();
         if std::mem::take(&mut self.request_faults) != RequestFaults::default() {
             self.request_faults_since = self.now;
         }
-        self.whole();
+        self.end_partition();
         for node in 0..self.nodes.len() {
             let now = self.now;
             let this = &mut self.nodes[node];
@@ -188,78 +188,78 @@ impl World {
             this.preflight_held = 0;
             this.no_session = this.no_session.min(now);
             this.machine.isolated = this.machine.isolated.min(now);
-            this.oversleep = 0;
+            this.delayed_until = 0;
             this.half_way = false;
-            this.stranger = this.stranger.min(now);
+            this.duplicate = this.duplicate.min(now);
             for jvm in this.jvms.iter_mut().flatten() {
                 if jvm.phase != Phase::Stops {
                     jvm.stuck = None;
                 }
             }
-            self.after(0, What::Stranger { node });
+            self.after(0, Task::Duplicate { node });
             for role in self.roles() {
-                self.end_what_nobody_mends(node, role);
+                self.end_hang_unless_supervisor_must(node, role);
             }
             if self.nodes[node].alive.is_none() && !self.is_maintenance() {
                 let soon = self.rng.below(3 * SEC);
-                self.after(soon, What::PowerOn { node });
+                self.after(soon, Task::PowerOn { node });
             }
             self.note_broker(node);
         }
-        self.after(if self.is_maintenance() { 10 * SEC } else { SEC }, What::Look);
+        self.after(if self.is_maintenance() { 10 * SEC } else { SEC }, Task::CheckStage);
     }
 
     /// Ends a hang, except for a permanent one that the supervisor must fix: it must know that the run has been ready before.
-    fn end_what_nobody_mends(&mut self, node: usize, role: Role) {
+    fn end_hang_unless_supervisor_must(&mut self, node: usize, role: Role) {
         let now = self.now;
-        let stopping = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.stopping);
+        let stopping = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.observer.stopping);
         let this = &mut self.nodes[node];
-        let Some(jvm) = &mut this.jvms[lane(role)] else { return };
+        let Some(jvm) = &mut this.jvms[slot(role)] else { return };
         let Some(hanging) = jvm.hanging.filter(|hanging| now < hanging.until) else { return };
         let known = this.record.entry(jvm.run).is_some_and(|entry| entry.served) && !stopping;
-        let mended = hanging.hang.deserves_an_end() && (hanging.hang != Hang::SlowSpiral || jvm.counted);
+        let fixable = hanging.hang.justifies_restart() && (hanging.hang != Hang::SlowSpiral || jvm.counted);
         // The supervisor never restarts a run that no supervisor has seen ready, because the run may still recover.
-        if !(known && mended && hanging.until == Time::MAX) {
+        if !(known && fixable && hanging.until == Time::MAX) {
             let run = jvm.run;
             jvm.hang_ends(now);
-            self.after(0, What::HangOver { node, role, run });
+            self.after(0, Task::HangOver { node, role, run });
         }
     }
 
     /// A supervisor has finished its stop. During the recovery its node boots again.
     pub fn finished(&mut self, node: usize) -> Result<(), Broken> {
         let Some(alive) = &self.nodes[node].alive else { return Ok(()) };
-        let (clean, restarts) = (alive.book.finished == Some(true), alive.book.lane(Role::Kafka).last_run);
+        let (clean, restarts) = (alive.observer.finished == Some(true), alive.observer.service(Role::Kafka).last_run);
         // At the level `started`, a broker may still be starting, and not registered, when the others are told to stop.
         let served = self.schedule.level != ReadinessLevel::Started;
         let calm = self.is_calm() && self.stage == Stage::Stopping && restarts.is_some() && served;
         // A broker without a ZooKeeper on its node cannot stop cleanly once the quorum is lost.
         let roles = self.nodes[node].plan.roles;
-        let short = roles.kafka && roles.member() && self.schedule.grace >= 5 * MIN;
-        hold!(a_calm_stop_is_clean(calm && short, clean));
-        self.remove_presence(node, self.nodes[node].boot);
-        let boot = self.nodes[node].boot + 1;
+        let can_be_clean = roles.kafka && roles.member() && self.schedule.grace >= 5 * MIN;
+        hold!(a_calm_stop_is_clean(calm && can_be_clean, clean));
+        self.remove_presence(node, self.nodes[node].instance);
+        let instance = self.nodes[node].instance + 1;
         // In a maintenance schedule only the unit has stopped. In the others the machine is off too.
         let (powered, this) = (self.is_maintenance(), &mut self.nodes[node]);
-        (this.alive, this.powered, this.stopping, this.boot) = (None, powered, None, boot);
+        (this.alive, this.powered, this.stopping, this.instance) = (None, powered, None, instance);
         if this.machine.shutting_down {
-            self.within(SEC..4 * SEC, What::PowerOff { node, boot });
+            self.within(SEC..4 * SEC, Task::PowerOff { node, instance });
         } else if powered && self.store.cluster_stop.is_none() {
-            self.within(10 * SEC..2 * MIN, What::Begin { node, boot });
+            self.within(10 * SEC..2 * MIN, Task::StartSupervisor { node, instance });
         } else if !powered && matches!(self.stage, Stage::Healing { .. }) {
-            self.after(SEC, What::PowerOn { node });
+            self.after(SEC, Task::PowerOn { node });
         }
         Ok(())
     }
 
     /// Checks whether the schedule can enter its next stage.
-    pub fn look(&mut self) -> Result<(), Broken> {
+    pub fn check_stage(&mut self) -> Result<(), Broken> {
         for node in 0..self.nodes.len() {
             self.check_view(node)?;
         }
         let now = self.now;
         match self.stage {
-            Stage::Weather | Stage::Done => return Ok(()),
+            Stage::Faults | Stage::Done => return Ok(()),
             Stage::Healing { since } if self.is_maintenance() => {
                 self.repair();
                 if now - since > FINISHED_WITHIN {
@@ -276,7 +276,7 @@ impl World {
                     // A stop in progress may use its whole time limit first, and stuck processes end only by SIGKILL.
                     let limit = READY_WITHIN + 2 * self.schedule.grace + 3 * MIN;
                     if now - since > limit {
-                        hold!(every_node_becomes_ready_once_all_is_well(since, now, limit, &self.views()));
+                        hold!(every_node_becomes_ready_after_the_last_fault(since, now, limit, &self.views()));
                     }
                 }
             }
@@ -289,9 +289,9 @@ impl World {
                     }
                 }
                 if now - since > QUIET_FOR {
-                    let kept = self.token.filter(|token| token.life == self.nodes[token.node].boot);
-                    let keeper = kept.map(|token| token.node).filter(|node| self.knows_that_all_serve(*node));
-                    hold!(nobody_keeps_the_restart_token_once_all_serve(keeper));
+                    let kept = self.token.filter(|token| token.instance == self.nodes[token.node].instance);
+                    let holder = kept.map(|token| token.node).filter(|node| self.knows_it_is_ready(*node));
+                    hold!(a_ready_node_releases_the_restart_token(holder));
                     self.stage = if self.schedule.stops_at_the_end { self.stop_all() } else { Stage::Done };
                 }
             }
@@ -301,13 +301,13 @@ impl World {
                 }
             }
         }
-        self.after(if self.is_maintenance() { 10 * SEC } else { SEC }, What::Look);
+        self.after(if self.is_maintenance() { 10 * SEC } else { SEC }, Task::CheckStage);
         Ok(())
     }
 
     fn all_ready(&self) -> bool {
-        let useful = (0..self.nodes.len()).all(|node| !self.is_useless(node));
-        let awake = self.nodes.iter().all(|node| self.now >= node.asleep);
+        let useful = (0..self.nodes.len()).all(|node| !self.needs_restart(node));
+        let awake = self.nodes.iter().all(|node| self.now >= node.frozen_until);
         useful && awake && (0..self.nodes.len()).all(|node| self.view(node).is_some_and(|(view, _)| view.ready))
     }
 

@@ -13,12 +13,12 @@ use kafka_node::model::{
 };
 use kafka_node::supervisor::{Event, Probe};
 
-use crate::clock::{MS, SEC, Time, long};
-use crate::ensemble::{MOST, Mask, nodes_of};
+use crate::clock::{MS, SEC, Time, to_duration};
+use crate::ensemble::{MAX_NODES, Mask, nodes_of};
 use crate::invariants::Broken;
 use crate::probes::NO_SESSION;
 use crate::schedule::between;
-use crate::world::{What, World};
+use crate::world::{Task, World};
 use crate::{broker_id, name};
 
 /// The fingerprint of every node's configuration.
@@ -34,7 +34,7 @@ pub struct Store {
     pub holders: Mask,
     /// The number of the order to stop all nodes.
     pub cluster_stop: Option<i64>,
-    pub presences: [Option<PresenceZnode>; MOST],
+    pub presences: [Option<PresenceZnode>; MAX_NODES],
     pub zxid: u64,
 }
 
@@ -75,8 +75,8 @@ impl World {
         if !matches!(probe, Probe::SharedState { .. }) {
             self.maybe_interrupt(node);
         }
-        let request = Request { node, instance: self.nodes[node].boot, probe, sent: self.now, write: None };
-        self.within(MS..most, What::Request(Box::new(request)));
+        let request = Request { node, instance: self.nodes[node].instance, probe, sent: self.now, write: None };
+        self.within(MS..most, Task::Request(Box::new(request)));
     }
 
     /// A request arrives at its receiver.
@@ -89,7 +89,7 @@ impl World {
                 self.reply_to(&request, Some(write.reply));
             }
             // After a conflict, the sender reads the document again.
-            _ if self.nodes[request.node].boot == request.instance => self.execute(request),
+            _ if self.nodes[request.node].instance == request.instance => self.execute(request),
             _ => {}
         }
         Ok(())
@@ -151,12 +151,12 @@ impl World {
         let Some(text) = text else { return self.reply_to(&request, Some(reply)) };
         request.write = Some(Write { document, version: self.store.versions[document as usize], text, reply });
         let most = if self.rng.chance(self.request_faults.late) { SEC } else { 20 * MS };
-        self.within(MS..most, What::Request(request));
+        self.within(MS..most, Task::Request(request));
     }
 
     /// Sends a reply, which may be lost or late. `None` reports a failure.
     fn reply_to(&mut self, request: &Request, reply: Option<Event>) {
-        if self.rng.chance(self.request_faults.lost) || self.nodes[request.node].boot != request.instance {
+        if self.rng.chance(self.request_faults.lost) || self.nodes[request.node].instance != request.instance {
             return;
         }
         let late = self.rng.chance(self.request_faults.late);
@@ -168,7 +168,7 @@ impl World {
 
     /// Replaces a document. An empty text deletes it.
     pub fn write(&mut self, document: Document, text: &str) {
-        self.say(0, || format!("== {document:?} = {text}"));
+        self.log(0, || format!("== {document:?} = {text}"));
         self.store.zxid += 1;
         self.store.versions[document as usize] = self.store.zxid;
         if document == Document::Roll {
@@ -186,7 +186,7 @@ impl World {
     /// How the documents name the machine, its boot and its supervisor.
     fn identity(&self, node: usize) -> [String; 3] {
         let this = &self.nodes[node];
-        [this.machine.replacements, this.machine.boots, this.boot].map(|number| format!("{node}-{number}"))
+        [this.machine.replacements, this.machine.boots, this.instance].map(|number| format!("{node}-{number}"))
     }
 
     /// Writes the presence of a supervisor, and reads the shared documents.
@@ -195,7 +195,7 @@ impl World {
             let Presence { session, silent, .. } = &self.store.presences[other].as_ref()?.presence;
             Some(Witness { node: name(other), session: *session, silent: silent.clone(), needs_quorum: false })
         });
-        let (witnesses, instance) = (witnesses.collect(), self.nodes[node].boot);
+        let (witnesses, instance) = (witnesses.collect(), self.nodes[node].instance);
         if self.store.presences[node].as_ref().is_none_or(|it| it.instance != instance || it.presence != presence) {
             self.store.presences[node] = Some(PresenceZnode { instance, presence, changed: self.zookeeper_time() });
         }
@@ -213,7 +213,7 @@ impl World {
         if self.ensemble.is_led() {
             self.store.presences[node].take_if(|znode| znode.instance == instance);
         } else {
-            self.after(SEC, What::RemovePresence { node, instance });
+            self.after(SEC, Task::RemovePresence { node, instance });
         }
     }
 
@@ -225,7 +225,7 @@ impl World {
     fn safety_check(&self, node: usize, fails: bool) -> GateOutcome {
         let mut view = self.cluster_view(node);
         view.unread.extend(fails.then(|| "the topics could not be read".into()));
-        let (node, broker, settle) = (name(node), Some(broker_id(node)), long(self.schedule.settle));
+        let (node, broker, settle) = (name(node), Some(broker_id(node)), to_duration(self.schedule.settle));
         let policy =
             GatePolicy { node, broker, headroom: 0, settle, strict: false, config: CONFIG.into(), powers_off: false };
         cluster::judge(&view, &policy).outcome()
@@ -259,7 +259,7 @@ impl World {
         for other in self.others(node) {
             let presence = self.store.presences[other].as_ref().map(|znode| {
                 let Presence { healthy, status, powers_off, .. } = znode.presence.clone();
-                let lasting = long(self.zookeeper_time().saturating_sub(znode.changed));
+                let lasting = to_duration(self.zookeeper_time().saturating_sub(znode.changed));
                 PresenceSeen { healthy, status, lasting, powers_off, version: String::new(), config: CONFIG.into() }
             });
             view.nodes.push(NodeSeen { node: name(other), presence, powered_off: false });

@@ -6,17 +6,17 @@
 use kafka_node::model::{ExitStatus, Rng, Role, RunId, SessionId};
 use kafka_node::supervisor::{Action, Event, FoundRuns, Liveness, Policy, Probe};
 
-use crate::clock::{MS, SEC, Time, long};
+use crate::clock::{MS, SEC, Time, to_duration};
 use crate::driver::Driver;
 use crate::health::{HANG_AFTER, SLOW_AFTER};
 use crate::history::Permission;
 use crate::invariants::Broken;
-use crate::observer::Book;
+use crate::observer::Observer;
 use crate::operator::SIGTERM;
 use crate::requests::OWN_SESSION;
 use crate::schedule::{End, between};
 use crate::stages::Stage;
-use crate::world::{Alive, What, World};
+use crate::world::{Alive, Task, World};
 use crate::{broker_id, name};
 
 /// The maximum time from an unclean exit of a broker with a known session to the removal of its registration.
@@ -24,7 +24,7 @@ const FENCED_WITHIN: Time = SEC;
 
 impl World {
     /// Starts a supervisor of the node.
-    pub fn begin(&mut self, node: usize) -> Result<(), Broken> {
+    pub fn start_supervisor(&mut self, node: usize) -> Result<(), Broken> {
         if self.nodes[node].alive.is_some() || self.stage == Stage::Stopping {
             return Ok(());
         }
@@ -36,13 +36,13 @@ impl World {
             self.send(node, 10 * MS, SIGTERM);
         }
         let policy = self.policy(node);
-        let past = self.nodes[node].record.past(&self.nodes[node].jvms, self.now);
+        let found = self.nodes[node].record.found(&self.nodes[node].jvms, self.now);
         let rng = Rng::new(self.rng.next_u64());
-        let supervisor = Driver::new(self.flaw, policy.clone(), past.clone(), self.local(node), rng);
-        let book = Book::new(&policy, &past, self.now);
-        self.nodes[node].alive = Some(Alive { supervisor, book, wake: None, handled: 0, since: self.now });
-        self.say(node, || format!("a supervisor begins; it is told of {:?}", past.runs));
-        self.expect_fence_of_past(node, &past);
+        let supervisor = Driver::new(self.flaw, policy.clone(), found.clone(), self.local(node), rng);
+        let observer = Observer::new(&policy, &found, self.now);
+        self.nodes[node].alive = Some(Alive { supervisor, observer, wake: None, handled: 0, since: self.now });
+        self.log(node, || format!("a supervisor starts, and finds {:?}", found.runs));
+        self.expect_fence_of_found_runs(node, &found);
         for (run, session) in std::mem::take(&mut self.nodes[node].unread) {
             let soon = between(&mut self.rng, MS, 100 * MS);
             self.send(node, soon, Event::Session { run, session: SessionId(session) });
@@ -61,16 +61,16 @@ impl World {
             advertised: String::new(),
             peers: peers.map(name).collect(),
             level: self.schedule.level,
-            probe_interval: long(self.schedule.probe_interval),
-            hang_after: long(HANG_AFTER),
-            slow_after: long(SLOW_AFTER),
-            grace: long(self.schedule.grace),
+            probe_interval: to_duration(self.schedule.probe_interval),
+            hang_after: to_duration(HANG_AFTER),
+            slow_after: to_duration(SLOW_AFTER),
+            grace: to_duration(self.schedule.grace),
             gate: self.schedule.gate,
-            gate_limit: long(self.schedule.gate_limit),
-            settle: long(self.schedule.settle),
+            gate_limit: to_duration(self.schedule.gate_limit),
+            settle: to_duration(self.schedule.settle),
             // With ZooKeeper this list only serves to watch the other machines.
             others: others.filter(|_| self.is_kraft() || self.is_maintenance()).map(name).collect(),
-            first_run: RunId(u64::from(self.nodes[node].boot) << 32),
+            first_run: RunId(u64::from(self.nodes[node].instance) << 32),
         }
     }
 
@@ -79,57 +79,57 @@ impl World {
         if self.nodes[node].alive.is_none() {
             return;
         }
-        let boot = self.nodes[node].boot;
+        let instance = self.nodes[node].instance;
         match end {
             End::Kill => self.supervisor_is_gone(node),
             End::HalfWay => self.nodes[node].half_way = true,
             End::Stop { lasts, killed } => {
-                self.nodes[node].asleep = self.nodes[node].asleep.max(self.now + lasts);
+                self.nodes[node].frozen_until = self.nodes[node].frozen_until.max(self.now + lasts);
                 if killed {
-                    self.after(lasts, What::WatchdogKills { node, boot });
+                    self.after(lasts, Task::WatchdogKills { node, instance });
                 }
             }
             End::Reload => {
-                self.remove_presence(node, boot);
+                self.remove_presence(node, instance);
                 self.supervisor_is_gone(node);
-                let life = self.nodes[node].boot;
+                let next = self.nodes[node].instance;
                 for jvm in self.nodes[node].jvms.iter_mut().flatten() {
-                    if jvm.parent == boot {
-                        jvm.parent = life;
+                    if jvm.parent == instance {
+                        jvm.parent = next;
                     }
                 }
-                self.within(MS..50 * MS, What::Begin { node, boot: life });
+                self.within(MS..50 * MS, Task::StartSupervisor { node, instance: next });
             }
         }
     }
 
     /// The supervisor is dead; the next one starts soon.
     pub fn supervisor_is_gone(&mut self, node: usize) {
-        self.say(node, || String::from("the supervisor is dead"));
-        let stopping = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.stops > 0);
-        let boot = self.drop_supervisor(node);
+        self.log(node, || String::from("the supervisor is dead"));
+        let stopping = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.observer.stops > 0);
+        let instance = self.drop_supervisor(node);
         if self.nodes[node].machine.shutting_down {
-            return self.after(3 * SEC, What::PowerOff { node, boot });
+            return self.after(3 * SEC, Task::PowerOff { node, instance });
         }
         let soon = between(&mut self.rng, 100 * MS, 3 * SEC);
         // Maintenance schedules also let the next supervisor adopt JVMs in the middle of their stop.
         if stopping && !(self.is_maintenance() && self.rng.chance(70)) {
             // The unit was stopping: systemd kills the remaining processes, and an operator starts the unit again later.
             for role in self.roles() {
-                self.doom(node, role, ExitStatus::Signal(9), 2 * SEC);
+                self.exit_within(node, role, ExitStatus::Signal(9), 2 * SEC);
             }
-            return self.after(3 * SEC + soon, What::Begin { node, boot });
+            return self.after(3 * SEC + soon, Task::StartSupervisor { node, instance });
         }
-        self.after(soon, What::Begin { node, boot });
+        self.after(soon, Task::StartSupervisor { node, instance });
     }
 
     /// Removes the supervisor, whose session then expires. Returns the number of the next one.
     pub fn drop_supervisor(&mut self, node: usize) -> u32 {
         let this = &mut self.nodes[node];
-        let instance = this.boot;
-        (this.alive, this.half_way, this.asleep, this.boot) = (None, false, 0, instance + 1);
+        let instance = this.instance;
+        (this.alive, this.half_way, this.frozen_until, this.instance) = (None, false, 0, instance + 1);
         if self.is_maintenance() {
-            self.within(4 * SEC..OWN_SESSION, What::RemovePresence { node, instance });
+            self.within(4 * SEC..OWN_SESSION, Task::RemovePresence { node, instance });
         }
         instance + 1
     }
@@ -151,9 +151,11 @@ impl World {
     /// Returns `true` if the broker was told to stop, and so closes its session itself. Then the supervisor can wait until it has read the last log
     /// lines.
     pub fn closes_its_session(&self, node: usize) -> bool {
-        let life = self.nodes[node].alive.as_ref().and_then(|alive| alive.book.life(Role::Kafka));
+        let current = self.nodes[node].alive.as_ref().and_then(|alive| alive.observer.run(Role::Kafka));
         !self.is_kraft()
-            && life.is_some_and(|life| life.terminated.is_some() && life.killed.is_none() && life.health.is_none())
+            && current.is_some_and(|current| {
+                current.terminated.is_some() && current.killed.is_none() && current.health.is_none()
+            })
     }
 
     /// The registration of a dead broker must be removed soon, if its session is known and nothing is disturbed.
@@ -161,14 +163,14 @@ impl World {
         let Some(entry) = self.nodes[node].record.entry(run) else { return };
         let Some(session) = entry.sessions.last().copied() else { return };
         if self.ensemble.holds(node, session) {
-            let (life, since) = (self.nodes[node].boot, self.now);
-            self.after(FENCED_WITHIN, What::FenceDue { node, life, session, since });
+            let (instance, since) = (self.nodes[node].instance, self.now);
+            self.after(FENCED_WITHIN, Task::FenceDue { node, instance, session, since });
         }
     }
 
-    fn expect_fence_of_past(&mut self, node: usize, past: &FoundRuns) {
-        let lives = past.runs.iter().any(|run| run.role == Role::Kafka && run.liveness != Liveness::Dead);
-        let newest = past.runs.iter().rfind(|run| run.role == Role::Kafka).map(|run| run.run);
+    fn expect_fence_of_found_runs(&mut self, node: usize, found: &FoundRuns) {
+        let lives = found.runs.iter().any(|run| run.role == Role::Kafka && run.liveness != Liveness::Dead);
+        let newest = found.runs.iter().rfind(|run| run.role == Role::Kafka).map(|run| run.run);
         if let (Some(run), false) = (newest, lives) {
             self.expect_fence(node, run);
         }

@@ -2,6 +2,7 @@
 //!
 //! Other files contain the model JVMs (`processes.rs`), the probes (`probes.rs`), the requests to ZooKeeper (`requests.rs`), the restart of
 //! supervisors (`supervisors.rs`), the checks of health restarts (`health.rs`), the faults and the end of a schedule (`stages.rs`).
+//! Maintenance schedules add operators (`operator.rs`), the shared documents (`store.rs`) and topics (`topics.rs`).
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BinaryHeap, VecDeque};
@@ -10,18 +11,18 @@ use std::ops::Range;
 use kafka_node::model::{GateOutcome, Moment, Notice, Rng, Role, RunId};
 use kafka_node::supervisor::{Action, Event, NodeView, Probe, RunFact};
 
-use crate::clock::{MIN, MS, SEC, Time, long};
+use crate::clock::{MIN, MS, SEC, Time, to_duration};
 use crate::driver::{Driver, Flaw};
 use crate::ensemble::{Ensemble, Mask, bit};
 use crate::history::History;
 use crate::invariants::{self, Broken, Serves, Truth, hold};
 use crate::jvm::{Jvm, Phase, Stuck};
-use crate::lane;
-use crate::observer::{Book, world_time};
+use crate::observer::{Observer, world_time};
 use crate::operator::Machine;
 use crate::record::Record;
 use crate::requests::{Fence, Restarting, TokenZnode};
-use crate::schedule::{End, Fault, Kind, NodePlan, RequestFaults, Schedule, Weather, between};
+use crate::schedule::{End, Fault, Kind, NodePlan, ReplyFaults, RequestFaults, Schedule, between};
+use crate::slot;
 use crate::stages::Stage;
 use crate::store::{Request, Store};
 use crate::topics::Topics;
@@ -59,9 +60,9 @@ pub enum Trace {
 }
 
 /// A future event.
-pub enum What {
-    /// A message arrives at the supervisor with this boot number.
-    Tell { node: usize, boot: u32, event: Box<Event> },
+pub enum Task {
+    /// A message arrives at the supervisor with this number.
+    Deliver { node: usize, instance: u32, event: Box<Event> },
     /// The current phase of a process ends.
     Step { node: usize, role: Role, run: RunId, token: u32 },
     /// An election ends.
@@ -69,7 +70,7 @@ pub enum What {
     /// A quorum member has synced with the leader.
     Synced { node: usize },
     /// A session may expire.
-    Lapse { node: usize, session: i64 },
+    ExpireSession { node: usize, session: i64 },
     /// A broker that lost its session registers again with a new one.
     Reregister { node: usize, run: RunId },
     /// The hang of a process may be over.
@@ -77,23 +78,23 @@ pub enum What {
     /// A request to a hung process times out.
     Unanswered { node: usize, role: Role, run: RunId, asked: (u32, Time) },
     /// The broker logs the id of its session.
-    Prints { node: usize, run: RunId, session: i64 },
+    LogSession { node: usize, run: RunId, session: i64 },
     /// SIGTERM is sent to a broker after the controllers were told about its shutdown, if the same supervisor is still running.
-    Terms { node: usize, boot: u32, run: RunId },
+    Sigterm { node: usize, instance: u32, run: RunId },
     /// A broker on another machine with the id of this node tries to register, or leaves.
-    Stranger { node: usize },
+    Duplicate { node: usize },
     /// A session is closed by a supervisor.
     Fence(Fence),
     /// By now the registration of a dead broker must be gone, if nothing was disturbed.
-    FenceDue { node: usize, life: u32, session: i64, since: Time },
+    FenceDue { node: usize, instance: u32, session: i64, since: Time },
     /// A supervisor requests the restart token.
-    TokenTake { node: usize, life: u32, ask: u64, asked: Time },
+    TokenTake { node: usize, instance: u32, ask: u64, asked: Time },
     /// A supervisor releases the restart token.
-    TokenRelease { node: usize, life: u32 },
+    TokenRelease { node: usize, instance: u32 },
     /// The next supervisor starts, unless another one has started since.
-    Begin { node: usize, boot: u32 },
+    StartSupervisor { node: usize, instance: u32 },
     /// systemd's watchdog kills a supervisor that was frozen for too long.
-    WatchdogKills { node: usize, boot: u32 },
+    WatchdogKills { node: usize, instance: u32 },
     /// The periodic check for missed deadlines.
     Inspect,
     /// The machine is powered on.
@@ -101,7 +102,7 @@ pub enum What {
     /// systemd starts to reboot the machine, unless the machine has booted since.
     Reboot { node: usize, boots: u32 },
     /// The shutdown of the machine ends, unless a supervisor has started since.
-    PowerOff { node: usize, boot: u32 },
+    PowerOff { node: usize, instance: u32 },
     /// The network of an isolated machine works again.
     Reconnect { node: usize },
     /// By now the other nodes must have closed the session of a broker whose machine vanished.
@@ -115,13 +116,13 @@ pub enum What {
     /// The last fault is over.
     Heal,
     /// The periodic check whether the schedule has ended.
-    Look,
+    CheckStage,
 }
 
 struct Entry {
     at: Time,
     number: u64,
-    what: What,
+    task: Task,
 }
 
 impl PartialEq for Entry {
@@ -147,7 +148,7 @@ impl Ord for Entry {
 /// A running supervisor and the records about it.
 pub struct Alive {
     pub supervisor: Driver,
-    pub book: Book,
+    pub observer: Observer,
     /// The time of its next timeout, in world time.
     pub wake: Option<Time>,
     pub handled: u64,
@@ -163,24 +164,24 @@ pub struct Node {
     /// The machine is powered on.
     pub powered: bool,
     /// The number of the current supervisor, or of the next one if none is running.
-    pub boot: u32,
+    pub instance: u32,
     /// The run record on its disk.
     pub record: Record,
     /// Log lines with session ids that no supervisor has read yet.
     pub unread: Vec<(RunId, i64)>,
     /// Until then the supervisor is frozen.
-    pub asleep: Time,
+    pub frozen_until: Time,
     /// Until then the whole machine is frozen.
     pub starved: Time,
     /// The supervisor dies in the middle of its next batch of actions.
     pub half_way: bool,
     /// Until then a broker on another machine tries to use the id of this node.
-    pub stranger: Time,
+    pub duplicate: Time,
     /// The time of the last request in the supervisor's session, which handles its requests in order.
-    pub turn: Time,
+    pub last_request: Time,
     /// Since when nothing has disturbed the node; and since when nothing has disturbed its supervisor either.
     pub calm: Option<Time>,
-    pub attended: Option<Time>,
+    pub supervised: Option<Time>,
     /// The time of the SIGTERM that stops the broker, and the work that the broker had left then. `None` if a JVM of the node hangs.
     pub stopping: Option<(Time, Time)>,
     /// Since when the clients of this node cannot reach a quorum leader.
@@ -196,8 +197,8 @@ pub struct Node {
     /// When the supervisor last had the restart token by its time slot, without a shared store.
     pub minute: Time,
     /// When a reply to the supervisor was last lost or delayed.
-    pub robbed: Time,
-    pub oversleep: Time,
+    pub reply_missed: Time,
+    pub delayed_until: Time,
     /// The next timer fires this much too late.
     timer_delay: Time,
     /// When each service really stopped being ready.
@@ -211,7 +212,7 @@ pub struct World {
     pub schedule: Schedule,
     /// The flaw of every supervisor.
     pub flaw: Option<Flaw>,
-    pub weather: Weather,
+    pub reply_faults: ReplyFaults,
     pub request_faults: RequestFaults,
     pub request_faults_since: Time,
     /// The number of unplanned faults so far.
@@ -241,13 +242,12 @@ impl World {
     pub fn new(seed: u64, flaw: Option<Flaw>, tracing: Trace) -> World {
         let mut rng = Rng::new(seed);
         let schedule = Schedule::new(seed, &mut rng);
-
         let nodes: Vec<Node> = schedule.nodes.iter().map(|plan| Node::new(*plan)).collect();
         let mut world = World {
             now: 0,
             flaw,
             rng,
-            weather: schedule.weather,
+            reply_faults: schedule.reply_faults,
             request_faults: RequestFaults::default(),
             request_faults_since: 0,
             interruptions: 0,
@@ -258,7 +258,7 @@ impl World {
             nodes,
             token: None,
             restarting: None,
-            stage: Stage::Weather,
+            stage: Stage::Faults,
             brokers: 0,
             counts: Counts::default(),
             trace: VecDeque::new(),
@@ -270,32 +270,32 @@ impl World {
             schedule,
         };
         for node in 0..world.nodes.len() {
-            world.at(world.nodes[node].plan.first_on, What::PowerOn { node });
+            world.at(world.nodes[node].plan.first_on, Task::PowerOn { node });
         }
         for i in 0..world.schedule.faults.len() {
             let (at, fault) = world.schedule.faults[i];
-            world.at(at, What::Fault(fault));
+            world.at(at, Task::Fault(fault));
         }
-        world.at(world.schedule.heal_at, What::Heal);
-        world.at(SEC, What::Inspect);
+        world.at(world.schedule.heal_at, Task::Heal);
+        world.at(SEC, Task::Inspect);
         world
     }
 
     /// Adds an event to the queue.
-    pub fn at(&mut self, at: Time, what: What) {
+    pub fn at(&mut self, at: Time, task: Task) {
         self.number += 1;
-        self.queue.push(Reverse(Entry { at: at.max(self.now), number: self.number, what }));
+        self.queue.push(Reverse(Entry { at: at.max(self.now), number: self.number, task }));
     }
 
     /// Adds an event after a delay.
-    pub fn after(&mut self, delay: Time, what: What) {
-        self.at(self.now + delay, what);
+    pub fn after(&mut self, delay: Time, task: Task) {
+        self.at(self.now + delay, task);
     }
 
     /// Adds an event after a random delay.
-    pub fn within(&mut self, delay: Range<Time>, what: What) {
+    pub fn within(&mut self, delay: Range<Time>, task: Task) {
         let delay = between(&mut self.rng, delay.start, delay.end);
-        self.after(delay, what);
+        self.after(delay, task);
     }
 
     /// Runs the simulation to the end of the schedule.
@@ -309,7 +309,7 @@ impl World {
                 (Some(_), _) => {
                     if let Some(Reverse(entry)) = self.queue.pop() {
                         self.now = entry.at;
-                        self.happens(entry.what)?;
+                        self.run_task(entry.task)?;
                     }
                 }
                 (None, None) => break,
@@ -319,65 +319,72 @@ impl World {
             if self.is_maintenance() {
                 self.check_cluster()?;
             }
-            hold!(the_story_comes_to_an_end(self.counts.events, self.number));
+            hold!(every_schedule_ends(self.counts.events, self.number));
         }
         self.counts.lasted = self.now / SEC;
         Ok(self.counts)
     }
 
-    fn happens(&mut self, what: What) -> Result<(), Broken> {
-        match what {
-            What::Tell { node, boot, event } => self.tell(node, boot, event)?,
-            What::Step { node, role, run, token } => self.step(node, role, run, token)?,
-            What::Elected { epoch } => {
+    fn run_task(&mut self, task: Task) -> Result<(), Broken> {
+        match task {
+            Task::Deliver { node, instance, event } => self.deliver(node, instance, event)?,
+            Task::Step { node, role, run, token } => self.step(node, role, run, token)?,
+            Task::Elected { epoch } => {
                 let first = if self.is_maintenance() { self.schedule.a_node(&mut self.rng) } else { 0 };
                 let follows = self.ensemble.elected(epoch, first, self.now);
                 self.follow(follows);
                 self.reconnect();
             }
-            What::Synced { node } => self.ensemble.synced(node),
-            What::Lapse { node, session } => self.lapse(node, session),
-            What::Reregister { node, run } => self.reregister(node, run),
-            What::HangOver { node, role, run } => self.hang_over(node, role, run),
-            What::Unanswered { node, role, run, asked } => self.unanswered(node, role, run, asked),
-            What::Prints { node, run, session } => self.prints(node, run, session),
-            What::Terms { node, boot, run } => {
-                if self.nodes[node].boot == boot && self.nodes[node].alive.is_some() {
+            Task::Synced { node } => self.ensemble.synced(node),
+            Task::ExpireSession { node, session } => self.expire_session(node, session),
+            Task::Reregister { node, run } => self.reregister(node, run),
+            Task::HangOver { node, role, run } => self.hang_over(node, role, run),
+            Task::Unanswered { node, role, run, asked } => self.unanswered(node, role, run, asked),
+            Task::LogSession { node, run, session } => self.session_logged(node, run, session),
+            Task::Sigterm { node, instance, run } => {
+                if self.nodes[node].instance == instance && self.nodes[node].alive.is_some() {
                     self.sigterm(node, Role::Kafka, run);
                 }
             }
-            What::Stranger { node } => self.stranger(node),
-            What::Fence(fence) => self.fence(fence),
-            What::FenceDue { node, life, session, since } => self.fence_due(node, life, session, since)?,
-            What::TokenTake { node, life, ask, asked } => self.take_token(node, life, ask, asked),
-            What::TokenRelease { node, life } => self.release_token(node, life),
-            What::Begin { node, .. } if self.now < self.nodes[node].starved => {
-                self.at(self.nodes[node].starved, what); // a frozen machine starts nothing
+            Task::Duplicate { node } => self.duplicate(node),
+            Task::Fence(fence) => self.fence(fence),
+            Task::FenceDue { node, instance, session, since } => self.fence_due(node, instance, session, since)?,
+            Task::TokenTake { node, instance, ask, asked } => self.take_token(node, instance, ask, asked),
+            Task::TokenRelease { node, instance } => self.release_token(node, instance),
+            Task::StartSupervisor { node, .. } if self.now < self.nodes[node].starved => {
+                self.at(self.nodes[node].starved, task); // a frozen machine starts nothing
             }
-            What::Begin { node, boot } if self.nodes[node].boot == boot => self.begin(node)?,
-            What::WatchdogKills { node, boot } if self.nodes[node].boot == boot => self.supervisor_is_gone(node),
-            What::Reboot { node, boots } if self.nodes[node].machine.boots == boots => self.shut_down(node),
-            What::PowerOff { node, boot } if self.nodes[node].boot == boot && self.nodes[node].alive.is_none() => {
+            Task::StartSupervisor { node, instance } if self.nodes[node].instance == instance => {
+                self.start_supervisor(node)?
+            }
+            Task::WatchdogKills { node, instance } if self.nodes[node].instance == instance => {
+                self.supervisor_is_gone(node)
+            }
+            Task::Reboot { node, boots } if self.nodes[node].machine.boots == boots => self.shut_down(node),
+            Task::PowerOff { node, instance }
+                if self.nodes[node].instance == instance && self.nodes[node].alive.is_none() =>
+            {
                 self.power_off(node)
             }
-            What::Reboot { .. } | What::PowerOff { .. } | What::Begin { .. } | What::WatchdogKills { .. } => {} // outdated
-            What::Inspect => {
+            Task::Reboot { .. } | Task::PowerOff { .. } | Task::StartSupervisor { .. } | Task::WatchdogKills { .. } => {
+            } // outdated
+            Task::Inspect => {
                 self.inspect()?;
-                self.after(SEC, What::Inspect);
+                self.after(SEC, Task::Inspect);
             }
-            What::PowerOn { node } => self.begin(node)?,
-            What::Reconnect { node } => {
+            Task::PowerOn { node } => self.start_supervisor(node)?,
+            Task::Reconnect { node } => {
                 self.ensemble.sides[node] = 0;
-                self.settle();
+                self.update_ensemble();
             }
-            What::MachineFenceDue { node, session, since } => {
+            Task::MachineFenceDue { node, session, since } => {
                 hold!(a_vanished_machine_is_fenced_in_five_seconds(self, node, session, since))
             }
-            What::Request(request) => self.receive_request(request)?,
-            What::RemovePresence { node, instance } => self.remove_presence(node, instance),
-            What::Fault(fault) => self.strike(fault)?,
-            What::Heal => self.heal(),
-            What::Look => self.look()?,
+            Task::Request(request) => self.receive_request(request)?,
+            Task::RemovePresence { node, instance } => self.remove_presence(node, instance),
+            Task::Fault(fault) => self.inject(fault)?,
+            Task::Heal => self.heal(),
+            Task::CheckStage => self.check_stage()?,
         }
         Ok(())
     }
@@ -388,7 +395,7 @@ impl World {
     }
 
     pub fn jvm(&self, node: usize, role: Role) -> Option<&Jvm> {
-        self.nodes[node].jvms[lane(role)].as_ref()
+        self.nodes[node].jvms[slot(role)].as_ref()
     }
 
     pub fn broker(&self, node: usize) -> Option<&Jvm> {
@@ -416,7 +423,7 @@ impl World {
 
     /// The time on the node's own clock.
     pub fn local(&self, node: usize) -> Moment {
-        Moment::from_origin(long(self.now + self.nodes[node].plan.offset))
+        Moment::from_origin(to_duration(self.now + self.nodes[node].plan.offset))
     }
 
     fn wake(&mut self, at: Time, node: usize) -> Result<(), Broken> {
@@ -428,7 +435,7 @@ impl World {
                 break;
             }
         }
-        let finished = self.nodes[node].alive.as_ref().is_none_or(|alive| alive.book.finished.is_some());
+        let finished = self.nodes[node].alive.as_ref().is_none_or(|alive| alive.observer.finished.is_some());
         hold!(timers_belong_to_states(next(self), self.now, finished));
         if self.is_maintenance() {
             self.nodes[node].timer_delay = self.rng.below(3 * MS);
@@ -442,32 +449,32 @@ impl World {
         alive.supervisor.handle_timeout(local);
         self.counts.events += 1;
         alive.handled += 1;
-        if self.now - alive.book.window >= SEC {
-            alive.book.window = self.now;
-            alive.book.timeouts = 0;
+        if self.now - alive.observer.window >= SEC {
+            alive.observer.window = self.now;
+            alive.observer.timeouts = 0;
         }
-        alive.book.timeouts += 1;
-        hold!(the_loop_is_never_busy(&alive.book));
+        alive.observer.timeouts += 1;
+        hold!(the_loop_is_never_busy(&alive.observer));
         self.drain(node, false)
     }
 
     /// Delivers a message, unless the supervisor that it was meant for has been replaced.
-    fn tell(&mut self, node: usize, boot: u32, event: Box<Event>) -> Result<(), Broken> {
-        if self.nodes[node].boot != boot {
+    fn deliver(&mut self, node: usize, instance: u32, event: Box<Event>) -> Result<(), Broken> {
+        if self.nodes[node].instance != instance {
             return Ok(());
         }
-        if self.now < self.nodes[node].asleep {
-            self.at(self.nodes[node].asleep, What::Tell { node, boot, event });
+        if self.now < self.nodes[node].frozen_until {
+            self.at(self.nodes[node].frozen_until, Task::Deliver { node, instance, event });
             return Ok(());
         }
-        self.say(node, || format!("<- {event:?}"));
+        self.log(node, || format!("<- {event:?}"));
         match *event {
             Event::Exited { role: Role::Kafka, run, .. } => self.expect_fence(node, run),
             Event::Died { role: Role::Kafka, run } if !self.closes_its_session(node) => self.expect_fence(node, run),
             _ => {}
         }
         // First handle due timeouts. Then every action after an outdated message was caused by the message itself.
-        if self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.is_old(&event)) {
+        if self.nodes[node].alive.as_ref().is_some_and(|alive| alive.observer.is_old(&event)) {
             self.wake(self.now, node)?;
         }
         if self.is_maintenance() && self.nodes[node].alive.is_some() {
@@ -475,9 +482,9 @@ impl World {
         }
         let (local, now) = (self.local(node), self.now);
         let Some(alive) = &mut self.nodes[node].alive else { return Ok(()) };
-        let old = alive.book.is_old(&event);
+        let old = alive.observer.is_old(&event);
         let before = old.then(|| alive.supervisor.view(local));
-        alive.book.hears(now, &event);
+        alive.observer.note_event(now, &event);
         self.counts.events += 1;
         alive.handled += 1;
         let kafka_failed =
@@ -507,7 +514,7 @@ impl World {
             for action in &batch {
                 if let Action::Announce(notice) = action {
                     announced = true;
-                    if let Some(pause) = alive.book.reads(now, notice) {
+                    if let Some(pause) = alive.observer.note_notice(now, notice) {
                         hold!(backoff_follows_its_table(notice.role().unwrap_or(Role::Kafka), pause));
                     }
                 }
@@ -515,7 +522,7 @@ impl World {
         }
         let cut = self.cut(node, &batch);
         for action in batch.drain(..).take(cut.unwrap_or(usize::MAX)) {
-            self.say(node, || format!("-> {}", shown(&action)));
+            self.log(node, || format!("-> {}", shown(&action)));
             if self.is_maintenance() && self.nodes[node].alive.is_some() {
                 self.check_cluster_action(node, &action)?;
             }
@@ -529,12 +536,12 @@ impl World {
             return Ok(());
         }
         let Some(alive) = &mut self.nodes[node].alive else { return Ok(()) };
-        hold!(stopping_is_said_once_at_the_first_request(&alive.book));
+        hold!(stopping_is_sent_once_at_the_first_request(&alive.observer));
         alive.wake = alive.supervisor.poll_timeout().map(|at| world_time(at, offset));
         if announced || alive.handled % VIEW_EVERY == 0 {
             self.check_view(node)?;
         }
-        if self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.finished.is_some()) {
+        if self.nodes[node].alive.as_ref().is_some_and(|alive| alive.observer.finished.is_some()) {
             self.finished(node)?;
         }
         self.check_reasons(node)
@@ -542,39 +549,39 @@ impl World {
 
     fn check(&self, node: usize, action: &Action, kafka_failed: bool) -> Result<(), Broken> {
         let Some(alive) = &self.nodes[node].alive else { return Ok(()) };
-        let (book, now) = (&alive.book, self.now);
-        hold!(nothing_is_done_after_the_finish(book));
+        let (observer, now) = (&alive.observer, self.now);
+        hold!(nothing_is_done_after_the_finish(observer));
         match *action {
             Action::Spawn { role, run } => {
                 let lives = self.jvm(node, role).map(|jvm| jvm.run);
-                hold!(never_two_live_runs_of_a_service(book, role, run, lives));
-                hold!(runs_count_up(book, role, run));
-                hold!(nothing_starts_in_a_stop_but_the_zookeeper_that_kafka_needs(book, role));
-                hold!(nothing_starts_before_its_preflight_is_clear(book, role, now));
-                hold!(no_start_before_its_pause_is_over(book, role, now));
+                hold!(never_two_live_runs_of_a_service(observer, role, run, lives));
+                hold!(runs_count_up(observer, role, run));
+                hold!(nothing_starts_in_a_stop_but_the_zookeeper_that_kafka_needs(observer, role));
+                hold!(nothing_starts_before_its_preflight_is_clear(observer, role, now));
+                hold!(no_start_before_its_backoff_is_over(observer, role, now));
                 if role == Role::Kafka {
-                    let woke = self.nodes[node].asleep.min(now);
-                    hold!(kafka_never_starts_before_quorum_ready(book, woke, now));
-                    hold!(kafka_never_starts_against_a_registration_seen_held(book, now));
-                    hold!(kafka_never_starts_before_its_registration_was_read(book, now));
+                    let woke = self.nodes[node].frozen_until.min(now);
+                    hold!(kafka_never_starts_before_quorum_ready(observer, woke, now));
+                    hold!(kafka_never_starts_against_a_registration_seen_held(observer, now));
+                    hold!(kafka_never_starts_before_its_registration_was_read(observer, now));
                 }
             }
             Action::Terminate { role, run } => {
-                self.check_signal(node, book, role, run, kafka_failed)?;
-                hold!(term_is_sent_once(book, role, run));
-                hold!(term_never_during_start_or_recovery_unless_second_request_or_no_progress(book, role, now));
+                self.check_signal(node, observer, role, run, kafka_failed)?;
+                hold!(term_is_sent_once(observer, role, run));
+                hold!(term_never_during_start_or_recovery_unless_second_request_or_no_progress(observer, role, now));
             }
             Action::Kill { role, run } => {
-                self.check_signal(node, book, role, run, kafka_failed)?;
-                hold!(kill_never_before_grace(book, role, now));
-                hold!(kill_never_while_stop_progresses_before_the_limit(book, role, now));
+                self.check_signal(node, observer, role, run, kafka_failed)?;
+                hold!(kill_never_before_grace(observer, role, now));
+                hold!(kill_never_while_stop_progresses_before_the_limit(observer, role, now));
             }
             Action::Probe(ref probe) => match *probe {
-                Probe::QuorumMember { run, .. } => hold!(probes_ask_the_present_run(book, Role::ZooKeeper, run)),
+                Probe::QuorumMember { run, .. } => hold!(probes_ask_the_present_run(observer, Role::ZooKeeper, run)),
                 Probe::Broker { run } | Probe::InSync { run } => {
-                    hold!(probes_ask_the_present_run(book, Role::Kafka, run));
+                    hold!(probes_ask_the_present_run(observer, Role::Kafka, run));
                 }
-                Probe::Progress { role, run } => hold!(probes_ask_the_present_run(book, role, run)),
+                Probe::Progress { role, run } => hold!(probes_ask_the_present_run(observer, role, run)),
                 Probe::Preflight { .. } | Probe::Ensemble | Probe::Registration { .. } => {}
                 Probe::Fence { session, .. } => {
                     if let Some(owner) = self.other_owner(node, session.0).filter(|_| self.is_maintenance()) {
@@ -586,27 +593,28 @@ impl World {
                     hold!(fence_never_touches_another_session(node, session.0, self.ensemble.owner(session.0)));
                     let token = self.token.is_some_and(|token| token.node == node);
                     let (lives, answers) = (self.session_lives(session.0), self.session_answers(session.0));
-                    hold!(no_session_is_ended_while_its_broker_answers(session.0, answers));
-                    let in_vain = self.schedule.weather.is_clear() && self.ensemble.is_authorizers(session.0);
-                    hold!(a_living_broker_loses_the_session_of_its_registration(session.0, lives && in_vain));
-                    hold!(a_living_broker_loses_its_session_by_the_holder_of_the_token_alone(session.0, lives, token));
+                    hold!(a_responding_broker_is_never_fenced(session.0, answers));
+                    let wrong_session =
+                        self.schedule.reply_faults.is_reliable() && self.ensemble.is_authorizers(session.0);
+                    hold!(fencing_a_running_broker_closes_its_registration(session.0, lives && wrong_session));
+                    hold!(fencing_a_running_broker_needs_the_token(session.0, lives, token));
                 }
                 Probe::Token { .. } | Probe::SharedState { .. } | Probe::Machines => {}
                 Probe::Gate { .. } | Probe::Lock { .. } | Probe::Unlock { .. } => {}
                 Probe::RecordStep { .. } | Probe::System { .. } | Probe::Successor { .. } | Probe::Elect { .. } => {}
             },
             Action::RecordFact { run, fact: RunFact::Session(session), .. } => {
-                hold!(a_run_is_marked_with_its_own_sessions_only(run, session.0, self.ensemble.owner(session.0)));
+                hold!(a_run_is_recorded_with_its_own_sessions_only(run, session.0, self.ensemble.owner(session.0)));
             }
             Action::ForgetRun { role, run } => {
                 let lives = self.jvm(node, role).is_some_and(|jvm| jvm.run == run);
-                hold!(a_living_run_is_never_struck_from_the_record(role, run, lives));
+                hold!(a_running_process_stays_in_the_run_record(role, run, lives));
             }
-            Action::AnswerAsZooKeeper { run } => hold!(signals_go_to_the_present_run(book, Role::Kafka, run)),
-            Action::Dump { role, run } => hold!(signals_go_to_the_present_run(book, role, run)),
+            Action::AnswerAsZooKeeper { run } => hold!(signals_go_to_the_present_run(observer, Role::Kafka, run)),
+            Action::Dump { role, run } => hold!(signals_go_to_the_present_run(observer, role, run)),
             Action::Finish { clean } => {
-                hold!(finish_only_when_all_down(book));
-                hold!(finish_clean_only_if_no_kill_and_clean_codes(book, clean));
+                hold!(finish_only_when_all_down(observer));
+                hold!(finish_clean_only_if_no_kill_and_clean_codes(observer, clean));
             }
             Action::Announce(Notice::NewSession { session, .. }) => {
                 let authorizers = self.ensemble.is_authorizers(session.0);
@@ -614,7 +622,9 @@ impl World {
             }
             Action::Announce(_) | Action::Ready | Action::Stopping | Action::ReleaseToken => {}
             Action::RecordFact { fact: RunFact::Served | RunFact::ShutdownAnnounced, .. } | Action::SyncSnapshots => {}
-            Action::RestartInPlace if book.stopping && self.is_maintenance() => hold!(finish_only_when_all_down(book)),
+            Action::RestartInPlace if observer.stopping && self.is_maintenance() => {
+                hold!(finish_only_when_all_down(observer))
+            }
             Action::RestartInPlace | Action::Reboot | Action::AnswerReboot(_) | Action::WithdrawClusterStop => {
                 assert!(self.is_maintenance(), "{action:?} without an operator");
             }
@@ -623,16 +633,24 @@ impl World {
         Ok(())
     }
 
-    fn check_signal(&self, node: usize, book: &Book, role: Role, run: RunId, kafka_failed: bool) -> Result<(), Broken> {
-        hold!(supervisor_death_never_stops_a_jvm(book, role, run));
-        hold!(kafka_failure_never_stops_zookeeper(book, role, kafka_failed));
-        hold!(zookeeper_is_never_signalled_unless_the_node_stops_or_for_health(book, role));
-        hold!(zookeeper_never_stops_before_kafka(book, role, self.now));
-        hold!(kafka_is_never_signalled_unless_the_node_stops_or_for_health(book, role));
-        hold!(signals_go_to_the_present_run(book, role, run));
-        let first = book.life_of(role, run).filter(|life| life.terminated.is_none() && life.killed.is_none());
-        if let Some(kind) = first.and_then(|life| life.health) {
-            self.check_health_end(node, role, run, kind)?;
+    fn check_signal(
+        &self,
+        node: usize,
+        observer: &Observer,
+        role: Role,
+        run: RunId,
+        kafka_failed: bool,
+    ) -> Result<(), Broken> {
+        hold!(supervisor_death_never_stops_a_jvm(observer, role, run));
+        hold!(kafka_failure_never_stops_zookeeper(observer, role, kafka_failed));
+        hold!(zookeeper_is_never_signalled_unless_the_node_stops_or_for_health(observer, role));
+        hold!(zookeeper_never_stops_before_kafka(observer, role, self.now));
+        hold!(kafka_is_never_signalled_unless_the_node_stops_or_for_health(observer, role));
+        hold!(signals_go_to_the_present_run(observer, role, run));
+        let first =
+            observer.run_with_id(role, run).filter(|current| current.terminated.is_none() && current.killed.is_none());
+        if let Some(kind) = first.and_then(|current| current.health) {
+            self.check_health_restart(node, role, run, kind)?;
         }
         Ok(())
     }
@@ -642,57 +660,57 @@ impl World {
         let Some(alive) = &mut self.nodes[node].alive else { return };
         match action {
             Action::Spawn { role, run } => {
-                alive.book.orders(now, role, run);
+                alive.observer.note_spawn(now, role, run);
                 self.counts.spawns += 1;
-                self.nodes[node].record.intends(role, run);
+                self.nodes[node].record.add(role, run);
                 self.spawn(node, role, run);
             }
             Action::Terminate { role, run } => {
-                let health = alive.book.terminates(now, role);
+                let health = alive.observer.note_sigterm(now, role);
                 if health {
-                    self.note_health_end(node, role);
+                    self.note_health_restart(node, role);
                 }
                 if self.is_kraft() && role == Role::Kafka {
-                    return self.retire(node, run, health);
+                    return self.announce_shutdown(node, run, health);
                 }
                 self.sigterm(node, role, run);
             }
             Action::Kill { role, run } => {
-                let health = alive.book.kills(now, role);
+                let health = alive.observer.note_sigkill(now, role);
                 if health {
-                    self.note_health_end(node, role);
+                    self.note_health_restart(node, role);
                 }
                 self.sigkill(node, role, run);
             }
             Action::Probe(probe) => {
-                let before = alive.book.asks(now, &probe);
+                let before = alive.observer.note_probe(now, &probe);
                 if let Err(seen) = invariants::probes_never_overlap(before, now) {
-                    alive.book.overlapped.get_or_insert(format!("{probe:?}: {seen}"));
+                    alive.observer.overlapped.get_or_insert(format!("{probe:?}: {seen}"));
                 }
                 self.probe(node, probe);
             }
-            Action::Announce(notice) => alive.book.passes(now, &notice),
-            Action::Ready => alive.book.ready_said += 1,
-            Action::Stopping => alive.book.stopping_said += 1,
-            Action::Finish { clean } => alive.book.finished = Some(clean),
-            Action::RecordFact { run, fact: mark, .. } => {
-                if let RunFact::Served = mark {
-                    alive.book.serves(now, run);
+            Action::Announce(notice) => alive.observer.note_notice_in_order(now, &notice),
+            Action::Ready => alive.observer.ready_sent += 1,
+            Action::Stopping => alive.observer.stopping_sent += 1,
+            Action::Finish { clean } => alive.observer.finished = Some(clean),
+            Action::RecordFact { run, fact, .. } => {
+                if let RunFact::Served = fact {
+                    alive.observer.note_ready(now, run);
                 }
-                self.nodes[node].record.marks(run, mark);
+                self.nodes[node].record.add_fact(run, fact);
             }
-            Action::ForgetRun { run, .. } => self.nodes[node].record.settles(run),
+            Action::ForgetRun { run, .. } => self.nodes[node].record.forget(run),
             Action::AnswerAsZooKeeper { run } => {
-                alive.book.gives_up_quorum();
+                alive.observer.gives_up_quorum();
                 self.expire(node, run);
             }
             Action::ReleaseToken => self.ask_release(node),
             Action::Dump { .. } | Action::SyncSnapshots => {}
             Action::RestartInPlace => self.end_supervisor(node, End::Reload),
             // A reboot may fail to start, and the command that requested one may have been interrupted.
-            Action::Reboot if self.rng.chance(97) => self.within(300 * MS..5 * SEC, What::Reboot { node, boots }),
+            Action::Reboot if self.rng.chance(97) => self.within(300 * MS..5 * SEC, Task::Reboot { node, boots }),
             Action::AnswerReboot(GateOutcome::Allowed(_)) if self.rng.chance(90) => {
-                self.within(MS..SEC, What::Reboot { node, boots })
+                self.within(MS..SEC, Task::Reboot { node, boots })
             }
             Action::WithdrawClusterStop if self.session_is_up(node) => {
                 (self.store.cluster_stop, self.history.order_readable) = (None, None)
@@ -704,21 +722,21 @@ impl World {
     /// Checks the whole view of the supervisor.
     pub fn check_view(&self, node: usize) -> Result<(), Broken> {
         let Some((view, alive)) = self.view(node) else { return Ok(()) };
-        let book = &alive.book;
-        if let Some(seen) = &book.overlapped {
+        let observer = &alive.observer;
+        if let Some(seen) = &observer.overlapped {
             return Err(Broken { invariant: "probes_never_overlap", seen: seen.clone() });
         }
-        hold!(questions_are_spaced(book));
-        hold!(ready_only_when_level_reached(&view, book, self.truth(node), self.now, self.staleness()));
-        hold!(every_wait_has_a_reason(&view, book));
-        hold!(the_states_words_agree(&view, book));
+        hold!(probes_are_spaced(observer));
+        hold!(ready_only_when_level_reached(&view, observer, self.truth(node), self.now, self.staleness()));
+        hold!(every_wait_has_a_reason(&view, observer));
+        hold!(the_view_matches_the_observed_state(&view, observer));
         for service in &view.services {
             let jvm = self.jvm(node, service.role).filter(|jvm| service.run == Some(jvm.run));
-            hold!(adopted_runs_keep_their_pid(service, book, jvm.map(|jvm| jvm.pid)));
+            hold!(adopted_runs_keep_their_pid(service, observer, jvm.map(|jvm| jvm.pid)));
         }
-        hold!(ready_is_said_once(book, &view));
-        let kernel = if self.stage == Stage::Weather { 3 * MIN } else { 2 * MIN };
-        hold!(a_stop_ends_in_bounded_time(book, self.now, kernel));
+        hold!(ready_is_sent_once(observer, &view));
+        let kernel = if self.stage == Stage::Faults { 3 * MIN } else { 2 * MIN };
+        hold!(a_stop_ends_in_bounded_time(observer, self.now, kernel));
         Ok(())
     }
 
@@ -730,18 +748,20 @@ impl World {
     /// The maximum age of the information behind `ready`. A silent service counts as ready until `hang_after`, a lost reply is noticed after twice
     /// the limit, and the registration is read less often than the listener is probed.
     fn staleness(&self) -> Time {
-        let late = if self.schedule.weather.late + self.schedule.weather.twice > 0 { 60 * SEC } else { 0 };
+        let late = if self.schedule.reply_faults.late + self.schedule.reply_faults.twice > 0 { 60 * SEC } else { 0 };
         45 * SEC + late + self.schedule.probe_interval
     }
 
     fn truth(&self, node: usize) -> Truth {
-        let strange = self.ensemble.registrations[node].is_some_and(|there| there.elsewhere);
-        let serves = |role: Role| match self.nodes[node].lost[lane(role)] {
+        let duplicated = self.ensemble.registrations[node].is_some_and(|there| there.elsewhere);
+        let serves = |role: Role| match self.nodes[node].lost[slot(role)] {
             // A supervisor cannot distinguish the registration of another broker with this id from its own, and its own broker responds.
-            _ if role == Role::Kafka && (strange || self.stops_unseen(node) || self.is_unaware(node)) => Serves::Yes,
-            _ if self.served[lane(role)] & bit(node) != 0 => Serves::Yes,
+            _ if role == Role::Kafka && (duplicated || self.stops_unseen(node) || self.is_unaware(node)) => Serves::Yes,
+            _ if self.served[slot(role)] & bit(node) != 0 => Serves::Yes,
             // The supervisor could not notice what happened while it was frozen.
-            Some(at) => Serves::Until(at.max(self.nodes[node].asleep).max(self.nodes[node].stranger).min(self.now)),
+            Some(at) => {
+                Serves::Until(at.max(self.nodes[node].frozen_until).max(self.nodes[node].duplicate).min(self.now))
+            }
             None => Serves::Never,
         };
         Truth { member: serves(self.schedule.quorum), kafka: serves(Role::Kafka) }
@@ -750,7 +770,7 @@ impl World {
     /// The broker is stopping because a previous supervisor told it to. It responds until it exits.
     fn stops_unseen(&self, node: usize) -> bool {
         let jvm = self.broker(node);
-        jvm.is_some_and(|jvm| jvm.phase == Phase::Stops && jvm.parent != self.nodes[node].boot)
+        jvm.is_some_and(|jvm| jvm.phase == Phase::Stops && jvm.parent != self.nodes[node].instance)
     }
 
     /// Records when a service really stopped being ready.
@@ -781,12 +801,12 @@ impl World {
 
     /// Sends a message that is never lost.
     pub fn send(&mut self, node: usize, delay: Time, event: Event) {
-        let boot = self.nodes[node].boot;
-        self.after(delay, What::Tell { node, boot, event: Box::new(event) });
+        let instance = self.nodes[node].instance;
+        self.after(delay, Task::Deliver { node, instance, event: Box::new(event) });
     }
 
     /// Writes a line of the trace, if tracing is on.
-    pub fn say(&mut self, node: usize, line: impl FnOnce() -> String) {
+    pub fn log(&mut self, node: usize, line: impl FnOnce() -> String) {
         if self.tracing == Trace::Off {
             return;
         }
@@ -829,16 +849,16 @@ impl Node {
             machine: Machine::default(),
             alive: None,
             powered: false,
-            boot: 1,
+            instance: 1,
             record: Record::default(),
             unread: Vec::new(),
-            asleep: 0,
+            frozen_until: 0,
             starved: 0,
             half_way: false,
-            stranger: 0,
-            turn: 0,
+            duplicate: 0,
+            last_request: 0,
             calm: None,
-            attended: None,
+            supervised: None,
             stopping: None,
             quorum_lost: None,
             pids: 0,
@@ -849,8 +869,8 @@ impl Node {
             preflight_held: 0,
             no_session: 0,
             minute: 0,
-            robbed: 0,
-            oversleep: 0,
+            reply_missed: 0,
+            delayed_until: 0,
             timer_delay: 0,
             lost: [None; 2],
         }
@@ -873,7 +893,7 @@ impl Node {
     /// The time of the supervisor's next timeout, or a later time if its event loop is delayed.
     fn wake(&self) -> Option<Time> {
         let wanted = self.alive.as_ref()?.wake? + self.timer_delay;
-        Some(wanted.max(self.oversleep).max(self.asleep))
+        Some(wanted.max(self.delayed_until).max(self.frozen_until))
     }
 }
 

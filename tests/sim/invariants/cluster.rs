@@ -63,7 +63,8 @@ pub fn a_stop_waits_no_longer_than_its_limit(world: &World, node: usize) -> Verd
         return Ok(());
     };
     // A broker that is still starting is not stopped before it is ready, and the supervisor learns that a little later.
-    let broker = world.broker(node).filter(|jvm| jvm.phase == Phase::Serves && jvm.parent == world.nodes[node].boot);
+    let broker =
+        world.broker(node).filter(|jvm| jvm.phase == Phase::Serves && jvm.parent == world.nodes[node].instance);
     let due = broker.map(|jvm| (since + world.schedule.gate_limit + 2 * SEC).max(jvm.entered + MAX_AGE));
     require(due.is_none_or(|due| world.now <= due), || format!("{} waits since {}", name(node), s(since)))
 }

@@ -9,11 +9,11 @@ use kafka_node::model::{HangKind, NodeState, QuorumAnswer, ReadinessLevel, Role,
 use kafka_node::supervisor::{Action, NodeView, PROBE_LIMIT, ServiceView, policy};
 
 pub use self::cluster::*;
-use crate::clock::{SEC, Time, short};
+use crate::clock::{SEC, Time, to_time};
 use crate::ensemble::Owner;
-use crate::health::{HANG_AFTER, SLOW_AFTER, Use};
+use crate::health::{HANG_AFTER, JvmHealth, SLOW_AFTER};
 use crate::jvm::Hang;
-use crate::observer::{Book, Pause};
+use crate::observer::{Backoff, Observer};
 use crate::requests::{Restarting, TokenZnode};
 
 /// `Ok` if the invariant holds, else what was found.
@@ -45,195 +45,203 @@ fn s(time: Time) -> String {
 
 // Starts.
 
-pub fn never_two_live_runs_of_a_service(book: &Book, role: Role, run: RunId, lives: Option<RunId>) -> Verdict {
+pub fn never_two_live_runs_of_a_service(observer: &Observer, role: Role, run: RunId, lives: Option<RunId>) -> Verdict {
     require(lives.is_none(), || format!("{role} run {run} ordered while {lives:?} lives"))?;
-    require(book.life(role).is_none(), || format!("{role} run {run} ordered beside {:?}", book.life(role)))
+    require(observer.run(role).is_none(), || format!("{role} run {run} ordered beside {:?}", observer.run(role)))
 }
 
-pub fn runs_count_up(book: &Book, role: Role, run: RunId) -> Verdict {
-    let before = crate::ROLES.iter().filter_map(|role| book.lane(*role).last_run).max();
+pub fn runs_count_up(observer: &Observer, role: Role, run: RunId) -> Verdict {
+    let before = crate::ROLES.iter().filter_map(|role| observer.service(*role).last_run).max();
     require(before.is_none_or(|before| run > before), || format!("{role} run {run} after {before:?}"))
 }
 
-pub fn nothing_starts_in_a_stop_but_the_zookeeper_that_kafka_needs(book: &Book, role: Role) -> Verdict {
-    require(!book.stopping || book.kafka_needs(role), || format!("{role} ordered in a stop"))
+pub fn nothing_starts_in_a_stop_but_the_zookeeper_that_kafka_needs(observer: &Observer, role: Role) -> Verdict {
+    require(!observer.stopping || observer.kafka_needs(role), || format!("{role} ordered in a stop"))
 }
 
-pub fn nothing_starts_before_its_preflight_is_clear(book: &Book, role: Role, now: Time) -> Verdict {
-    let valid = short(policy::PREFLIGHT_VALID) + 5 * SEC;
-    let clear = book.lane(role).clear;
+pub fn nothing_starts_before_its_preflight_is_clear(observer: &Observer, role: Role, now: Time) -> Verdict {
+    let valid = to_time(policy::PREFLIGHT_VALID) + 5 * SEC;
+    let clear = observer.service(role).clear;
     require(clear.is_some_and(|at| now - at <= valid), || format!("{role} ordered; last clear: {clear:?}, now {now}"))
 }
 
 /// A ready server counts as ready until it has been silent for `hang_after` (10 s), which the next reply or timeout shows.
-const BELIEVED: Time = 30 * SEC;
+const READY_FOR: Time = 30 * SEC;
 
 /// `woke`: the end of the time for which the supervisor was frozen. What happened during that time does not invalidate what it knew before.
-pub fn kafka_never_starts_before_quorum_ready(book: &Book, woke: Time, now: Time) -> Verdict {
-    let own =
-        matches!(book.zookeeper, Some(QuorumAnswer::Serving(_))) && now - book.zookeeper_served.max(woke) <= BELIEVED;
-    let patience = short(policy::LOCAL_QUORUM_PATIENCE);
-    let theirs = match book.roles.member() {
-        false => book.peers_serve,
-        true => book.peers_serve && book.peers_serve_since.is_some_and(|since| now - since + SEC >= patience),
+pub fn kafka_never_starts_before_quorum_ready(observer: &Observer, woke: Time, now: Time) -> Verdict {
+    let own = matches!(observer.zookeeper, Some(QuorumAnswer::Serving(_)))
+        && now - observer.zookeeper_served.max(woke) <= READY_FOR;
+    let patience = to_time(policy::LOCAL_QUORUM_PATIENCE);
+    let theirs = match observer.roles.member() {
+        false => observer.peers_serve,
+        true => observer.peers_serve && observer.peers_serve_since.is_some_and(|since| now - since + SEC >= patience),
     };
     require(own || theirs, || {
         format!(
             "own ZooKeeper: {:?}; a peer serves: {}, since {:?}, now {now}",
-            book.zookeeper, book.peers_serve, book.peers_serve_since
+            observer.zookeeper, observer.peers_serve, observer.peers_serve_since
         )
     })
 }
 
 /// The registration has been unreadable for so long that the broker may start without reading it.
-fn unread_for_long(book: &Book, now: Time) -> bool {
-    now - book.registration.read_at + SEC >= short(policy::REGISTRATION_PATIENCE)
+fn unread_for_long(observer: &Observer, now: Time) -> bool {
+    now - observer.registration.read_at + SEC >= to_time(policy::REGISTRATION_PATIENCE)
 }
 
-pub fn kafka_never_starts_against_a_registration_seen_held(book: &Book, now: Time) -> Verdict {
-    require(!book.registration.held || unread_for_long(book, now), || format!("{:?}", book.registration))
+pub fn kafka_never_starts_against_a_registration_seen_held(observer: &Observer, now: Time) -> Verdict {
+    require(!observer.registration.held || unread_for_long(observer, now), || format!("{:?}", observer.registration))
 }
 
-pub fn kafka_never_starts_before_its_registration_was_read(book: &Book, now: Time) -> Verdict {
-    require(book.registration.read || unread_for_long(book, now), || format!("{:?}, now {now}", book.registration))
+pub fn kafka_never_starts_before_its_registration_was_read(observer: &Observer, now: Time) -> Verdict {
+    require(observer.registration.read || unread_for_long(observer, now), || {
+        format!("{:?}, now {now}", observer.registration)
+    })
 }
 
 pub fn a_broker_never_meets_its_own_stale_registration(started_unread: bool, session: i64) -> Verdict {
     require(started_unread, || format!("the broker found session {session} in its place and exits with NodeExists"))
 }
 
-pub fn no_start_before_its_pause_is_over(book: &Book, role: Role, now: Time) -> Verdict {
-    let until = book.lane(role).not_before;
+pub fn no_start_before_its_backoff_is_over(observer: &Observer, role: Role, now: Time) -> Verdict {
+    let until = observer.service(role).not_before;
     require(now >= until, || format!("{role} ordered {} early", s(until - now)))
 }
 
-pub fn backoff_follows_its_table(role: Role, pause: Pause) -> Verdict {
-    let Pause { announced, least, most, said, lived } = pause;
+pub fn backoff_follows_its_table(role: Role, pause: Backoff) -> Verdict {
+    let Backoff { announced, least, most, said, lived } = pause;
     require((least..=most).contains(&announced), || {
         format!("{role} pauses {}, not {} to {}", s(announced), s(least), s(most))
     })?;
-    require(said.abs_diff(lived) <= 5 * SEC, || format!("{role} lived {}, and {} was said", s(lived), s(said)))
+    require(said.abs_diff(lived) <= 5 * SEC, || format!("{role} lived {}, but announced {}", s(lived), s(said)))
 }
 
 // Signals.
 
 /// A signal needs a reason: the node stops, or a health restart.
-fn signalled_for_a_reason(book: &Book, role: Role) -> bool {
-    book.stopping || book.life(role).is_some_and(|life| life.health.is_some())
+fn signalled_for_a_reason(observer: &Observer, role: Role) -> bool {
+    observer.stopping || observer.run(role).is_some_and(|current| current.health.is_some())
 }
 
-pub fn supervisor_death_never_stops_a_jvm(book: &Book, role: Role, run: RunId) -> Verdict {
-    let adopted = book.life_of(role, run).is_some_and(|life| life.adopted);
-    require(!adopted || signalled_for_a_reason(book, role), || {
+pub fn supervisor_death_never_stops_a_jvm(observer: &Observer, role: Role, run: RunId) -> Verdict {
+    let adopted = observer.run_with_id(role, run).is_some_and(|current| current.adopted);
+    require(!adopted || signalled_for_a_reason(observer, role), || {
         format!("{role} run {run} was adopted, and is signalled")
     })
 }
 
-pub fn zookeeper_is_never_signalled_unless_the_node_stops_or_for_health(book: &Book, role: Role) -> Verdict {
-    require(role == Role::Kafka || signalled_for_a_reason(book, role), || String::from("signal without a reason"))
+pub fn zookeeper_is_never_signalled_unless_the_node_stops_or_for_health(observer: &Observer, role: Role) -> Verdict {
+    require(role == Role::Kafka || signalled_for_a_reason(observer, role), || String::from("signal without a reason"))
 }
 
-pub fn kafka_is_never_signalled_unless_the_node_stops_or_for_health(book: &Book, role: Role) -> Verdict {
-    require(role != Role::Kafka || signalled_for_a_reason(book, role), || String::from("signal without a reason"))
+pub fn kafka_is_never_signalled_unless_the_node_stops_or_for_health(observer: &Observer, role: Role) -> Verdict {
+    require(role != Role::Kafka || signalled_for_a_reason(observer, role), || String::from("signal without a reason"))
 }
 
-pub fn kafka_failure_never_stops_zookeeper(book: &Book, role: Role, kafka_just_failed: bool) -> Verdict {
-    require(role == Role::Kafka || !kafka_just_failed || signalled_for_a_reason(book, role), || {
-        String::from("ZooKeeper is signalled at the news of Kafka's end")
+pub fn kafka_failure_never_stops_zookeeper(observer: &Observer, role: Role, kafka_just_failed: bool) -> Verdict {
+    require(role == Role::Kafka || !kafka_just_failed || signalled_for_a_reason(observer, role), || {
+        String::from("ZooKeeper is signalled because Kafka exited")
     })
 }
 
-pub fn zookeeper_never_stops_before_kafka(book: &Book, role: Role, now: Time) -> Verdict {
-    let kafka = book.life(Role::Kafka);
-    let health = book.life(role).is_some_and(|life| life.health.is_some());
+pub fn zookeeper_never_stops_before_kafka(observer: &Observer, role: Role, now: Time) -> Verdict {
+    let kafka = observer.run(Role::Kafka);
+    let health = observer.run(role).is_some_and(|current| current.health.is_some());
     // Without a quorum ZooKeeper may stop first, because kafka-node then answers the broker in its place. That is impossible for a controller.
-    let useless = book.quorum == Role::ZooKeeper && book.stops_without_quorum(now);
-    require(role == Role::Kafka || kafka.is_none() || health || useless, || format!("Kafka is still there: {kafka:?}"))
+    let no_quorum = observer.quorum == Role::ZooKeeper && observer.stops_without_quorum(now);
+    require(role == Role::Kafka || kafka.is_none() || health || no_quorum, || {
+        format!("Kafka is still there: {kafka:?}")
+    })
 }
 
-pub fn signals_go_to_the_present_run(book: &Book, role: Role, run: RunId) -> Verdict {
-    require(book.life_of(role, run).is_some(), || format!("{role} run {run}; the books have {:?}", book.life(role)))
+pub fn signals_go_to_the_present_run(observer: &Observer, role: Role, run: RunId) -> Verdict {
+    require(observer.run_with_id(role, run).is_some(), || {
+        format!("{role} run {run}; observed: {:?}", observer.run(role))
+    })
 }
 
-pub fn term_is_sent_once(book: &Book, role: Role, run: RunId) -> Verdict {
-    require(book.life_of(role, run).is_some_and(|life| life.terminated.is_none()), || format!("{role} run {run}"))
+pub fn term_is_sent_once(observer: &Observer, role: Role, run: RunId) -> Verdict {
+    require(observer.run_with_id(role, run).is_some_and(|current| current.terminated.is_none()), || {
+        format!("{role} run {run}")
+    })
 }
 
 pub fn term_never_during_start_or_recovery_unless_second_request_or_no_progress(
-    book: &Book,
+    observer: &Observer,
     role: Role,
     now: Time,
 ) -> Verdict {
-    let Some(life) = book.life(role).filter(|_| role == Role::Kafka) else { return Ok(()) };
-    let quiet_since = life.progressed.unwrap_or(life.ordered);
-    let no_progress = now - quiet_since + 2 * SEC >= short(policy::DEFER_PATIENCE);
-    let all_the_time_there_is = now - book.stop_at + SEC >= book.grace;
-    let allowed = life.answered || book.stops > 1 || no_progress || all_the_time_there_is;
-    require(allowed || life.health.is_some(), || {
+    let Some(current) = observer.run(role).filter(|_| role == Role::Kafka) else { return Ok(()) };
+    let quiet_since = current.progressed.unwrap_or(current.ordered);
+    let no_progress = now - quiet_since + 2 * SEC >= to_time(policy::DEFER_PATIENCE);
+    let grace_is_over = now - observer.stop_at + SEC >= observer.grace;
+    let allowed = current.answered || observer.stops > 1 || no_progress || grace_is_over;
+    require(allowed || current.health.is_some(), || {
         format!(
-            "asked to stop {} ago, {} requests, last progress {} ago: {life:?}",
-            s(now - book.stop_at),
-            book.stops,
+            "asked to stop {} ago, {} requests, last progress {} ago: {current:?}",
+            s(now - observer.stop_at),
+            observer.stops,
             s(now - quiet_since)
         )
     })
 }
 
-pub fn kill_never_before_grace(book: &Book, role: Role, now: Time) -> Verdict {
-    let life = book.life(role);
-    let grace = match (role, life.and_then(|life| life.health)) {
+pub fn kill_never_before_grace(observer: &Observer, role: Role, now: Time) -> Verdict {
+    let current = observer.run(role);
+    let grace = match (role, current.and_then(|current| current.health)) {
         (_, Some(HangKind::Frozen { .. })) => return Ok(()), // SIGTERM does not reach a frozen process
-        (_, Some(_)) => short(policy::HEALTH_GRACE),
-        (Role::ZooKeeper | Role::Controller, None) => book.zookeeper_grace,
-        (Role::Kafka, None) => book.grace,
+        (_, Some(_)) => to_time(policy::HEALTH_GRACE),
+        (Role::ZooKeeper | Role::Controller, None) => observer.zookeeper_grace,
+        (Role::Kafka, None) => observer.grace,
     };
-    let terminated = life.and_then(|life| life.terminated);
+    let terminated = current.and_then(|current| current.terminated);
     require(terminated.is_some_and(|at| now - at >= grace), || {
         format!("{role} killed; SIGTERM at {terminated:?}, grace {}, now {now}", s(grace))
     })
 }
 
-pub fn kill_never_while_stop_progresses_before_the_limit(book: &Book, role: Role, now: Time) -> Verdict {
-    let Some(life) = book.life(role).filter(|_| role == Role::Kafka) else { return Ok(()) };
-    let window = short(policy::PROLONG_IF_WITHIN) - 2 * SEC;
-    let progresses = life.progressed.is_some_and(|at| now - at <= window);
-    let limit = book.stop_at + book.stop_limit;
-    require(!progresses || now >= limit || life.killed.is_some() || life.health.is_some(), || {
-        format!("progress {:?}, limit in {}: {life:?}", life.progressed, s(limit - now))
+pub fn kill_never_while_stop_progresses_before_the_limit(observer: &Observer, role: Role, now: Time) -> Verdict {
+    let Some(current) = observer.run(role).filter(|_| role == Role::Kafka) else { return Ok(()) };
+    let window = to_time(policy::PROLONG_IF_WITHIN) - 2 * SEC;
+    let progresses = current.progressed.is_some_and(|at| now - at <= window);
+    let limit = observer.stop_at + observer.stop_limit;
+    require(!progresses || now >= limit || current.killed.is_some() || current.health.is_some(), || {
+        format!("progress {:?}, limit in {}: {current:?}", current.progressed, s(limit - now))
     })
 }
 
 // Health restarts.
 
-pub fn nothing_is_ended_for_health_in_a_stop(book: &Book) -> Verdict {
-    require(!book.stopping, || String::from("an end for health in a stop"))
+pub fn no_health_restart_begins_in_a_stop(observer: &Observer) -> Verdict {
+    require(!observer.stopping, || String::from("a health restart in a stop"))
 }
 
-pub fn recovering_broker_is_never_killed(role: Role, truth: Use) -> Verdict {
+pub fn recovering_broker_is_never_killed(role: Role, truth: JvmHealth) -> Verdict {
     require(role != Role::Kafka || truth.served, || format!("it has never served: {truth:?}"))
 }
 
-pub fn a_broker_is_never_ended_for_health_without_a_quorum(role: Role, lost_for: Time) -> Verdict {
+pub fn a_broker_is_never_restarted_without_a_quorum(role: Role, lost_for: Time) -> Verdict {
     // A server that falls silent counts as ready until `hang_after`, and a probe takes some time.
     let believed = 20 * SEC;
     require(role != Role::Kafka || lost_for <= believed, || format!("no quorum for {}", s(lost_for)))
 }
 
-pub fn zookeeper_is_never_restarted_for_a_quorum_lost_elsewhere(role: Role, truth: Use) -> Verdict {
+pub fn zookeeper_is_never_restarted_for_a_quorum_lost_elsewhere(role: Role, truth: JvmHealth) -> Verdict {
     require(role == Role::Kafka || truth.hang.is_some(), || format!("this server itself never hung: {truth:?}"))
 }
 
-/// `doubt` is the maximum age of the supervisor's information.
-pub fn a_working_jvm_is_never_ended_for_health(truth: Use, kind: HangKind, doubt: Time) -> Verdict {
+/// `max_age` is the maximum age of the supervisor's information.
+pub fn a_working_jvm_is_never_restarted(truth: JvmHealth, kind: HangKind, max_age: Time) -> Verdict {
     // A garbage collection pause counts until the JVM has worked for five times as long.
     let past = if matches!(kind, HangKind::Collecting { .. }) { 60 * SEC } else { 8 * SEC };
     let hung = truth.hang.is_some_and(|(_, lasted, ago)| {
-        doubt == Time::MAX || (lasted.saturating_add(doubt) >= HANG_AFTER && ago <= past)
+        max_age == Time::MAX || (lasted.saturating_add(max_age) >= HANG_AFTER && ago <= past)
     });
-    let unregistered = truth.unregistered.is_some_and(|lasted| lasted.saturating_add(doubt) >= SLOW_AFTER);
+    let unregistered = truth.unregistered.is_some_and(|lasted| lasted.saturating_add(max_age) >= SLOW_AFTER);
     let fits = match kind {
         HangKind::Unregistered { .. } => unregistered,
-        HangKind::ShutdownAnnounced => truth.retired,
+        HangKind::ShutdownAnnounced => truth.shutdown_announced,
         HangKind::IsrFrozen => false, // no simulated broker logs it
         HangKind::Frozen { .. }
         | HangKind::Deadlocked { .. }
@@ -243,58 +251,54 @@ pub fn a_working_jvm_is_never_ended_for_health(truth: Use, kind: HangKind, doubt
     require(fits, || format!("restarted for {kind:?}; in truth {truth:?}"))
 }
 
-/// `nobody_grants`: no other node can grant the token. A hung ZooKeeper server needs no token while no other server is ready.
+/// `needs_no_token`: no other node can grant the token. A hung ZooKeeper server needs no token while no other server is ready.
 pub fn never_two_health_restarts_at_once(
     node: usize,
-    nobody_grants: bool,
+    needs_no_token: bool,
     holds: bool,
     token: Option<TokenZnode>,
     restarting: Option<Restarting>,
 ) -> Verdict {
-    require(holds || nobody_grants, || format!("node{} ends a JVM for health; the token is {token:?}", node + 1))?;
+    require(holds || needs_no_token, || format!("node{} restarts a hung JVM; the token is {token:?}", node + 1))?;
     let other = restarting.filter(|other| other.node != node);
-    require(nobody_grants || other.is_none(), || format!("node{} ends a JVM for health besides {other:?}", node + 1))
+    require(needs_no_token || other.is_none(), || format!("node{} restarts a hung JVM besides {other:?}", node + 1))
 }
 
-pub fn nobody_keeps_the_restart_token_once_all_serve(keeper: Option<usize>) -> Verdict {
-    require(keeper.is_none(), || format!("node {keeper:?} keeps it though nothing of its own is wrong"))
+pub fn a_ready_node_releases_the_restart_token(holder: Option<usize>) -> Verdict {
+    require(holder.is_none(), || format!("node {holder:?} keeps the token although its services are ready"))
 }
 
-pub fn a_hung_broker_is_ended_in_bounded_time(hang: Hang, lasts: Time, bound: Time) -> Verdict {
+pub fn a_hung_broker_is_restarted_in_bounded_time(hang: Hang, lasts: Time, bound: Time) -> Verdict {
     require(lasts <= bound, || {
-        format!("{hang:?} for {}, and nothing stood against its end; bound {}", s(lasts), s(bound))
+        format!("{hang:?} for {}, although a restart was possible; bound {}", s(lasts), s(bound))
     })
 }
 
-pub fn an_unregistered_broker_is_ended_in_bounded_time(lasts: Time, bound: Time) -> Verdict {
-    require(lasts <= bound, || format!("unregistered for {}, and nothing stood against its end", s(lasts)))
+pub fn an_unregistered_broker_is_restarted_in_bounded_time(lasts: Time, bound: Time) -> Verdict {
+    require(lasts <= bound, || format!("unregistered for {}, although a restart was possible", s(lasts)))
 }
 
 /// The controllers keep such a broker out of every ISR until a new process registers.
-pub fn a_retired_broker_is_restarted_in_bounded_time(lasts: Time, bound: Time) -> Verdict {
-    require(lasts <= bound, || format!("in no ISR for {}, and nothing stood against its restart", s(lasts)))
+pub fn an_announced_shutdown_happens_in_bounded_time(lasts: Time, bound: Time) -> Verdict {
+    require(lasts <= bound, || format!("in no ISR for {}, although a restart was possible", s(lasts)))
 }
 
 // Closed sessions and adopted runs.
 
-/// `in_vain`: the run is alive, but the session belongs to its authorizer.
-pub fn a_living_broker_loses_the_session_of_its_registration(session: i64, in_vain: bool) -> Verdict {
-    require(!in_vain, || format!("session {session} is an authorizer's: no leader moves"))
+/// `wrong_session`: the run is alive, but the session belongs to its authorizer.
+pub fn fencing_a_running_broker_closes_its_registration(session: i64, wrong_session: bool) -> Verdict {
+    require(!wrong_session, || format!("session {session} is an authorizer's: no leader moves"))
 }
 
 pub fn a_broker_is_back_only_with_a_new_registration(session: i64, authorizers: bool) -> Verdict {
     require(!authorizers, || format!("session {session} is an authorizer's"))
 }
 
-pub fn no_session_is_ended_while_its_broker_answers(session: i64, answers: bool) -> Verdict {
+pub fn a_responding_broker_is_never_fenced(session: i64, answers: bool) -> Verdict {
     require(!answers, || format!("the run that has session {session} lives and answers"))
 }
 
-pub fn a_living_broker_loses_its_session_by_the_holder_of_the_token_alone(
-    session: i64,
-    lives: bool,
-    holds: bool,
-) -> Verdict {
+pub fn fencing_a_running_broker_needs_the_token(session: i64, lives: bool, holds: bool) -> Verdict {
     require(!lives || holds, || format!("the run that has session {session} lives, and the token is not this node's"))
 }
 
@@ -303,46 +307,44 @@ pub fn fence_never_touches_another_session(node: usize, session: i64, owner: Opt
     require(own, || format!("node{} fences session {session}, which is {owner:?}", node + 1))
 }
 
-pub fn a_run_is_marked_with_its_own_sessions_only(run: RunId, session: i64, owner: Option<Owner>) -> Verdict {
+pub fn a_run_is_recorded_with_its_own_sessions_only(run: RunId, session: i64, owner: Option<Owner>) -> Verdict {
     let own = matches!(owner, Some(Owner::Run { run: of, .. }) if of == run);
-    require(own, || format!("run {run} is marked with session {session}, which is {owner:?}"))
+    require(own, || format!("run {run} is recorded with session {session}, which is {owner:?}"))
 }
 
-pub fn a_dead_brokers_registration_goes_within_a_second_in_good_weather(
-    well: bool,
-    stands: bool,
-    session: i64,
-) -> Verdict {
-    require(!well || !stands, || format!("session {session} still holds it"))
+pub fn a_dead_broker_is_fenced_within_a_second(undisturbed: bool, registered: bool, session: i64) -> Verdict {
+    require(!undisturbed || !registered, || format!("session {session} still holds it"))
 }
 
-pub fn a_living_run_is_never_struck_from_the_record(role: Role, run: RunId, lives: bool) -> Verdict {
+pub fn a_running_process_stays_in_the_run_record(role: Role, run: RunId, lives: bool) -> Verdict {
     require(!lives, || format!("{role} run {run} lives"))
 }
 
-pub fn adopted_runs_keep_their_pid(service: &ServiceView, book: &Book, pid: Option<i32>) -> Verdict {
-    let adopted = book.life(service.role).is_some_and(|life| life.adopted);
+pub fn adopted_runs_keep_their_pid(service: &ServiceView, observer: &Observer, pid: Option<i32>) -> Verdict {
+    let adopted = observer.run(service.role).is_some_and(|current| current.adopted);
     require(!adopted || pid.is_none() || service.pid == pid, || format!("its pid is {pid:?}: {service:?}"))
 }
 
 // Probes and timers.
 
 pub fn probes_never_overlap(asked_before: Option<Time>, now: Time) -> Verdict {
-    let lost_after = short(PROBE_LIMIT);
+    let lost_after = to_time(PROBE_LIMIT);
     require(asked_before.is_none_or(|at| now - at >= lost_after), || {
-        format!("asked again {} after the last question, which is unanswered", s(now - asked_before.unwrap_or(now)))
+        format!("asked again {} after the last probe, which is unanswered", s(now - asked_before.unwrap_or(now)))
     })
 }
 
 /// The maximum number of requests of one kind within a second of virtual time: the shortest probe interval, plus one or two restarts.
-pub const QUESTIONS_A_SECOND: u32 = 20;
+pub const PROBES_A_SECOND: u32 = 20;
 
-pub fn questions_are_spaced(book: &Book) -> Verdict {
-    require(book.most_asked <= QUESTIONS_A_SECOND, || format!("{} of one kind within a second", book.most_asked))
+pub fn probes_are_spaced(observer: &Observer) -> Verdict {
+    require(observer.most_asked <= PROBES_A_SECOND, || format!("{} of one kind within a second", observer.most_asked))
 }
 
-pub fn probes_ask_the_present_run(book: &Book, role: Role, run: RunId) -> Verdict {
-    require(book.life_of(role, run).is_some(), || format!("{role} run {run}; the books have {:?}", book.life(role)))
+pub fn probes_ask_the_present_run(observer: &Observer, role: Role, run: RunId) -> Verdict {
+    require(observer.run_with_id(role, run).is_some(), || {
+        format!("{role} run {run}; observed: {:?}", observer.run(role))
+    })
 }
 
 pub fn timers_belong_to_states(wake: Option<Time>, now: Time, finished: bool) -> Verdict {
@@ -353,38 +355,38 @@ pub fn timers_belong_to_states(wake: Option<Time>, now: Time, finished: bool) ->
 /// The maximum number of timeouts within a second of virtual time: twice the number of probes of both services at the shortest interval.
 pub const TIMEOUTS_A_SECOND: u32 = 120;
 
-pub fn the_loop_is_never_busy(book: &Book) -> Verdict {
-    require(book.timeouts <= TIMEOUTS_A_SECOND, || format!("{} timeouts within a second", book.timeouts))
+pub fn the_loop_is_never_busy(observer: &Observer) -> Verdict {
+    require(observer.timeouts <= TIMEOUTS_A_SECOND, || format!("{} timeouts within a second", observer.timeouts))
 }
 
 pub fn old_runs_are_ignored(before: &NodeView, after: &NodeView, actions: &[Action]) -> Verdict {
-    require(actions.is_empty(), || format!("at the news of an old run: {actions:?}"))?;
+    require(actions.is_empty(), || format!("after an event of an old run: {actions:?}"))?;
     require(before == after, || format!("the view was {before:?}\n and became {after:?}"))
 }
 
 // The end of a stop.
 
-pub fn finish_only_when_all_down(book: &Book) -> Verdict {
-    require(book.all_down() && book.stopping, || {
-        format!("stops {}, {:?}, {:?}", book.stops, book.life(Role::ZooKeeper), book.life(Role::Kafka))
+pub fn finish_only_when_all_down(observer: &Observer) -> Verdict {
+    require(observer.all_down() && observer.stopping, || {
+        format!("stops {}, {:?}, {:?}", observer.stops, observer.run(Role::ZooKeeper), observer.run(Role::Kafka))
     })
 }
 
-pub fn finish_clean_only_if_no_kill_and_clean_codes(book: &Book, clean: bool) -> Verdict {
-    let deserved = !book.killed_any && !book.unclean_end;
+pub fn finish_clean_only_if_no_kill_and_clean_codes(observer: &Observer, clean: bool) -> Verdict {
+    let deserved = !observer.killed_any && !observer.unclean_end;
     require(clean == deserved, || {
-        format!("said {clean}; killed: {}, an unclean end: {}", book.killed_any, book.unclean_end)
+        format!("said {clean}; killed: {}, an unclean end: {}", observer.killed_any, observer.unclean_end)
     })
 }
 
-pub fn nothing_is_done_after_the_finish(book: &Book) -> Verdict {
-    require(book.finished.is_none(), || String::from("an action after Finish"))
+pub fn nothing_is_done_after_the_finish(observer: &Observer) -> Verdict {
+    require(observer.finished.is_none(), || String::from("an action after Finish"))
 }
 
-pub fn a_stop_ends_in_bounded_time(book: &Book, now: Time, slack: Time) -> Verdict {
-    let bound = book.stop_limit + book.zookeeper_grace + slack;
-    require(!book.stopping || book.finished.is_some() || now - book.stop_at <= bound, || {
-        format!("asked to stop {} ago, bound {}", s(now - book.stop_at), s(bound))
+pub fn a_stop_ends_in_bounded_time(observer: &Observer, now: Time, slack: Time) -> Verdict {
+    let bound = observer.stop_limit + observer.zookeeper_grace + slack;
+    require(!observer.stopping || observer.finished.is_some() || now - observer.stop_at <= bound, || {
+        format!("asked to stop {} ago, bound {}", s(now - observer.stop_at), s(bound))
     })
 }
 
@@ -398,28 +400,30 @@ pub fn every_stop_ends_without_waiting_for_another_node(waited: Time, work: Time
 
 // The view.
 
-pub fn every_wait_has_a_reason(view: &NodeView, book: &Book) -> Verdict {
+pub fn every_wait_has_a_reason(view: &NodeView, observer: &Observer) -> Verdict {
     require(!view.status.is_empty(), || String::from("an empty status line"))?;
     let waits = !view.waiting_for.is_empty();
-    require(view.ready || waits || book.finished.is_some(), || format!("not ready, and waits for nothing: {view:?}"))
+    require(view.ready || waits || observer.finished.is_some(), || {
+        format!("not ready, and waits for nothing: {view:?}")
+    })
 }
 
-pub fn the_states_words_agree(view: &NodeView, book: &Book) -> Verdict {
+pub fn the_view_matches_the_observed_state(view: &NodeView, observer: &Observer) -> Verdict {
     require(view.ready == (view.state == NodeState::Ready), || format!("node: {view:?}"))?;
-    require(book.stopping == (view.state == NodeState::Stopping), || format!("node in a stop: {view:?}"))?;
+    require(observer.stopping == (view.state == NodeState::Stopping), || format!("node in a stop: {view:?}"))?;
     for service in &view.services {
-        let life = book.life(service.role);
-        let run = life.map(|life| life.run);
-        require(service.run == run, || format!("the books have run {run:?}: {service:?}"))?;
+        let current = observer.run(service.role);
+        let run = current.map(|current| current.run);
+        require(service.run == run, || format!("observed: run {run:?}: {service:?}"))?;
         let runs = match service.state {
             ServiceState::Starting | ServiceState::Up | ServiceState::Ready => true,
             ServiceState::Terminating | ServiceState::Killing => true,
             ServiceState::Down | ServiceState::Waiting | ServiceState::Backoff | ServiceState::Failed => false,
         };
-        require(runs == run.is_some(), || format!("the books have run {run:?}: {service:?}"))?;
-        let spawned = life.is_some_and(|life| life.spawned.is_some());
+        require(runs == run.is_some(), || format!("observed: run {run:?}: {service:?}"))?;
+        let spawned = current.is_some_and(|current| current.spawned.is_some());
         require(service.pid.is_some() == spawned, || format!("spawned {spawned}: {service:?}"))?;
-        let signalled = life.is_some_and(|life| life.terminated.is_some() || life.killed.is_some());
+        let signalled = current.is_some_and(|current| current.terminated.is_some() || current.killed.is_some());
         let ending = matches!(service.state, ServiceState::Terminating | ServiceState::Killing);
         require(ending == signalled, || format!("signalled {signalled}: {service:?}"))?;
     }
@@ -441,7 +445,13 @@ pub struct Truth {
     pub kafka: Serves,
 }
 
-pub fn ready_only_when_level_reached(view: &NodeView, book: &Book, truth: Truth, now: Time, stale: Time) -> Verdict {
+pub fn ready_only_when_level_reached(
+    view: &NodeView,
+    observer: &Observer,
+    truth: Truth,
+    now: Time,
+    stale: Time,
+) -> Verdict {
     if !view.ready {
         return Ok(());
     }
@@ -450,33 +460,33 @@ pub fn ready_only_when_level_reached(view: &NodeView, book: &Book, truth: Truth,
         Serves::Until(at) => now - at <= stale,
         Serves::Never => false,
     };
-    require(!book.roles.member() || fresh(truth.member), || format!("ready, now {now}, {truth:?}"))?;
-    let kafka_due = book.roles.kafka && book.level != ReadinessLevel::Started;
+    require(!observer.roles.member() || fresh(truth.member), || format!("ready, now {now}, {truth:?}"))?;
+    let kafka_due = observer.roles.kafka && observer.level != ReadinessLevel::Started;
     require(!kafka_due || fresh(truth.kafka), || format!("ready, now {now}, {truth:?}"))
 }
 
-pub fn ready_is_said_once(book: &Book, view: &NodeView) -> Verdict {
-    require(book.ready_said <= 1, || format!("said {} times", book.ready_said))?;
-    require(book.ready_said == 1 || !view.ready, || format!("ready without having said so: {view:?}"))
+pub fn ready_is_sent_once(observer: &Observer, view: &NodeView) -> Verdict {
+    require(observer.ready_sent <= 1, || format!("said {} times", observer.ready_sent))?;
+    require(observer.ready_sent == 1 || !view.ready, || format!("ready without having said so: {view:?}"))
 }
 
-pub fn stopping_is_said_once_at_the_first_request(book: &Book) -> Verdict {
-    require(book.stopping_said == u32::from(book.stops > 0), || {
-        format!("{} requests, said {} times", book.stops, book.stopping_said)
+pub fn stopping_is_sent_once_at_the_first_request(observer: &Observer) -> Verdict {
+    require(observer.stopping_sent == u32::from(observer.stops > 0), || {
+        format!("{} requests, said {} times", observer.stops, observer.stopping_sent)
     })
 }
 
 // Liveness.
 
-pub fn every_node_becomes_ready_once_all_is_well(since: Time, now: Time, limit: Time, view: &str) -> Verdict {
-    require(now - since <= limit, || format!("{} after all was well:\n{view}", s(now - since)))
+pub fn every_node_becomes_ready_after_the_last_fault(since: Time, now: Time, limit: Time, view: &str) -> Verdict {
+    require(now - since <= limit, || format!("{} after the last fault:\n{view}", s(now - since)))
 }
 
 /// Far more events than the longest correct schedule has.
-const MOST_EVENTS: u64 = 1_000_000;
+const MAX_EVENTS: u64 = 1_000_000;
 
-pub fn the_story_comes_to_an_end(events: u64, queued: u64) -> Verdict {
-    require(events.max(queued) <= MOST_EVENTS, || format!("{events} events, {queued} things queued"))
+pub fn every_schedule_ends(events: u64, queued: u64) -> Verdict {
+    require(events.max(queued) <= MAX_EVENTS, || format!("{events} events, {queued} things queued"))
 }
 
 pub fn a_quiet_cluster_stays_ready(view: &NodeView) -> Verdict {
