@@ -155,6 +155,10 @@ impl World {
         let NodeHistory { permission, leaving, acquired, off_with_lock, .. } = &mut self.history.nodes[node];
         match event {
             Event::Stop { .. } if permission.requested.is_some() => permission.exempt = true,
+            // The node is already stopping for its step of a rolling restart, which has passed the safety check.
+            Event::Stop { .. } if *leaving == Some(true) && self.nodes[node].is_stopping() => {
+                permission.requested = Some(now)
+            }
             Event::Stop { cause } => {
                 let gated = matches!(cause, StopCause::Signal { .. }) || gate == Gate::Always;
                 // Without any running JVM, no client can miss this node.
@@ -174,6 +178,10 @@ impl World {
             }
             Event::Lock { ask, .. } if *ask == permission.lock_ask => permission.may_lock = false,
             Event::Unlock { outcome: Ok(()), .. } => (permission.unlocking, permission.held) = (false, None),
+            // The rolling restart was replaced or paused, so the node does not go down for it.
+            Event::StepRecorded { outcome: MarkOutcome::Refused(_), .. } if self.nodes[node].is_staying() => {
+                *leaving = None
+            }
             Event::StepRecorded { ask, outcome: MarkOutcome::Marked } => {
                 let Some((_, id)) = permission.step_ask.take_if(|(sent, _)| sent == ask) else { return Ok(()) };
                 let roll = self.history.rolls.get_mut(&id).expect("an operator began it");
