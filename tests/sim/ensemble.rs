@@ -13,7 +13,7 @@ use kafka_node::model::{Role, RunId};
 use crate::clock::{SEC, Time};
 
 /// The maximum number of nodes.
-pub const MOST: usize = 5;
+pub const MAX_NODES: usize = 5;
 
 const FIRST_SESSION: i64 = 0x1001;
 
@@ -25,13 +25,17 @@ pub fn bit(node: usize) -> Mask {
     1 << node
 }
 
+pub fn nodes_of(mask: Mask) -> impl Iterator<Item = usize> {
+    (0..MAX_NODES).filter(move |node| mask & bit(*node) != 0)
+}
+
 /// The owner of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
     /// A broker run of this node.
     Run { node: usize, run: RunId },
     /// A broker on another machine with the id of this node.
-    Stranger { node: usize },
+    Duplicate { node: usize },
 }
 
 /// The content of `/brokers/ids/N`.
@@ -44,7 +48,7 @@ pub struct Registration {
     /// The owner is on another machine, which can always reach the leader.
     pub elsewhere: bool,
     /// When the session expires; `None` while the owner is connected or there is no leader.
-    pub lapses: Option<Time>,
+    pub expires: Option<Time>,
 }
 
 /// What the world must do after a change of the ensemble.
@@ -55,7 +59,7 @@ pub struct Consequences {
     /// These members start to sync with the leader.
     pub sync: Mask,
     /// These registrations got an expiry time.
-    pub lapses: Mask,
+    pub expires: Mask,
 }
 
 /// The ensemble, and the network between the nodes.
@@ -65,13 +69,13 @@ pub struct Ensemble {
     quorum: Role,
     nodes: usize,
     members: Mask,
-    joined: Mask,
-    sides: [u8; MOST],
-    leader: Option<usize>,
+    pub joined: Mask,
+    pub sides: [u8; MAX_NODES],
+    pub leader: Option<usize>,
     serving: Mask,
     syncing: Mask,
     electing: bool,
-    epoch: u32,
+    pub epoch: u32,
     led_since: Time,
     owners: Vec<Owner>,
     /// The sessions of authorizers, which hold no registration.
@@ -79,9 +83,9 @@ pub struct Ensemble {
     /// The session that holds `/controller`.
     pub controller: Option<i64>,
     /// `/brokers/ids/N` of each node.
-    pub registrations: [Option<Registration>; MOST],
+    pub registrations: [Option<Registration>; MAX_NODES],
     /// Until then the controllers reject another run of this broker; `Time::MAX` while one is alive.
-    barred: [Time; MOST],
+    barred: [Time; MAX_NODES],
 }
 
 impl Ensemble {
@@ -91,7 +95,7 @@ impl Ensemble {
             nodes,
             members,
             joined: 0,
-            sides: [0; MOST],
+            sides: [0; MAX_NODES],
             leader: None,
             serving: 0,
             syncing: 0,
@@ -101,8 +105,8 @@ impl Ensemble {
             owners: Vec::new(),
             authorizers: Vec::new(),
             controller: None,
-            registrations: [None; MOST],
-            barred: [0; MOST],
+            registrations: [None; MAX_NODES],
+            barred: [0; MAX_NODES],
         }
     }
 
@@ -148,8 +152,9 @@ impl Ensemble {
         self.sides[one] == self.sides[other]
     }
 
-    pub fn set_sides(&mut self, sides: [u8; MOST]) {
-        self.sides = sides;
+    /// Returns `true` if this session holds the registration of the node's broker id.
+    pub fn holds(&self, node: usize, session: i64) -> bool {
+        self.registrations[node].is_some_and(|registration| registration.session == session)
     }
 
     pub fn join(&mut self, node: usize) {
@@ -184,8 +189,8 @@ impl Ensemble {
 
     /// `session` creates `/brokers/ids/N`, and `/controller` if that does not exist.
     pub fn register(&mut self, node: usize, session: i64) {
-        let elsewhere = matches!(self.owner(session), Some(Owner::Stranger { .. }));
-        let registration = Registration { session, owner_lives: true, elsewhere, lapses: None };
+        let elsewhere = matches!(self.owner(session), Some(Owner::Duplicate { .. }));
+        let registration = Registration { session, owner_lives: true, elsewhere, expires: None };
         self.registrations[node] = Some(registration);
         self.controller.get_or_insert(session);
     }
@@ -224,7 +229,7 @@ impl Ensemble {
     }
 
     /// Updates the leader and the sessions after members joined or left, or after the network changed.
-    pub fn settle(&mut self, now: Time) -> Consequences {
+    pub fn update(&mut self, now: Time) -> Consequences {
         let mut follows = Consequences::default();
         if let Some(leader) = self.leader {
             let reach = self.joined_on_side_of(leader);
@@ -246,27 +251,27 @@ impl Ensemble {
             }
             self.electing = possible;
         }
-        follows.lapses = self.refresh_sessions(now);
+        follows.expires = self.refresh_sessions(now);
         follows
     }
 
-    /// The election of `epoch` ends, unless a newer one has started.
-    pub fn elected(&mut self, epoch: u32, now: Time) -> Consequences {
+    /// The election of `epoch` ends, unless a newer one has started. The candidates are tried downwards from the node below `first`.
+    pub fn elected(&mut self, epoch: u32, first: usize, now: Time) -> Consequences {
         if !self.electing || epoch != self.epoch {
             return Consequences::default();
         }
         self.electing = false;
         let Some(reach) = self.majority() else { return Consequences::default() };
-        let leader = (0..self.nodes).rev().find(|n| reach & bit(*n) != 0);
+        let leader = (0..self.nodes).rev().map(|n| (n + first) % self.nodes).find(|n| reach & bit(*n) != 0);
         self.leader = leader;
         self.led_since = now;
         self.serving = leader.map_or(0, bit);
         self.syncing = 0;
         // A new leader gives every session its full timeout again.
         for registration in self.registrations.iter_mut().flatten() {
-            registration.lapses = None;
+            registration.expires = None;
         }
-        self.settle(now)
+        self.update(now)
     }
 
     /// `node` has synced with the leader.
@@ -284,9 +289,9 @@ impl Ensemble {
             let led = self.leader.is_some();
             let Some(registration) = &mut self.registrations[node] else { continue };
             if !led || (registration.owner_lives && (connected || registration.elsewhere)) {
-                registration.lapses = None;
-            } else if registration.lapses.is_none() {
-                registration.lapses = Some(now + timeout);
+                registration.expires = None;
+            } else if registration.expires.is_none() {
+                registration.expires = Some(now + timeout);
                 armed |= bit(node);
             }
         }

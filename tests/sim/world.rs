@@ -1,41 +1,51 @@
 //! The simulated world: a queue of future events, the nodes with their supervisors, and the loop that advances the virtual time.
 //!
 //! Other files contain the model JVMs (`processes.rs`), the probes (`probes.rs`), the requests to ZooKeeper (`requests.rs`), the restart of
-//! supervisors (`succession.rs`), the checks of health restarts (`health.rs`), the faults and the end of a schedule (`stages.rs`).
+//! supervisors (`supervisors.rs`), the checks of health restarts (`health.rs`), the faults and the end of a schedule (`stages.rs`).
+//! Maintenance schedules add operators (`operator.rs`), the shared documents (`store.rs`) and topics (`topics.rs`).
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BinaryHeap, VecDeque};
+use std::ops::Range;
 
-use kafka_node::model::{Moment, Notice, Rng, Role, RunId};
-use kafka_node::supervisor::{Action, NodeView, Policy, Probe, RunFact};
+use kafka_node::model::{GateOutcome, Moment, Notice, Rng, Role, RunId};
+use kafka_node::supervisor::{Action, Event, NodeView, Probe, RunFact};
 
-use crate::book::{Book, world_time};
-use crate::clock::{MIN, SEC, Time, long};
-use crate::driver::Driver;
+use crate::clock::{MIN, MS, SEC, Time, to_duration};
+use crate::driver::{Driver, Flaw};
 use crate::ensemble::{Ensemble, Mask, bit};
+use crate::history::History;
 use crate::invariants::{self, Broken, Serves, Truth, hold};
 use crate::jvm::{Jvm, Phase, Stuck};
-use crate::lane;
-use crate::message::Message;
+use crate::observer::{Observer, world_time};
+use crate::operator::Machine;
 use crate::record::Record;
 use crate::requests::{Fence, Restarting, TokenZnode};
-use crate::schedule::{Fault, Kind, NodePlan, Schedule, Weather};
+use crate::schedule::{End, Fault, Kind, NodePlan, ReplyFaults, RequestFaults, Schedule, between};
+use crate::slot;
 use crate::stages::Stage;
+use crate::store::{Request, Store};
+use crate::topics::Topics;
 
 /// The whole view of a supervisor is checked after this many events, and after every event with a notice.
 const VIEW_EVERY: u64 = 48;
 /// The number of trace lines that the report shows.
-pub const TRACE_KEPT: usize = 70;
+pub const TRACE_KEPT: usize = 200;
+/// How often in a row a supervisor may request an immediate timeout, to take the next step on its way down.
+const IMMEDIATE_TIMEOUTS: u32 = 4;
 
 /// The totals of a run.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Counts {
     /// Calls of `handle_event` and `handle_timeout`.
     pub events: u64,
     /// Processes that supervisors started.
     pub spawns: u64,
-    /// The virtual time that passed.
-    pub lasted: Time,
+    /// How often the safety check let a node go down.
+    pub permissions: u64,
+    pub roll_steps: u64,
+    /// The virtual time that passed, in seconds.
+    pub lasted: u64,
 }
 
 /// The output while the simulation runs.
@@ -50,10 +60,9 @@ pub enum Trace {
 }
 
 /// A future event.
-#[derive(Clone, Copy, Debug)]
-pub enum What {
-    /// A message arrives at the supervisor with this boot number.
-    Tell { node: usize, boot: u32, message: Message },
+pub enum Task {
+    /// A message arrives at the supervisor with this number.
+    Deliver { node: usize, instance: u32, event: Box<Event> },
     /// The current phase of a process ends.
     Step { node: usize, role: Role, run: RunId, token: u32 },
     /// An election ends.
@@ -61,7 +70,7 @@ pub enum What {
     /// A quorum member has synced with the leader.
     Synced { node: usize },
     /// A session may expire.
-    Lapse { node: usize, session: i64 },
+    ExpireSession { node: usize, session: i64 },
     /// A broker that lost its session registers again with a new one.
     Reregister { node: usize, run: RunId },
     /// The hang of a process may be over.
@@ -69,40 +78,51 @@ pub enum What {
     /// A request to a hung process times out.
     Unanswered { node: usize, role: Role, run: RunId, asked: (u32, Time) },
     /// The broker logs the id of its session.
-    Prints { node: usize, run: RunId, session: i64 },
+    LogSession { node: usize, run: RunId, session: i64 },
     /// SIGTERM is sent to a broker after the controllers were told about its shutdown, if the same supervisor is still running.
-    Terms { node: usize, boot: u32, run: RunId },
+    Sigterm { node: usize, instance: u32, run: RunId },
     /// A broker on another machine with the id of this node tries to register, or leaves.
-    Stranger { node: usize },
+    Duplicate { node: usize },
     /// A session is closed by a supervisor.
     Fence(Fence),
     /// By now the registration of a dead broker must be gone, if nothing was disturbed.
-    FenceDue { node: usize, life: u32, session: i64, since: Time },
+    FenceDue { node: usize, instance: u32, session: i64, since: Time },
     /// A supervisor requests the restart token.
-    TokenTake { node: usize, life: u32, ask: u64, asked: Time },
+    TokenTake { node: usize, instance: u32, ask: u64, asked: Time },
     /// A supervisor releases the restart token.
-    TokenRelease { node: usize, life: u32 },
+    TokenRelease { node: usize, instance: u32 },
     /// The next supervisor starts, unless another one has started since.
-    Begin { node: usize, boot: u32 },
+    StartSupervisor { node: usize, instance: u32 },
     /// systemd's watchdog kills a supervisor that was frozen for too long.
-    WatchdogKills { node: usize, boot: u32 },
+    WatchdogKills { node: usize, instance: u32 },
     /// The periodic check for missed deadlines.
     Inspect,
     /// The machine is powered on.
     PowerOn { node: usize },
+    /// systemd starts to reboot the machine, unless the machine has booted since.
+    Reboot { node: usize, boots: u32 },
+    /// The shutdown of the machine ends, unless a supervisor has started since.
+    PowerOff { node: usize, instance: u32 },
+    /// The network of an isolated machine works again.
+    Reconnect { node: usize },
+    /// By now the other nodes must have closed the session of a broker whose machine vanished.
+    MachineFenceDue { node: usize, session: i64, since: Time },
+    /// A request arrives at its receiver.
+    Request(Box<Request>),
+    /// The session of a supervisor ends.
+    RemovePresence { node: usize, instance: u32 },
     /// A fault occurs.
     Fault(Fault),
     /// The last fault is over.
     Heal,
     /// The periodic check whether the schedule has ended.
-    Look,
+    CheckStage,
 }
 
-#[derive(Clone, Copy, Debug)]
 struct Entry {
     at: Time,
     number: u64,
-    what: What,
+    task: Task,
 }
 
 impl PartialEq for Entry {
@@ -126,10 +146,9 @@ impl Ord for Entry {
 }
 
 /// A running supervisor and the records about it.
-pub struct Alive<D> {
-    pub supervisor: D,
-    pub policy: Policy,
-    pub book: Book,
+pub struct Alive {
+    pub supervisor: Driver,
+    pub observer: Observer,
     /// The time of its next timeout, in world time.
     pub wake: Option<Time>,
     pub handled: u64,
@@ -138,30 +157,31 @@ pub struct Alive<D> {
 }
 
 /// A machine.
-pub struct Node<D> {
+pub struct Node {
     pub plan: NodePlan,
-    pub alive: Option<Alive<D>>,
+    pub machine: Machine,
+    pub alive: Option<Alive>,
     /// The machine is powered on.
     pub powered: bool,
     /// The number of the current supervisor, or of the next one if none is running.
-    pub boot: u32,
+    pub instance: u32,
     /// The run record on its disk.
     pub record: Record,
     /// Log lines with session ids that no supervisor has read yet.
     pub unread: Vec<(RunId, i64)>,
     /// Until then the supervisor is frozen.
-    pub asleep: Time,
+    pub frozen_until: Time,
     /// Until then the whole machine is frozen.
     pub starved: Time,
     /// The supervisor dies in the middle of its next batch of actions.
     pub half_way: bool,
     /// Until then a broker on another machine tries to use the id of this node.
-    pub stranger: Time,
+    pub duplicate: Time,
     /// The time of the last request in the supervisor's session, which handles its requests in order.
-    pub turn: Time,
+    pub last_request: Time,
     /// Since when nothing has disturbed the node; and since when nothing has disturbed its supervisor either.
     pub calm: Option<Time>,
-    pub attended: Option<Time>,
+    pub supervised: Option<Time>,
     /// The time of the SIGTERM that stops the broker, and the work that the broker had left then. `None` if a JVM of the node hangs.
     pub stopping: Option<(Time, Time)>,
     /// Since when the clients of this node cannot reach a quorum leader.
@@ -177,20 +197,31 @@ pub struct Node<D> {
     /// When the supervisor last had the restart token by its time slot, without a shared store.
     pub minute: Time,
     /// When a reply to the supervisor was last lost or delayed.
-    pub robbed: Time,
-    pub oversleep: Time,
+    pub reply_missed: Time,
+    pub delayed_until: Time,
+    /// The next timer fires this much too late.
+    timer_delay: Time,
     /// When each service really stopped being ready.
     pub lost: [Option<Time>; 2],
 }
 
 /// The whole simulated cluster.
-pub struct World<D> {
+pub struct World {
     pub now: Time,
     pub rng: Rng,
     pub schedule: Schedule,
-    pub weather: Weather,
-    pub nodes: Vec<Node<D>>,
+    /// The flaw of every supervisor.
+    pub flaw: Option<Flaw>,
+    pub reply_faults: ReplyFaults,
+    pub request_faults: RequestFaults,
+    pub request_faults_since: Time,
+    /// The number of unplanned faults so far.
+    pub interruptions: u32,
+    pub nodes: Vec<Node>,
     pub ensemble: Ensemble,
+    pub topics: Topics,
+    pub store: Store,
+    pub history: History,
     /// The restart token of the cluster.
     pub token: Option<TokenZnode>,
     /// The health restart in progress.
@@ -207,25 +238,27 @@ pub struct World<D> {
     batch: Vec<Action>,
 }
 
-impl<D: Driver> World<D> {
-    pub fn new(seed: u64, tracing: Trace) -> World<D> {
+impl World {
+    pub fn new(seed: u64, flaw: Option<Flaw>, tracing: Trace) -> World {
         let mut rng = Rng::new(seed);
-        let schedule = Schedule::new(&mut rng);
-        World::of(schedule, rng, tracing)
-    }
-
-    /// Creates a world for a given schedule.
-    pub fn of(schedule: Schedule, rng: Rng, tracing: Trace) -> World<D> {
-        let nodes: Vec<Node<D>> = schedule.nodes.iter().map(|plan| Node::new(*plan)).collect();
+        let schedule = Schedule::new(seed, &mut rng);
+        let nodes: Vec<Node> = schedule.nodes.iter().map(|plan| Node::new(*plan)).collect();
         let mut world = World {
             now: 0,
+            flaw,
             rng,
-            weather: schedule.weather,
+            reply_faults: schedule.reply_faults,
+            request_faults: RequestFaults::default(),
+            request_faults_since: 0,
+            interruptions: 0,
+            topics: schedule.topics.clone(),
+            store: Store::default(),
+            history: History::default(),
             ensemble: Ensemble::new(nodes.len(), schedule.members(), schedule.quorum),
             nodes,
             token: None,
             restarting: None,
-            stage: Stage::Weather,
+            stage: Stage::Faults,
             brokers: 0,
             counts: Counts::default(),
             trace: VecDeque::new(),
@@ -237,26 +270,32 @@ impl<D: Driver> World<D> {
             schedule,
         };
         for node in 0..world.nodes.len() {
-            world.at(world.nodes[node].plan.first_on, What::PowerOn { node });
+            world.at(world.nodes[node].plan.first_on, Task::PowerOn { node });
         }
         for i in 0..world.schedule.faults.len() {
             let (at, fault) = world.schedule.faults[i];
-            world.at(at, What::Fault(fault));
+            world.at(at, Task::Fault(fault));
         }
-        world.at(world.schedule.heal_at, What::Heal);
-        world.at(SEC, What::Inspect);
+        world.at(world.schedule.heal_at, Task::Heal);
+        world.at(SEC, Task::Inspect);
         world
     }
 
     /// Adds an event to the queue.
-    pub fn at(&mut self, at: Time, what: What) {
+    pub fn at(&mut self, at: Time, task: Task) {
         self.number += 1;
-        self.queue.push(Reverse(Entry { at: at.max(self.now), number: self.number, what }));
+        self.queue.push(Reverse(Entry { at: at.max(self.now), number: self.number, task }));
     }
 
     /// Adds an event after a delay.
-    pub fn after(&mut self, delay: Time, what: What) {
-        self.at(self.now + delay, what);
+    pub fn after(&mut self, delay: Time, task: Task) {
+        self.at(self.now + delay, task);
+    }
+
+    /// Adds an event after a random delay.
+    pub fn within(&mut self, delay: Range<Time>, task: Task) {
+        let delay = between(&mut self.rng, delay.start, delay.end);
+        self.after(delay, task);
     }
 
     /// Runs the simulation to the end of the schedule.
@@ -270,58 +309,82 @@ impl<D: Driver> World<D> {
                 (Some(_), _) => {
                     if let Some(Reverse(entry)) = self.queue.pop() {
                         self.now = entry.at;
-                        self.happens(entry.what)?;
+                        self.run_task(entry.task)?;
                     }
                 }
                 (None, None) => break,
             }
             self.note_truth();
             self.note_token();
-            hold!(the_story_comes_to_an_end(self.counts.events, self.number));
+            if self.is_maintenance() {
+                self.check_cluster()?;
+            }
+            hold!(every_schedule_ends(self.counts.events, self.number));
         }
-        self.counts.lasted = self.now;
+        self.counts.lasted = self.now / SEC;
         Ok(self.counts)
     }
 
-    fn happens(&mut self, what: What) -> Result<(), Broken> {
-        match what {
-            What::Tell { node, boot, message } => self.tell(node, boot, message)?,
-            What::Step { node, role, run, token } => self.step(node, role, run, token)?,
-            What::Elected { epoch } => {
-                let follows = self.ensemble.elected(epoch, self.now);
+    fn run_task(&mut self, task: Task) -> Result<(), Broken> {
+        match task {
+            Task::Deliver { node, instance, event } => self.deliver(node, instance, event)?,
+            Task::Step { node, role, run, token } => self.step(node, role, run, token)?,
+            Task::Elected { epoch } => {
+                let first = if self.is_maintenance() { self.schedule.a_node(&mut self.rng) } else { 0 };
+                let follows = self.ensemble.elected(epoch, first, self.now);
                 self.follow(follows);
                 self.reconnect();
             }
-            What::Synced { node } => self.ensemble.synced(node),
-            What::Lapse { node, session } => self.lapse(node, session),
-            What::Reregister { node, run } => self.reregister(node, run),
-            What::HangOver { node, role, run } => self.hang_over(node, role, run),
-            What::Unanswered { node, role, run, asked } => self.unanswered(node, role, run, asked),
-            What::Prints { node, run, session } => self.prints(node, run, session),
-            What::Terms { node, boot, run } => {
-                if self.nodes[node].boot == boot && self.nodes[node].alive.is_some() {
+            Task::Synced { node } => self.ensemble.synced(node),
+            Task::ExpireSession { node, session } => self.expire_session(node, session),
+            Task::Reregister { node, run } => self.reregister(node, run),
+            Task::HangOver { node, role, run } => self.hang_over(node, role, run),
+            Task::Unanswered { node, role, run, asked } => self.unanswered(node, role, run, asked),
+            Task::LogSession { node, run, session } => self.session_logged(node, run, session),
+            Task::Sigterm { node, instance, run } => {
+                if self.nodes[node].instance == instance && self.nodes[node].alive.is_some() {
                     self.sigterm(node, Role::Kafka, run);
                 }
             }
-            What::Stranger { node } => self.stranger(node),
-            What::Fence(fence) => self.fence(fence),
-            What::FenceDue { node, life, session, since } => self.fence_due(node, life, session, since)?,
-            What::TokenTake { node, life, ask, asked } => self.take_token(node, life, ask, asked),
-            What::TokenRelease { node, life } => self.release_token(node, life),
-            What::Begin { node, .. } if self.now < self.nodes[node].starved => {
-                self.at(self.nodes[node].starved, what); // a frozen machine starts nothing
+            Task::Duplicate { node } => self.duplicate(node),
+            Task::Fence(fence) => self.fence(fence),
+            Task::FenceDue { node, instance, session, since } => self.fence_due(node, instance, session, since)?,
+            Task::TokenTake { node, instance, ask, asked } => self.take_token(node, instance, ask, asked),
+            Task::TokenRelease { node, instance } => self.release_token(node, instance),
+            Task::StartSupervisor { node, .. } if self.now < self.nodes[node].starved => {
+                self.at(self.nodes[node].starved, task); // a frozen machine starts nothing
             }
-            What::Begin { node, boot } if self.nodes[node].boot == boot => self.begin(node)?,
-            What::WatchdogKills { node, boot } if self.nodes[node].boot == boot => self.supervisor_is_gone(node),
-            What::Begin { .. } | What::WatchdogKills { .. } => {} // outdated
-            What::Inspect => {
+            Task::StartSupervisor { node, instance } if self.nodes[node].instance == instance => {
+                self.start_supervisor(node)?
+            }
+            Task::WatchdogKills { node, instance } if self.nodes[node].instance == instance => {
+                self.supervisor_is_gone(node)
+            }
+            Task::Reboot { node, boots } if self.nodes[node].machine.boots == boots => self.shut_down(node),
+            Task::PowerOff { node, instance }
+                if self.nodes[node].instance == instance && self.nodes[node].alive.is_none() =>
+            {
+                self.power_off(node)
+            }
+            Task::Reboot { .. } | Task::PowerOff { .. } | Task::StartSupervisor { .. } | Task::WatchdogKills { .. } => {
+            } // outdated
+            Task::Inspect => {
                 self.inspect()?;
-                self.after(SEC, What::Inspect);
+                self.after(SEC, Task::Inspect);
             }
-            What::PowerOn { node } => self.begin(node)?,
-            What::Fault(fault) => self.strike(fault)?,
-            What::Heal => self.heal(),
-            What::Look => self.look()?,
+            Task::PowerOn { node } => self.start_supervisor(node)?,
+            Task::Reconnect { node } => {
+                self.ensemble.sides[node] = 0;
+                self.update_ensemble();
+            }
+            Task::MachineFenceDue { node, session, since } => {
+                hold!(a_vanished_machine_is_fenced_in_five_seconds(self, node, session, since))
+            }
+            Task::Request(request) => self.receive_request(request)?,
+            Task::RemovePresence { node, instance } => self.remove_presence(node, instance),
+            Task::Fault(fault) => self.inject(fault)?,
+            Task::Heal => self.heal(),
+            Task::CheckStage => self.check_stage()?,
         }
         Ok(())
     }
@@ -331,6 +394,28 @@ impl<D: Driver> World<D> {
         self.schedule.quorum == Role::Controller
     }
 
+    pub fn jvm(&self, node: usize, role: Role) -> Option<&Jvm> {
+        self.nodes[node].jvms[slot(role)].as_ref()
+    }
+
+    pub fn broker(&self, node: usize) -> Option<&Jvm> {
+        self.jvm(node, Role::Kafka)
+    }
+
+    pub fn is_maintenance(&self) -> bool {
+        self.schedule.kind == Kind::Maintenance
+    }
+
+    /// The nodes for which `test` is true.
+    pub fn mask(&self, test: impl Fn(usize) -> bool) -> Mask {
+        (0..self.nodes.len()).filter(|node| test(*node)).fold(0, |mask, node| mask | bit(node))
+    }
+
+    /// All nodes except this one.
+    pub fn others(&self, node: usize) -> impl Iterator<Item = usize> + Clone + use<> {
+        (0..self.nodes.len()).filter(move |other| *other != node)
+    }
+
     /// The services of a node.
     pub fn roles(&self) -> [Role; 2] {
         [self.schedule.quorum, Role::Kafka]
@@ -338,60 +423,73 @@ impl<D: Driver> World<D> {
 
     /// The time on the node's own clock.
     pub fn local(&self, node: usize) -> Moment {
-        Moment::from_origin(long(self.now + self.nodes[node].plan.offset))
+        Moment::from_origin(to_duration(self.now + self.nodes[node].plan.offset))
     }
 
     fn wake(&mut self, at: Time, node: usize) -> Result<(), Broken> {
         self.now = self.now.max(at);
+        let next = |world: &World| world.nodes[node].alive.as_ref().and_then(|alive| alive.wake);
+        for _ in 0..=if self.is_maintenance() { IMMEDIATE_TIMEOUTS } else { 0 } {
+            self.handle_timeout(node)?;
+            if next(self).is_none_or(|at| at > self.now) {
+                break;
+            }
+        }
+        let finished = self.nodes[node].alive.as_ref().is_none_or(|alive| alive.observer.finished.is_some());
+        hold!(timers_belong_to_states(next(self), self.now, finished));
+        if self.is_maintenance() {
+            self.nodes[node].timer_delay = self.rng.below(3 * MS);
+        }
+        Ok(())
+    }
+
+    fn handle_timeout(&mut self, node: usize) -> Result<(), Broken> {
         let local = self.local(node);
         let Some(alive) = &mut self.nodes[node].alive else { return Ok(()) };
         alive.supervisor.handle_timeout(local);
         self.counts.events += 1;
         alive.handled += 1;
-        if self.now - alive.book.window >= SEC {
-            alive.book.window = self.now;
-            alive.book.timeouts = 0;
+        if self.now - alive.observer.window >= SEC {
+            alive.observer.window = self.now;
+            alive.observer.timeouts = 0;
         }
-        alive.book.timeouts += 1;
-        hold!(the_loop_is_never_busy(&alive.book));
-        self.drain(node, false)?;
-        let finished = self.nodes[node].alive.as_ref().is_none_or(|alive| alive.book.finished.is_some());
-        let wants = self.nodes[node].alive.as_ref().and_then(|alive| alive.wake);
-        hold!(timers_belong_to_states(wants, self.now, finished));
-        Ok(())
+        alive.observer.timeouts += 1;
+        hold!(the_loop_is_never_busy(&alive.observer));
+        self.drain(node, false)
     }
 
     /// Delivers a message, unless the supervisor that it was meant for has been replaced.
-    fn tell(&mut self, node: usize, boot: u32, message: Message) -> Result<(), Broken> {
-        if self.nodes[node].boot != boot {
+    fn deliver(&mut self, node: usize, instance: u32, event: Box<Event>) -> Result<(), Broken> {
+        if self.nodes[node].instance != instance {
             return Ok(());
         }
-        if self.now < self.nodes[node].asleep {
-            self.at(self.nodes[node].asleep, What::Tell { node, boot, message });
+        if self.now < self.nodes[node].frozen_until {
+            self.at(self.nodes[node].frozen_until, Task::Deliver { node, instance, event });
             return Ok(());
         }
-        self.say(node, || format!("<- {message:?}"));
-        match message {
-            Message::Exited { role: Role::Kafka, run, .. } => self.expect_fence(node, run),
-            Message::Died { role: Role::Kafka, run } if !self.closes_its_session(node) => self.expect_fence(node, run),
+        self.log(node, || format!("<- {event:?}"));
+        match *event {
+            Event::Exited { role: Role::Kafka, run, .. } => self.expect_fence(node, run),
+            Event::Died { role: Role::Kafka, run } if !self.closes_its_session(node) => self.expect_fence(node, run),
             _ => {}
         }
         // First handle due timeouts. Then every action after an outdated message was caused by the message itself.
-        if self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.is_old(&message)) {
+        if self.nodes[node].alive.as_ref().is_some_and(|alive| alive.observer.is_old(&event)) {
             self.wake(self.now, node)?;
+        }
+        if self.is_maintenance() && self.nodes[node].alive.is_some() {
+            self.check_cluster_event(node, &event)?;
         }
         let (local, now) = (self.local(node), self.now);
         let Some(alive) = &mut self.nodes[node].alive else { return Ok(()) };
-        let old = alive.book.is_old(&message);
+        let old = alive.observer.is_old(&event);
         let before = old.then(|| alive.supervisor.view(local));
-        alive.book.hears(now, &message);
-        alive.supervisor.handle_event(local, message.event(&alive.policy.peers));
+        alive.observer.note_event(now, &event);
         self.counts.events += 1;
         alive.handled += 1;
-        let kafka_failed = matches!(
-            message,
-            Message::Exited { role: Role::Kafka, .. } | Message::SpawnFailed { role: Role::Kafka, .. }
-        );
+        let kafka_failed =
+            matches!(*event, Event::Exited { role: Role::Kafka, .. } | Event::SpawnFailed { role: Role::Kafka, .. });
+        alive.supervisor.handle_event(local, *event);
         if let Some(before) = before {
             let after = alive.supervisor.view(local);
             while let Some(action) = alive.supervisor.poll_action() {
@@ -416,7 +514,7 @@ impl<D: Driver> World<D> {
             for action in &batch {
                 if let Action::Announce(notice) = action {
                     announced = true;
-                    if let Some(pause) = alive.book.reads(now, notice) {
+                    if let Some(pause) = alive.observer.note_notice(now, notice) {
                         hold!(backoff_follows_its_table(notice.role().unwrap_or(Role::Kafka), pause));
                     }
                 }
@@ -424,88 +522,99 @@ impl<D: Driver> World<D> {
         }
         let cut = self.cut(node, &batch);
         for action in batch.drain(..).take(cut.unwrap_or(usize::MAX)) {
-            self.say(node, || format!("-> {}", shown(&action)));
+            self.log(node, || format!("-> {}", shown(&action)));
+            if self.is_maintenance() && self.nodes[node].alive.is_some() {
+                self.check_cluster_action(node, &action)?;
+            }
             self.check(node, &action, kafka_failed)?;
             self.perform(node, action);
         }
         self.batch = batch;
         if cut.is_some() {
+            self.history.allow_repeated_step(node);
             self.supervisor_is_gone(node);
             return Ok(());
         }
         let Some(alive) = &mut self.nodes[node].alive else { return Ok(()) };
-        hold!(stopping_is_said_once_at_the_first_request(&alive.book));
+        hold!(stopping_is_sent_once_at_the_first_request(&alive.observer));
         alive.wake = alive.supervisor.poll_timeout().map(|at| world_time(at, offset));
         if announced || alive.handled % VIEW_EVERY == 0 {
             self.check_view(node)?;
         }
-        if self.nodes[node].alive.as_ref().is_some_and(|alive| alive.book.finished.is_some()) {
+        if self.nodes[node].alive.as_ref().is_some_and(|alive| alive.observer.finished.is_some()) {
             self.finished(node)?;
         }
-        Ok(())
+        self.check_reasons(node)
     }
 
     fn check(&self, node: usize, action: &Action, kafka_failed: bool) -> Result<(), Broken> {
         let Some(alive) = &self.nodes[node].alive else { return Ok(()) };
-        let (book, now) = (&alive.book, self.now);
-        hold!(nothing_is_done_after_the_finish(book));
+        let (observer, now) = (&alive.observer, self.now);
+        hold!(nothing_is_done_after_the_finish(observer));
         match *action {
             Action::Spawn { role, run } => {
-                let lives = self.nodes[node].jvms[lane(role)].as_ref().map(|jvm| jvm.run);
-                hold!(never_two_live_runs_of_a_service(book, role, run, lives));
-                hold!(runs_count_up(book, role, run));
-                hold!(nothing_starts_in_a_stop_but_the_zookeeper_that_kafka_needs(book, role));
-                hold!(nothing_starts_before_its_preflight_is_clear(book, role, now));
-                hold!(no_start_before_its_pause_is_over(book, role, now));
+                let lives = self.jvm(node, role).map(|jvm| jvm.run);
+                hold!(never_two_live_runs_of_a_service(observer, role, run, lives));
+                hold!(runs_count_up(observer, role, run));
+                hold!(nothing_starts_in_a_stop_but_the_zookeeper_that_kafka_needs(observer, role));
+                hold!(nothing_starts_before_its_preflight_is_clear(observer, role, now));
+                hold!(no_start_before_its_backoff_is_over(observer, role, now));
                 if role == Role::Kafka {
-                    let woke = self.nodes[node].asleep.min(now);
-                    hold!(kafka_never_starts_before_quorum_ready(book, woke, now));
-                    hold!(kafka_never_starts_against_a_registration_seen_held(book, now));
-                    hold!(kafka_never_starts_before_its_registration_was_read(book, now));
+                    let woke = self.nodes[node].frozen_until.min(now);
+                    hold!(kafka_never_starts_before_quorum_ready(observer, woke, now));
+                    hold!(kafka_never_starts_against_a_registration_seen_held(observer, now));
+                    hold!(kafka_never_starts_before_its_registration_was_read(observer, now));
                 }
             }
             Action::Terminate { role, run } => {
-                self.check_signal(node, book, role, run, kafka_failed)?;
-                hold!(term_is_sent_once(book, role, run));
-                hold!(term_never_during_start_or_recovery_unless_second_request_or_no_progress(book, role, now));
+                self.check_signal(node, observer, role, run, kafka_failed)?;
+                hold!(term_is_sent_once(observer, role, run));
+                hold!(term_never_during_start_or_recovery_unless_second_request_or_no_progress(observer, role, now));
             }
             Action::Kill { role, run } => {
-                self.check_signal(node, book, role, run, kafka_failed)?;
-                hold!(kill_never_before_grace(book, role, now));
-                hold!(kill_never_while_stop_progresses_before_the_limit(book, role, now));
+                self.check_signal(node, observer, role, run, kafka_failed)?;
+                hold!(kill_never_before_grace(observer, role, now));
+                hold!(kill_never_while_stop_progresses_before_the_limit(observer, role, now));
             }
             Action::Probe(ref probe) => match *probe {
-                Probe::QuorumMember { run, .. } => hold!(probes_ask_the_present_run(book, Role::ZooKeeper, run)),
+                Probe::QuorumMember { run, .. } => hold!(probes_ask_the_present_run(observer, Role::ZooKeeper, run)),
                 Probe::Broker { run } | Probe::InSync { run } => {
-                    hold!(probes_ask_the_present_run(book, Role::Kafka, run));
+                    hold!(probes_ask_the_present_run(observer, Role::Kafka, run));
                 }
-                Probe::Progress { role, run } => hold!(probes_ask_the_present_run(book, role, run)),
+                Probe::Progress { role, run } => hold!(probes_ask_the_present_run(observer, role, run)),
                 Probe::Preflight { .. } | Probe::Ensemble | Probe::Registration { .. } => {}
                 Probe::Fence { session, .. } => {
+                    if let Some(owner) = self.other_owner(node, session.0).filter(|_| self.is_maintenance()) {
+                        if self.session_is_up(node) {
+                            hold!(a_reachable_machine_keeps_its_session(self, owner, session.0));
+                        }
+                        return Ok(());
+                    }
                     hold!(fence_never_touches_another_session(node, session.0, self.ensemble.owner(session.0)));
                     let token = self.token.is_some_and(|token| token.node == node);
                     let (lives, answers) = (self.session_lives(session.0), self.session_answers(session.0));
-                    hold!(no_session_is_ended_while_its_broker_answers(session.0, answers));
-                    let in_vain = self.schedule.weather.is_clear() && self.ensemble.is_authorizers(session.0);
-                    hold!(a_living_broker_loses_the_session_of_its_registration(session.0, lives && in_vain));
-                    hold!(a_living_broker_loses_its_session_by_the_holder_of_the_token_alone(session.0, lives, token));
+                    hold!(a_responding_broker_is_never_fenced(session.0, answers));
+                    let wrong_session =
+                        self.schedule.reply_faults.is_reliable() && self.ensemble.is_authorizers(session.0);
+                    hold!(fencing_a_running_broker_closes_its_registration(session.0, lives && wrong_session));
+                    hold!(fencing_a_running_broker_needs_the_token(session.0, lives, token));
                 }
                 Probe::Token { .. } | Probe::SharedState { .. } | Probe::Machines => {}
                 Probe::Gate { .. } | Probe::Lock { .. } | Probe::Unlock { .. } => {}
                 Probe::RecordStep { .. } | Probe::System { .. } | Probe::Successor { .. } | Probe::Elect { .. } => {}
             },
             Action::RecordFact { run, fact: RunFact::Session(session), .. } => {
-                hold!(a_run_is_marked_with_its_own_sessions_only(run, session.0, self.ensemble.owner(session.0)));
+                hold!(a_run_is_recorded_with_its_own_sessions_only(run, session.0, self.ensemble.owner(session.0)));
             }
             Action::ForgetRun { role, run } => {
-                let lives = self.nodes[node].jvms[lane(role)].as_ref().is_some_and(|jvm| jvm.run == run);
-                hold!(a_living_run_is_never_struck_from_the_record(role, run, lives));
+                let lives = self.jvm(node, role).is_some_and(|jvm| jvm.run == run);
+                hold!(a_running_process_stays_in_the_run_record(role, run, lives));
             }
-            Action::AnswerAsZooKeeper { run } => hold!(signals_go_to_the_present_run(book, Role::Kafka, run)),
-            Action::Dump { role, run } => hold!(signals_go_to_the_present_run(book, role, run)),
+            Action::AnswerAsZooKeeper { run } => hold!(signals_go_to_the_present_run(observer, Role::Kafka, run)),
+            Action::Dump { role, run } => hold!(signals_go_to_the_present_run(observer, role, run)),
             Action::Finish { clean } => {
-                hold!(finish_only_when_all_down(book));
-                hold!(finish_clean_only_if_no_kill_and_clean_codes(book, clean));
+                hold!(finish_only_when_all_down(observer));
+                hold!(finish_clean_only_if_no_kill_and_clean_codes(observer, clean));
             }
             Action::Announce(Notice::NewSession { session, .. }) => {
                 let authorizers = self.ensemble.is_authorizers(session.0);
@@ -513,109 +622,125 @@ impl<D: Driver> World<D> {
             }
             Action::Announce(_) | Action::Ready | Action::Stopping | Action::ReleaseToken => {}
             Action::RecordFact { fact: RunFact::Served | RunFact::ShutdownAnnounced, .. } | Action::SyncSnapshots => {}
-            Action::RestartInPlace
-            | Action::Reboot
-            | Action::AnswerReboot(_)
-            | Action::WithdrawClusterStop
-            | Action::OrderClusterStop => {
-                unreachable!("nobody holds the lock here, and nothing is rolled: {action:?}")
+            Action::RestartInPlace if observer.stopping && self.is_maintenance() => {
+                hold!(finish_only_when_all_down(observer))
             }
+            Action::RestartInPlace | Action::Reboot | Action::AnswerReboot(_) | Action::WithdrawClusterStop => {
+                assert!(self.is_maintenance(), "{action:?} without an operator");
+            }
+            Action::OrderClusterStop => unreachable!("machines reboot, but operators never power them off"),
         }
         Ok(())
     }
 
-    fn check_signal(&self, node: usize, book: &Book, role: Role, run: RunId, kafka_failed: bool) -> Result<(), Broken> {
-        hold!(supervisor_death_never_stops_a_jvm(book, role, run));
-        hold!(kafka_failure_never_stops_zookeeper(book, role, kafka_failed));
-        hold!(zookeeper_is_never_signalled_unless_the_node_stops_or_for_health(book, role));
-        hold!(zookeeper_never_stops_before_kafka(book, role, self.now));
-        hold!(kafka_is_never_signalled_unless_the_node_stops_or_for_health(book, role));
-        hold!(signals_go_to_the_present_run(book, role, run));
-        let first = book.life_of(role, run).filter(|life| life.terminated.is_none() && life.killed.is_none());
-        if let Some(kind) = first.and_then(|life| life.health) {
-            self.check_health_end(node, role, run, kind)?;
+    fn check_signal(
+        &self,
+        node: usize,
+        observer: &Observer,
+        role: Role,
+        run: RunId,
+        kafka_failed: bool,
+    ) -> Result<(), Broken> {
+        hold!(supervisor_death_never_stops_a_jvm(observer, role, run));
+        hold!(kafka_failure_never_stops_zookeeper(observer, role, kafka_failed));
+        hold!(zookeeper_is_never_signalled_unless_the_node_stops_or_for_health(observer, role));
+        hold!(zookeeper_never_stops_before_kafka(observer, role, self.now));
+        hold!(kafka_is_never_signalled_unless_the_node_stops_or_for_health(observer, role));
+        hold!(signals_go_to_the_present_run(observer, role, run));
+        let first =
+            observer.run_with_id(role, run).filter(|current| current.terminated.is_none() && current.killed.is_none());
+        if let Some(kind) = first.and_then(|current| current.health) {
+            self.check_health_restart(node, role, run, kind)?;
         }
         Ok(())
     }
 
     fn perform(&mut self, node: usize, action: Action) {
-        let now = self.now;
+        let (now, boots) = (self.now, self.nodes[node].machine.boots);
         let Some(alive) = &mut self.nodes[node].alive else { return };
         match action {
             Action::Spawn { role, run } => {
-                alive.book.orders(now, role, run);
+                alive.observer.note_spawn(now, role, run);
                 self.counts.spawns += 1;
-                self.nodes[node].record.intends(role, run);
+                self.nodes[node].record.add(role, run);
                 self.spawn(node, role, run);
             }
             Action::Terminate { role, run } => {
-                let health = alive.book.terminates(now, role);
+                let health = alive.observer.note_sigterm(now, role);
                 if health {
-                    self.note_health_end(node, role);
+                    self.note_health_restart(node, role);
                 }
                 if self.is_kraft() && role == Role::Kafka {
-                    return self.retire(node, run, health);
+                    return self.announce_shutdown(node, run, health);
                 }
                 self.sigterm(node, role, run);
             }
             Action::Kill { role, run } => {
-                let health = alive.book.kills(now, role);
+                let health = alive.observer.note_sigkill(now, role);
                 if health {
-                    self.note_health_end(node, role);
+                    self.note_health_restart(node, role);
                 }
                 self.sigkill(node, role, run);
             }
             Action::Probe(probe) => {
-                let before = alive.book.asks(now, &probe);
+                let before = alive.observer.note_probe(now, &probe);
                 if let Err(seen) = invariants::probes_never_overlap(before, now) {
-                    alive.book.overlapped.get_or_insert(format!("{probe:?}: {seen}"));
+                    alive.observer.overlapped.get_or_insert(format!("{probe:?}: {seen}"));
                 }
                 self.probe(node, probe);
             }
-            Action::Announce(notice) => alive.book.passes(&notice),
-            Action::Ready => alive.book.ready_said += 1,
-            Action::Stopping => alive.book.stopping_said += 1,
-            Action::Finish { clean } => alive.book.finished = Some(clean),
-            Action::RecordFact { run, fact: mark, .. } => {
-                if let RunFact::Served = mark {
-                    alive.book.serves(now, run);
+            Action::Announce(notice) => alive.observer.note_notice_in_order(now, &notice),
+            Action::Ready => alive.observer.ready_sent += 1,
+            Action::Stopping => alive.observer.stopping_sent += 1,
+            Action::Finish { clean } => alive.observer.finished = Some(clean),
+            Action::RecordFact { run, fact, .. } => {
+                if let RunFact::Served = fact {
+                    alive.observer.note_ready(now, run);
                 }
-                self.nodes[node].record.marks(run, mark);
+                self.nodes[node].record.add_fact(run, fact);
             }
-            Action::ForgetRun { run, .. } => self.nodes[node].record.settles(run),
+            Action::ForgetRun { run, .. } => self.nodes[node].record.forget(run),
             Action::AnswerAsZooKeeper { run } => {
-                alive.book.gives_up_quorum();
+                alive.observer.gives_up_quorum();
                 self.expire(node, run);
             }
             Action::ReleaseToken => self.ask_release(node),
             Action::Dump { .. } | Action::SyncSnapshots => {}
-            Action::RestartInPlace | Action::Reboot | Action::AnswerReboot(_) => {}
-            Action::WithdrawClusterStop | Action::OrderClusterStop => {}
+            Action::RestartInPlace => self.end_supervisor(node, End::Reload),
+            // A reboot may fail to start, and the command that requested one may have been interrupted.
+            Action::Reboot if self.rng.chance(97) => self.within(300 * MS..5 * SEC, Task::Reboot { node, boots }),
+            Action::AnswerReboot(GateOutcome::Allowed(_)) if self.rng.chance(90) => {
+                self.within(MS..SEC, Task::Reboot { node, boots })
+            }
+            Action::WithdrawClusterStop if self.session_is_up(node) => {
+                (self.store.cluster_stop, self.history.order_readable) = (None, None)
+            }
+            Action::Reboot | Action::AnswerReboot(_) | Action::WithdrawClusterStop | Action::OrderClusterStop => {}
         }
     }
 
     /// Checks the whole view of the supervisor.
     pub fn check_view(&self, node: usize) -> Result<(), Broken> {
         let Some((view, alive)) = self.view(node) else { return Ok(()) };
-        let book = &alive.book;
-        if let Some(seen) = &book.overlapped {
+        let observer = &alive.observer;
+        if let Some(seen) = &observer.overlapped {
             return Err(Broken { invariant: "probes_never_overlap", seen: seen.clone() });
         }
-        hold!(questions_are_spaced(book));
-        hold!(ready_only_when_level_reached(&view, book, self.truth(node), self.now, self.staleness()));
-        hold!(every_wait_has_a_reason(&view, book));
-        hold!(the_states_words_agree(&view, book));
+        hold!(probes_are_spaced(observer));
+        hold!(ready_only_when_level_reached(&view, observer, self.truth(node), self.now, self.staleness()));
+        hold!(every_wait_has_a_reason(&view, observer));
+        hold!(the_view_matches_the_observed_state(&view, observer));
         for service in &view.services {
-            let jvm = self.nodes[node].jvms[lane(service.role)].as_ref().filter(|jvm| service.run == Some(jvm.run));
-            hold!(adopted_runs_keep_their_pid(service, book, jvm.map(|jvm| jvm.pid)));
+            let jvm = self.jvm(node, service.role).filter(|jvm| service.run == Some(jvm.run));
+            hold!(adopted_runs_keep_their_pid(service, observer, jvm.map(|jvm| jvm.pid)));
         }
-        hold!(ready_is_said_once(book, &view));
-        let kernel = if self.stage == Stage::Weather { 3 * MIN } else { 2 * MIN };
-        hold!(a_stop_ends_in_bounded_time(book, self.now, kernel));
+        hold!(ready_is_sent_once(observer, &view));
+        let kernel = if self.stage == Stage::Faults { 3 * MIN } else { 2 * MIN };
+        hold!(a_stop_ends_in_bounded_time(observer, self.now, kernel));
         Ok(())
     }
 
-    pub fn view(&self, node: usize) -> Option<(NodeView, &Alive<D>)> {
+    pub fn view(&self, node: usize) -> Option<(NodeView, &Alive)> {
         let alive = self.nodes[node].alive.as_ref()?;
         Some((alive.supervisor.view(self.local(node)), alive))
     }
@@ -623,18 +748,20 @@ impl<D: Driver> World<D> {
     /// The maximum age of the information behind `ready`. A silent service counts as ready until `hang_after`, a lost reply is noticed after twice
     /// the limit, and the registration is read less often than the listener is probed.
     fn staleness(&self) -> Time {
-        let late = if self.schedule.weather.late + self.schedule.weather.twice > 0 { 60 * SEC } else { 0 };
+        let late = if self.schedule.reply_faults.late + self.schedule.reply_faults.twice > 0 { 60 * SEC } else { 0 };
         45 * SEC + late + self.schedule.probe_interval
     }
 
     fn truth(&self, node: usize) -> Truth {
-        let strange = self.ensemble.registrations[node].is_some_and(|there| there.elsewhere);
-        let serves = |role: Role| match self.nodes[node].lost[lane(role)] {
+        let duplicated = self.ensemble.registrations[node].is_some_and(|there| there.elsewhere);
+        let serves = |role: Role| match self.nodes[node].lost[slot(role)] {
             // A supervisor cannot distinguish the registration of another broker with this id from its own, and its own broker responds.
-            _ if role == Role::Kafka && (strange || self.stops_unseen(node) || self.is_unaware(node)) => Serves::Yes,
-            _ if self.served[lane(role)] & bit(node) != 0 => Serves::Yes,
+            _ if role == Role::Kafka && (duplicated || self.stops_unseen(node) || self.is_unaware(node)) => Serves::Yes,
+            _ if self.served[slot(role)] & bit(node) != 0 => Serves::Yes,
             // The supervisor could not notice what happened while it was frozen.
-            Some(at) => Serves::Until(at.max(self.nodes[node].asleep).max(self.nodes[node].stranger).min(self.now)),
+            Some(at) => {
+                Serves::Until(at.max(self.nodes[node].frozen_until).max(self.nodes[node].duplicate).min(self.now))
+            }
             None => Serves::Never,
         };
         Truth { member: serves(self.schedule.quorum), kafka: serves(Role::Kafka) }
@@ -642,8 +769,8 @@ impl<D: Driver> World<D> {
 
     /// The broker is stopping because a previous supervisor told it to. It responds until it exits.
     fn stops_unseen(&self, node: usize) -> bool {
-        let jvm = self.nodes[node].jvms[lane(Role::Kafka)].as_ref();
-        jvm.is_some_and(|jvm| jvm.phase == Phase::Stops && jvm.parent != self.nodes[node].boot)
+        let jvm = self.broker(node);
+        jvm.is_some_and(|jvm| jvm.phase == Phase::Stops && jvm.parent != self.nodes[node].instance)
     }
 
     /// Records when a service really stopped being ready.
@@ -673,19 +800,25 @@ impl<D: Driver> World<D> {
     }
 
     /// Sends a message that is never lost.
-    pub fn send(&mut self, node: usize, delay: Time, message: Message) {
-        let boot = self.nodes[node].boot;
-        self.after(delay, What::Tell { node, boot, message });
+    pub fn send(&mut self, node: usize, delay: Time, event: Event) {
+        let instance = self.nodes[node].instance;
+        self.after(delay, Task::Deliver { node, instance, event: Box::new(event) });
     }
 
     /// Writes a line of the trace, if tracing is on.
-    pub fn say(&mut self, node: usize, line: impl FnOnce() -> String) {
+    pub fn log(&mut self, node: usize, line: impl FnOnce() -> String) {
         if self.tracing == Trace::Off {
             return;
         }
         let line = format!("{:>10.3} s node{} {}", self.now as f64 / SEC as f64, node + 1, line());
         if self.tracing == Trace::Printed {
             println!("{line}");
+        }
+        // Maintenance takes minutes, so its report leaves out the periodic probes.
+        let periodic =
+            ["QuorumMember", "Ensemble", "Broker", "InSync", "Progress", "Registration", "SharedState", "Machines"];
+        if self.is_maintenance() && line.split([' ', '(', ')']).any(|word| periodic.contains(&word)) {
+            return;
         }
         if self.trace.len() == TRACE_KEPT {
             self.trace.pop_front();
@@ -709,22 +842,23 @@ impl<D: Driver> World<D> {
     }
 }
 
-impl<D> Node<D> {
-    fn new(plan: NodePlan) -> Node<D> {
+impl Node {
+    fn new(plan: NodePlan) -> Node {
         Node {
             plan,
+            machine: Machine::default(),
             alive: None,
             powered: false,
-            boot: 1,
+            instance: 1,
             record: Record::default(),
             unread: Vec::new(),
-            asleep: 0,
+            frozen_until: 0,
             starved: 0,
             half_way: false,
-            stranger: 0,
-            turn: 0,
+            duplicate: 0,
+            last_request: 0,
             calm: None,
-            attended: None,
+            supervised: None,
             stopping: None,
             quorum_lost: None,
             pids: 0,
@@ -735,16 +869,31 @@ impl<D> Node<D> {
             preflight_held: 0,
             no_session: 0,
             minute: 0,
-            robbed: 0,
-            oversleep: 0,
+            reply_missed: 0,
+            delayed_until: 0,
+            timer_delay: 0,
             lost: [None; 2],
         }
     }
 
+    /// A supervisor is running, and a stop was requested or is in progress.
+    pub fn is_stopping(&self) -> bool {
+        self.alive.as_ref().is_some_and(|alive| alive.supervisor.real.is_stopping())
+    }
+
+    pub fn is_staying(&self) -> bool {
+        self.alive.is_some() && !self.is_stopping()
+    }
+
+    /// The end of the last fault that kept the supervisor from ZooKeeper.
+    pub fn disconnected_until(&self) -> Time {
+        self.machine.isolated.max(self.no_session)
+    }
+
     /// The time of the supervisor's next timeout, or a later time if its event loop is delayed.
     fn wake(&self) -> Option<Time> {
-        let wanted = self.alive.as_ref()?.wake?;
-        Some(wanted.max(self.oversleep).max(self.asleep))
+        let wanted = self.alive.as_ref()?.wake? + self.timer_delay;
+        Some(wanted.max(self.delayed_until).max(self.frozen_until))
     }
 }
 
