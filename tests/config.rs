@@ -17,5 +17,7 @@ mod pages;
 mod rejects;
 #[path = "config/released.rs"]
 mod released;
+#[path = "config/secret_files.rs"]
+mod secret_files;
 #[path = "config/secrets.rs"]
 mod secrets;

@@ -129,6 +129,8 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
         let others = spawn(move || other_brokers(&config));
         let config = plan.config.clone();
         let certificates = spawn(move || certificate_findings(&config));
+        let (config, user) = (plan.config.clone(), plan.facts.user.clone());
+        let secrets = spawn(move || super::check_secrets::findings(&config, &user));
         let (seen, features, denied) = look(&plan.config, access, running.is_some());
         findings.extend(judge_survey(plan, &seen).into_iter().filter(|finding| !is_ours(finding, running)));
         if let Some(denied) = denied {
@@ -138,6 +140,7 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
         }
         findings.extend(judge_features(plan, &features));
         findings.extend(certificates.wait(Instant::now() + BROKERS).unwrap_or_default());
+        findings.extend(secrets.wait(Instant::now() + BROKERS).unwrap_or_default());
         findings.extend(judge_release(plan, &others.wait(Instant::now() + BROKERS).unwrap_or_default()));
         if usable {
             warnings.clone_from(&plan.warnings);

@@ -9,6 +9,7 @@
 
 mod can_reboot;
 pub mod check;
+mod check_secrets;
 mod cluster_status;
 mod common;
 mod history;

@@ -103,6 +103,7 @@ pub(super) fn restart_needed(config: &Config) -> Option<String> {
 
 /// Returns the differences, and the services that run.
 fn compare(config: Config) -> Result<(Vec<Difference>, Vec<Role>), String> {
+    config.require_secrets()?;
     let plan = supervisor_plan(config)?;
     let (mut found, mut up) = (Vec::new(), Vec::new());
     for spec in &plan.services {

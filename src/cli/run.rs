@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::cluster::providers;
 use crate::jvm::{NODE_TAG, RunFile, alive};
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, waits_for_fix};
@@ -39,7 +40,9 @@ fn fail_to_start(error: &StartError) -> Exit {
 
 /// Returns the lock of this node and a plan that can work.
 fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
-    let config = load(source)?;
+    let mut config = load(source)?;
+    config.require_secrets().map_err(|error| fail(Exit::BadConfig, &error))?;
+    config.secrets.provided = providers::provided(&config).values;
     let lock = NodeLock::create(&config).map_err(|error| fail_to_start(&error))?;
     forget_copies(&config);
     let facts = host::facts(&config, &host::HostRoot::machine());
@@ -101,6 +104,7 @@ fn successor_check(source: &SourceArgs) -> SuccessorCheck {
     Arc::new(move || {
         runtime::successor_runs()?;
         let config = last_broker::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string())?;
+        config.require_secrets()?;
         if preflight::changed_voters(&config, config.quorum()).is_some() {
             return Err(TOO_MANY_VOTERS.to_owned());
         }

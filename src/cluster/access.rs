@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-use crate::config::MECHANISMS;
+use crate::config::{MECHANISMS, why_unread};
 
 use super::jaas;
 
@@ -126,12 +126,10 @@ impl Settings<'_> {
         let find =
             |key: &str| self.properties.iter().rev().find(|(name, _)| name == key).map(|(_, value)| value.trim());
         let own = self.listener.and_then(|name| find(&format!("listener.name.{}.{key}", name.to_ascii_lowercase())));
-        match own.or_else(|| find(key)) {
-            Some(value) if value.contains("${") => Err(AccessError::Settings(format!(
-                "kafka-node cannot read {key}, because it refers to a config provider of Kafka; set [kafka] client.properties_file to a file with \
-                 the value itself"
-            ))),
-            value => Ok(value),
+        let value = own.or_else(|| find(key));
+        match value.and_then(why_unread) {
+            Some(why) => Err(AccessError::Settings(format!("kafka-node cannot read {key}: {why}"))),
+            None => Ok(value),
         }
     }
 
@@ -248,8 +246,8 @@ mod tests {
         let without = "sasl.mechanism.inter.broker.protocol=PLAIN\nplain.sasl.jaas.config=x required password=\"QZ\";";
         let text = refused(access(Some("A"), "SASL_PLAINTEXT", without));
         assert_eq!(text, "plain.sasl.jaas.config has no username and password for PLAIN");
-        let provided = "ssl.truststore.location=/a\nssl.truststore.password=${file:/etc/secrets:key}";
-        assert!(refused(access(Some("A"), "SSL", provided)).contains("config provider"));
+        let unread = format!("ssl.truststore.location=/a\nssl.truststore.password={}", crate::config::unread("why"));
+        assert_eq!(refused(access(Some("A"), "SSL", &unread)), "kafka-node cannot read ssl.truststore.password: why");
     }
 
     #[test]

@@ -20,6 +20,7 @@ use crate::model::BrokerId;
 use super::access::{AccessError, Settings, StoreContent};
 use super::connector::{Connector, Target, read_file, store};
 use super::dial;
+use super::providers::resolved;
 use super::stores::Identity;
 use super::tls;
 use super::wire::{Fields, exchange, request, text};
@@ -99,7 +100,8 @@ pub async fn examine(config: &Config) -> Vec<ListenerCertificate> {
 impl Examined {
     /// `None` if the listener has no key store in a file. Blocks.
     fn read(&self) -> Option<(ListenerCertificate, Option<Identity>)> {
-        let settings = Settings { properties: &self.properties, listener: Some(&self.listener.name), jaas_file: None };
+        let properties = resolved(&self.properties, &mut read_file);
+        let settings = Settings { properties: &properties, listener: Some(&self.listener.name), jaas_file: None };
         let own = settings.store("keystore").ok()??;
         let StoreContent::File(path) = &own.content else { return None };
         let file = path.display().to_string();

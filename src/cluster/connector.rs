@@ -26,6 +26,7 @@ use crate::plan::properties;
 
 use super::access::{Access, AccessError, LoginSettings, Settings, StoreContent, StoreSettings};
 use super::dial::{self, Link};
+use super::providers::resolved;
 use super::sasl::log_in;
 use super::stores::{self, Certificates};
 use super::tls::{self, Proof};
@@ -232,11 +233,11 @@ impl Secured {
                     Some(_) | None => None,
                 };
                 let jaas_file = jaas_file.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-                let (properties, jaas_file) = (&self.properties, jaas_file.as_deref());
+                let (properties, jaas_file) = (&resolved(&self.properties, read), jaas_file.as_deref());
                 Settings { properties, listener: Some(listener), jaas_file }.access(&self.protocol)
             }
             Err(file) => {
-                let properties = properties::parse(&read(file)?);
+                let properties = resolved(&properties::parse(&read(file)?), read);
                 Settings { properties: &properties, listener: None, jaas_file: None }.access(&self.protocol)
             }
         }
@@ -244,7 +245,7 @@ impl Secured {
 }
 
 /// The JAAS file of the broker's JVM.
-pub(super) fn jaas_file(config: &Config) -> Option<PathBuf> {
+pub fn jaas_file(config: &Config) -> Option<PathBuf> {
     let mut options = config.kafka.jvm_options.iter().rev();
     let file = options.find_map(|option| option.text.strip_prefix(JAAS_FILE))?;
     Some(file.trim_start_matches('=').into())
@@ -253,6 +254,10 @@ pub(super) fn jaas_file(config: &Config) -> Option<PathBuf> {
 /// Reads a file of limited size. Blocks.
 pub(super) fn read_file(file: &Path) -> Result<Vec<u8>, AccessError> {
     let problem = |problem: String| AccessError::Store { file: file.display().to_string(), problem };
+    // Opening a named pipe would block until another process writes to it.
+    if fs::metadata(file).is_ok_and(|seen| !seen.is_file()) {
+        return Err(problem("this is not a regular file".to_owned()));
+    }
     let mut bytes = Vec::new();
     let opened = File::open(file).and_then(|it| it.take(LARGEST_FILE + 1).read_to_end(&mut bytes));
     opened.map_err(|error| problem(error.to_string()))?;

@@ -29,6 +29,7 @@ mod lock;
 pub mod migration;
 pub mod parallel;
 pub mod protocol;
+pub mod providers;
 pub mod quorum;
 mod release_check;
 pub mod rights;

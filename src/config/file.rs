@@ -12,6 +12,7 @@ use toml::de::{DeTable, DeValue, Deserializer};
 
 use super::DEFAULT_FILE;
 use super::secret::{HIDDEN, contains_secret, is_secret, secret_word_end};
+use super::secret_files::reference;
 use super::valid::{ConfigWarning, Tables};
 
 /// The largest file that is read, in bytes. A cluster of 255 nodes needs a tenth of it.
@@ -111,7 +112,7 @@ impl<'a> File<'a> {
         })?;
         let mut file = File { name, text, root: Spanned::new(table.span(), DeValue::Table(table.into_inner())) };
         if let DeValue::Table(tables) = file.root.get_mut() {
-            prepare(tables).map_err(|(span, what)| file.refuse(span, &what))?;
+            prepare(text, tables).map_err(|(span, what)| file.refuse(span, &what))?;
         }
         Ok(file)
     }
@@ -151,7 +152,7 @@ impl<'a> File<'a> {
 type InvalidValue = (Range<usize>, String);
 
 /// Checks and normalizes what serde's derive does not: it would accept a list of values as a table, and a dotted property as a table of tables.
-fn prepare(tables: &mut DeTable<'_>) -> Result<(), InvalidValue> {
+fn prepare(source: &str, tables: &mut DeTable<'_>) -> Result<(), InvalidValue> {
     for (key, value) in tables.iter() {
         match (key.get_ref().as_ref(), value.get_ref()) {
             ("node", DeValue::Array(nodes)) if nodes.iter().all(|node| node.get_ref().is_table()) => {}
@@ -174,11 +175,11 @@ fn prepare(tables: &mut DeTable<'_>) -> Result<(), InvalidValue> {
     }
     for (_, value) in tables.iter_mut() {
         match value.get_mut() {
-            DeValue::Table(keys) => flatten_within(keys)?,
+            DeValue::Table(keys) => flatten_within(source, keys)?,
             DeValue::Array(nodes) => {
                 for node in nodes.iter_mut() {
                     if let DeValue::Table(keys) = node.get_mut() {
-                        flatten_within(keys)?;
+                        flatten_within(source, keys)?;
                     }
                 }
             }
@@ -188,11 +189,11 @@ fn prepare(tables: &mut DeTable<'_>) -> Result<(), InvalidValue> {
     Ok(())
 }
 
-fn flatten_within(keys: &mut DeTable<'_>) -> Result<(), InvalidValue> {
+fn flatten_within(source: &str, keys: &mut DeTable<'_>) -> Result<(), InvalidValue> {
     for name in ["properties", "environment"] {
         if let Some(DeValue::Table(table)) = keys.get_mut(name).map(Spanned::get_mut) {
             let mut flat = DeTable::new();
-            flatten("", table, &mut flat)?;
+            flatten((name == "properties").then_some(source), "", table, &mut flat)?;
             *table = flat;
         }
     }
@@ -231,14 +232,26 @@ fn merge<'a>(under: &mut DeTable<'a>, over: &DeTable<'a>) {
 }
 
 /// Turns properties into texts under their full names. TOML reads `num.partitions = 3` without quotes as a table `num`, but the operator means the
-/// property.
-fn flatten<'a>(path: &str, table: &DeTable<'a>, flat: &mut DeTable<'a>) -> Result<(), InvalidValue> {
+/// property. `source` is the text of the file, if values may refer to files: only the braces distinguish `a = { file = ..}` from the property `a.file`.
+fn flatten<'a>(
+    source: Option<&str>,
+    path: &str,
+    table: &DeTable<'a>,
+    flat: &mut DeTable<'a>,
+) -> Result<(), InvalidValue> {
     for (key, value) in table {
         let name = if path.is_empty() { key.get_ref().to_string() } else { format!("{path}.{}", key.get_ref()) };
         let text = match value.get_ref() {
             DeValue::Table(inner) => {
-                flatten(&name, inner, flat)?;
-                continue;
+                let is_inline =
+                    source.and_then(|text| text.get(value.span())).is_some_and(|text| text.starts_with('{'));
+                let found =
+                    if is_inline { reference(&name, inner).map_err(|what| (value.span(), what))? } else { None };
+                if found.is_none() {
+                    flatten(source, &name, inner, flat)?;
+                    continue;
+                }
+                found
             }
             DeValue::String(text) if !text.contains('\0') => Some(text.to_string()),
             DeValue::Boolean(flag) => Some(flag.to_string()),

@@ -1,6 +1,6 @@
 //! Finds and reads the configuration files. It does not validate them.
 //!
-//! Effects: reads the configuration's files; no other file of `config` uses `std::fs`.
+//! Effects: reads the configuration's files, the secrets that they name, and the environment; no other file of `config` uses `std::fs`.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -12,6 +12,7 @@ use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use super::file::LARGEST_FILE;
+use super::secret_files::{self, Content};
 use super::{Config, ConfigError, read, read_without_zookeeper};
 
 /// Where the configuration is, and which node this machine may be.
@@ -27,19 +28,44 @@ pub struct Source {
 
 /// Reads and validates the main file and its drop-ins. The error is the complete text for the operator.
 pub fn load(source: &Source) -> Result<Config, ConfigError> {
-    read(&files(source)?, source.node.as_deref(), &source.host_names)
+    read(&files(source)?, source.node.as_deref(), &source.host_names).map(with_secrets)
 }
 
 /// As [`load`], as if the main file had this text.
 pub fn load_as(source: &Source, text: &str) -> Result<Config, ConfigError> {
     let mut files = files(source)?;
     files[0].1 = text.as_bytes().to_vec();
-    read(&files, source.node.as_deref(), &source.host_names)
+    read(&files, source.node.as_deref(), &source.host_names).map(with_secrets)
 }
 
 /// As [`load`], for the KRaft cluster with this id that a migration makes of a cluster with ZooKeeper.
 pub fn load_without_zookeeper(source: &Source, cluster: &str) -> Result<Config, ConfigError> {
-    read_without_zookeeper(&files(source)?, source.node.as_deref(), &source.host_names, cluster)
+    read_without_zookeeper(&files(source)?, source.node.as_deref(), &source.host_names, cluster).map(with_secrets)
+}
+
+fn with_secrets(mut config: Config) -> Config {
+    secret_files::fill(&mut config, secret);
+    config
+}
+
+/// Where commands outside the unit find a credential: among those of the running unit, or where `LoadCredential=NAME` takes it from.
+const CREDENTIALS: [&str; 2] = ["/run/credentials/kafka-node.service", "/etc/credstore"];
+
+/// Reads the file with this absolute path, or the credential with this name.
+fn secret(name: &str) -> Content {
+    let path = match std::env::var_os("CREDENTIALS_DIRECTORY") {
+        _ if name.starts_with('/') => PathBuf::from(name),
+        Some(directory) => Path::new(&directory).join(name),
+        None => {
+            let [running, stored] = CREDENTIALS.map(|directory| Path::new(directory).join(name));
+            if !running.exists() && stored.exists() { stored } else { running }
+        }
+    };
+    let content = fs::metadata(&path).and_then(|seen| match seen.is_file() && seen.len() <= LARGEST_FILE as u64 {
+        true => fs::read(&path),
+        false => Err(io::Error::other("this is not a regular file of at most a megabyte")),
+    });
+    (path, content.map_err(|error| error.to_string().to_lowercase()))
 }
 
 /// The names and contents of the main file and its drop-ins.

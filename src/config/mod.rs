@@ -17,6 +17,7 @@ mod ports;
 mod properties;
 mod rules;
 mod secret;
+mod secret_files;
 mod shared;
 mod valid;
 
@@ -28,6 +29,7 @@ pub use migration::{Migrating, rewritten};
 pub use notation::{WindowTimes, window_times};
 pub use rules::UNIT_STOP_TIMEOUT;
 pub use secret::{HIDDEN, is_secret, masked, masked_command};
+pub use secret_files::{FROM_FILE, SecretFile, Secrets, unread, why_unread};
 pub use valid::{
     CONTROLLERS, Config, ConfigWarning, ControllerConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice, JvmOption,
     KafkaClient, KafkaConfig, LogConfig, Node, Paths, Property, RebootConfig, StopConfig, WatchdogConfig,

@@ -186,7 +186,7 @@ fn broker_listeners(
 /// variable of another program.
 fn with_node_values(property: &Property, node: &Node, id: &str) -> String {
     let mut text = property.value.clone();
-    if is_secret(&property.key) && !property.key.ends_with("jaas.config") {
+    if is_secret(&property.key) && !property.key.ends_with("jaas.config") && super::why_unread(&text).is_none() {
         return text;
     }
     for (placeholder, value) in [("{name}", node.name.as_str()), ("{address}", &node.address), ("{id}", id)] {

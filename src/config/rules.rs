@@ -47,6 +47,7 @@ pub(super) fn validate(
         log: tables.log,
         http: tables.http,
         paths: tables.paths,
+        secrets: super::Secrets::default(),
         warnings: Vec::new(),
         fingerprint: String::new(),
     };

@@ -9,6 +9,7 @@ use std::fmt;
 
 use crate::model::Role;
 
+use super::secret_files::{FROM_FILE, why_unread};
 use super::valid::{Config, JvmOption, Property};
 
 /// If a key contains one of these words, its value is a secret. Kafka hides the values of the same keys in its own log.
@@ -41,7 +42,8 @@ pub fn is_secret(key: &str) -> bool {
 impl Property {
     /// The value, or [`HIDDEN`] if it is a secret.
     pub fn shown(&self) -> &str {
-        if is_secret(&self.key) || contains_secret(&self.value) { HIDDEN } else { &self.value }
+        let hides = is_secret(&self.key) || contains_secret(&self.value) || self.place.contains(FROM_FILE);
+        if hides { HIDDEN } else { &self.value }
     }
 }
 
@@ -138,8 +140,13 @@ impl Config {
         let mut found = FoundSecrets::default();
         let node = self.this_node();
         let variables = self.kafka.environment.iter().chain(&self.zookeeper.environment);
-        for property in node.properties.iter().chain(&node.member_properties).chain(variables) {
+        for property in
+            node.properties.iter().chain(&node.member_properties).chain(variables).chain(&self.secrets.provided)
+        {
             found.pair(&property.key, &property.value);
+            if property.place.contains(FROM_FILE) {
+                found.add(&property.value);
+            }
         }
         for option in Role::ALL.into_iter().flat_map(|role| self.jvm(role).1) {
             match option.text.split_once('=') {
@@ -184,7 +191,7 @@ impl FoundSecrets {
     fn add(&mut self, value: &str) {
         let value = value.trim();
         // `${file:/etc/kafka/secrets:key}` refers to a secret, but is not one.
-        let refers = value.starts_with("${");
+        let refers = value.starts_with("${") || why_unread(value).is_some();
         if value.len() < SHORTEST || refers || COMMON.contains(&value.to_ascii_lowercase().as_str()) {
             return;
         }

@@ -12,6 +12,7 @@ use crate::model::{BrokerId, MyId, NodeName, ReadinessLevel, Role, Roles};
 use super::endpoints::{Ensemble, Listener};
 use super::migration::Migrating;
 use super::notation::{self, HOUR, MINUTE};
+use super::secret_files::Secrets;
 
 /// The tables of a file, merged with the defaults.
 #[derive(Deserialize)]
@@ -111,6 +112,7 @@ pub struct Config {
     pub http: HttpConfig,
     /// `{node}` is already replaced.
     pub paths: Paths,
+    pub secrets: Secrets,
     /// Settings that work but are not advisable. Shown by `check`, and once at start.
     pub warnings: Vec<ConfigWarning>,
     /// A hash of the files. Nodes with the same fingerprint have the same configuration.

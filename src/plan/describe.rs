@@ -1,6 +1,6 @@
 //! The plan as text, for an operator's review: every number with its reason, every file with its text, secrets masked.
 
-use crate::config::{Config, Listener, Node, masked};
+use crate::config::{Config, FROM_FILE, HIDDEN, Listener, Node, masked};
 use crate::model::{Role, size};
 
 use super::{ARGV_LIMIT, Plan, RenderedFile, ServiceSpec};
@@ -132,6 +132,10 @@ fn rendered(text: &mut String, file: &RenderedFile) {
                 if !why.is_empty() {
                     line(text, &format!("    # {}", std::mem::take(&mut why)));
                 }
+            }
+            None if why.contains(FROM_FILE) => {
+                let key = row.split('=').next().unwrap_or_default();
+                with_reason(text, &format!("{key}={HIDDEN}"), &std::mem::take(&mut why));
             }
             None => with_reason(text, &masked(row), &std::mem::take(&mut why)),
         }

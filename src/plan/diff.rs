@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use crate::config::{Property, masked};
+use crate::config::{FROM_FILE, HIDDEN, Property, masked};
 use crate::model::Role;
 
 use super::ServiceSpec;
@@ -45,6 +45,7 @@ pub fn differences(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
         let name = file.path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         let broker = spec.role == Role::Kafka && spec.properties_path() == file.path.to_str();
         let prefix = if spec.properties_path() == file.path.to_str() { String::new() } else { format!("{name}: ") };
+        let hidden = [present.as_deref().unwrap_or_default(), file.text.as_bytes()].map(keys_from_files).concat();
         let mut present = present.as_deref().map(parse).unwrap_or_default();
         if broker {
             as_configured(&mut present, &spec.directory);
@@ -58,7 +59,7 @@ pub fn differences(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
         keys.dedup();
         for key in keys.into_iter().filter(|key| from.get(*key) != to.get(*key)) {
             let shown = |value: Option<&String>| {
-                let value = value?.clone();
+                let value = value.map(|value| if hidden.contains(key) { HIDDEN } else { value })?.to_owned();
                 Some(Property { key: key.clone(), value, place: String::new() }.shown().to_owned())
             };
             found.push(Difference {
@@ -71,6 +72,13 @@ pub fn differences(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
         }
     }
     found
+}
+
+/// The keys in a rendered file whose values were read from files. The comment above each property tells that.
+fn keys_from_files(rendered: &[u8]) -> Vec<String> {
+    let text = String::from_utf8_lossy(rendered);
+    let rows = text.lines().zip(text.lines().skip(1)).filter(|(comment, _)| comment.contains(FROM_FILE));
+    rows.filter_map(|(_, row)| Some(row.split_once('=')?.0.to_owned())).collect()
 }
 
 /// Undoes the changes that kafka-node made to start the broker without a failed log directory: they are not changes of the configuration.

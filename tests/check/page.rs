@@ -37,7 +37,7 @@ fn every_code_is_kebab_case_and_comes_once() {
 }
 
 /// Codes that only the command itself reports, and those of `versions`, which have their own tests.
-const ELSEWHERE: [&str; 16] = [
+const ELSEWHERE: [&str; 18] = [
     "certificate-expired",
     "certificate-expires",
     "certificate-invalid",
@@ -52,6 +52,8 @@ const ELSEWHERE: [&str; 16] = [
     "jvm-options",
     "jvm-not-asked",
     "running-already",
+    "secret-mode",
+    "secret-unreadable",
     "kafka-untried",
     "zookeeper-line",
 ];

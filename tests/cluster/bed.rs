@@ -69,6 +69,7 @@ impl Bed {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kafka-node"));
         command.arg("--config").arg(self.dir.path().join("kafka-node.toml"));
         command.arg("--node").arg(format!("kafkanode{n}")).env_remove("NOTIFY_SOCKET").stdin(Stdio::null());
+        command.env("CREDENTIALS_DIRECTORY", self.node_dir(n));
         command
     }
 

@@ -90,6 +90,26 @@ async fn every_supported_protocol_and_login_works() {
 }
 
 #[tokio::test]
+async fn passwords_come_from_kafka_s_config_providers() {
+    let server = server();
+    let dir = server.dir.display();
+    std::fs::write(server.dir.join("provided"), "login=adminpw\n").expect("a file");
+    std::fs::write(server.dir.join("store-password"), "changeit\n").expect("a file");
+    let login = format!("a.LoginModule required username=\"admin\" password=\"${{file:{dir}/provided:login}}\";");
+    let more = [
+        (MECHANISM, "PLAIN"),
+        ("config.providers", "file,directory"),
+        ("config.providers.file.class", "org.apache.kafka.common.config.provider.FileConfigProvider"),
+        ("config.providers.directory.class", "org.apache.kafka.common.config.provider.DirectoryConfigProvider"),
+        ("listener.name.login.plain.sasl.jaas.config", &login),
+        ("ssl.keystore.password", &format!("${{directory:{dir}:store-password}}")),
+    ];
+    let config = config(server, "LOGIN", &more);
+    assert_eq!(answer(&config).await, Ok(()));
+    assert_eq!(certificate(&config, "LOGIN").await.code(), None);
+}
+
+#[tokio::test]
 async fn stores_are_recognised_by_their_content() {
     let server = server();
     for (trust, own) in

@@ -1,0 +1,76 @@
+//! The findings of `kafka-node check` about files with secrets: whether they can be read, and by whom.
+//!
+//! Effects: reads the modes of files.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use crate::cluster::connector::jaas_file;
+use crate::cluster::providers::provided;
+use crate::config::Config;
+use crate::machine::checks::{Finding, Weight};
+
+const UNREADABLE: &str = "secret-unreadable";
+const CREATE: &str = "create the file, readable by the user of the service; run this check with sudo";
+
+/// `user` runs the service.
+pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {
+    let (mut found, mut files) = (Vec::new(), BTreeSet::new());
+    for file in &config.secrets.files {
+        match (&file.problem, file.is_credential) {
+            (Some(problem), false) => found.push(Finding::new(Weight::Refuse, UNREADABLE, problem.clone(), CREATE)),
+            (Some(problem), true) => {
+                let remedy = "systemd provides a credential only while the unit runs, and only with LoadCredential= in a drop-in";
+                found.push(Finding::new(Weight::Warn, UNREADABLE, problem.clone(), remedy));
+            }
+            (None, false) => drop(files.insert(file.path.clone())),
+            // systemd sets the mode.
+            (None, true) => {}
+        }
+    }
+    for (file, problem) in provided(config).files {
+        if let (true, Some(problem)) = (files.insert(file), problem) {
+            found.push(Finding::new(Weight::Warn, UNREADABLE, format!("a config provider needs {problem}"), CREATE));
+        }
+    }
+    let node = config.this_node();
+    let stores = node
+        .properties
+        .iter()
+        .chain(&node.member_properties)
+        .filter(|it| it.key.to_ascii_lowercase().ends_with("keystore.location"));
+    files.extend(stores.map(|it| PathBuf::from(it.shown().trim())));
+    files.extend(jaas_file(config).into_iter().chain(config.kafka.client.properties_file.clone()));
+    found.extend(files.iter().filter_map(|file| {
+        let seen = fs::metadata(file).ok()?;
+        judge(file, seen.mode() & 0o777, (seen.uid(), seen.gid()), user)
+    }));
+    found
+}
+
+fn judge(file: &Path, mode: u32, (owner, group): (u32, u32), user: &str) -> Option<Finding> {
+    let file = file.display();
+    let (code, text) = if mode & 0o026 != 0 {
+        ("secret-mode", format!("{file} contains a secret, but its mode {mode:03o} lets other users read or change it"))
+    } else if user != "root" && owner == 0 && (group == 0 || mode & 0o040 == 0) {
+        (UNREADABLE, format!("only root can read {file}, but the service runs as {user}"))
+    } else {
+        return None;
+    };
+    Some(Finding::new(Weight::Warn, code, text, format!("chown {user}: {file} && chmod 600 {file}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_is_for_the_service_and_its_group_only() {
+        let code = |mode, owners| judge(Path::new("/a"), mode, owners, "kafka").map(|finding| finding.code);
+        assert_eq!([code(0o600, (7, 7)), code(0o640, (0, 7))], [None; 2]);
+        assert_eq!([code(0o644, (7, 7)), code(0o660, (0, 7))], [Some("secret-mode"); 2]);
+        assert_eq!([code(0o600, (0, 7)), code(0o640, (0, 0))], [Some(UNREADABLE); 2]);
+    }
+}

@@ -1,0 +1,111 @@
+//! Properties whose value is in a file: `{ file = "/path" }`, or `{ credential = "name" }` for a credential of systemd.
+//!
+//! A file that cannot be read is no error of the configuration: `status` must work for users who may not read secrets, and `setup` runs before the
+//! files exist. Such a property gets an unread value, and nothing is started with it ([`Config::require_secrets`]).
+//!
+//! Absent on purpose: reading the files (`loader`), and Kafka's config providers (`cluster::providers`).
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use toml::de::DeTable;
+
+use super::valid::{Config, Property};
+
+/// Begins a value that has not been read. No value of an operator can contain this character.
+const UNREAD: char = '\0';
+/// Part of the place of such a property. Places become comments in the rendered files, so a value is still hidden after its property was removed.
+pub const FROM_FILE: &str = "; secret from ";
+/// kafka-node needs these properties of every node to validate the configuration, and prints them in messages.
+const PUBLIC: [&str; 8] = [
+    "advertised.listeners",
+    "inter.broker.listener.name",
+    "listener.security.protocol.map",
+    "listeners",
+    "sasl.mechanism.controller.protocol",
+    "sasl.mechanism.inter.broker.protocol",
+    "security.inter.broker.protocol",
+    "super.users",
+];
+
+/// The secrets of this node that are not in the configuration files.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Secrets {
+    pub files: Vec<SecretFile>,
+    /// The values from Kafka's config providers. Only the supervisor reads them, to hide them in the log.
+    pub provided: Vec<Property>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SecretFile {
+    pub path: PathBuf,
+    pub is_credential: bool,
+    /// Why the file cannot be used, with the property and its line.
+    pub problem: Option<String>,
+}
+
+/// The value of a property that could not be read for this reason.
+pub fn unread(reason: &str) -> String {
+    format!("{UNREAD}{reason}")
+}
+
+/// The reason, if this is the value of a property that could not be read.
+pub fn why_unread(value: &str) -> Option<&str> {
+    value.strip_prefix(UNREAD)
+}
+
+/// The unread value of the property `name`, if its inline table refers to a file or a credential. Only the path of a file begins with a slash.
+pub(super) fn reference(name: &str, table: &DeTable<'_>) -> Result<Option<String>, String> {
+    let Some((key, value)) = table.iter().next().filter(|_| table.len() == 1) else { return Ok(None) };
+    let text = value.get_ref().as_str().filter(|text| !text.contains(char::is_control)).unwrap_or_default();
+    let expected = match key.get_ref().as_ref() {
+        "file" | "credential" if PUBLIC.contains(&name) => "the value itself, because other nodes need it too",
+        "file" if !text.starts_with('/') => "an absolute path, such as { file = \"/etc/kafka-node/secrets/store\" }",
+        "credential" if ["", ".", ".."].contains(&text) || text.contains('/') => {
+            "the name in LoadCredential=, such as { credential = \"store\" }"
+        }
+        "file" | "credential" => return Ok(Some(unread(text))),
+        _ => return Ok(None),
+    };
+    Err(format!("the property \"{name}\" cannot have this value, expected {expected}"))
+}
+
+/// The path at which a file or a credential was looked for, and its content or the reason why it cannot be read.
+pub(super) type Content = (PathBuf, Result<Vec<u8>, String>);
+
+/// Replaces each reference by the content of its file. The files of other nodes are tried too, because a node without a broker uses the properties
+/// of another node for its connections.
+pub(super) fn fill(config: &mut Config, read: impl Fn(&str) -> Content) {
+    let mut contents = BTreeMap::new();
+    for (index, node) in config.nodes.iter_mut().enumerate() {
+        for Property { key, value, place } in node.properties.iter_mut().chain(&mut node.member_properties) {
+            let Some(name) = why_unread(value).map(|name| name.replace("{node}", node.name.as_str())) else { continue };
+            let (path, content) = contents.entry(name.clone()).or_insert_with(|| read(&name)).clone();
+            let text = content.and_then(text).map_err(|why| format!("{}: {why}", path.display()));
+            let problem = text.as_ref().err().map(|why| format!("{place}: cannot read the value of {key} from {why}"));
+            *value = text.unwrap_or_else(|why| unread(&why));
+            place.push_str(&format!("{FROM_FILE}{}", path.display()));
+            if index == config.this {
+                config.secrets.files.push(SecretFile { path, is_credential: !name.starts_with('/'), problem });
+            }
+        }
+    }
+}
+
+/// The content without the line ends that editors and `echo` add.
+fn text(content: Vec<u8>) -> Result<String, String> {
+    let text = String::from_utf8(content).ok().filter(|text| !text.contains(UNREAD));
+    match text.as_deref().map(|text| text.trim_end_matches(['\r', '\n'])) {
+        None => Err("this is not a text file in UTF-8".to_owned()),
+        Some("") => Err("the file is empty".to_owned()),
+        Some(text) => Ok(text.to_owned()),
+    }
+}
+
+impl Config {
+    /// Fails if a property of this node could not be read from its file.
+    pub fn require_secrets(&self) -> Result<(), String> {
+        let configs = std::iter::once(self).chain(self.other_member());
+        configs.flat_map(|config| &config.secrets.files).find_map(|file| file.problem.clone()).map_or(Ok(()), Err)
+    }
+}
