@@ -11,6 +11,8 @@ mod any_bytes;
 mod cases;
 #[path = "config/from_disk.rs"]
 mod from_disk;
+#[path = "config/loopback.rs"]
+mod loopback;
 #[path = "config/pages.rs"]
 mod pages;
 #[path = "config/rejects.rs"]

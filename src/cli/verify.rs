@@ -187,6 +187,12 @@ impl Verifier<'_> {
             Some(_) => self.controllers().await,
             None => self.registrations().await,
         }
+        if self.config.this_node().loopback_listener().is_some() {
+            self.brokers.retain(|broker| broker.id == self.config.this_node().broker);
+            self.broker_answers(0).await;
+            let text = "no test topic was written: kafka-node can log in only to the broker of its own node";
+            return self.note("own-broker-only", text.to_owned());
+        }
         for at in 0..self.brokers.len() {
             self.broker_answers(at).await;
         }

@@ -20,7 +20,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::config::{Config, Property};
+use crate::config::{Config, Listener, Property};
 use crate::model::Role;
 use crate::plan::properties;
 
@@ -56,6 +56,8 @@ struct Secured {
     jaas_file: Option<PathBuf>,
     /// The broker asks for a client certificate, whose subject is then the name of the user.
     asks_for_identity: bool,
+    /// kafka-node's own listener, and the rendered properties of the broker, which contain the login for it.
+    loopback: Option<(Listener, PathBuf)>,
     loaded: Mutex<Option<Arc<Loaded>>>,
 }
 
@@ -86,7 +88,7 @@ pub(super) enum Target {
     /// The broker on this node. It may be reached by an address that its certificate does not have. The certificate in its own key store is sufficient
     /// proof, even if it has expired.
     Own,
-    /// The broker on this node, only to see whether it responds: without login, and whatever its certificate is.
+    /// Usually the broker on this node, only to see whether it responds: without login, and whatever its certificate is.
     OwnWithoutLogin,
 }
 
@@ -112,8 +114,19 @@ impl Connector {
             properties: node.properties.iter().map(|it| (it.key.clone(), it.value.clone())).collect(),
             asks_for_identity: asks_for_identity(&node.properties, &listener.name),
             jaas_file: jaas_file(config),
+            loopback: listener
+                .is_loopback
+                .then(|| (listener.clone(), config.paths.runtime_dir.join("server.properties"))),
             loaded: Mutex::default(),
         };
+        Connector(Some(Arc::new(secured)))
+    }
+
+    /// For a server with this security protocol, and the stores in these properties.
+    pub(super) fn with_properties(protocol: &str, properties: Vec<(String, String)>) -> Connector {
+        let (protocol, source, loaded) = (protocol.to_owned(), Ok(String::new()), Mutex::default());
+        let secured =
+            Secured { protocol, source, properties, jaas_file: None, asks_for_identity: false, loopback: None, loaded };
         Connector(Some(Arc::new(secured)))
     }
 
@@ -128,6 +141,13 @@ impl Connector {
 
     /// Connects to `address` (`host:port`) and logs in.
     pub(super) async fn connect(&self, address: &str, target: Target) -> Result<Link, Failure> {
+        let own = self
+            .0
+            .as_ref()
+            .and_then(|it| it.loopback.as_ref())
+            .map(|(own, _)| on_loopback(own, address))
+            .transpose()?;
+        let address = own.as_deref().unwrap_or(address);
         let stream = dial::connect(address).await.map_err(Failure::NoConnection)?;
         let Some(secured) = self.0.clone() else { return Ok(stream.into()) };
         if target == Target::OwnWithoutLogin {
@@ -153,6 +173,14 @@ impl Connector {
             link.renew_at = valid.map(|valid| Instant::now() + valid.mul_f64(0.85));
         }
         Ok(link)
+    }
+}
+
+/// Where the loopback listener with this address is. Its password is never sent to another machine.
+fn on_loopback(own: &Listener, address: &str) -> Result<String, AccessError> {
+    match [&own.bind, &own.advertised].iter().any(|at| at.to_string() == address) {
+        true => Ok(own.bind.to_string()),
+        false => Err(AccessError::Settings("kafka-node can log in only to the broker of its own node".to_owned())),
     }
 }
 
@@ -226,6 +254,12 @@ impl Secured {
     }
 
     fn access(&self, read: &mut impl FnMut(&Path) -> Result<Vec<u8>, AccessError>) -> Result<Access, AccessError> {
+        if let Some((own, rendered)) = &self.loopback {
+            let mut properties = properties::parse(&read(rendered)?);
+            properties.push(("sasl.mechanism.inter.broker.protocol".to_owned(), "PLAIN".to_owned()));
+            return Settings { properties: &properties, listener: Some(&own.name), jaas_file: None }
+                .access(&self.protocol);
+        }
         match &self.source {
             Ok(listener) => {
                 let jaas_file = match &self.jaas_file {

@@ -47,6 +47,7 @@ mod window;
 mod wire;
 mod znodes;
 pub mod zookeeper;
+mod zookeeper_topics;
 
 pub use document::ParseError;
 pub use fingerprint::is_same_configuration;

@@ -46,10 +46,16 @@ async fn ask(
     let (connector, mut asked) = (Connector::of(config), JoinSet::new());
     for node in config.nodes_with(Role::Kafka).filter(|node| wanted(node)) {
         let (name, broker) = (node.name.clone(), node.broker);
-        let address = node.client_listener().map(|listener| listener.advertised.to_string());
-        let connector = connector.clone();
+        // The loopback listener of another node cannot be reached, but ApiVersions needs no login.
+        let (listener, connector, target) = match node.network_listener() {
+            Some(it) if !it.for_kafka_node && name != config.this_node().name => {
+                (Some(it), Connector::with_properties(&it.protocol, Vec::new()), Target::OwnWithoutLogin)
+            }
+            Some(_) | None => (node.client_listener(), connector.clone(), Target::Any),
+        };
+        let address = listener.map(|listener| listener.advertised.to_string());
         asked.spawn(async move {
-            let answer = async { ask_broker(&connector, &address?, broker).await.ok() };
+            let answer = async { ask_broker(&connector, &address?, target, broker).await.ok() };
             (name, timeout(limit, answer).await.ok().flatten())
         });
     }
@@ -58,11 +64,19 @@ async fn ask(
     protocols
 }
 
-async fn ask_broker(connector: &Connector, address: &str, broker: BrokerId) -> Result<BrokerProtocol, Failure> {
-    let mut link = connector.connect(address, Target::Any).await?;
+async fn ask_broker(
+    connector: &Connector,
+    address: &str,
+    target: Target,
+    broker: BrokerId,
+) -> Result<BrokerProtocol, Failure> {
+    let mut link = connector.connect(address, target).await?;
     let reply = exchange(&mut link, &request(API_VERSIONS, 1, &[]), CAP).await?;
     let highest = |api| versions(&reply, 1, api).map(|it| it.map_or(0, |(_, high)| high)).map_err(Failure::Invalid);
     let (fetch, leader_and_isr) = (highest(FETCH)?, highest(LEADER_AND_ISR)?);
+    if target == Target::OwnWithoutLogin {
+        return Ok(BrokerProtocol::new(fetch, leader_and_isr, None));
+    }
     // A broker that does not return its configuration, because a permission is missing, is judged by its supported requests alone.
     let reply = exchange(&mut link, &request(DESCRIBE_CONFIGS, 2, &question(broker)), CAP).await;
     let speaks = reply.ok().and_then(|reply| property(&reply, 2).ok().flatten());

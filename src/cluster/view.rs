@@ -28,7 +28,9 @@ use super::parallel::in_parallel;
 use super::quorum::{self, Controller};
 use super::shared::{Registered, Store, cluster_stop, powered_off};
 use super::topic::TOPIC;
-use super::{BrokerSeen, ClusterView, MemberSeen, MemberState, NodeSeen, PartitionSeen, TopicSeen, srvr};
+use super::{
+    BrokerSeen, ClusterView, MemberSeen, MemberState, NodeSeen, PartitionSeen, TopicSeen, srvr, zookeeper_topics,
+};
 
 /// The time limit for the reply of a quorum member. The reply needs no quorum and normally arrives within a millisecond.
 const MEMBER_LIMIT: Duration = Duration::from_secs(3);
@@ -228,6 +230,11 @@ pub(super) async fn connect_to_any(
 
 /// Returns the brokers that are online according to the metadata.
 async fn read_topics(config: &Config, deadline: Instant, view: &mut ClusterView) -> Vec<BrokerId> {
+    if config.this_node().loopback_listener().is_some() {
+        let read = zookeeper_topics::read_topics(config, deadline, view).await;
+        view.unread.extend(read.err());
+        return Vec::new();
+    }
     let metadata = async {
         let mut client = connect(config, deadline).await?;
         let seen = client.metadata(None, time_left(deadline)).await.map_err(|error| error.to_string())?;
@@ -305,7 +312,7 @@ type MinInsync = BTreeMap<String, Result<u32, KafkaError>>;
 
 /// Reads `min.insync.replicas` of all topics from the broker of `client`, in batches over several connections. Topics that the broker omits are
 /// omitted.
-async fn min_insync(client: &BrokerClient, seen: &ClusterMetadata, deadline: Instant) -> MinInsync {
+pub(super) async fn min_insync(client: &BrokerClient, seen: &ClusterMetadata, deadline: Instant) -> MinInsync {
     let topics: Vec<String> = seen.topics.keys().cloned().collect();
     let mut connections = JoinSet::new();
     for connection in 0..CONNECTIONS.min(topics.len().div_ceil(BATCH)) {
@@ -386,9 +393,9 @@ async fn reassigning(connector: &Connector, seen: &ClusterMetadata, deadline: In
 
 /// How many partitions get a new leader at a time. A broker needs 10 to 130 ms to become the leader of one partition, and handles them one after the
 /// other. Until then, clients cannot write to these partitions.
-const ELECTED_AT_ONCE: usize = 4;
+pub(super) const ELECTED_AT_ONCE: usize = 4;
 /// If a new leader is not ready after this time, continue with the next partitions.
-const NEW_LEADER_LIMIT: Duration = Duration::from_secs(2);
+pub(super) const NEW_LEADER_LIMIT: Duration = Duration::from_secs(2);
 /// The pause between two checks whether the new leader is ready.
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
 
@@ -398,6 +405,9 @@ const CHECK_PAUSE: Duration = Duration::from_millis(20);
 /// Partitions whose preferred replica is not in sync keep their leader. Returns an error only if partitions needed a new leader and none got one.
 pub async fn elect_preferred(config: &Config, limit: Duration) -> Result<usize, String> {
     let deadline = Instant::now() + limit;
+    if config.this_node().loopback_listener().is_some() {
+        return zookeeper_topics::elect_preferred(config, deadline).await;
+    }
     let mut client = connect(config, deadline).await?;
     let mut seen = client.metadata(None, time_left(deadline)).await.map_err(|error| error.to_string())?;
     let connector = client.connector();

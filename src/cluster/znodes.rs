@@ -40,7 +40,7 @@ static PROTECTED: [Acl; 2] =
 const TRIES: usize = 5;
 
 /// How a new znode is created.
-fn created(mode: CreateMode, protects: bool) -> CreateOptions<'static> {
+pub(super) fn created(mode: CreateMode, protects: bool) -> CreateOptions<'static> {
     mode.with_acls(if protects { Acls::new(&PROTECTED) } else { OPEN })
 }
 

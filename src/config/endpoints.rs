@@ -58,6 +58,8 @@ pub struct Listener {
     pub between_brokers: bool,
     /// kafka-node itself connects to this listener.
     pub for_kafka_node: bool,
+    /// kafka-node has added this listener for itself. Other nodes cannot reach it.
+    pub is_loopback: bool,
 }
 
 impl Node {
@@ -69,6 +71,7 @@ impl Node {
     /// The setting that determines the port of this node's listener, for messages.
     pub fn port_key(&self, listener: &Listener) -> String {
         match self.passes("listeners") {
+            _ if listener.is_loopback => "[kafka] client.loopback_port".to_owned(),
             true => format!("listener {}", listener.name),
             false => "[kafka] port".to_owned(),
         }
@@ -76,7 +79,7 @@ impl Node {
 
     /// The listeners that other nodes connect to. Listeners for clients only are left out, because this network may not reach them.
     pub fn listeners_for_nodes(&self) -> impl Iterator<Item = &Listener> {
-        self.listeners.iter().filter(|listener| listener.between_brokers || listener.for_kafka_node)
+        self.listeners.iter().filter(|it| it.between_brokers || (it.for_kafka_node && !it.is_loopback))
     }
 
     /// The listener that kafka-node itself connects to. `None` if the node has no broker.
@@ -86,7 +89,7 @@ impl Node {
 }
 
 /// Kafka's default of `listener.security.protocol.map`.
-const MAP: &str = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL";
+pub(super) const MAP: &str = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL";
 
 /// The key of a property, and what is wrong with its value.
 pub(super) type InvalidProperty = (&'static str, String);
@@ -98,6 +101,7 @@ pub(super) fn listeners(
     default: &Endpoint,
     advertised: &str,
     client: &KafkaClient,
+    loopback: Option<Listener>,
 ) -> Result<(Vec<Listener>, Vec<InvalidProperty>), InvalidProperty> {
     let value = |key| properties.iter().find(|property| property.key == key).map(|property| property.value.as_str());
     let mut invalid: Vec<InvalidProperty> = Vec::new();
@@ -136,7 +140,15 @@ pub(super) fn listeners(
             own.host = advertised.to_owned();
         }
         let between_brokers = name == inter_broker;
-        listeners.push(Listener { between_brokers, for_kafka_node: false, name, protocol, bind, advertised: own });
+        listeners.push(Listener {
+            between_brokers,
+            for_kafka_node: false,
+            is_loopback: false,
+            name,
+            protocol,
+            bind,
+            advertised: own,
+        });
     }
     let is_advertised = |listener: &Listener| {
         advertised_endpoints.is_empty() || advertised_endpoints.iter().any(|(name, _)| *name == listener.name)
@@ -149,8 +161,10 @@ pub(super) fn listeners(
         invalid.push((if advertised_endpoints.is_empty() { "listeners" } else { "advertised.listeners" }, what));
     }
     let mechanism = value("sasl.mechanism.inter.broker.protocol").unwrap_or("GSSAPI").trim().to_ascii_uppercase();
+    let loopback = loopback.filter(|own| listeners.iter().all(|it| it.name != own.name));
     match for_kafka_node(&listeners, client, &mechanism) {
         Ok(index) => listeners[index].for_kafka_node = true,
+        Err(("sasl.mechanism.inter.broker.protocol", _)) if loopback.is_some() => listeners.extend(loopback),
         Err(what) => return Err(invalid.into_iter().next().unwrap_or(what)),
     }
     Ok((listeners, invalid))

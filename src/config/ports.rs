@@ -86,7 +86,11 @@ fn ports_of(files: &Files<'_>, config: &Config, index: usize, node: &Node) -> Ve
     let path: Vec<String> = written.unwrap_or(&["kafka", "port"]).iter().map(|step| (*step).to_owned()).collect();
     ports.extend(node.listeners.iter().map(|listener| Port {
         name: node.port_key(listener),
-        path: path.clone(),
+        path: if listener.is_loopback {
+            ["kafka", "client", "loopback_port"].map(str::to_owned).to_vec()
+        } else {
+            path.clone()
+        },
         number: listener.bind.port,
         firm: seen || listener.bind.port == config.kafka.port,
     }));

@@ -10,6 +10,7 @@ use crate::model::Role;
 
 use super::endpoints::{CLIENT_LISTENER, Endpoint, Listener, has_plaintext_at, listeners};
 use super::file::{ConfigError, Files};
+use super::loopback;
 use super::secret::is_secret;
 use super::shared::{authorize_brokers, is_shared};
 use super::valid::{Config, Node, NodeTable, Property};
@@ -26,6 +27,7 @@ pub(super) fn each_node(files: &Files<'_>, config: &mut Config, written: &[NodeT
             node.properties =
                 service_properties(files, config, (index, &node), Role::Kafka, &own.properties, &by_keys)?;
             node.listeners = broker_listeners(files, config, (index, &node), &by_keys)?;
+            loopback::add_properties(&mut node);
         }
         config.nodes[index] = node;
     }
@@ -147,7 +149,13 @@ fn broker_listeners(
         files.refuse(&[&["node", &index, "properties", key], &paths[0], &paths[1], &["node", &index]], what)
     };
     let accepted = has_plaintext_at(by_keys.bind.port, &node.properties);
-    let listeners = listeners(&node.properties, &by_keys.bind, &by_keys.advertised, &config.kafka.client);
+    let listeners = listeners(
+        &node.properties,
+        &by_keys.bind,
+        &by_keys.advertised,
+        &config.kafka.client,
+        loopback::offered(config, node),
+    );
     let (listeners, wrong) = listeners.map_err(|(key, what)| refuse(key, &what))?;
     let mut warnings = Vec::new();
     for (key, what) in wrong {

@@ -282,6 +282,8 @@ pub struct KafkaClient {
     /// A file with Kafka's properties for clients. `None` for "auto": the properties of the broker.
     #[serde(deserialize_with = "notation::auto_path")]
     pub properties_file: Option<PathBuf>,
+    #[serde(deserialize_with = "notation::port")]
+    pub loopback_port: u16,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]

@@ -4,19 +4,19 @@
 //! This module never creates data directories. If one is missing, its disk is not mounted. A new `myid` on the disk below the mount point
 //! would start this node with the id of a server but without that server's data.
 //!
-//! Effects: writes and removes files and directories.
+//! Effects: writes and removes files and directories; reads random bytes.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::machine::checks::is_blank;
 use crate::model::SpawnFailure;
-use crate::plan::{RenderedFile, ServiceSpec, features, properties};
+use crate::plan::{RenderedFile, ServiceSpec, features, login, properties};
 
 /// Rendered properties may contain passwords that an operator configured, so only their owner, as which the JVM runs, can read them.
 const RENDERED_MODE: u32 = 0o600;
@@ -30,10 +30,19 @@ pub(super) fn prepare(spec: &ServiceSpec) -> Result<(), SpawnFailure> {
         if let Some(parent) = file.path.parent() {
             make_directory(parent)?;
         }
-        write_whole(&file.path, file.text.as_bytes(), RENDERED_MODE, Durability::Process)
+        write_whole(&file.path, text_for_start(file)?.as_bytes(), RENDERED_MODE, Durability::Process)
             .map_err(|error| failure(&file.path, &error))?;
     }
     write_identity(&spec.identity)
+}
+
+fn text_for_start(file: &RenderedFile) -> Result<String, SpawnFailure> {
+    if !login::is_needed(&file.text) {
+        return Ok(file.text.clone());
+    }
+    let (source, mut random) = (Path::new("/dev/urandom"), [0; 32]);
+    File::open(source).and_then(|mut it| it.read_exact(&mut random)).map_err(|error| failure(source, &error))?;
+    Ok(login::with_login(&file.text, &random))
 }
 
 fn write_identity(files: &[RenderedFile]) -> Result<(), SpawnFailure> {

@@ -83,6 +83,7 @@ fn keys_from_files(rendered: &[u8]) -> Vec<String> {
 
 /// Undoes the changes that kafka-node made to start the broker without a failed log directory: they are not changes of the configuration.
 fn as_configured(present: &mut Vec<(String, String)>, directory: &Path) {
+    super::login::as_planned(present);
     present.retain(|(key, value)| key != METADATA_DIR || Path::new(value) != directory);
     for (_, value) in present.iter_mut().filter(|(key, _)| key == "log.dirs") {
         *value = value.replace(&format!("{OFFLINE}/"), "/");

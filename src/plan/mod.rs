@@ -12,6 +12,7 @@ pub mod firewall;
 pub mod java_flags;
 mod kafka;
 pub mod log4j;
+pub mod login;
 mod make;
 pub mod memory;
 pub mod properties;

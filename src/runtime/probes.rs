@@ -454,7 +454,7 @@ impl PeerMachine {
         let at = |port| format!("{}:{port}", node.address);
         PeerMachine {
             broker: node
-                .client_listener()
+                .network_listener()
                 .map(|listener| at(listener.bind.port))
                 .or(node.roles.controller.then(|| at(config.controller.port))),
             known: OnceLock::new(),

@@ -120,6 +120,20 @@ impl Bed {
         }
     }
 
+    /// Repeats a command on node `n` until its output contains `wanted`, and returns the output.
+    pub fn until_printed(&self, n: usize, command: &str, wanted: &str) -> String {
+        let begin = Instant::now();
+        loop {
+            let output = self.command(n).args(command.split(' ')).output().expect("a command");
+            let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            if text.contains(wanted) {
+                return text;
+            }
+            assert!(begin.elapsed() < crate::STOP, "{command} does not print {wanted}: {text}\n{}", self.story(n));
+            pause();
+        }
+    }
+
     /// Asserts that the condition `fact` is true at every check during `span`.
     pub fn throughout(&self, n: usize, what: &str, span: Duration, fact: impl Fn(&Value) -> bool) {
         let begin = Instant::now();

@@ -7,6 +7,7 @@ mod bed;
 mod claims;
 mod faults;
 mod kraft;
+mod loopback;
 mod migration;
 mod secured;
 mod upgrade;
