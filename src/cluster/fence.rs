@@ -59,11 +59,15 @@ impl ZooKeeperSession {
     pub async fn fence(&self, session: SessionId, limit: Duration) -> FenceOutcome {
         let closed = timeout(limit, async {
             let (mut errors, mut sent) = (Vec::new(), false);
+            let routes = match self.routes().await {
+                Ok(routes) => routes.join(","),
+                Err(error) => return FenceOutcome::Failed(error.to_string()),
+            };
             for round in 0..ROUNDS {
                 sleep(Duration::from_millis(10) * round).await;
                 errors.clear();
-                for server in self.servers() {
-                    match timeout(SERVER_LIMIT, close_session(server, session)).await {
+                for (server, route) in self.servers().into_iter().zip(routes.split(',')) {
+                    match timeout(SERVER_LIMIT, close_session(route, session)).await {
                         Ok(Ok(FenceOutcome::AlreadyClosed)) if sent => return FenceOutcome::Closed,
                         Ok(Ok(outcome)) => return outcome,
                         Ok(Err(error)) => {

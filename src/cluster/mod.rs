@@ -47,6 +47,7 @@ mod window;
 mod wire;
 mod znodes;
 pub mod zookeeper;
+mod zookeeper_tls;
 mod zookeeper_topics;
 
 pub use document::ParseError;

@@ -12,7 +12,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::model::{QuorumAnswer, QuorumRole};
 
-use super::dial::{self, NoConnection};
+use super::connector::Connector;
+use super::dial::NoConnection;
 
 /// Real replies have 230 to 300 bytes. A longer one than this is not from ZooKeeper.
 const REPLY_CAP: u64 = 64 * 1024;
@@ -26,12 +27,12 @@ const ZXID: &[u8] = b"Zxid: 0x";
 
 /// Reads the state of the server at `address` (`host:port`), within `limit` in total.
 pub async fn probe(address: &str, limit: Duration) -> QuorumAnswer {
-    survey(address, limit).await.0
+    survey(&Connector::plain(), address, limit).await.0
 }
 
 /// As [`probe`], with the last transaction id that the server knows, if the reply contains it: 32 bits of epoch, 32 bits of counter.
-pub async fn survey(address: &str, limit: Duration) -> (QuorumAnswer, Option<u64>) {
-    match tokio::time::timeout(limit, exchange(address)).await {
+pub async fn survey(connector: &Connector, address: &str, limit: Duration) -> (QuorumAnswer, Option<u64>) {
+    match tokio::time::timeout(limit, exchange(connector, address)).await {
         Ok(Ok(reply)) => (parse(&reply), zxid(&reply)),
         Ok(Err(outcome)) => (outcome, None),
         Err(_) => (QuorumAnswer::TimedOut, None),
@@ -42,15 +43,16 @@ pub async fn survey(address: &str, limit: Duration) -> (QuorumAnswer, Option<u64
 ///
 /// No newline is sent after `srvr`: the server closes the connection without reading it, and the reset that follows can overtake the reply (18 of 180
 /// replies were empty for this reason, `docs/facts.md`).
-async fn exchange(address: &str) -> Result<Vec<u8>, QuorumAnswer> {
-    let mut stream = dial::connect(address).await.map_err(|failure| match failure {
+async fn exchange(connector: &Connector, address: &str) -> Result<Vec<u8>, QuorumAnswer> {
+    let link = connector.connect_to_zookeeper(address).await.map_err(|failure| match failure {
         NoConnection::Refused => QuorumAnswer::Refused,
         NoConnection::Unreachable => QuorumAnswer::TimedOut,
         NoConnection::Unresolvable(_) | NoConnection::Local(_) | NoConnection::Access(_) => {
             QuorumAnswer::Invalid(failure.to_string())
         }
     })?;
-    stream.write_all(b"srvr").await.map_err(|_| QuorumAnswer::TimedOut)?;
+    let mut stream = link.stream;
+    stream.write_all(b"srvr").await.and(stream.flush().await).map_err(|_| QuorumAnswer::TimedOut)?;
     let mut reply = Vec::new();
     match stream.take(REPLY_CAP + 1).read_to_end(&mut reply).await {
         Ok(_) if reply.len() as u64 > REPLY_CAP => {
@@ -58,7 +60,7 @@ async fn exchange(address: &str) -> Result<Vec<u8>, QuorumAnswer> {
         }
         Ok(_) => Ok(reply),
         // The connection was reset after the reply. Evaluate what arrived before; its lines show whether it is complete.
-        Err(error) if error.kind() == ErrorKind::ConnectionReset => Ok(reply),
+        Err(error) if matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof) => Ok(reply),
         Err(error) => Err(QuorumAnswer::Invalid(format!("cannot read the reply to srvr: {error}"))),
     }
 }

@@ -136,10 +136,10 @@ async fn members_of(config: &Config, limit: Duration) -> Vec<MemberSeen> {
     if config.quorum() == Role::Controller {
         return controllers(config, limit.min(MEMBER_LIMIT)).await;
     }
-    let servers = &config.ensemble.servers;
+    let (servers, connector) = (&config.ensemble.servers, Connector::for_zookeeper(config));
     let requests = servers.iter().map(|server| {
-        let address = server.at.to_string();
-        async move { srvr::survey(&address, limit.min(MEMBER_LIMIT)).await }
+        let (address, connector) = (server.at.to_string(), connector.clone());
+        async move { srvr::survey(&connector, &address, limit.min(MEMBER_LIMIT)).await }
     });
     let each = servers.iter().zip(in_parallel(requests).await);
     let seen = each.map(|(server, answer)| MemberSeen {

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OnceCell};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use zookeeper_client::{Client, Error as ClientError, SaslOptions, SessionState};
@@ -26,10 +26,11 @@ use zookeeper_client::{Client, Error as ClientError, SaslOptions, SessionState};
 use crate::config::{Config, Ensemble, Server};
 use crate::model::{BrokerId, RegistrationOutcome, Role, SessionId};
 
-use super::connector::{jaas_file, read_file};
+use super::connector::{Connector, jaas_file, read_file};
 use super::jaas;
 use super::shared::StoreError;
 use super::znodes::{PERSISTENT, protect};
+use super::zookeeper_tls::Tunnels;
 
 /// The requested session timeout. Servers grant it if it is between 2 and 20 of their ticks (4 to 40 s by default).
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,6 +47,8 @@ pub(super) const IDS: &str = "/brokers/ids";
 pub struct ZooKeeperSession {
     /// `host:port,host:port`, tried in this order: first this node's own server, then the others.
     servers: Vec<String>,
+    /// If the last entry of `servers` requires TLS: how to connect, and the tunnels once they are open.
+    tls: Option<(Connector, OnceCell<Tunnels>)>,
     /// The znode that contains all others (chroot); empty if there is none.
     chroot: String,
     /// Locked while a session is opened, but not during requests.
@@ -100,10 +103,19 @@ impl ZooKeeperSession {
         let (own, others): (Vec<_>, Vec<_>) = servers.iter().partition(|server| server.name == *here);
         let connect =
             |servers: Vec<&Server>| servers.iter().map(|server| server.at.to_string()).collect::<Vec<_>>().join(",");
-        let servers = [own, others].into_iter().filter(|servers| !servers.is_empty()).map(connect).collect();
+        let tls = config.zookeeper_tls_port().map(|_| (Connector::for_zookeeper(config), OnceCell::new()));
+        let servers = match tls.is_some() && !own.is_empty() {
+            // The plain port of the own server works even with an expired certificate.
+            true => vec![
+                config.zookeeper_plain(config.this_node()).to_string(),
+                connect(if others.is_empty() { own } else { others }),
+            ],
+            false => [own, others].into_iter().filter(|servers| !servers.is_empty()).map(connect).collect(),
+        };
         let broker = config.nodes_with(Role::Kafka).min_by_key(|node| node.name != *here);
         let acls = broker.and_then(|node| node.properties.iter().find(|property| property.key == "zookeeper.set.acl"));
         ZooKeeperSession {
+            tls,
             jaas_file: jaas_file(config),
             has_acls: acls.is_some_and(|property| property.value.trim().eq_ignore_ascii_case("true")),
             ..ZooKeeperSession::with(servers, chroot.clone())
@@ -113,7 +125,17 @@ impl ZooKeeperSession {
     fn with(servers: Vec<String>, chroot: String) -> ZooKeeperSession {
         let [logged_in, moved, moving] = [const { AtomicBool::new(false) }; 3];
         let client = Mutex::default();
-        ZooKeeperSession { servers, chroot, client, jaas_file: None, has_acls: false, logged_in, moved, moving }
+        ZooKeeperSession {
+            servers,
+            tls: None,
+            chroot,
+            client,
+            jaas_file: None,
+            has_acls: false,
+            logged_in,
+            moved,
+            moving,
+        }
     }
 
     /// Whether a request has found out that the shared documents are in the topic.
@@ -159,6 +181,18 @@ impl ZooKeeperSession {
     /// `host:port` of each server.
     pub(super) fn servers(&self) -> Vec<&str> {
         self.servers.iter().flat_map(|servers| servers.split(',')).collect()
+    }
+
+    /// `servers`, with the entrance of a tunnel in the place of each server that requires TLS.
+    pub(super) async fn routes(&self) -> Result<Vec<String>, StoreError> {
+        let mut routes = self.servers.clone();
+        if let Some(((connector, tunnels), secure)) = self.tls.as_ref().zip(routes.last_mut()) {
+            let tunnels = tunnels.get_or_try_init(|| Tunnels::open(connector, secure)).await;
+            let tunnels = tunnels
+                .map_err(|error| StoreError::NotSent(format!("cannot listen on the loopback address: {error}")))?;
+            *secure = tunnels.entrances.join(",");
+        }
+        Ok(routes)
     }
 
     pub async fn registration(&self, broker: BrokerId, limit: Duration) -> RegistrationOutcome {
@@ -253,7 +287,7 @@ impl ZooKeeperSession {
         *kept = None;
         let (mut refusal, login) = (String::new(), self.login().await);
         self.logged_in.store(login.is_some(), Ordering::Relaxed);
-        for servers in &self.servers {
+        for (servers, route) in self.servers.iter().zip(self.routes().await?) {
             let mut connector =
                 Client::connector().with_session_timeout(SESSION_TIMEOUT).with_connection_timeout(SERVER_TIMEOUT);
             if let Some(login) = login.clone() {
@@ -261,7 +295,7 @@ impl ZooKeeperSession {
             }
             // All later releases understand the protocol of 3.4.
             let connector = connector.with_server_version(3, 4, 14);
-            match connector.with_fail_eagerly().connect(servers).await {
+            match connector.with_fail_eagerly().connect(&route).await {
                 Ok(client) => {
                     let client = self.below_chroot(client).await?;
                     if self.protects() {
@@ -275,7 +309,8 @@ impl ZooKeeperSession {
                 Err(error) => refusal = format!("no session with {servers}: {error}"),
             }
         }
-        Err(StoreError::NotSent(refusal))
+        let handshake = self.tls.as_ref().and_then(|(_, tunnels)| tunnels.get()?.take_failure());
+        Err(StoreError::NotSent(handshake.unwrap_or(refusal)))
     }
 
     /// A client that uses the chroot as its root. Kafka creates that znode when its first broker starts for the first time, but a supervisor may

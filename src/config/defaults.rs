@@ -105,7 +105,7 @@ value causes a warning. Properties for all nodes are only compared with the sett
 | property | set by |
 | --- | --- |
 | ZooKeeper: `dataDir` | `[zookeeper] data_dir` |
-| ZooKeeper: `clientPort`, `clientPortAddress` | `[zookeeper] client_port`, `[[node]] address` |
+| ZooKeeper: `clientPort`, `clientPortAddress` | `[zookeeper] client_port`, `[[node]] address`; [with TLS](zookeeper-security.md) you may set a loopback address |
 | ZooKeeper: `server.N`, `peerType`, `reconfigEnabled` | the `[[node]]`s with the role `zookeeper`, `observer`, `peer_port`, `election_port` |
 | ZooKeeper: `dynamicConfigFile` | not allowed, because the `[[node]]`s define the ZooKeeper servers |
 | ZooKeeper: `4lw.commands.whitelist` | you may set it, but it must contain `srvr` or `*` |

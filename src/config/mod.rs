@@ -21,6 +21,7 @@ mod secret;
 mod secret_files;
 mod shared;
 mod valid;
+mod zookeeper_ports;
 
 pub use defaults::{DEFAULT_FILE, Key, keys, reference};
 pub use endpoints::{Endpoint, Ensemble, Listener, MECHANISMS, Server};

@@ -74,6 +74,10 @@ fn ports_of(files: &Files<'_>, config: &Config, index: usize, node: &Node) -> Ve
         ports.push(key(["zookeeper", "client_port"], zookeeper.client_port));
         ports.push(key(["zookeeper", "peer_port"], zookeeper.peer_port));
         ports.push(key(["zookeeper", "election_port"], zookeeper.election_port));
+        ports.extend(config.zookeeper_tls_port().map(|number| {
+            let path = ["zookeeper", "properties", "secureClientPort"].map(str::to_owned).to_vec();
+            Port { name: "secureClientPort".to_owned(), path, number, firm: true }
+        }));
     }
     if node.roles.controller {
         ports.push(key(["controller", "port"], config.controller.port));

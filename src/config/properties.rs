@@ -14,6 +14,7 @@ use super::loopback;
 use super::secret::is_secret;
 use super::shared::{authorize_brokers, is_shared};
 use super::valid::{Config, Node, NodeTable, Property};
+use super::zookeeper_ports::is_loopback;
 
 /// Sets the properties and listeners of each node; `written` are the `[[node]]`s as the files have them.
 pub(super) fn each_node(files: &Files<'_>, config: &mut Config, written: &[NodeTable]) -> Result<(), ConfigError> {
@@ -313,6 +314,11 @@ fn on_zookeeper(config: &Config, node: &Node, key: &str, text: &str) -> Option<R
             reserved([dir], "set [zookeeper] data_dir instead")
         }
         "clientPort" => reserved([zookeeper.client_port.to_string()], "set [zookeeper] client_port instead"),
+        "clientPortAddress" if is_loopback(text) && config.zookeeper_tls_port().is_some() => None,
+        "clientPortAddress" if is_loopback(text) && text != node.address => reserved(
+            [node.name.to_string()],
+            "a loopback address needs secureClientPort, and zookeeper.ssl.client.enable for the brokers (docs/zookeeper-security.md)",
+        ),
         "clientPortAddress" => {
             reserved([node.address.clone(), node.name.to_string()], "set the address of the [[node]] instead")
         }

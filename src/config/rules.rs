@@ -201,7 +201,7 @@ fn ensemble(files: &Files<'_>, config: &mut Config) -> Checked {
         return Ok(());
     }
     let quorum = config.quorum();
-    let port = if quorum == Role::Controller { config.controller.port } else { config.zookeeper.client_port };
+    let port = if quorum == Role::Controller { config.controller.port } else { config.zookeeper_network_port() };
     let server = |node: &Node| Server {
         name: node.name.clone(),
         at: Endpoint { host: node.address.clone(), port },

@@ -17,15 +17,17 @@ const UNREAD: char = '\0';
 /// Part of the place of such a property. Places become comments in the rendered files, so a value is still hidden after its property was removed.
 pub const FROM_FILE: &str = "; secret from ";
 /// kafka-node needs these properties of every node to validate the configuration, and prints them in messages.
-const PUBLIC: [&str; 8] = [
+const PUBLIC: [&str; 10] = [
     "advertised.listeners",
     "inter.broker.listener.name",
     "listener.security.protocol.map",
     "listeners",
     "sasl.mechanism.controller.protocol",
     "sasl.mechanism.inter.broker.protocol",
+    "secureClientPort",
     "security.inter.broker.protocol",
     "super.users",
+    "zookeeper.ssl.client.enable",
 ];
 
 /// The secrets of this node that are not in the configuration files.

@@ -42,6 +42,21 @@ pub fn is_connection_of(pid: i32, from: SocketAddr) -> bool {
     sockets.any(|(address, inode)| is_it(&address) && has_socket(&process, inode))
 }
 
+/// Whether this process has the IPv4 connection between these local addresses. Both ends count, because connections of several processes can have the
+/// same source port.
+pub fn is_own_connection(from: SocketAddr, to: SocketAddr) -> bool {
+    let process = Path::new("/proc/self");
+    let table = fs::read_to_string(process.join("net/tcp")).unwrap_or_default();
+    let is_to = |line: &&str| {
+        let remote = line.split_ascii_whitespace().nth(2).and_then(|remote| remote.split_once(':'));
+        remote.is_some_and(|(host, port)| {
+            hex_address(host) == Some(to.ip()) && u16::from_str_radix(port, 16) == Ok(to.port())
+        })
+    };
+    let mut sockets = table.lines().filter(is_to).flat_map(|line| sockets(line.as_bytes(), CONNECTED));
+    sockets.any(|(address, inode)| address == from && has_socket(process, inode))
+}
+
 /// Local address and inode of each line of `/proc/net/tcp{,6}` in the state `wanted`.
 fn sockets(bytes: &[u8], wanted: &str) -> Vec<(SocketAddr, u64)> {
     let text = String::from_utf8_lossy(bytes);

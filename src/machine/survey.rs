@@ -262,7 +262,7 @@ fn peer_ports(config: &Config, node: &Node) -> Vec<PeerPort> {
     let zookeeper = &config.zookeeper;
     let mut ports = Vec::new();
     if node.roles.zookeeper {
-        let own = [zookeeper.client_port, zookeeper.peer_port, zookeeper.election_port];
+        let own = [config.zookeeper_network_port(), zookeeper.peer_port, zookeeper.election_port];
         ports.extend(own.map(|number| peer_port(&node.name, &Endpoint { host: node.address.clone(), port: number })));
     }
     if node.roles.controller {

@@ -50,7 +50,7 @@ fn listed(ports: &[u16]) -> String {
 
 fn needed(config: &Config) -> Vec<(&'static str, u16)> {
     let (roles, zookeeper) = (config.this_node().roles, &config.zookeeper);
-    let ports = [zookeeper.client_port, zookeeper.peer_port, zookeeper.election_port];
+    let ports = [config.zookeeper_network_port(), zookeeper.peer_port, zookeeper.election_port];
     let kafka =
         config.this_node().listeners.iter().filter(|it| !it.is_loopback).map(|listener| ("kafka", listener.bind.port));
     let controller = roles.controller.then_some(("kafka", config.controller.port));

@@ -122,7 +122,7 @@ fn service(
     };
     let node = config.this_node();
     let probe_address = match (role, node.client_listener()) {
-        (Role::ZooKeeper, _) => format!("{}:{}", node.address, config.zookeeper.client_port),
+        (Role::ZooKeeper, _) => config.zookeeper_plain(node).to_string(),
         (Role::Controller, _) => format!("{}:{}", node.address, config.controller.port),
         (Role::Kafka, Some(listener)) => listener.bind.on_this_machine().to_string(),
         (Role::Kafka, None) => String::new(), // the configuration requires such a listener

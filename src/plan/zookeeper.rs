@@ -17,7 +17,7 @@ pub(super) fn properties(config: &Config) -> Properties {
     let mut file = Properties::default();
     file.own("dataDir", zookeeper.data_dir.display().to_string(), "[zookeeper] data_dir");
     file.own("clientPort", zookeeper.client_port.to_string(), "[zookeeper] client_port");
-    file.own(
+    file.set_default(
         "clientPortAddress",
         &node.address,
         "address of the [[node]], the only one on which ZooKeeper accepts clients",

@@ -56,6 +56,7 @@ pub struct Probes {
     plan: Arc<Plan>,
     /// Name and `host:port` of every other voting member of the ensemble.
     other_voters: Vec<(NodeName, String)>,
+    to_zookeeper: Connector,
     /// All other nodes.
     machines: Vec<Arc<PeerMachine>>,
     /// The session that holds this node's presence and the restart token.
@@ -95,6 +96,7 @@ impl Probes {
         let others = config.nodes.iter().filter(|node| node.name != config.this_node().name);
         Probes {
             other_voters: config.other_voters().map(|server| (server.name.clone(), server.at.to_string())).collect(),
+            to_zookeeper: Connector::for_zookeeper(config),
             machines: others.map(|node| Arc::new(PeerMachine::new(config, node))).collect(),
             identity: NodeIdentity::here(config, life).map(Arc::new),
             session: Arc::new(ZooKeeperSession::of(config.with_zookeeper().unwrap_or(config))),
@@ -149,7 +151,7 @@ impl Probes {
             }
             Probe::Ensemble => {
                 let (other_voters, session) = (self.other_voters.clone(), Arc::clone(&self.session));
-                let outside = self.plan.config.ensemble.is_external;
+                let (outside, connector) = (self.plan.config.ensemble.is_external, self.to_zookeeper.clone());
                 let controllers = self.controllers.clone();
                 self.begin(kind, late, async move {
                     if let Some(controllers) = controllers {
@@ -157,7 +159,7 @@ impl Probes {
                     }
                     // Servers that kafka-node does not manage may not support srvr. The ensemble is available if a session works.
                     let served = async { outside && session.brokers(PROBE_LIMIT).await.is_ok() };
-                    let (other_voters, session) = tokio::join!(ensemble(other_voters), served);
+                    let (other_voters, session) = tokio::join!(ensemble(connector, other_voters), served);
                     Event::Ensemble { view: EnsembleView { peers: other_voters, session } }
                 });
             }
@@ -427,10 +429,10 @@ fn with_counters(pid: Option<i32>, reported: Progress) -> Progress {
 }
 
 /// Queries all other members of the ensemble, in the order of the configuration.
-async fn ensemble(other_voters: Vec<(NodeName, String)>) -> Vec<PeerView> {
+async fn ensemble(connector: Connector, other_voters: Vec<(NodeName, String)>) -> Vec<PeerView> {
     let (names, addresses): (Vec<_>, Vec<_>) = other_voters.into_iter().unzip();
-    let answers =
-        in_parallel(addresses.into_iter().map(async |address| srvr::probe(&address, PROBE_LIMIT).await)).await;
+    let each = addresses.into_iter().zip(std::iter::repeat(connector));
+    let answers = in_parallel(each.map(async |(at, by)| srvr::survey(&by, &at, PROBE_LIMIT).await.0)).await;
     let seen = |(name, answer): (_, Option<_>)| PeerView { name, answer: answer.unwrap_or(QuorumAnswer::TimedOut) };
     names.into_iter().zip(answers).map(seen).collect()
 }
@@ -447,6 +449,7 @@ struct PeerMachine {
     known: OnceLock<String>,
     /// `host:port` of its ZooKeeper.
     zookeeper: Option<String>,
+    has_tls: bool,
 }
 
 impl PeerMachine {
@@ -458,7 +461,8 @@ impl PeerMachine {
                 .map(|listener| at(listener.bind.port))
                 .or(node.roles.controller.then(|| at(config.controller.port))),
             known: OnceLock::new(),
-            zookeeper: node.roles.zookeeper.then(|| at(config.zookeeper.client_port)),
+            zookeeper: node.roles.zookeeper.then(|| at(config.zookeeper_network_port())),
+            has_tls: config.zookeeper_tls_port().is_some(),
         }
     }
 
@@ -477,6 +481,11 @@ impl PeerMachine {
             }
         }
         match &self.zookeeper {
+            // A handshake with a busy server can take longer than the limit.
+            Some(address) if self.has_tls => !matches!(
+                timeout(PORT_LIMIT, dial::connect(address)).await,
+                Ok(Err(NoConnection::Unreachable)) | Err(_)
+            ),
             Some(address) => srvr::probe(address, PORT_LIMIT).await != QuorumAnswer::TimedOut,
             None => false,
         }

@@ -12,6 +12,7 @@ mod migration;
 mod secured;
 mod upgrade;
 mod view;
+mod zookeeper_tls;
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};

@@ -16,16 +16,17 @@ const SHOWN: usize = 80;
 pub fn binds(config: &Config, role: Role) -> Vec<(String, Endpoint)> {
     let (node, zookeeper) = (config.this_node(), &config.zookeeper);
     let listeners = node.listeners.iter().map(|listener| (node.port_key(listener), listener.bind.clone()));
-    let ports = [
-        ("[zookeeper] client_port", zookeeper.client_port),
-        ("[zookeeper] peer_port", zookeeper.peer_port),
-        ("[zookeeper] election_port", zookeeper.election_port),
-    ];
-    let ports = &ports[..if config.ensemble.servers.len() > 1 { 3 } else { 1 }];
+    let ports =
+        [("[zookeeper] peer_port", zookeeper.peer_port), ("[zookeeper] election_port", zookeeper.election_port)];
+    let ports = &ports[..if config.ensemble.servers.len() > 1 { 2 } else { 0 }];
     let member = |(key, port): &(&str, u16)| (key.to_string(), Endpoint { host: node.address.clone(), port: *port });
     match role {
         Role::Kafka => listeners.collect(),
-        Role::ZooKeeper => ports.iter().map(member).collect(),
+        Role::ZooKeeper => {
+            let secure = config.zookeeper_tls_port().map(|port| ("secureClientPort", port));
+            let plain = ("[zookeeper] client_port".to_owned(), config.zookeeper_plain(node));
+            [plain].into_iter().chain(ports.iter().chain(&secure).map(member)).collect()
+        }
         Role::Controller => vec![member(&("[controller] port", config.controller.port))],
     }
 }
