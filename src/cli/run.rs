@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::cluster::providers;
+use crate::cluster::{next_start, providers};
 use crate::jvm::{NODE_TAG, RunFile, alive};
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, waits_for_fix};
@@ -11,7 +11,7 @@ use crate::machine::reboot::wall;
 use crate::machine::{NodeLock, StartError, host, jvm_options, last_broker, preflight};
 use crate::model::{Priority, WaitReason};
 use crate::plan::{self, Plan};
-use crate::runtime::{self, NodeEnd, OrphansEnd, SuccessorCheck};
+use crate::runtime::{self, Before, NodeEnd, OrphansEnd, SuccessorCheck};
 
 use super::check::option_findings;
 use super::common::{fail, print_error, print_remark, shortened};
@@ -101,10 +101,13 @@ fn has_running_jvm(plan: &Plan) -> bool {
 /// goes down, so a change of the quorum that the next start would refuse is refused here too.
 fn successor_check(source: &SourceArgs) -> SuccessorCheck {
     let source = source.clone();
-    Arc::new(move || {
+    Arc::new(move |before| {
         runtime::successor_runs()?;
         let config = last_broker::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string())?;
         config.require_secrets()?;
+        if before == Before::RollStep {
+            next_start::check_stores(&config)?;
+        }
         if preflight::changed_voters(&config, config.quorum()).is_some() {
             return Err(TOO_MANY_VOTERS.to_owned());
         }
@@ -114,7 +117,7 @@ fn successor_check(source: &SourceArgs) -> SuccessorCheck {
 
 /// `check --reload`, which systemd runs before a reload. Systemd only reports "Job failed", so the reason is also sent to all terminals.
 pub(super) fn check_reload(source: &SourceArgs) -> Exit {
-    let Err(error) = successor_check(source)() else { return Exit::Yes };
+    let Err(error) = successor_check(source)(Before::Reload) else { return Exit::Yes };
     print_error(&error);
     if is_for_the_journal() {
         let text =

@@ -122,7 +122,7 @@ impl Settings<'_> {
     }
 
     /// The value of a property. Those of a listener override the general ones.
-    fn get(&self, key: &str) -> Result<Option<&str>, AccessError> {
+    pub fn get(&self, key: &str) -> Result<Option<&str>, AccessError> {
         let find =
             |key: &str| self.properties.iter().rev().find(|(name, _)| name == key).map(|(_, value)| value.trim());
         let own = self.listener.and_then(|name| find(&format!("listener.name.{}.{key}", name.to_ascii_lowercase())));

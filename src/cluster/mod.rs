@@ -27,6 +27,7 @@ pub mod kafka;
 pub mod kafka_topics;
 mod lock;
 pub mod migration;
+pub mod next_start;
 pub mod parallel;
 pub mod protocol;
 pub mod providers;

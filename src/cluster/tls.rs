@@ -30,6 +30,7 @@ use super::stores::Identity;
 
 /// Sessions that are remembered to make later handshakes shorter. A command connects to each broker a few times.
 const SESSIONS: usize = 16;
+pub(super) const OTHER_KEY: &str = "the certificate does not belong to the private key";
 
 /// What a broker's certificate must prove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,7 +113,7 @@ pub(super) fn judge(
         let pair = certified(&provider, identity)?;
         let key = pair.key.public_key();
         if key.is_some_and(|key| !key.as_ref().ends_with(&certificate.public_key().subject_public_key.data)) {
-            return Err(Error::General("the certificate does not belong to the private key".to_owned()));
+            return Err(Error::General(OTHER_KEY.to_owned()));
         }
         if !trusted.is_empty() {
             let verifier = Verifier::new(&provider, trusted, Proof::Authority, Shown::default());

@@ -42,7 +42,16 @@ const EVENT_QUEUE: usize = 64;
 const GATE_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Checks whether the next program version can run with the present configuration. If not, returns the reason as text.
-pub type SuccessorCheck = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+pub type SuccessorCheck = Arc<dyn Fn(Before) -> Result<(), String> + Send + Sync>;
+
+/// What follows a [`SuccessorCheck`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Before {
+    /// Only the supervisor restarts.
+    Reload,
+    /// This node's step in a rolling restart, in which the broker may restart too.
+    RollStep,
+}
 
 /// How a node ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -291,7 +300,8 @@ impl Node {
             return false;
         }
         let check = Arc::clone(&self.check);
-        let checked = spawn_blocking(move || check()).await.unwrap_or_else(|error| Err(error.to_string()));
+        let checked =
+            spawn_blocking(move || check(Before::Reload)).await.unwrap_or_else(|error| Err(error.to_string()));
         let (severity, text) = match &checked {
             Ok(()) => {
                 (Priority::Info, "reloading the configuration and the program; both JVMs keep running".to_owned())

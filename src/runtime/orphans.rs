@@ -24,7 +24,7 @@ use crate::logs::{Framer, Lines, LogRecord, QUIET, RecordHandler, readable};
 use crate::machine::node_lock::{NodeLock, mark_stop, unmark_stop};
 use crate::model::Role;
 
-use super::node::SuccessorCheck;
+use super::node::{Before, SuccessorCheck};
 use super::signal::{SignalRequest, Signals, release};
 use super::systemd;
 
@@ -92,7 +92,7 @@ async fn wait_for_config(orphans: &[Orphans], check: &SuccessorCheck) -> Orphans
             },
             () = sleep(CHECK_INTERVAL) => {
                 let check = Arc::clone(check);
-                if let Ok(Ok(())) = spawn_blocking(move || check()).await {
+                if let Ok(Ok(())) = spawn_blocking(move || check(Before::Reload)).await {
                     return OrphansEnd::ConfigValid;
                 }
             }

@@ -43,7 +43,7 @@ use crate::supervisor::{Action, Event, PROBE_LIMIT, Probe};
 use super::begin;
 use super::certificates::WatchedCertificates;
 use super::directories::FailedDirectories;
-use super::node::SuccessorCheck;
+use super::node::{Before, SuccessorCheck};
 use super::share::{Notification, SharedDocuments};
 use super::upgrade::UpgradeFollower;
 
@@ -208,7 +208,7 @@ impl Probes {
             }
             Probe::Successor { ask } => {
                 let check = Arc::clone(&self.check);
-                self.begin_blocking(kind, move || Event::Successor { ask, outcome: check() });
+                self.begin_blocking(kind, move || Event::Successor { ask, outcome: check(Before::RollStep) });
             }
             Probe::Progress { role, run } => {
                 // /proc responds at once, but the JVM's counters are a file in /tmp, whose disk may hang.

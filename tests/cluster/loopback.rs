@@ -65,6 +65,13 @@ fn brokers_with_oauthbearer_are_supervised_through_a_loopback_listener() {
     assert!(password(&bed, 1) == passwords[0] && password(&bed, 2) != passwords[1]);
     printed += &bed.until_printed(1, "can-reboot", "yes: ");
 
+    // A rolling restart stops before a broker that would not start again.
+    let config = fs::read_to_string(bed.config()).expect("the configuration");
+    let broken = config.replace(":9092\"", ":9092,SSL://{address}:9094\"\nssl.keystore.location = \"/missing.p12\"");
+    fs::write(bed.config(), broken).expect("the configuration");
+    printed += &bed.until_printed(1, "roll restart", "the listener SSL would not work after a restart: /missing.p12");
+    fs::write(bed.config(), config).expect("the configuration");
+
     create_topic("incomplete", "2,9");
     printed += &bed.until_printed(1, "can-reboot", "under-replicated on other nodes: incomplete");
 

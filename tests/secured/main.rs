@@ -12,6 +12,7 @@ use broker::{LISTENERS, Server, server};
 use kafka_node::cluster::certificates::{ListenerCertificate, examine, reload};
 use kafka_node::cluster::connector::Connector;
 use kafka_node::cluster::kafka::{BrokerClient, KafkaErrorKind};
+use kafka_node::cluster::next_start::check_stores;
 use kafka_node::cluster::rights::Right;
 use kafka_node::cluster::shared::Store;
 use kafka_node::cluster::zookeeper::ZooKeeperSession;
@@ -267,6 +268,35 @@ async fn certificates_are_examined_and_a_renewed_one_is_loaded_without_a_restart
     let broken = certificate(&config, "RENEWED").await;
     assert_eq!((broken.code(), broken.expires), (Some("certificate-unreadable"), None), "{broken:?}");
     assert!(reload(&config, &broken).await.is_err_and(|reason| reason.contains("renewed.p12")));
+}
+
+#[test]
+fn only_a_store_that_would_not_work_blocks_a_restart() {
+    let server = server();
+    let read = |file: &str| std::fs::read(server.dir.join(file)).expect("a file");
+    std::fs::write(server.dir.join("mixed.pem"), [read("own.crt"), read("other.key")].concat()).expect("a file");
+    std::fs::write(server.dir.join("own.jceks"), [0xce; 8]).expect("a file");
+    // The last column: whether a listener that only clients use is refused too.
+    for (file, expected, for_clients) in [
+        ("own.p12", None, false),
+        ("own.jceks", None, false),
+        ("expired.p12", Some("has expired"), true),
+        ("missing.p12", Some("No such file"), true),
+        ("trust.jks", Some("no private key"), true),
+        ("mixed.pem", Some("does not belong to the private key"), true),
+        ("foreign.p12", Some("not in the trust store"), false),
+        ("other.p12", Some("not valid for"), false),
+    ] {
+        let path = server.dir.join(file).display().to_string();
+        let mut config = config(server, "INSIDE", &[("ssl.keystore.location", &path)]);
+        config.nodes[0].listeners.retain(|listener| listener.name == "TLS");
+        assert_eq!(check_stores(&config).is_err(), for_clients, "{file}");
+        config.nodes[0].listeners[0].between_brokers = true;
+        match (check_stores(&config), expected) {
+            (Err(reason), Some(expected)) => assert!(reason.contains(expected), "{file}: {reason}"),
+            (seen, expected) => assert!(seen.is_ok() && expected.is_none(), "{file}: {seen:?}"),
+        }
+    }
 }
 
 static OF_KAFKA: [Acl; 2] =

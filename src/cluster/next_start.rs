@@ -1,0 +1,69 @@
+//! Whether this node's broker would work with the stores that are on disk now. A running broker keeps what it has loaded, so a broken store shows
+//! only at its next start.
+//!
+//! Only problems that affect Kafka itself count. A store that Java can read but kafka-node cannot must not block rolling restarts.
+
+use tokio_rustls::rustls::pki_types::UnixTime;
+
+use crate::config::{Config, Listener};
+
+use super::access::{AccessError, Settings, StoreContent};
+use super::connector::{read_file, store};
+use super::providers::{provided, resolved};
+use super::stores::{Certificates, StoreError};
+use super::tls;
+
+/// Fails with the reason why the broker must not be restarted. Blocks.
+pub fn check_stores(config: &Config) -> Result<(), String> {
+    if let Some(problem) = provided(config).files.into_iter().find_map(|(_, problem)| problem) {
+        return Err(format!("the broker would not start again, because a config provider needs {problem}"));
+    }
+    let node = config.this_node();
+    let properties: Vec<_> = node.properties.iter().map(|it| (it.key.clone(), it.value.clone())).collect();
+    let properties = resolved(&properties, &mut read_file);
+    for listener in node.listeners.iter().filter(|listener| listener.protocol.ends_with("SSL")) {
+        let settings = Settings { properties: &properties, listener: Some(&listener.name), jaas_file: None };
+        check(listener, &settings)
+            .map_err(|problem| format!("the listener {} would not work after a restart: {problem}", listener.name))?;
+    }
+    Ok(())
+}
+
+fn check(listener: &Listener, settings: &Settings<'_>) -> Result<(), AccessError> {
+    let trusted = content(settings, "truststore")?.unwrap_or_default().trusted;
+    let Some(own) = content(settings, "keystore")? else { return Ok(()) };
+    let identity = own.identity.ok_or_else(|| AccessError::Settings("the key store has no private key".to_owned()))?;
+    let host = Some(listener.advertised.host.trim_matches(['[', ']'])).filter(|_| settings.checks_names() == Ok(true));
+    let problem = tls::judge(&identity, &trusted, host, UnixTime::now()).err();
+    problem.filter(|problem| is_fatal(problem, listener)).map_or(Ok(()), Err)
+}
+
+fn is_fatal(problem: &AccessError, listener: &Listener) -> bool {
+    match problem {
+        AccessError::Expired | AccessError::NotYetValid => true,
+        // Clients have trust stores of their own, and may turn the check of names off.
+        AccessError::UnknownAuthority | AccessError::WrongName { .. } => {
+            listener.between_brokers || listener.for_kafka_node
+        }
+        // Java supports more algorithms than kafka-node.
+        other => *other == AccessError::InvalidCertificate(tls::OTHER_KEY.to_owned()),
+    }
+}
+
+/// The `keystore` or the `truststore`; `None` if it is not set, or if only Java can read it.
+fn content(settings: &Settings<'_>, kind: &str) -> Result<Option<Certificates>, AccessError> {
+    let get = |key: &str| settings.get(key).ok().flatten();
+    let format = get(&format!("ssl.{kind}.type")).unwrap_or("JKS").to_ascii_uppercase();
+    let is_known = ["JKS", "PKCS12", "PEM"].contains(&format.as_str()) && get("ssl.engine.factory.class").is_none();
+    let found = settings.store(kind).ok().flatten().filter(|_| is_known);
+    let Some(found) = found.filter(|it| matches!(&it.content, StoreContent::File(path) if path.is_absolute())) else {
+        return Ok(None);
+    };
+    let mut only_java = vec![StoreError::Jceks, StoreError::EncryptedPem];
+    // Without a password Java skips the check of the store's integrity.
+    only_java.extend(found.password.is_none().then_some(StoreError::Password));
+    match store(&found, &mut read_file) {
+        Err(AccessError::Store { problem, .. }) if only_java.iter().any(|it| it.to_string() == problem) => Ok(None),
+        read => read.map(Some),
+    }
+}
