@@ -59,7 +59,7 @@ fn content(settings: &Settings<'_>, kind: &str) -> Result<Option<Certificates>, 
     let Some(found) = found.filter(|it| matches!(&it.content, StoreContent::File(path) if path.is_absolute())) else {
         return Ok(None);
     };
-    let mut only_java = vec![StoreError::Jceks, StoreError::EncryptedPem];
+    let mut only_java = vec![StoreError::Jceks, StoreError::EncryptedPem, StoreError::Costly];
     // Without a password Java skips the check of the store's integrity.
     only_java.extend(found.password.is_none().then_some(StoreError::Password));
     match store(&found, &mut read_file) {

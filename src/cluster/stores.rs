@@ -9,7 +9,7 @@ use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
 use thiserror::Error;
 use tokio_rustls::rustls::pki_types::pem::{PemObject, SectionKind};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
-use x509_parser::asn1_rs::{Any, FromDer, OctetString, Sequence};
+use x509_parser::asn1_rs::{Any, FromDer, OctetString, Sequence, Tag};
 
 use super::wire::Fields;
 
@@ -25,6 +25,10 @@ pub(super) enum StoreError {
     Jceks,
     #[error("the private key in this PEM file is encrypted, which kafka-node does not support; use a PKCS12 store")]
     EncryptedPem,
+    #[error(
+        "the store uses scrypt or more than {MOST_ITERATIONS} iterations in total; export it again with keytool -importkeystore"
+    )]
+    Costly,
 }
 
 /// The content of a store.
@@ -88,7 +92,36 @@ fn pem(bytes: &[u8]) -> Result<Certificates, StoreError> {
     Ok(seen)
 }
 
+/// Of all key derivations in a store. Java uses at most 200,000 for a store with one key. The crate limits each derivation, but not their number.
+const MOST_ITERATIONS: u64 = 2_000_000;
+/// The object identifier of scrypt, which Java cannot read, and for which the crate would allocate up to 1 GiB.
+const SCRYPT: &[u8] = &[0x2b, 6, 1, 4, 1, 0xda, 0x47, 4, 11];
+/// The parameters for a secret key are about 20 levels deep.
+const DEEPEST: u32 = 32;
+
+/// The iterations that the unencrypted parts of a store demand. Every scheme writes their number directly after its salt.
+fn iterations(mut der: &[u8], depth: u32) -> u64 {
+    let (mut sum, mut after_salt) = (0_u64, false);
+    while let Ok((rest, value)) = Any::from_der(der) {
+        sum = sum.saturating_add(match value.tag() {
+            Tag::Oid if value.data == SCRYPT => u64::MAX,
+            Tag::Integer if after_salt => value.as_u32().map_or(0, u64::from),
+            // Other strings than sequences are salts or encrypted.
+            Tag::OctetString if depth < DEEPEST && value.data.first() == Some(&0x30) => {
+                iterations(value.data, depth + 1)
+            }
+            _ if depth < DEEPEST && value.header.is_constructed() => iterations(value.data, depth + 1),
+            _ => 0,
+        });
+        (der, after_salt) = (rest, value.tag() == Tag::OctetString);
+    }
+    sum
+}
+
 fn pkcs12(bytes: &[u8], password: &str) -> Result<Certificates, StoreError> {
+    if iterations(bytes, 0) > MOST_ITERATIONS {
+        return Err(StoreError::Costly);
+    }
     let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|error| match error {
         Pkcs12Error::MacError(_) | Pkcs12Error::Pkcs5Error(_) | Pkcs12Error::UnpadError => StoreError::Password,
         _ => StoreError::Damaged,
@@ -209,6 +242,14 @@ mod tests {
         assert_eq!(read(&[0x30, 0x82, 0xff], None, None).err(), Some(StoreError::Damaged));
         let pem = b"-----BEGIN ENCRYPTED PRIVATE KEY-----\nAA==\n-----END ENCRYPTED PRIVATE KEY-----\n";
         assert_eq!(read(pem, None, None).err(), Some(StoreError::EncryptedPem));
+    }
+
+    #[test]
+    fn a_costly_store_is_refused_before_any_key_is_derived() {
+        let costly = include_bytes!("../../tests/stores/costly.p12");
+        assert_eq!(iterations(costly, 0), 3_000_000);
+        assert_eq!(read(costly, Some("changeit"), None).err(), Some(StoreError::Costly));
+        assert_eq!(read(&[&[0x30, 11, 6, 9], SCRYPT].concat(), None, None).err(), Some(StoreError::Costly));
     }
 
     #[test]

@@ -1,0 +1,13 @@
+#!/bin/sh
+# Makes the stores that src/cluster/mutation_tests.rs mutates. Their key protects nothing. One iteration keeps the test quick.
+set -e
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert -subj /CN=test -days 36500 -addext subjectAltName=DNS:test
+cat cert key > own.pem
+rm -f key cert own.jks
+p12() { name=$1; shift; openssl pkcs12 -export -in own.pem -name own -passout pass:changeit -iter 1 -out "$name.p12" "$@"; }
+p12 aes
+# Without a MAC, mutations reach the ciphers and the content.
+p12 no-mac -nomac -certpbe NONE
+p12 legacy -legacy -nomac -certpbe PBE-SHA1-RC2-40
+p12 costly -iter 1000000
+keytool -importkeystore -srckeystore aes.p12 -srcstorepass changeit -destkeystore own.jks -deststoretype JKS -deststorepass changeit
