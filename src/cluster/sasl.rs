@@ -64,6 +64,10 @@ pub(super) async fn log_in(link: &mut Link, login: &LoginSettings) -> Result<Opt
                 }
                 code => AccessError::Sasl(format!("error code {code} ({message})")),
             })?;
+            // rsasl 2.3 panics on a field without room for its name and the equals sign.
+            if mechanism != "PLAIN" && answer.split(|byte| *byte == b',').any(|field| field.len() < 2) {
+                return Err(local(&"the broker sent an incomplete SCRAM message"));
+            }
             if iterations(answer) > MOST_ITERATIONS {
                 return Err(local(&format!(
                     "the broker requires more SCRAM iterations than kafka-node allows ({MOST_ITERATIONS})"
