@@ -64,3 +64,6 @@ pub use roll::{RollDoc, RollState, Step, StepState};
 pub use stage::{Stage, target};
 pub use upgrade::{NodeProgress, Upgrade, UpgradeDoc};
 pub use window::Window;
+
+#[cfg(test)]
+mod mutation_tests;

@@ -82,7 +82,7 @@ pub(super) async fn log_in(link: &mut Link, login: &LoginSettings) -> Result<Opt
 }
 
 /// `None` if the broker accepts the mechanism; otherwise those that it offers.
-fn offered(reply: &[u8], correlation: i32) -> Result<Option<String>, String> {
+pub(super) fn offered(reply: &[u8], correlation: i32) -> Result<Option<String>, String> {
     let mut fields = Fields::of(reply, correlation)?;
     let code = fields.short("the error code")?;
     let mut offered = Vec::new();
@@ -101,7 +101,7 @@ fn offered(reply: &[u8], correlation: i32) -> Result<Option<String>, String> {
 /// The mechanism's next message and how long the login is valid; or an error code with the broker's message.
 type Answer<'a> = Result<(&'a [u8], Option<Duration>), (i16, String)>;
 
-fn answer(reply: &[u8], correlation: i32) -> Result<Answer<'_>, String> {
+pub(super) fn answer(reply: &[u8], correlation: i32) -> Result<Answer<'_>, String> {
     let mut fields = Fields::of(reply, correlation)?;
     let code = fields.short("the error code")?;
     let message = String::from_utf8_lossy(fields.text("the error message")?).into_owned();
