@@ -11,11 +11,15 @@ mod any_bytes;
 mod cases;
 #[path = "config/from_disk.rs"]
 mod from_disk;
+#[path = "config/loopback.rs"]
+mod loopback;
 #[path = "config/pages.rs"]
 mod pages;
 #[path = "config/rejects.rs"]
 mod rejects;
 #[path = "config/released.rs"]
 mod released;
+#[path = "config/secret_files.rs"]
+mod secret_files;
 #[path = "config/secrets.rs"]
 mod secrets;

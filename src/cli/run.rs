@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::cluster::{next_start, providers};
 use crate::jvm::{NODE_TAG, RunFile, alive};
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, waits_for_fix};
@@ -10,7 +11,7 @@ use crate::machine::reboot::wall;
 use crate::machine::{NodeLock, StartError, host, jvm_options, last_broker, preflight};
 use crate::model::{Priority, WaitReason};
 use crate::plan::{self, Plan};
-use crate::runtime::{self, NodeEnd, OrphansEnd, SuccessorCheck};
+use crate::runtime::{self, Before, NodeEnd, OrphansEnd, SuccessorCheck};
 
 use super::check::option_findings;
 use super::common::{fail, print_error, print_remark, shortened};
@@ -39,7 +40,9 @@ fn fail_to_start(error: &StartError) -> Exit {
 
 /// Returns the lock of this node and a plan that can work.
 fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
-    let config = load(source)?;
+    let mut config = load(source)?;
+    config.require_secrets().map_err(|error| fail(Exit::BadConfig, &error))?;
+    config.secrets.provided = providers::provided(&config).values;
     let lock = NodeLock::create(&config).map_err(|error| fail_to_start(&error))?;
     delete_old_zookeeper_copies(&config);
     let facts = host::facts(&config, &host::HostRoot::machine());
@@ -98,9 +101,13 @@ fn has_running_jvm(plan: &Plan) -> bool {
 /// goes down, so a change of the quorum that the next start would refuse is refused here too.
 fn successor_check(source: &SourceArgs) -> SuccessorCheck {
     let source = source.clone();
-    Arc::new(move || {
+    Arc::new(move |before| {
         runtime::successor_runs()?;
         let config = last_broker::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string())?;
+        config.require_secrets()?;
+        if before == Before::RollStep {
+            next_start::check_stores(&config)?;
+        }
         if preflight::changed_voters(&config, config.quorum()).is_some() {
             return Err(TOO_MANY_VOTERS.to_owned());
         }
@@ -111,7 +118,7 @@ fn successor_check(source: &SourceArgs) -> SuccessorCheck {
 
 /// `check --reload`, which systemd runs before a reload. Systemd only reports "Job failed", so the reason is also sent to all terminals.
 pub(super) fn check_reload(source: &SourceArgs) -> Exit {
-    let Err(error) = successor_check(source)() else { return Exit::Yes };
+    let Err(error) = successor_check(source)(Before::Reload) else { return Exit::Yes };
     print_error(&error);
     if is_for_the_journal() {
         let text =

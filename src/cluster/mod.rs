@@ -27,8 +27,10 @@ pub mod kafka;
 pub mod kafka_topics;
 mod lock;
 pub mod migration;
+pub mod next_start;
 pub mod parallel;
 pub mod protocol;
+pub mod providers;
 pub mod quorum;
 mod release_check;
 pub mod rights;
@@ -46,6 +48,8 @@ mod window;
 mod wire;
 mod znodes;
 pub mod zookeeper;
+mod zookeeper_tls;
+mod zookeeper_topics;
 
 pub use document::ParseError;
 pub use fingerprint::is_same_configuration;
@@ -60,3 +64,6 @@ pub use roll::{RollDoc, RollState, Step, StepState};
 pub use stage::{MigrationPath, Stage, target};
 pub use upgrade::{NodeProgress, Upgrade, UpgradeDoc};
 pub use window::Window;
+
+#[cfg(test)]
+mod mutation_tests;

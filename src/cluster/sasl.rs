@@ -64,6 +64,10 @@ pub(super) async fn log_in(link: &mut Link, login: &LoginSettings) -> Result<Opt
                 }
                 code => AccessError::Sasl(format!("error code {code} ({message})")),
             })?;
+            // rsasl 2.3 panics on a field without room for its name and the equals sign.
+            if mechanism != "PLAIN" && answer.split(|byte| *byte == b',').any(|field| field.len() < 2) {
+                return Err(local(&"the broker sent an incomplete SCRAM message"));
+            }
             if iterations(answer) > MOST_ITERATIONS {
                 return Err(local(&format!(
                     "the broker requires more SCRAM iterations than kafka-node allows ({MOST_ITERATIONS})"
@@ -78,7 +82,7 @@ pub(super) async fn log_in(link: &mut Link, login: &LoginSettings) -> Result<Opt
 }
 
 /// `None` if the broker accepts the mechanism; otherwise those that it offers.
-fn offered(reply: &[u8], correlation: i32) -> Result<Option<String>, String> {
+pub(super) fn offered(reply: &[u8], correlation: i32) -> Result<Option<String>, String> {
     let mut fields = Fields::of(reply, correlation)?;
     let code = fields.short("the error code")?;
     let mut offered = Vec::new();
@@ -97,7 +101,7 @@ fn offered(reply: &[u8], correlation: i32) -> Result<Option<String>, String> {
 /// The mechanism's next message and how long the login is valid; or an error code with the broker's message.
 type Answer<'a> = Result<(&'a [u8], Option<Duration>), (i16, String)>;
 
-fn answer(reply: &[u8], correlation: i32) -> Result<Answer<'_>, String> {
+pub(super) fn answer(reply: &[u8], correlation: i32) -> Result<Answer<'_>, String> {
     let mut fields = Fields::of(reply, correlation)?;
     let code = fields.short("the error code")?;
     let message = String::from_utf8_lossy(fields.text("the error message")?).into_owned();

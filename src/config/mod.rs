@@ -11,23 +11,28 @@ mod endpoints;
 mod file;
 mod fingerprint;
 mod loader;
+mod loopback;
 mod migration;
 mod notation;
 mod ports;
 mod properties;
 mod rules;
 mod secret;
+mod secret_files;
 mod shared;
 mod valid;
+mod zookeeper_ports;
 
 pub use defaults::{DEFAULT_FILE, Key, keys, reference};
 pub use endpoints::{Endpoint, Ensemble, Listener, MECHANISMS, Server};
 pub use file::ConfigError;
 pub use loader::{Source, load, load_as, load_without_zookeeper};
+pub use loopback::{LOGIN_KEY, PLANNED_LOGIN, PLANNED_USER};
 pub use migration::{Migrating, rewritten};
 pub use notation::{WindowTimes, window_times};
 pub use rules::UNIT_STOP_TIMEOUT;
 pub use secret::{HIDDEN, is_secret, masked, masked_command};
+pub use secret_files::{FROM_FILE, SecretFile, Secrets, unread, why_unread};
 pub use valid::{
     CONTROLLERS, Config, ConfigWarning, ControllerConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice, JvmOption,
     KafkaClient, KafkaConfig, LogConfig, Node, Paths, Property, RebootConfig, StopConfig, WatchdogConfig,

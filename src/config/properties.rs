@@ -10,9 +10,11 @@ use crate::model::Role;
 
 use super::endpoints::{CLIENT_LISTENER, Endpoint, Listener, has_plaintext_at, listeners};
 use super::file::{ConfigError, Files};
+use super::loopback;
 use super::secret::is_secret;
 use super::shared::{authorize_brokers, is_shared};
 use super::valid::{Config, Node, NodeTable, Property};
+use super::zookeeper_ports::is_loopback;
 
 /// Sets the properties and listeners of each node; `written` are the `[[node]]`s as the files have them.
 pub(super) fn each_node(files: &Files<'_>, config: &mut Config, written: &[NodeTable]) -> Result<(), ConfigError> {
@@ -26,6 +28,7 @@ pub(super) fn each_node(files: &Files<'_>, config: &mut Config, written: &[NodeT
             node.properties =
                 service_properties(files, config, (index, &node), Role::Kafka, &own.properties, &by_keys)?;
             node.listeners = broker_listeners(files, config, (index, &node), &by_keys)?;
+            loopback::add_properties(&mut node);
         }
         config.nodes[index] = node;
     }
@@ -147,7 +150,13 @@ fn broker_listeners(
         files.refuse(&[&["node", &index, "properties", key], &paths[0], &paths[1], &["node", &index]], what)
     };
     let accepted = has_plaintext_at(by_keys.bind.port, &node.properties);
-    let listeners = listeners(&node.properties, &by_keys.bind, &by_keys.advertised, &config.kafka.client);
+    let listeners = listeners(
+        &node.properties,
+        &by_keys.bind,
+        &by_keys.advertised,
+        &config.kafka.client,
+        loopback::offered(config, node),
+    );
     let (listeners, wrong) = listeners.map_err(|(key, what)| refuse(key, &what))?;
     let mut warnings = Vec::new();
     for (key, what) in wrong {
@@ -185,7 +194,7 @@ fn broker_listeners(
 /// variable of another program.
 fn with_node_values(property: &Property, node: &Node, id: &str) -> String {
     let mut text = property.value.clone();
-    if is_secret(&property.key) && !property.key.ends_with("jaas.config") {
+    if is_secret(&property.key) && !property.key.ends_with("jaas.config") && super::why_unread(&text).is_none() {
         return text;
     }
     for (placeholder, value) in [("{name}", node.name.as_str()), ("{address}", &node.address), ("{id}", id)] {
@@ -304,6 +313,11 @@ fn on_zookeeper(config: &Config, node: &Node, key: &str, text: &str) -> Option<R
             reserved([dir], "set [zookeeper] data_dir instead")
         }
         "clientPort" => reserved([zookeeper.client_port.to_string()], "set [zookeeper] client_port instead"),
+        "clientPortAddress" if is_loopback(text) && config.zookeeper_tls_port().is_some() => None,
+        "clientPortAddress" if is_loopback(text) && text != node.address => reserved(
+            [node.name.to_string()],
+            "a loopback address needs secureClientPort, and zookeeper.ssl.client.enable for the brokers (docs/zookeeper-security.md)",
+        ),
         "clientPortAddress" => {
             reserved([node.address.clone(), node.name.to_string()], "set the address of the [[node]] instead")
         }

@@ -1,6 +1,6 @@
 //! The plan as text, for an operator's review: every number with its reason, every file with its text, secrets masked.
 
-use crate::config::{Config, Listener, Node, masked};
+use crate::config::{Config, FROM_FILE, HIDDEN, Listener, Node, masked};
 use crate::model::{Role, size};
 
 use super::{ARGV_LIMIT, Plan, RenderedFile, ServiceSpec};
@@ -79,6 +79,9 @@ fn is_chosen(node: &Node, listener: &Listener) -> bool {
 
 /// Why kafka-node itself connects to this listener, and how.
 fn reason(listener: &Listener, config: &Config) -> String {
+    if listener.is_loopback {
+        return "which it adds because it does not support the brokers' SASL mechanism; PLAIN with a login made at each start".to_owned();
+    }
     let client = &config.kafka.client;
     let why = match (&client.listener, listener.between_brokers) {
         (Some(_), _) => "which [kafka] client.listener names",
@@ -141,6 +144,10 @@ fn rendered(text: &mut String, file: &RenderedFile) {
                 if !why.is_empty() {
                     line(text, &format!("    # {}", std::mem::take(&mut why)));
                 }
+            }
+            None if why.contains(FROM_FILE) => {
+                let key = row.split('=').next().unwrap_or_default();
+                with_reason(text, &format!("{key}={HIDDEN}"), &std::mem::take(&mut why));
             }
             None => with_reason(text, &masked(row), &std::mem::take(&mut why)),
         }

@@ -43,9 +43,17 @@ const EVENT_QUEUE: usize = 64;
 /// Interval between gate queries for the metrics. Each query starts a process that reads the state of the whole cluster.
 const GATE_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Checks whether the next program version can run with the present configuration. If not, returns the reason as text.
-/// Returns the `state_dir` of that configuration.
-pub type SuccessorCheck = Arc<dyn Fn() -> Result<PathBuf, String> + Send + Sync>;
+/// Checks whether the next program version can run with the present configuration. Returns its `state_dir`, or the reason as text.
+pub type SuccessorCheck = Arc<dyn Fn(Before) -> Result<PathBuf, String> + Send + Sync>;
+
+/// What follows a [`SuccessorCheck`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Before {
+    /// Only the supervisor restarts.
+    Reload,
+    /// This node's step in a rolling restart, in which the broker may restart too.
+    RollStep,
+}
 
 /// How a node ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -294,7 +302,8 @@ impl Node {
             return false;
         }
         let check = Arc::clone(&self.check);
-        let checked = spawn_blocking(move || check()).await.unwrap_or_else(|error| Err(error.to_string()));
+        let checked =
+            spawn_blocking(move || check(Before::Reload)).await.unwrap_or_else(|error| Err(error.to_string()));
         // The next supervisor would not find the running JVMs, and they hang when no process reads their output.
         let checked = checked.and_then(|state_dir| match state_dir == self.plan.config.paths.state_dir {
             true => Ok(()),

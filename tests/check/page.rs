@@ -37,7 +37,7 @@ fn every_code_is_kebab_case_and_comes_once() {
 }
 
 /// Codes that only the command itself reports, and those of `versions`, which have their own tests.
-const ELSEWHERE: [&str; 17] = [
+const ELSEWHERE: [&str; 19] = [
     "certificate-expired",
     "certificate-expires",
     "certificate-invalid",
@@ -53,6 +53,8 @@ const ELSEWHERE: [&str; 17] = [
     "jvm-options",
     "jvm-not-asked",
     "running-already",
+    "secret-mode",
+    "secret-unreadable",
     "kafka-untried",
     "zookeeper-line",
 ];

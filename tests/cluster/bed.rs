@@ -69,6 +69,7 @@ impl Bed {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kafka-node"));
         command.arg("--config").arg(self.dir.path().join("kafka-node.toml"));
         command.arg("--node").arg(format!("kafkanode{n}")).env_remove("NOTIFY_SOCKET").stdin(Stdio::null());
+        command.env("CREDENTIALS_DIRECTORY", self.node_dir(n));
         command
     }
 
@@ -115,6 +116,20 @@ impl Bed {
                 return status;
             }
             assert!(begin.elapsed() < limit, "kafkanode{n}: not {what} in {limit:?}\n{}", self.story(n));
+            pause();
+        }
+    }
+
+    /// Repeats a command on node `n` until its output contains `wanted`, and returns the output.
+    pub fn until_printed(&self, n: usize, command: &str, wanted: &str) -> String {
+        let begin = Instant::now();
+        loop {
+            let output = self.command(n).args(command.split(' ')).output().expect("a command");
+            let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            if text.contains(wanted) {
+                return text;
+            }
+            assert!(begin.elapsed() < crate::STOP, "{command} does not print {wanted}: {text}\n{}", self.story(n));
             pause();
         }
     }

@@ -7,10 +7,12 @@ mod bed;
 mod claims;
 mod faults;
 mod kraft;
+mod loopback;
 mod migration;
 mod secured;
 mod upgrade;
 mod view;
+mod zookeeper_tls;
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
