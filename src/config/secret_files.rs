@@ -69,7 +69,7 @@ pub(super) fn reference(name: &str, table: &DeTable<'_>) -> Result<Option<String
         "file" | "credential" => return Ok(Some(unread(text))),
         _ => return Ok(None),
     };
-    Err(format!("the property \"{name}\" cannot have this value, expected {expected}"))
+    Err(format!("the property \"{name}\" cannot have this value: write {expected}"))
 }
 
 /// The path at which a file or a credential was looked for, and its content or the reason why it cannot be read.
@@ -94,10 +94,10 @@ pub(super) fn fill(config: &mut Config, read: impl Fn(&str) -> Content) {
     }
 }
 
-/// The content without the line ends that editors and `echo` add.
+/// The content without the byte order mark and the line ends that editors and `echo` add.
 fn text(content: Vec<u8>) -> Result<String, String> {
     let text = String::from_utf8(content).ok().filter(|text| !text.contains(UNREAD));
-    match text.as_deref().map(|text| text.trim_end_matches(['\r', '\n'])) {
+    match text.as_deref().map(|text| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])) {
         None => Err("this is not a text file in UTF-8".to_owned()),
         Some("") => Err("the file is empty".to_owned()),
         Some(text) => Ok(text.to_owned()),
@@ -109,5 +109,15 @@ impl Config {
     pub fn require_secrets(&self) -> Result<(), String> {
         let configs = std::iter::once(self).chain(self.other_member());
         configs.flat_map(|config| &config.secrets.files).find_map(|file| file.problem.clone()).map_or(Ok(()), Err)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_an_editor_adds_is_not_part_of_the_secret() {
+        assert_eq!(text("\u{feff} a b \r\n".into()).as_deref(), Ok(" a b "));
     }
 }
