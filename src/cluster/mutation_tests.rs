@@ -17,6 +17,8 @@ use nix::time::ClockId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 use tokio_rustls::rustls::pki_types::UnixTime;
 
+use crate::model::Rng;
+
 use super::access::LoginSettings;
 use super::dial::Link;
 use super::{jaas, sasl, stores, tls};
@@ -125,16 +127,8 @@ fn scram(messages: &[u8]) -> bool {
     panic!("the login does not end");
 }
 
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) as usize % limit
-    }
+fn below(random: &mut Rng, limit: usize) -> usize {
+    random.below(limit as u64) as usize
 }
 
 /// Extreme lengths and counts, and separators.
@@ -151,22 +145,22 @@ const PIECES: [&[u8]; 10] = [
     b"\n",
 ];
 
-fn mutated(valid: &[u8], random: &mut Random) -> Vec<u8> {
+fn mutated(valid: &[u8], random: &mut Rng) -> Vec<u8> {
     let mut bytes = valid.to_vec();
-    for _ in 0..=random.below(3) {
+    for _ in 0..=below(random, 3) {
         if bytes.is_empty() {
             break;
         }
-        let (at, piece) = (random.below(bytes.len()), PIECES[random.below(PIECES.len())]);
-        let end = bytes.len().min(at + 1 + random.below(16));
-        match random.below(10) {
+        let (at, piece) = (below(random, bytes.len()), PIECES[below(random, PIECES.len())]);
+        let end = bytes.len().min(at + 1 + below(random, 16));
+        match below(random, 10) {
             0 => bytes.truncate(at),
             1 => drop(bytes.drain(at..end)),
             2 => bytes = [&bytes[..end], &bytes[at..]].concat(),
             3 => bytes = [&bytes[..at], piece, &bytes[at..]].concat(),
             4 | 5 => bytes[at..].iter_mut().zip(piece).for_each(|(old, new)| *old = *new),
-            6 | 7 => bytes[at] ^= 1 << random.below(8),
-            _ => bytes[at] = random.below(256) as u8,
+            6 | 7 => bytes[at] ^= 1 << below(random, 8),
+            _ => bytes[at] = below(random, 256) as u8,
         }
     }
     bytes
@@ -179,7 +173,7 @@ fn no_mutation_panics_or_needs_much_memory_or_time() {
     let cpu = || Duration::from(ClockId::CLOCK_THREAD_CPUTIME_ID.now().expect("a clock"));
     for (name, share, valid, accepts) in TARGETS {
         assert!(accepts(valid), "{name}: the valid input is refused");
-        let (mut random, inputs, begun) = (Random(seed), all * share / 1000, cpu());
+        let (mut random, inputs, begun) = (Rng::new(seed), all * share / 1000, cpu());
         let (mut accepted, mut bytes, mut longest, mut last) = (0, 0, Duration::ZERO, begun);
         for index in 0..inputs {
             let input = mutated(valid, &mut random);
