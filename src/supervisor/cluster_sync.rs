@@ -64,6 +64,11 @@ impl ClusterSync {
         self.healthy_since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
+    /// Whether this node is healthy, and has been for `settle`, which may be zero.
+    fn has_settled(&self, now: Moment, settle: Duration) -> bool {
+        self.healthy_since.is_some_and(|since| now.since(since) >= settle)
+    }
+
     /// Whether this node holds the lock, as last read.
     fn holds_lock(&self) -> bool {
         matches!(self.shared, Some(SharedState { lock: LockSeen::Ours, .. }))
@@ -188,7 +193,7 @@ impl Supervisor {
                     self.handle_stop(now, StopCause::ClusterStop);
                 }
             }
-            Some(_) if first == order && self.cluster.healthy_for(now) >= self.out.policy.settle => {
+            Some(_) if first == order && self.cluster.has_settled(now, self.out.policy.settle) => {
                 self.out.act(Action::WithdrawClusterStop);
             }
             Some(_) | None => {}
@@ -225,7 +230,7 @@ impl Supervisor {
 
     /// Whether this node has been healthy for `[reboot] settle`, and leads its preferred partitions again. Starts the election for the latter.
     pub(super) fn is_back(&mut self, now: Moment) -> bool {
-        if self.cluster.healthy_for(now) < self.out.policy.settle {
+        if !self.cluster.has_settled(now, self.out.policy.settle) {
             self.cluster.elect.stop();
             self.cluster.elected = false;
             return false;
@@ -271,5 +276,19 @@ impl Supervisor {
             self.leaving.step().and_then(RollStep::wakeup),
             self.leaving.request().and_then(|request| request.wakeup(!cluster.unlock.is_idle())),
         ])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_a_settle_time_a_node_must_still_be_healthy() {
+        let now = Moment::default();
+        let mut cluster = ClusterSync::new(now, false);
+        assert!(!cluster.has_settled(now, Duration::ZERO));
+        cluster.healthy_since = Some(now);
+        assert!(cluster.has_settled(now, Duration::ZERO));
     }
 }
