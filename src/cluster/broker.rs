@@ -15,11 +15,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::model::{BrokerId, BrokerOutcome, InSyncOutcome, Partitions};
+use crate::model::{BrokerId, BrokerOutcome, Hidden, InSyncOutcome, Partitions};
 
 use super::access::AccessError;
 use super::connector::{Connector, Target};
 use super::dial::{Link, NoConnection};
+use super::hidden::hidden_on;
 use super::wire::{Failure, Fields, exchange, request};
 
 /// Many times the size of a reply with the brokers and the controller of the largest known cluster.
@@ -56,10 +57,6 @@ impl BrokerProber {
     /// A prober for a listener without TLS and SASL.
     pub fn new(address: String, broker: BrokerId) -> BrokerProber {
         Connector::plain().prober(address, broker)
-    }
-
-    pub(super) fn connector(&self) -> &Connector {
-        &self.connector
     }
 
     /// `host:port` of the broker.
@@ -112,6 +109,15 @@ impl BrokerProber {
         let directories = log_dirs(&reply, correlation).ok()?;
         self.link = Some(link);
         directories.map(|it| it.offline)
+    }
+
+    /// The partitions that the broker hides from kafka-node, within `limit`; `None` if there are none, or without a reply. `replicas` is the number of
+    /// visible ones. Uses the connection of the last successful probe.
+    pub(super) async fn hidden(&mut self, replicas: u32, limit: Duration) -> Option<Hidden> {
+        let mut link = self.link.take()?;
+        let hidden = tokio::time::timeout(limit, hidden_on(&mut link, replicas)).await.ok()?.ok()?;
+        self.link = Some(link);
+        hidden
     }
 
     async fn liveness(&mut self) -> Result<Metadata, Failure> {

@@ -17,6 +17,7 @@ use crate::model::Hidden;
 
 use super::broker::{ALL_TOPICS, DESCRIBE_LOG_DIRS, log_dirs};
 use super::connector::{Connector, Target};
+use super::dial::Link;
 use super::wire::{Failure, Fields, exchange, request, text};
 
 /// All releases from 2.0 to 4.4 support this version. Since v4, a Metadata request can forbid the broker to create topics.
@@ -44,29 +45,34 @@ pub async fn hidden(
 ) -> Result<Option<Hidden>, String> {
     let asked = async {
         let mut link = connector.connect(address, Target::Any).await?;
-        let reply = exchange(&mut link, &request(DESCRIBE_LOG_DIRS, 1, &ALL_TOPICS.to_be_bytes()), REPLY_CAP).await;
-        let reply = match reply {
-            // A release before 2.0 does not know this request and closes the connection.
-            Err(Failure::Broken(_)) => return Ok(None),
-            reply => reply?,
-        };
-        let directories = log_dirs(&reply, 1).map_err(Failure::Invalid)?;
-        let names = match &directories {
-            Some(it) if it.partitions <= replicas => return Ok(None),
-            Some(it) => it.topics.iter().copied().collect(),
-            None => vec![NO_TOPIC.as_bytes()],
-        };
-        let answer = exchange(&mut link, &request(METADATA, 2, &by_name(&names)), REPLY_CAP).await?;
-        let refused = refused(&answer, 2).map_err(Failure::Invalid)?;
-        Ok(match (directories, refused.is_empty()) {
-            (Some(_), true) => None,
-            (Some(_), false) => Some(Hidden::Topics(refused)),
-            (None, true) => Some(Hidden::Unknown),
-            (None, false) => Some(Hidden::Topics(BTreeSet::from([ANY_TOPIC.to_owned()]))),
-        })
+        hidden_on(&mut link, replicas).await
     };
     let answer = timeout(limit, asked).await;
     answer.map_or_else(|_| Err("no response in time".to_owned()), |answer| answer.map_err(|it: Failure| it.to_string()))
+}
+
+/// As [`hidden`], on an open connection.
+pub(super) async fn hidden_on(link: &mut Link, replicas: u32) -> Result<Option<Hidden>, Failure> {
+    let reply = exchange(link, &request(DESCRIBE_LOG_DIRS, 1, &ALL_TOPICS.to_be_bytes()), REPLY_CAP).await;
+    let reply = match reply {
+        // A release before 2.0 does not know this request and closes the connection.
+        Err(Failure::Broken(_)) => return Ok(None),
+        reply => reply?,
+    };
+    let directories = log_dirs(&reply, 1).map_err(Failure::Invalid)?;
+    let names = match &directories {
+        Some(it) if it.partitions <= replicas => return Ok(None),
+        Some(it) => it.topics.iter().copied().collect(),
+        None => vec![NO_TOPIC.as_bytes()],
+    };
+    let answer = exchange(link, &request(METADATA, 2, &by_name(&names)), REPLY_CAP).await?;
+    let refused = refused(&answer, 2).map_err(Failure::Invalid)?;
+    Ok(match (directories, refused.is_empty()) {
+        (Some(_), true) => None,
+        (Some(_), false) => Some(Hidden::Topics(refused)),
+        (None, true) => Some(Hidden::Unknown),
+        (None, false) => Some(Hidden::Topics(BTreeSet::from([ANY_TOPIC.to_owned()]))),
+    })
 }
 
 /// The body of a Metadata request for these topics, which forbids the broker to create them.

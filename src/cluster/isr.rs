@@ -15,7 +15,6 @@ use crate::model::{BrokerId, Hidden, InSyncOutcome};
 
 use super::PartitionSeen;
 use super::broker::BrokerProber;
-use super::hidden::hidden;
 use super::shared::StoreError;
 use super::znodes::read;
 use super::zookeeper::ZooKeeperSession;
@@ -41,8 +40,7 @@ pub async fn in_sync(
     }
     if let InSyncOutcome::Seen(seen) = &outcome
         && seen.behind == 0
-        && let Ok(Some(topics @ Hidden::Topics(_))) =
-            hidden(line.connector(), line.address(), seen.replicas, limit / 4).await
+        && let Some(topics @ Hidden::Topics(_)) = line.hidden(seen.replicas, limit / 4).await
     {
         outcome = InSyncOutcome::Unreadable(topics.to_string());
     }
