@@ -27,7 +27,8 @@ use crate::plan::properties;
 use super::access::{Access, AccessError, LoginSettings, Settings, StoreContent, StoreSettings};
 use super::dial::{self, Link};
 use super::sasl::log_in;
-use super::stores::{self, Certificates};
+use super::store_cache;
+use super::stores::Certificates;
 use super::tls::{self, Proof};
 use super::wire::Failure;
 
@@ -283,6 +284,6 @@ pub(super) fn store(
         StoreContent::File(file) => read(file)?,
         StoreContent::Pem(text) => text.clone().into_bytes(),
     };
-    let seen = stores::read(&bytes, settings.password.as_deref(), settings.key_password.as_deref());
+    let seen = store_cache::read(settings, bytes);
     seen.map_err(|problem| AccessError::Store { file: place(settings), problem: problem.to_string() })
 }

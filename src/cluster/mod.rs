@@ -37,6 +37,7 @@ mod sasl;
 pub mod shared;
 pub mod srvr;
 mod stage;
+mod store_cache;
 mod stores;
 mod tls;
 mod topic;
