@@ -2,6 +2,8 @@
 
 #[path = "plan/builder.rs"]
 mod builder;
+#[path = "plan/controllers.rs"]
+mod controllers;
 #[path = "plan/every_plan.rs"]
 mod every_plan;
 #[path = "plan/machine.rs"]

@@ -218,10 +218,10 @@ fn of_two_controllers_that_lead_the_later_elected_one_counts() {
         };
         let mut controllers = Vec::new();
         for (id, epoch) in [(1, 4), (2, 5), (3, 3)] {
-            controllers.push(Controller { id, address: leads(epoch).await });
+            controllers.push(Controller::plain(id, leads(epoch).await));
         }
         // The request does not wait for a controller that has vanished.
-        controllers.push(Controller { id: 4, address: server(|stream, _| silence(stream)).await });
+        controllers.push(Controller::plain(4, server(|stream, _| silence(stream)).await));
         let begun = Instant::now();
         let (address, seen) = leader(&controllers, AMPLE).await.expect("a leader");
         assert_eq!((address, seen.epoch), (controllers[1].address.clone(), 5));

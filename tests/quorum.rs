@@ -126,7 +126,7 @@ async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
 async fn led(controllers: &[Controller]) -> Option<QuorumSeen> {
     let (mut seen, mut followers) = (None, 0);
     for controller in controllers {
-        match probe(&controller.address, LIMIT).await {
+        match probe(controller, LIMIT).await {
             ControllerOutcome::Leads(quorum) => seen = Some(quorum),
             ControllerOutcome::Follows => followers += 1,
             _ => {}
@@ -208,7 +208,7 @@ fn a_killed_broker_is_fenced_and_a_killed_leader_succeeded_at_once() {
     let dir = tempfile::Builder::new().prefix("kafka-node-test-").tempdir().expect("a temporary directory");
     let mut jvms: Vec<Option<Jvm>> = (1..=ROLES.len()).map(|id| Some(Jvm::start(dir.path(), id))).collect();
     let mut controllers: Vec<Controller> =
-        (1..=3).map(|id| Controller { id, address: format!("127.0.61.{id}:9093") }).collect();
+        (1..=3).map(|id| Controller::plain(id, format!("127.0.61.{id}:9093"))).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let quorum = until("a leader whom all follow", async || {

@@ -163,19 +163,26 @@ struct ClusterSeen {
 /// The longest time in which a certificate expires that is reported before.
 const EXPIRES_SOON: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// A finding for each certificate of this node's broker that is invalid, not loaded, or expires soon. `now` is in seconds since 1970.
+/// A finding for each certificate of this node that is invalid, not loaded, or expires soon. `now` is in seconds since 1970.
 fn certificate_finding(certificate: &ListenerCertificate, now: i64) -> Option<Finding> {
     let ListenerCertificate { listener, file, expires, problem, .. } = certificate;
     let place = format!("certificate of the listener {listener} in {file}");
     let days = expires.map(|expires| (expires - now).div_euclid(24 * 3600));
-    let renewed = "replace the key store file; kafka-node makes the broker load the new file within a minute";
+    let service = certificate.service();
+    let renewed =
+        format!("replace the key store file; kafka-node makes the {service} load the new file within a minute");
     match (certificate.code(), problem, days) {
         (Some(code), Some(problem), _) => {
-            Some(Finding::new(Weight::Warn, code, format!("{place}: {problem}"), renewed))
+            Some(Finding::new(Weight::Warn, code, format!("{place}: {}", problem.about(certificate.role)), renewed))
         }
         (Some(code), None, _) => {
-            let text = format!("{place}: the broker still serves the previous certificate");
-            Some(Finding::new(Weight::Warn, code, text, "restart the broker if this lasts for more than a minute"))
+            let text = format!("{place}: the {service} still serves the previous certificate");
+            Some(Finding::new(
+                Weight::Warn,
+                code,
+                text,
+                format!("restart the {service} if this lasts for more than a minute"),
+            ))
         }
         (None, _, Some(days))
             if expires.is_some_and(|expires| expires - now < EXPIRES_SOON.as_secs().cast_signed()) =>

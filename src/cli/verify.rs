@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cluster::connector::Connector;
 use crate::cluster::kafka::{BrokerClient, KafkaError};
-use crate::cluster::quorum::{self, ControllerOutcome};
+use crate::cluster::quorum::{self, Controller, ControllerOutcome};
 use crate::cluster::zookeeper::ZooKeeperSession;
 use crate::config::{Config, Node};
 use crate::machine::processes::running;
@@ -238,11 +238,11 @@ impl Verifier<'_> {
     /// Checks that one controller is the leader, and that all others follow it.
     async fn controllers(&mut self) {
         self.stage = "querying the controllers";
-        let addresses: Vec<_> = self.config.ensemble.servers.iter().map(|server| server.at.to_string()).collect();
+        let controllers = Controller::all(self.config);
         let result = self.retry(PATIENCE, async |this| {
             let mut errors = Vec::new();
-            for address in &addresses {
-                let seen = quorum::probe(address, this.call_limit()).await;
+            for controller @ Controller { address, .. } in &controllers {
+                let seen = quorum::probe(controller, this.call_limit()).await;
                 this.answered |= matches!(seen, ControllerOutcome::Leads(_) | ControllerOutcome::Follows);
                 match seen {
                     ControllerOutcome::Leads(seen) if seen.high_watermark >= 0 => {
@@ -261,6 +261,7 @@ impl Verifier<'_> {
                     ControllerOutcome::Leads(_) | ControllerOutcome::Follows => {
                         errors.push(format!("{address} is not the leader"))
                     }
+                    ControllerOutcome::NoAccess(reason) => errors.push(format!("{address}: {reason}")),
                     silent => errors.push(format!("{address}: {silent:?}")),
                 }
             }
@@ -270,7 +271,7 @@ impl Verifier<'_> {
         let leads = result
             .as_ref()
             .map_or_else(|_| "one controller is the leader".to_owned(), |id| format!("controller {id} is the leader"));
-        self.check("quorum", &format!("{leads}, all {} controllers are in the quorum", addresses.len()), result);
+        self.check("quorum", &format!("{leads}, all {} controllers are in the quorum", controllers.len()), result);
     }
 
     async fn broker_answers(&mut self, at: usize) {

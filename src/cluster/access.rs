@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 use crate::config::MECHANISMS;
+use crate::model::Role;
 
 use super::jaas;
 
@@ -57,6 +58,14 @@ pub enum AccessError {
     Login { mechanism: String, user: String },
     #[error("SASL login failed: {0}")]
     Sasl(String),
+}
+
+impl AccessError {
+    /// The sentence for a connection to a broker, or to a controller.
+    pub fn about(&self, role: Role) -> String {
+        let text = self.to_string();
+        if role == Role::Controller { text.replace("the broker", "the controller") } else { text }
+    }
 }
 
 /// Everything that a connection needs beyond TCP. Has no `Debug`, because it contains secrets.

@@ -1,4 +1,4 @@
-//! The certificates of this node's broker: what its key stores contain, what the broker serves, and how it loads a new certificate without a restart.
+//! The certificates of this node's broker and controller: what their key stores contain, what they serve, and how they load a new certificate without a restart.
 //!
 //! Kafka reads a key store again when `ssl.keystore.location` of the listener is set to the same path. The reply proves nothing, because Kafka 4.4 reports
 //! no error for a store that it cannot load. So the store is examined before, and a handshake shows the result. The broker also saves the setting, which
@@ -14,12 +14,13 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
-use crate::config::{Config, Listener, Property};
-use crate::model::BrokerId;
+use crate::config::{Config, Endpoint, Listener, Property};
+use crate::model::{BrokerId, Role};
 
 use super::access::{AccessError, Settings, StoreContent};
 use super::connector::{Connector, Target, read_file, store};
 use super::dial;
+use super::quorum::{self, Controller};
 use super::stores::Identity;
 use super::tls;
 use super::wire::{Fields, exchange, request, text};
@@ -41,6 +42,8 @@ const CAP: i32 = 64 * 1024;
 /// The certificate of one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenerCertificate {
+    /// The service that has the listener.
+    pub role: Role,
     pub listener: String,
     /// The key store.
     pub file: String,
@@ -55,6 +58,11 @@ pub struct ListenerCertificate {
 }
 
 impl ListenerCertificate {
+    /// The service, for messages.
+    pub fn service(&self) -> &'static str {
+        if self.role == Role::Controller { "controller" } else { "broker" }
+    }
+
     /// Whether the broker can work with the certificate. One without the advertised name may be intended: clients can turn the check of names off.
     pub fn is_usable(&self) -> bool {
         matches!(self.problem, None | Some(AccessError::WrongName { .. }))
@@ -75,6 +83,7 @@ impl ListenerCertificate {
 
 /// What the examination of a listener needs from the configuration.
 struct Examined {
+    role: Role,
     listener: Listener,
     properties: Vec<(String, String)>,
 }
@@ -83,17 +92,30 @@ struct Examined {
 pub async fn examine(config: &Config) -> Vec<ListenerCertificate> {
     let node = config.this_node();
     let pair = |property: &Property| (property.key.clone(), property.value.clone());
-    let properties: Vec<_> = node.properties.iter().map(pair).collect();
     let mut seen = Vec::new();
-    for listener in node.listeners.iter().filter(|listener| listener.protocol.ends_with("SSL")) {
-        let (address, listener) = (listener.bind.on_this_machine().to_string(), listener.clone());
-        let examined = Examined { listener, properties: properties.clone() };
+    for (role, listener) in listeners(config) {
+        let address = listener.bind.on_this_machine().to_string();
+        let properties = if role == Role::Controller { &node.member_properties } else { &node.properties };
+        let examined = Examined { role, listener, properties: properties.iter().map(pair).collect() };
         let Ok(Some((mut certificate, identity))) = spawn_blocking(move || examined.read()).await else { continue };
         let served = served(&address, identity.as_ref()).await;
         certificate.is_served = certificate.leaf.as_ref().zip(served).map(|(own, served)| *own == served);
         seen.push(certificate);
     }
     seen
+}
+
+/// The listeners with TLS on this node. Their names are unique.
+fn listeners(config: &Config) -> Vec<(Role, Listener)> {
+    let node = config.this_node();
+    let of_controller = config.controller.listeners().filter(|_| node.roles.controller).map(|(listener, port)| {
+        let (name, protocol) = (listener.name.clone(), listener.protocol.clone());
+        let bind = Endpoint { host: node.address.clone(), port };
+        let advertised = bind.clone();
+        (Role::Controller, Listener { name, protocol, bind, advertised, between_brokers: false, for_kafka_node: false })
+    });
+    let all = node.listeners.iter().map(|listener| (Role::Kafka, listener.clone())).chain(of_controller);
+    all.filter(|(_, listener)| listener.protocol.ends_with("SSL")).collect()
 }
 
 impl Examined {
@@ -108,6 +130,7 @@ impl Examined {
             store.identity.ok_or_else(|| AccessError::Store { file: file.clone(), problem })
         });
         let mut certificate = ListenerCertificate {
+            role: self.role,
             listener: self.listener.name.clone(),
             file: file.clone(),
             expires: None,
@@ -150,34 +173,32 @@ async fn served(address: &str, identity: Option<&Identity>) -> Option<Certificat
     shown.get().cloned()
 }
 
-/// Lets the broker on this node load the certificate in the key store of a listener. Returns after a handshake has shown the new certificate.
+/// Lets the broker or controller on this node load the certificate in the key store of a listener. Returns after a handshake has shown the new certificate.
 ///
 /// # Errors
 /// The reason why the broker still serves the old certificate, as text.
 pub async fn reload(config: &Config, certificate: &ListenerCertificate) -> Result<(), String> {
     if let Some(problem) = certificate.problem.as_ref().filter(|_| !certificate.is_usable()) {
-        return Err(problem.to_string());
+        return Err(problem.about(certificate.role));
     }
-    let node = config.this_node();
-    let listener = node.listeners.iter().find(|it| it.name == certificate.listener).ok_or("no such listener")?;
-    let own = node.client_listener().ok_or("no listener for kafka-node")?.bind.on_this_machine().to_string();
-    let connector = Connector::of(config);
+    let found = listeners(config).into_iter().find(|(_, it)| it.name == certificate.listener);
+    let ((role, listener), service) = (found.ok_or("no such listener")?, certificate.service());
     let key = format!("listener.name.{}.ssl.keystore.location", listener.name.to_ascii_lowercase());
-    let set = alter(&connector, &own, node.broker, &key, Some(&certificate.file)).await;
+    let set = alter(config, role, &key, Some(&certificate.file)).await;
     let loaded = match &set {
-        Ok(()) => has_loaded(listener, certificate).await,
+        Ok(()) => has_loaded(&listener, certificate).await,
         Err(_) => false,
     };
     // Also after an error: Kafka may have saved the setting nevertheless.
-    let deleted = alter(&connector, &own, node.broker, &key, None).await;
+    let deleted = alter(config, role, &key, None).await;
     match (set, loaded, deleted) {
         (Err(error), ..) => Err(error),
         (Ok(()), false, _) => Err(format!(
-            "the broker did not load the new certificate within {} s; see the broker's log",
+            "the {service} did not load the new certificate within {} s; see the {service}'s log",
             RELOAD.as_secs()
         )),
         (Ok(()), true, Err(error)) => Err(format!(
-            "the broker serves the new certificate, but kafka-node could not delete the setting {key}, which overrides the configuration at the next \
+            "the {service} serves the new certificate, but kafka-node could not delete the setting {key}, which overrides the configuration at the next \
              start: {error}"
         )),
         (Ok(()), true, Ok(())) => Ok(()),
@@ -196,23 +217,26 @@ async fn has_loaded(listener: &Listener, certificate: &ListenerCertificate) -> b
     false
 }
 
-/// Sets or deletes a dynamic setting of the broker at `address`.
-async fn alter(
-    connector: &Connector,
-    address: &str,
-    broker: BrokerId,
-    key: &str,
-    value: Option<&str>,
-) -> Result<(), String> {
+/// Sets or deletes a dynamic setting of this node's broker or controller.
+async fn alter(config: &Config, role: Role, key: &str, value: Option<&str>) -> Result<(), String> {
+    let node = config.this_node();
+    let request = |id| request(ALTER_CONFIGS, 1, &change(id, key, value));
     let answer = async {
-        let mut link = connector.connect(address, Target::Own).await.map_err(|error| error.to_string())?;
-        let reply = exchange(&mut link, &request(ALTER_CONFIGS, 1, &change(broker, key, value)), CAP).await;
+        let reply = if role == Role::Controller {
+            // Only the active controller accepts a change, also for another controller.
+            let controllers = Controller::all(config);
+            quorum::leading(&controllers, RELOAD / 2).await?.send(&request(BrokerId(node.controller))).await
+        } else {
+            let own = node.client_listener().ok_or("no listener for kafka-node")?.bind.on_this_machine().to_string();
+            let mut link = Connector::of(config).connect(&own, Target::Own).await.map_err(|error| error.to_string())?;
+            exchange(&mut link, &request(node.broker), CAP).await
+        };
         refusal(&reply.map_err(|error| error.to_string())?)
     };
     match timeout(RELOAD, answer).await {
         Ok(Ok(None)) => Ok(()),
         Ok(Ok(Some(refusal)) | Err(refusal)) => Err(refusal),
-        Err(_) => Err("the broker did not respond in time".to_owned()),
+        Err(_) => Err("no response in time".to_owned()),
     }
 }
 
@@ -235,7 +259,7 @@ fn refusal(reply: &[u8]) -> Result<Option<String>, String> {
         let code = fields.short("the error code")?;
         let message = String::from_utf8_lossy(fields.text("the error message")?).into_owned();
         if code != 0 {
-            return Ok(Some(format!("the broker refuses to change its setting: error code {code} ({message})")));
+            return Ok(Some(format!("Kafka refuses to change the setting: error code {code} ({message})")));
         }
         fields.take::<1>("the type of the resource")?;
         fields.text("the name of the resource")?;
@@ -255,7 +279,7 @@ mod tests {
             [&(content.len() as i32).to_be_bytes(), content.as_slice()].concat()
         };
         assert_eq!(refusal(&reply(0, "")), Ok(None));
-        let expected = "the broker refuses to change its setting: error code 42 (bad store)".to_owned();
+        let expected = "Kafka refuses to change the setting: error code 42 (bad store)".to_owned();
         assert_eq!(refusal(&reply(42, "bad store")), Ok(Some(expected)));
         assert!(refusal(&reply(0, "")[..15]).is_err());
     }

@@ -20,7 +20,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::config::{Config, Property};
+use crate::config::{CONTROLLER_MECHANISM, Config, Property};
 use crate::model::Role;
 use crate::plan::properties;
 
@@ -115,6 +115,34 @@ impl Connector {
             loaded: Mutex::default(),
         };
         Connector(Some(Arc::new(secured)))
+    }
+
+    /// For the listener of the controllers, with the certificate and login of this node's controller, or else of its broker.
+    pub fn to_controllers(config: &Config) -> Connector {
+        let (node, listener) = (config.this_node(), &config.controller.listener);
+        if listener.protocol == "PLAINTEXT" {
+            return Connector::plain();
+        }
+        let (role, own) = match node.roles.controller {
+            true => (Role::Controller, &node.member_properties),
+            false => (Role::Kafka, &node.properties),
+        };
+        let mut properties: Vec<_> = own.iter().map(|it| (it.key.clone(), it.value.clone())).collect();
+        // Only the key of the mechanism differs from a connection between brokers. The last value of a key counts.
+        let mechanism = own.iter().find(|it| it.key == CONTROLLER_MECHANISM).map_or("PLAIN", |it| &it.value);
+        properties.push(("sasl.mechanism.inter.broker.protocol".to_owned(), mechanism.to_owned()));
+        Connector(Some(Arc::new(Secured {
+            protocol: listener.protocol.clone(),
+            source: Ok(listener.name.clone()),
+            properties,
+            asks_for_identity: asks_for_identity(own, &listener.name),
+            jaas_file: jaas_file_of(config, role),
+            loaded: Mutex::default(),
+        })))
+    }
+
+    pub(super) fn is_secured(&self) -> bool {
+        self.0.is_some()
     }
 
     /// The name of kafka-node's user in ACLs, once a connection was opened.
@@ -246,7 +274,11 @@ impl Secured {
 
 /// The JAAS file of the broker's JVM.
 pub(super) fn jaas_file(config: &Config) -> Option<PathBuf> {
-    let mut options = config.kafka.jvm_options.iter().rev();
+    jaas_file_of(config, Role::Kafka)
+}
+
+fn jaas_file_of(config: &Config, role: Role) -> Option<PathBuf> {
+    let mut options = config.jvm(role).1.iter().rev();
     let file = options.find_map(|option| option.text.strip_prefix(JAAS_FILE))?;
     Some(file.trim_start_matches('=').into())
 }

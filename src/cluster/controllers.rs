@@ -6,8 +6,9 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
@@ -45,6 +46,8 @@ pub(crate) struct Controllers {
     grace: Duration,
     /// The last known leader. It is queried before the others, and as long as it still leads, they are not queried.
     leader: AtomicI32,
+    /// For each controller to which kafka-node has no access: the reason that was logged.
+    no_access: Mutex<BTreeMap<i32, String>>,
 }
 
 impl Controllers {
@@ -59,12 +62,24 @@ impl Controllers {
             broker: this.broker,
             grace: config.stop.grace,
             leader: AtomicI32::new(NO_CONTROLLER),
+            no_access: Mutex::default(),
         })
     }
 
     async fn ask(&self, limit: Duration, wanted: impl Fn(i32) -> bool) -> Vec<(i32, ControllerOutcome)> {
         let asked: Vec<Controller> = self.all.iter().filter(|it| wanted(it.id)).cloned().collect();
-        quorum::probe_all(&asked, limit).await
+        let seen = quorum::probe_all(&asked, limit).await;
+        let mut logged = self.no_access.lock().unwrap_or_else(PoisonError::into_inner);
+        for (id, outcome) in &seen {
+            let ControllerOutcome::NoAccess(reason) = outcome else {
+                logged.remove(id);
+                continue;
+            };
+            if logged.insert(*id, reason.clone()).as_ref() != Some(reason) {
+                tracing::warn!("kafka-node has no access to controller {id}: {reason}");
+            }
+        }
+        seen
     }
 
     /// The state of this node's own controller. A controller that does not lead cannot tell whether it follows, so its leader is queried too.

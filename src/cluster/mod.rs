@@ -9,6 +9,7 @@ pub mod broker;
 pub mod certificates;
 mod claims;
 pub mod connector;
+mod controller_client;
 pub mod controllers;
 pub mod dial;
 pub mod document;

@@ -2,7 +2,7 @@
 //!
 //! To fence a broker, kafka-node sends a heartbeat in the name of that broker. To end the epoch of a crashed leader, it sends the request that a
 //! leader sends when it resigns. Both requests name an epoch that no later run has, so a late or repeated request changes nothing. Requests go to the
-//! controllers' own ports, in plain text. All releases from 3.3 to 4.4 support the versions used here, so versions are not negotiated.
+//! controllers' own ports. All releases from 3.3 to 4.4 support the versions used here, so versions are not negotiated.
 //!
 //! Absent on purpose: the proof that a process is dead. The caller must have it.
 //!
@@ -15,12 +15,12 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout, timeout_at};
 
-use crate::config::{Config, Node};
 use crate::model::{BrokerId, FenceOutcome, QuorumAnswer, QuorumRole, Role};
 
-use super::dial::{self, NoConnection};
+pub use super::controller_client::Controller;
+use super::dial::NoConnection;
 use super::parallel::in_parallel;
-use super::wire::{Failure, Fields, exchange, request, text};
+use super::wire::{Failure, Fields, request, text};
 
 /// API keys and versions. DescribeQuorum v1 is the first version that returns times; EndQuorumEpoch v0 is the only one that needs no directory ids.
 const DESCRIBE_QUORUM: (i16, i16) = (55, 1);
@@ -32,12 +32,11 @@ const METADATA: &[u8; 18] = b"__cluster_metadata";
 
 // Error codes from Kafka's `Errors`.
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
 const FENCED_LEADER_EPOCH: i16 = 74;
 const STALE_BROKER_EPOCH: i16 = 77;
 
-/// A reply has about 30 bytes per controller or broker.
-const REPLY_CAP: i32 = 64 * 1024;
-/// Each connection carries only one request.
+/// A connection carries one request at a time, and is closed if the reply does not arrive.
 const CORRELATION: i32 = 1;
 
 /// A replica that has not had the leader's whole log for this long does not follow it. This is twice `controller.quorum.fetch.timeout.ms`, after which a
@@ -50,30 +49,14 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// reports for some seconds that it leads, but it cannot commit anything.
 const LATER_EPOCH: Duration = Duration::from_millis(100);
 
-/// A controller: its node id, and its address as `host:port`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Controller {
-    pub id: i32,
-    pub address: String,
-}
-
-impl Controller {
-    /// The controllers of this cluster, in the order of the configuration.
-    pub fn all(config: &Config) -> Vec<Controller> {
-        let controller = |node: &Node| Controller {
-            id: node.controller,
-            address: format!("{}:{}", node.address, config.controller.port),
-        };
-        config.nodes_with(Role::Controller).map(controller).collect()
-    }
-}
-
 /// The reply of one controller to DescribeQuorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControllerOutcome {
     Leads(QuorumSeen),
     /// This controller does not lead. Another one does, or there is no leader.
     Follows,
+    /// The controller runs, but the TLS handshake or the login failed, or kafka-node has no permission; the text says which.
+    NoAccess(String),
     Refused,
     /// No complete reply within the time limit.
     TimedOut,
@@ -109,12 +92,20 @@ impl QuorumSeen {
     }
 }
 
-/// Asks the controller at `address` (`host:port`) whether it leads, within `limit` in total.
-pub async fn probe(address: &str, limit: Duration) -> ControllerOutcome {
+/// Asks a controller whether it leads, within `limit` in total.
+pub async fn probe(controller: &Controller, limit: Duration) -> ControllerOutcome {
     // The zeros at the end are the partition's index (4 bytes) and the empty tagged fields of partition, topic and request (3 bytes).
     let body = [&[0, 2, METADATA.len() as u8 + 1], &METADATA[..], &[2, 0, 0, 0, 0, 0, 0, 0]].concat();
-    match timeout(limit, ask(address, DESCRIBE_QUORUM, &body)).await {
-        Ok(Ok(reply)) => parse_quorum(&reply).unwrap_or_else(ControllerOutcome::Invalid),
+    match timeout(limit, controller.send_in_turn(&request(DESCRIBE_QUORUM, CORRELATION, &body))).await {
+        Ok(Ok(reply)) => match parse_quorum(&reply).unwrap_or_else(ControllerOutcome::Invalid) {
+            ControllerOutcome::NoAccess(reason) => {
+                ControllerOutcome::NoAccess(format!("{reason}; add {} to super.users", controller.user()))
+            }
+            outcome => outcome,
+        },
+        Ok(Err(Failure::NoConnection(NoConnection::Access(error)))) => {
+            ControllerOutcome::NoAccess(error.about(Role::Controller))
+        }
         Ok(Err(Failure::NoConnection(NoConnection::Refused))) => ControllerOutcome::Refused,
         Err(_) | Ok(Err(Failure::NoConnection(NoConnection::Unreachable))) => ControllerOutcome::TimedOut,
         Ok(Err(failure)) => ControllerOutcome::Invalid(failure.to_string()),
@@ -124,8 +115,8 @@ pub async fn probe(address: &str, limit: Duration) -> ControllerOutcome {
 /// Runs [`probe`] for all these controllers in parallel. Returns their ids and results in the same order.
 pub async fn probe_all(controllers: &[Controller], limit: Duration) -> Vec<(i32, ControllerOutcome)> {
     let requests = controllers.iter().map(|controller| {
-        let address = controller.address.clone();
-        async move { probe(&address, limit).await }
+        let controller = controller.clone();
+        async move { probe(&controller, limit).await }
     });
     let outcomes = in_parallel(requests).await.into_iter().map(|it| it.unwrap_or(ControllerOutcome::TimedOut));
     controllers.iter().map(|controller| controller.id).zip(outcomes).collect()
@@ -208,14 +199,14 @@ pub async fn end_epoch(
     body.extend(numbers.flat_map(i32::to_be_bytes));
     let mut requests = JoinSet::new();
     for other in others {
-        let (address, body) = (other.address.clone(), body.clone());
+        let (other, body) = (other.clone(), body.clone());
         requests.spawn(async move {
-            let reply = match timeout(limit, ask(&address, END_QUORUM_EPOCH, &body)).await {
+            let reply = match timeout(limit, ask(&other, END_QUORUM_EPOCH, &body)).await {
                 Ok(Ok(reply)) => parse_end_epoch(&reply),
                 Ok(Err(failure)) => Err(failure.to_string()),
                 Err(_) => Err("no response in time".into()),
             };
-            reply.map_err(|error| format!("{address}: {error}"))
+            reply.map_err(|error| format!("{}: {error}", other.address))
         });
     }
     let replies = requests.join_all().await;
@@ -246,6 +237,8 @@ pub fn answers(seen: &[(i32, ControllerOutcome)]) -> Vec<QuorumAnswer> {
         }
         ControllerOutcome::Follows if follows(*id) => QuorumAnswer::Serving(QuorumRole::Follower),
         ControllerOutcome::Leads(_) | ControllerOutcome::Follows => QuorumAnswer::NotServing,
+        // It must not count as hung: a restart would not give kafka-node access.
+        ControllerOutcome::NoAccess(_) => QuorumAnswer::NotServing,
         ControllerOutcome::Refused => QuorumAnswer::Refused,
         ControllerOutcome::TimedOut => QuorumAnswer::TimedOut,
         ControllerOutcome::Invalid(reason) => QuorumAnswer::Invalid(reason.clone()),
@@ -257,8 +250,8 @@ pub fn answers(seen: &[(i32, ControllerOutcome)]) -> Vec<QuorumAnswer> {
 pub async fn leader(controllers: &[Controller], limit: Duration) -> Option<(String, QuorumSeen)> {
     let mut requests = JoinSet::new();
     for controller in controllers {
-        let address = controller.address.clone();
-        requests.spawn(async move { (probe(&address, limit).await, address) });
+        let controller = controller.clone();
+        requests.spawn(async move { (probe(&controller, limit).await, controller.address) });
     }
     let (mut leader, mut until) = (None::<(String, QuorumSeen)>, tokio::time::Instant::now() + limit);
     while let Ok(Some(answer)) = timeout_at(until, requests.join_next()).await {
@@ -270,6 +263,12 @@ pub async fn leader(controllers: &[Controller], limit: Duration) -> Option<(Stri
         }
     }
     leader
+}
+
+/// The leading controller, within `limit`.
+pub(super) async fn leading(controllers: &[Controller], limit: Duration) -> Result<&Controller, &'static str> {
+    let address = leader(controllers, limit).await.map(|(address, _)| address);
+    controllers.iter().find(|it| Some(&it.address) == address.as_ref()).ok_or("no controller is active")
 }
 
 /// What a heartbeat in the broker's name requests.
@@ -288,21 +287,20 @@ async fn heartbeat(
     request: HeartbeatRequest,
 ) -> Result<Option<[u8; 3]>, String> {
     // Only ask the leader: other controllers would log the heartbeat as an error.
-    let (address, _) = leader(controllers, EXCHANGE_LIMIT).await.ok_or("no controller is active")?;
+    let leader = leading(controllers, EXCHANGE_LIMIT).await?;
     let flags = [u8::from(request == HeartbeatRequest::Fence), u8::from(request == HeartbeatRequest::ShutDown)];
     // Request: no tagged fields; broker id; broker epoch; metadata offset, which matters only for a broker that wants to be unfenced; the two
     // flags of `request`; no tagged fields.
     let body = [&[0], &broker.0.to_be_bytes()[..], &epoch.to_be_bytes(), &0_i64.to_be_bytes(), &flags, &[0]].concat();
-    match timeout(EXCHANGE_LIMIT, ask(&address, BROKER_HEARTBEAT, &body)).await {
+    match timeout(EXCHANGE_LIMIT, ask(leader, BROKER_HEARTBEAT, &body)).await {
         Ok(Ok(reply)) => parse_heartbeat(&reply),
         Ok(Err(failure)) => Err(failure.to_string()),
         Err(_) => Err("the active controller did not respond in time".into()),
     }
 }
 
-async fn ask(address: &str, api: (i16, i16), body: &[u8]) -> Result<Vec<u8>, Failure> {
-    let mut link = dial::connect(address).await.map_err(Failure::NoConnection)?.into();
-    exchange(&mut link, &request(api, CORRELATION, body), REPLY_CAP).await
+async fn ask(controller: &Controller, api: (i16, i16), body: &[u8]) -> Result<Vec<u8>, Failure> {
+    controller.send(&request(api, CORRELATION, body)).await
 }
 
 /// Parses a complete reply to DescribeQuorum.
@@ -324,6 +322,11 @@ fn parse_quorum(reply: &[u8]) -> Result<ControllerOutcome, String> {
     match code {
         0 => {}
         NOT_LEADER_OR_FOLLOWER => return Ok(ControllerOutcome::Follows),
+        CLUSTER_AUTHORIZATION_FAILED => {
+            return Ok(ControllerOutcome::NoAccess(
+                "the controller denies the permission Describe on the cluster".into(),
+            ));
+        }
         code => return Err(format!("the controller replied to DescribeQuorum with error code {code}")),
     }
     let (leader, epoch) = (fields.int("the leader's id")?, fields.int("the leader's epoch")?);
@@ -437,6 +440,12 @@ mod tests {
         assert_eq!(answers(&nothing_committed), [NotServing, NotServing, Refused]);
         let one_is_deposed = [leader_of(1001, 3, 17, &[(1002, 0)]), leader_of(1002, 4, 17, &[(1001, 0)])];
         assert_eq!(answers(&one_is_deposed), [NotServing, Serving(QuorumRole::Leader)]);
+    }
+
+    #[test]
+    fn a_controller_that_denies_access_does_not_count_as_hung() {
+        let denied = parse_quorum(&[0, 0, 0, 9, 0, 0, 0, 1, 0, 0, 31, 1, 0]).expect("a valid reply");
+        assert_eq!(answers(&[(1001, denied)]), [QuorumAnswer::NotServing]);
     }
 
     #[test]

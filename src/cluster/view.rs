@@ -187,7 +187,9 @@ pub(super) async fn connect(config: &Config, deadline: Instant) -> Result<Broker
     if config.quorum() != Role::Controller {
         return connect_to_any(config, deadline, |_| true).await;
     }
-    let leader = quorum::leader(&Controller::all(config), time_left(deadline) / FIRST_REPLY_DIVISOR).await;
+    // With TLS, this first connection also decrypts the stores.
+    let divisor = if config.controller.listener.has_tls() { FIRST_REPLY_DIVISOR / 2 } else { FIRST_REPLY_DIVISOR };
+    let leader = quorum::leader(&Controller::all(config), time_left(deadline) / divisor).await;
     let (_, seen) = leader.ok_or("no controller is active, so it is unknown which broker has current metadata")?;
     if !config.nodes_with(Role::Kafka).any(|node| seen.is_fresh(node.broker.0)) {
         return Err("no broker has current metadata, according to the active controller".to_owned());

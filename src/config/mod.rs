@@ -6,6 +6,7 @@
 //!
 //! Absent on purpose: anything measured on the machine (`plan`, `machine`), and the exit code (`cli`).
 
+mod controller_listeners;
 mod defaults;
 mod endpoints;
 mod file;
@@ -20,6 +21,7 @@ mod secret;
 mod shared;
 mod valid;
 
+pub use controller_listeners::{CONTROLLER_MECHANISM, ControllerListener};
 pub use defaults::{DEFAULT_FILE, Key, keys, reference};
 pub use endpoints::{Endpoint, Ensemble, Listener, MECHANISMS, Server};
 pub use file::ConfigError;

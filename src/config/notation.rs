@@ -10,6 +10,7 @@ use toml::Value;
 
 use crate::model::{GIB, MIB, Role, Span, parse_size, systemd_span};
 
+use super::controller_listeners::ControllerListener;
 use super::endpoints::Ensemble;
 use super::valid::{Heap, JvmOption, Property};
 
@@ -157,6 +158,20 @@ pub(super) fn listener<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Stri
     let sound = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c));
     let name = text(from, "\"auto\", or the name of a listener such as \"INTERNAL\"", sound)?;
     Ok(Some(name).filter(|name| name != "auto"))
+}
+
+const NAME_AND_PROTOCOL: &str = "a name and a security protocol, such as \"CONTROLLER:SASL_SSL\"";
+
+pub(super) fn controller_listener<'de, D: Deserializer<'de>>(from: D) -> Result<ControllerListener, D::Error> {
+    read(from, NAME_AND_PROTOCOL, |value| ControllerListener::parse(value.as_str()?))
+}
+
+/// `None` for an empty text.
+pub(super) fn second_listener<'de, D: Deserializer<'de>>(from: D) -> Result<Option<ControllerListener>, D::Error> {
+    read(from, NAME_AND_PROTOCOL, |value| match value.as_str()? {
+        "" => Some(None),
+        text => ControllerListener::parse(text).map(Some),
+    })
 }
 
 pub(super) fn port<'de, D: Deserializer<'de>>(from: D) -> Result<u16, D::Error> {

@@ -76,7 +76,8 @@ fn ports_of(files: &Files<'_>, config: &Config, index: usize, node: &Node) -> Ve
         ports.push(key(["zookeeper", "election_port"], zookeeper.election_port));
     }
     if node.roles.controller {
-        ports.push(key(["controller", "port"], config.controller.port));
+        let each = ["port", "second_port"].into_iter().zip(config.controller.listeners());
+        ports.extend(each.map(|(name, (_, port))| key(["controller", name], port)));
     }
     let own = ["node", &index, "properties", "listeners"];
     let written =

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::model::Role;
 
+use super::controller_listeners::is_inherited;
 use super::endpoints::{CLIENT_LISTENER, Endpoint, Listener, has_plaintext_at, listeners};
 use super::file::{ConfigError, Files};
 use super::secret::is_secret;
@@ -20,7 +21,8 @@ pub(super) fn each_node(files: &Files<'_>, config: &mut Config, written: &[NodeT
         let mut node = config.nodes[index].clone();
         let by_keys = KeyListener::of(config, &node, own);
         if node.roles.member() {
-            node.member_properties = service_properties(files, config, (index, &node), config.quorum(), &[], &by_keys)?;
+            node.member_properties =
+                service_properties(files, config, (index, &node), config.quorum(), &own.properties, &by_keys)?;
         }
         if node.roles.kafka {
             node.properties =
@@ -69,7 +71,7 @@ impl KeyListener {
     }
 }
 
-/// The properties for one service of a node: the node's own override the common ones. Properties that kafka-node decides are left out.
+/// The properties for one service of a node: those of the node's broker (`own`) override the common ones. Properties that kafka-node decides are left out.
 fn service_properties(
     files: &Files<'_>,
     config: &mut Config,
@@ -86,10 +88,14 @@ fn service_properties(
     let is_this = index == config.this;
     let index = index.to_string();
     let of_brokers = &config.kafka.properties;
-    let shared = of_brokers.iter().filter(|it| role == Role::Controller && is_shared(&it.key, of_brokers));
+    let inherits = |key: &str| role == Role::Controller && is_inherited(config, key);
+    let shared =
+        of_brokers.iter().filter(|it| inherits(&it.key) || role == Role::Controller && is_shared(&it.key, of_brokers));
     let shared = shared.map(|property| (vec!["kafka", "properties", &property.key], property));
     let common = common.iter().map(|property| (vec![role.as_str(), "properties", &property.key], property));
     let own = own.iter().map(|property| (vec!["node", &index, "properties", &property.key], property));
+    let inherited = own.clone().filter(|(_, property)| inherits(&property.key));
+    let (shared, own) = (shared.chain(inherited), own.filter(|_| role == Role::Kafka));
     // If a key occurs twice, the later value wins.
     let all: BTreeMap<&str, _> =
         shared.chain(common).chain(own).map(|(path, property)| (property.key.as_str(), (path, property))).collect();
@@ -123,7 +129,8 @@ fn service_properties(
             }
         }
     }
-    if role == Role::Controller && !config.controller.properties.iter().any(|it| it.key == "super.users") {
+    let is_open = role == Role::Controller && !config.controller.authenticates(&passed);
+    if is_open && !config.controller.properties.iter().any(|it| it.key == "super.users") {
         authorize_brokers(&mut passed);
     }
     config.warnings.extend(warnings);
@@ -228,10 +235,9 @@ fn on_kraft(config: &Config, key: &str) -> Option<Reserved> {
         "controller.quorum.bootstrap.servers" => {
             reserved([], "kafka-node takes the voters from the [[node]]s with the role \"controller\"")
         }
-        "controller.listener.names" => reserved(
-            ["CONTROLLER".to_owned()],
-            "the listener of controllers is always CONTROLLER, on [controller] port",
-        ),
+        "controller.listener.names" => {
+            reserved([config.controller.listener_names()], "set [controller] listener instead")
+        }
         _ if key.starts_with("zookeeper.") => {
             reserved([], "remove this property, because a KRaft cluster does not use ZooKeeper")
         }

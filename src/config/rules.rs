@@ -9,7 +9,7 @@ use crate::model::{BrokerId, HeapOption, MyId, NodeName, Role, Roles, Span};
 use super::endpoints::{Endpoint, Server};
 use super::file::{ConfigError, Files};
 use super::valid::{CONTROLLERS, Config, Gate, Heap, JavaHome, JvmOption, Node, NodeTable, Property, Tables};
-use super::{ports, properties};
+use super::{controller_listeners, ports, properties};
 
 /// `TimeoutStopSec=` of `kafka-node.service`: less than the 30 minutes after which systemd forces a reboot.
 pub const UNIT_STOP_TIMEOUT: Duration = Duration::from_secs(28 * 60);
@@ -53,6 +53,7 @@ pub(super) fn validate(
     ensemble(files, &mut config)?;
     times(files, &config)?;
     properties::each_node(files, &mut config, &tables.node)?;
+    controller_listeners::validate(files, &config)?;
     ports::validate(files, &mut config)?;
     environment(files, "zookeeper", &mut config.zookeeper.environment)?;
     environment(files, "kafka", &mut config.kafka.environment)?;

@@ -9,6 +9,7 @@ use serde::Deserialize;
 
 use crate::model::{BrokerId, MyId, NodeName, ReadinessLevel, Role, Roles};
 
+use super::controller_listeners::ControllerListener;
 use super::endpoints::{Ensemble, Listener};
 use super::migration::Migrating;
 use super::notation::{self, HOUR, MINUTE};
@@ -223,6 +224,12 @@ pub struct ZooKeeperConfig {
 pub struct ControllerConfig {
     #[serde(deserialize_with = "notation::port")]
     pub port: u16,
+    #[serde(deserialize_with = "notation::controller_listener")]
+    pub listener: ControllerListener,
+    #[serde(deserialize_with = "notation::port")]
+    pub(super) second_port: u16,
+    #[serde(deserialize_with = "notation::second_listener")]
+    pub(super) second_listener: Option<ControllerListener>,
     #[serde(deserialize_with = "notation::path")]
     pub data_dir: PathBuf,
     #[serde(deserialize_with = "notation::heap")]

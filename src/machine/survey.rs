@@ -266,7 +266,8 @@ fn peer_ports(config: &Config, node: &Node) -> Vec<PeerPort> {
         ports.extend(own.map(|number| peer_port(&node.name, &Endpoint { host: node.address.clone(), port: number })));
     }
     if node.roles.controller {
-        ports.push(peer_port(&node.name, &Endpoint { host: node.address.clone(), port: config.controller.port }));
+        let own = config.controller.listeners().map(|(_, port)| Endpoint { host: node.address.clone(), port });
+        ports.extend(own.map(|at| peer_port(&node.name, &at)));
     }
     ports.extend(node.listeners_for_nodes().map(|listener| peer_port(&node.name, &listener.advertised)));
     ports

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use crate::config::{CONTROLLERS, Config, Node};
+use crate::config::{CONTROLLER_MECHANISM, CONTROLLERS, Config, ControllerListener, Node};
 use crate::model::Role;
 
 use super::properties::Properties;
@@ -17,7 +17,7 @@ const PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTE
 
 /// `zookeeper` is the configuration with ZooKeeper while the cluster migrates from it.
 pub(super) fn properties(config: &Config, zookeeper: Option<&Config>) -> Properties {
-    let (node, port) = (config.this_node(), config.controller.port);
+    let node = config.this_node();
     let brokers = config.nodes_with(Role::Kafka).count();
     let mut file = Properties::default();
     file.own(
@@ -32,7 +32,11 @@ pub(super) fn properties(config: &Config, zookeeper: Option<&Config>) -> Propert
     file.own("node.id", node.controller.to_string(), says);
     quorum(&mut file, config, if zookeeper.is_some() { protocols(node) } else { "" });
     let listens = "address of the [[node]] and [controller] port, for brokers and other controllers only";
-    file.own("listeners", format!("CONTROLLER://{}:{port}", node.address), listens);
+    let listeners = config.controller.listeners().map(|(it, port)| format!("{}://{}:{port}", it.name, node.address));
+    file.own("listeners", listeners.collect::<Vec<_>>().join(","), listens);
+    if config.controller.has_sasl() {
+        file.set_default("sasl.enabled.mechanisms", "PLAIN", "the mechanism of brokers and other controllers");
+    }
     file.own("log.dirs", config.controller.data_dir.display().to_string(), "[controller] data_dir");
     let topics = format!(
         "min(3, {brokers} brokers), for topics created without a replication factor: the controller applies this default"
@@ -75,12 +79,15 @@ pub(super) fn quorum(file: &mut Properties, config: &Config, protocols: &str) {
         config.voters(),
         "every [[node]] with the role controller; the same on all nodes",
     );
-    file.own("controller.listener.names", "CONTROLLER", "name of the controllers' listener");
+    file.own("controller.listener.names", config.controller.listener_names(), "name of the controllers' listener");
     let protocols = if protocols.is_empty() { PROTOCOLS } else { protocols };
-    let map = match protocols.split(',').any(|pair| pair.trim().starts_with("CONTROLLER:")) {
-        true => protocols.to_owned(),
-        false => format!("{protocols},CONTROLLER:PLAINTEXT"),
-    };
+    let unmapped =
+        config.controller.listeners().filter(|(it, _)| ControllerListener::in_map(protocols, &it.name).is_none());
+    let map = unmapped.fold(protocols.to_owned(), |map, (listener, _)| format!("{map},{listener}"));
+    if config.controller.has_sasl() {
+        let why = "instead of the default GSSAPI; SCRAM works only after the controllers have elected a leader";
+        file.set_default(CONTROLLER_MECHANISM, "PLAIN", why);
+    }
     file.own(
         "listener.security.protocol.map",
         map,

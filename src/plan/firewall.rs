@@ -52,7 +52,7 @@ fn needed(config: &Config) -> Vec<(&'static str, u16)> {
     let (roles, zookeeper) = (config.this_node().roles, &config.zookeeper);
     let ports = [zookeeper.client_port, zookeeper.peer_port, zookeeper.election_port];
     let kafka = config.this_node().listeners.iter().map(|listener| ("kafka", listener.bind.port));
-    let controller = roles.controller.then_some(("kafka", config.controller.port));
+    let controller = config.controller.listeners().filter(|_| roles.controller).map(|(_, port)| ("kafka", port));
     kafka
         .chain(controller)
         .chain(ports.map(|port| ("zookeeper", port)).into_iter().filter(|_| roles.zookeeper))

@@ -1,4 +1,4 @@
-//! Watches the certificates of this node's broker: lets the broker load a renewed one, and logs each problem once.
+//! Watches the certificates of this node's broker and controller: lets them load a renewed one, and logs each problem once.
 //!
 //! Effects: reads key stores, connects to the broker and changes its configuration, and writes to the log.
 
@@ -35,7 +35,7 @@ impl WatchedCertificates {
         WatchedCertificates { plan, journal, last: Arc::default() }
     }
 
-    /// Examines the certificates if the last examination is old enough. The broker has just responded.
+    /// Examines the certificates if the last examination is old enough.
     pub async fn look(self) {
         {
             let mut last = self.last();
@@ -55,19 +55,20 @@ impl WatchedCertificates {
     }
 
     async fn handle(&self, certificate: &mut ListenerCertificate) {
-        let place = format!("kafka: certificate of the listener {} in {}", certificate.listener, certificate.file);
+        let (role, service) = (certificate.role, certificate.service());
+        let place = format!("{role}: certificate of the listener {} in {}", certificate.listener, certificate.file);
         if let Some(problem) = &certificate.problem {
-            self.journal.say(Priority::Warning, format!("{place}: {problem}"));
+            self.journal.say(Priority::Warning, format!("{place}: {}", problem.about(role)));
         }
         if certificate.is_usable() && certificate.is_served == Some(false) {
             match reload(&self.plan.config, certificate).await {
                 Ok(()) => {
                     certificate.is_served = Some(true);
-                    self.journal.say(Priority::Info, format!("{place}: the broker has loaded the new certificate"));
+                    self.journal.say(Priority::Info, format!("{place}: the {service} has loaded the new certificate"));
                 }
                 Err(error) => {
                     let text = format!(
-                        "{place}: the broker could not switch to the new certificate, so restart the broker: {error}"
+                        "{place}: the {service} could not switch to the new certificate, so restart the {service}: {error}"
                     );
                     self.journal.say(Priority::Warning, text);
                 }

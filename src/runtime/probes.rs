@@ -137,6 +137,10 @@ impl Probes {
             Probe::QuorumMember { role, run } => {
                 let (address, response_times) = (self.address(Role::ZooKeeper), Arc::clone(&self.response_times));
                 let controllers = self.controllers.clone().or(self.new_controllers.clone());
+                // With a broker, the probe of its replicas does this.
+                if !self.plan.config.this_node().roles.kafka {
+                    tokio::spawn(self.certificates.clone().look());
+                }
                 self.begin(kind, late, async move {
                     let begun = Instant::now();
                     let outcome = match controllers.filter(|_| role == Role::Controller) {

@@ -1,12 +1,14 @@
 //! Three nodes whose brokers accept only TLS with a login, and an authorizer that allows nothing to other users. kafka-node uses the certificate and the
-//! login of the brokers.
+//! login of the brokers. And one node whose controller requires client certificates.
 
+use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use crate::bed::Bed;
-use crate::{JAVA_11, START, assert_nothing_left, ready, stop_all_cleanly};
+use crate::bed::{Bed, QUICK};
+use crate::claims::say;
+use crate::{JAVA_11, JAVA_17, START, assert_nothing_left, ready, stop_all_cleanly};
 
 #[track_caller]
 fn run(dir: &Path, program: &str, arguments: &str) {
@@ -62,5 +64,32 @@ fn a_cluster_with_tls_logins_and_an_authorizer_is_supervised_like_any_other() {
         assert!(!log.contains("brokerpw") && !log.contains("changeit"), "a secret is in the log\n{}", bed.story(n));
     }
     stop_all_cleanly(&mut bed, &[1, 2, 3]);
+    assert_nothing_left(&bed);
+}
+
+#[test]
+fn a_controller_with_mutual_tls_accepts_the_broker_and_kafka_node() {
+    let stores = tempfile::tempdir().expect("a directory");
+    make_stores(stores.path());
+    let mut bed = Bed::new("127.0.72", 1, JAVA_17, "");
+    let kafka = std::env::var("KAFKA_NODE_TEST_KAFKA_3_HOME").expect("run `cargo xtask test`, which sets it");
+    let (data, drop_ins) = (bed.node_dir(1).join("controller"), bed.config().with_file_name("conf.d"));
+    let text = format!(
+        "[cluster]\nid = \"MkU3OEVBNTcwNTJENDM2Qg\"\n\
+         [controller]\nlistener = \"CONTROLLER:SSL\"\ndata_dir = {data:?}\nheap = \"128m\"\n{QUICK}\n\
+         [kafka]\nhome = \"{kafka}\"\n\
+         [kafka.properties]\nlisteners = \"SSL://{{address}}:9092\"\nsecurity.inter.broker.protocol = \"SSL\"\n\
+         ssl.client.auth = \"required\"\nssl.keystore.location = \"{0}/own.p12\"\nssl.keystore.password = \"changeit\"\n\
+         ssl.truststore.location = \"{0}/trust.p12\"\nssl.truststore.password = \"changeit\"\n\
+         authorizer.class.name = \"org.apache.kafka.metadata.authorizer.StandardAuthorizer\"\nsuper.users = \"User:CN=broker\"\n",
+        stores.path().display()
+    );
+    [&data, &drop_ins].iter().for_each(|dir| fs::create_dir(dir).expect("a directory"));
+    fs::write(drop_ins.join("kraft.toml"), text).expect("the drop-in");
+    bed.start(1);
+    bed.until(1, "ready", START, ready);
+    let (verified, said) = say(&bed, 1, &["verify"]);
+    assert!(verified, "{said}");
+    stop_all_cleanly(&mut bed, &[1]);
     assert_nothing_left(&bed);
 }

@@ -26,7 +26,10 @@ pub fn binds(config: &Config, role: Role) -> Vec<(String, Endpoint)> {
     match role {
         Role::Kafka => listeners.collect(),
         Role::ZooKeeper => ports.iter().map(member).collect(),
-        Role::Controller => vec![member(&("[controller] port", config.controller.port))],
+        Role::Controller => {
+            let each = ["[controller] port", "[controller] second_port"].into_iter().zip(config.controller.listeners());
+            each.map(|(key, (_, port))| member(&(key, port))).collect()
+        }
     }
 }
 
