@@ -191,8 +191,8 @@ const REFUSED: [(&str, Change); 21] = [
     ("a broker and a controller in one", |tree| tree.append(SERVER, "process.roles=broker,controller\n")),
     ("on its way to controllers", |tree| tree.append(SERVER, "zookeeper.metadata.migration.enable=true\n")),
     ("controllers without their ids", |tree| without_zookeeper(tree, "voters=1@", "bootstrap.servers=")),
-    ("controllers called otherwise", |tree| without_zookeeper(tree, "names=CONTROLLER", "names=CTRL")),
-    ("controllers with TLS", |tree| {
+    ("controllers with two listeners", |tree| without_zookeeper(tree, "names=CONTROLLER", "names=CONTROLLER,CTRL")),
+    ("controllers with TLS, but no trust store", |tree| {
         without_zookeeper(
             tree,
             "node.id=2",

@@ -143,7 +143,9 @@ impl Import<'_> {
             return;
         }
         let keys = ["listener.security.protocol.map", "inter.broker.listener.name", "security.inter.broker.protocol"];
-        let more = keys.into_iter().filter_map(|key| Some((key, property(key)?)));
+        // Without the mechanism, a draft whose only listener has SASL would be invalid.
+        let keys = keys.into_iter().chain(["sasl.mechanism.inter.broker.protocol"]);
+        let more = keys.filter_map(|key| Some((key, property(key)?)));
         // These properties belong together: if one contains an address of this machine, all of them go into the properties of this `[[node]]`.
         let own = [&text, &to_advertise]
             .into_iter()
@@ -157,7 +159,7 @@ impl Import<'_> {
 }
 
 /// Replaces `old` with `new` in `text`, but only where `old` is a whole word or the first label of a longer host name.
-fn replaced(text: &str, old: &str, new: &str) -> String {
+pub(super) fn replaced(text: &str, old: &str, new: &str) -> String {
     let part = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     let mut parts = text.split(old);
     let first = parts.next().unwrap_or_default().to_owned();

@@ -6,6 +6,7 @@
 //! refuses settings that one configuration cannot express.
 
 mod broker;
+mod controller;
 mod draft;
 mod files;
 mod installed;
@@ -172,6 +173,7 @@ pub fn import(
         }
         Ok(me) => {
             import.broker(&me);
+            import.controller_security(&me);
             import.jvms();
             import.lines(&me);
             me.name

@@ -270,14 +270,7 @@ impl Import<'_> {
     /// Returns the controllers, and the index of this node's controller if it has one.
     fn controllers(&mut self, cluster: Option<String>) -> Result<(Vec<Member>, Option<usize>), ImportError> {
         let services = &self.found.services;
-        let key = "listener.security.protocol.map";
-        for Service { text, properties, .. } in services {
-            let mut pairs =
-                properties.get(key).into_iter().flat_map(|map| map.split(',')).filter_map(|it| it.split_once(':'));
-            if pairs.any(|(name, how)| name.trim() == "CONTROLLER" && how.trim() != "PLAINTEXT") {
-                return import_error(text.line(key), "kafka-node supports only controllers without TLS and SASL");
-            }
-        }
+        self.controller_listener()?;
         let find = |key| services.iter().find_map(|service| Some((&service.text, service.properties.get(key)?)));
         let key = "controller.quorum.voters";
         let Some((text, voters)) = find(key).filter(|(_, voters)| !voters.is_empty()) else {

@@ -1,0 +1,69 @@
+//! Imports the listener of the controllers, and the controller's settings for TLS and SASL.
+
+use crate::config::{CONTROLLER_MECHANISM, ControllerListener};
+use crate::model::Role;
+
+use super::broker::replaced;
+use super::draft::DraftNode;
+use super::nodes::ImportError;
+use super::{Effective, Import, Service};
+
+const NAMES: &str = "controller.listener.names";
+const MAP: &str = "listener.security.protocol.map";
+
+impl Import<'_> {
+    /// Imports the name and the security protocol of the listener.
+    pub fn controller_listener(&mut self) -> Result<(), ImportError> {
+        let mut first = None;
+        for Service { text, properties, .. } in &self.found.services {
+            let Some(name) = properties.get(NAMES) else { continue };
+            if name.contains(',') {
+                let why =
+                    "import supports one listener for controllers: remove those that no node uses, and import again";
+                return Err((text.line(NAMES), why.to_owned()));
+            }
+            let mapped = properties.get(MAP).and_then(|map| ControllerListener::in_map(map, name));
+            if mapped.as_ref().is_some_and(|it| it.has_sasl()) && !properties.contains_key(CONTROLLER_MECHANISM) {
+                let why = format!(
+                    "without {CONTROLLER_MECHANISM} the controllers use GSSAPI, but kafka-node supports only PLAIN"
+                );
+                return Err((text.line(MAP), why));
+            }
+            let listener = mapped.map_or_else(|| format!("{name}:PLAINTEXT"), |it| it.to_string());
+            let first = first.get_or_insert_with(|| listener.clone());
+            if *first != listener {
+                let what = format!("the listener of the controllers is {first} and {listener}");
+                return Err((what, "set the same name and security protocol for broker and controller".to_owned()));
+            }
+            self.draft.set("controller.listener", listener);
+        }
+        Ok(())
+    }
+
+    /// Imports the stores and logins for the listener, without which the draft is invalid. A controller takes all its settings for TLS from the broker,
+    /// or none, and likewise for SASL. So if one differs, all are written for the controller.
+    pub fn controller_security(&mut self, me: &DraftNode) {
+        let Some(Service { properties: file, .. }) = self.found.services.first() else { return };
+        let Some(name) = file.get(NAMES) else { return };
+        let Some(listener) = file.get(MAP).and_then(|map| ControllerListener::in_map(map, name)) else { return };
+        let prefix = format!("listener.name.{}.", name.to_ascii_lowercase());
+        let is_tls = |key: &str| listener.has_tls() && key.trim_start_matches(&prefix).starts_with("ssl.");
+        let is_sasl = |key: &str| {
+            listener.has_sasl() && (key == CONTROLLER_MECHANISM || key.starts_with(&prefix) && key.contains("sasl."))
+        };
+        for belongs in [&is_tls as &dyn Fn(&str) -> bool, &is_sasl] {
+            let part =
+                |file: &Effective| file.clone().into_iter().filter(|(key, _)| belongs(key)).collect::<Effective>();
+            let [own, of_broker] =
+                [Role::Controller, Role::Kafka].map(|role| self.found.file(role).map(part).unwrap_or_default());
+            for (key, value) in &of_broker {
+                self.set_nested(Role::Kafka, (key, value), value, me, false);
+            }
+            for (key, value) in own.iter().filter(|_| own != of_broker) {
+                // `[controller.properties]` are the same on all nodes.
+                let text = if key.ends_with(".location") { replaced(value, &me.name, "{name}") } else { value.clone() };
+                self.set_nested(Role::Controller, (key, value), &text, me, false);
+            }
+        }
+    }
+}
