@@ -23,7 +23,9 @@ use records::{Gap, RecordCheck, Records, longest};
 
 /// The topic that the clients use.
 pub const TOPIC: &str = "bench";
-/// The number of its partitions: each of three brokers leads two.
+/// The consumer group.
+pub const GROUP: &str = "roll";
+/// The number of the topic's partitions: each of three brokers leads two.
 pub const PARTITIONS: usize = 6;
 /// The number of consumers in the group.
 pub const MEMBERS: usize = 2;
@@ -102,14 +104,17 @@ impl Load {
     ) -> Result<Self> {
         await_in_sync()?;
         let config = tools.dir.join("producer.properties");
-        files::write(&config, settings)?;
+        let login = tools.logins.as_ref().map_or("", |logins| &logins.application);
+        files::write(&config, format!("{login}{settings}"))?;
         let (config, rate) = (config.display().to_string(), throughput.to_string());
         let producer = ["--acks", "-1", "--throughput", &rate, "--repeating-keys", KEYS, "--producer.config", &config];
         let mut clients = vec![Client::start(&tools, "producer", "VerifiableProducer", &producer)?];
         await_records(&mut clients)?;
         // The defaults of Kafka 2.6's consumer. VerifiableConsumer has others: manual commits and a session timeout of 30 s.
-        let consumer = ["--group-id", "roll", "--verbose", "--enable-autocommit", "--session-timeout", "10000"];
-        let consumer = [&consumer[..], &["--reset-policy", "earliest"]].concat();
+        let consumer = ["--group-id", GROUP, "--verbose", "--enable-autocommit", "--session-timeout", "10000"];
+        let config = tools.dir.join("consumer.properties").display().to_string();
+        files::write(&config, login)?;
+        let consumer = [&consumer[..], &["--reset-policy", "earliest", "--consumer.config", &config]].concat();
         for n in 1..=members {
             clients.push(Client::start(&tools, &format!("consumer{n}"), "VerifiableConsumer", &consumer)?);
         }
@@ -323,6 +328,17 @@ pub struct Tools {
     pub bootstrap: String,
     /// The id of the first of three brokers; the others follow.
     pub first: u8,
+    /// `None` for a PLAINTEXT listener.
+    pub logins: Option<Logins>,
+}
+
+/// The properties for TLS and SASL, as lines of a file.
+#[derive(Debug)]
+pub struct Logins {
+    /// For the tools.
+    pub admin: String,
+    /// For the producer and the consumer group.
+    pub application: String,
 }
 
 impl Tools {
@@ -342,6 +358,7 @@ impl Tools {
             jcmd: fetched.java("jcmd"),
             bootstrap: brokers.join(","),
             first: 1,
+            logins: None,
         })
     }
 
@@ -367,8 +384,18 @@ impl Tools {
         process::output(self.command(main).args(args))
     }
 
+    /// The arguments that let a tool log in; none for a PLAINTEXT listener. Each tool has another name for the `option`.
+    pub fn login(&self, option: &str) -> Result<Vec<String>> {
+        let Some(logins) = &self.logins else { return Ok(Vec::new()) };
+        let file = self.dir.join("admin.properties");
+        files::write(&file, &logins.admin)?;
+        Ok(vec![option.to_owned(), file.display().to_string()])
+    }
+
     fn admin(&self, main: &str, args: &[&str]) -> Result<()> {
-        process::run_logged(self.command(main).args(args), &self.dir.join("tools.log"))
+        let login =
+            self.login(if main.ends_with("ElectionCommand") { "--admin.config" } else { "--command-config" })?;
+        process::run_logged(self.command(main).args(args).args(login), &self.dir.join("tools.log"))
     }
 
     /// Creates a topic with [`PARTITIONS`] partitions on three brokers, each of which leads the same number. `min.insync.replicas` is 2.
@@ -404,6 +431,7 @@ impl Tools {
         let file = self.dir.join("values.txt");
         let mut command = self.command("kafka.tools.ConsoleConsumer");
         command.args(["--topic", TOPIC, "--from-beginning", "--timeout-ms", milliseconds]);
+        command.args(self.login("--consumer.config")?);
         command.stdout(files::create(&file)?).stderr(files::append(self.dir.join("tools.log"))?);
         // The consumer exits with an error after the timeout, as expected here.
         process::wait(&mut process::spawn(&mut command)?)?;

@@ -6,6 +6,7 @@ mod migration;
 mod outage;
 mod release;
 mod rolling;
+mod secure;
 mod takeover;
 mod unit;
 
@@ -19,7 +20,7 @@ use super::{install, network, power};
 use crate::fetch;
 use crate::files;
 use crate::load::records::longest;
-use crate::load::{Cost, Load, MEMBERS, PARTITIONS, TOPIC, Tools};
+use crate::load::{Cost, Load, Logins, MEMBERS, PARTITIONS, TOPIC, Tools};
 use crate::suite;
 use crate::task::{now, wait};
 
@@ -39,7 +40,7 @@ const DIAGNOSTIC_COMMANDS: [&str; 5] = [
 pub type Scenario = (&'static str, u64, fn(&Bed<'_>) -> Result<String>);
 
 /// All scenarios in the order in which they run. The first one needs a fresh bed, the last one removes kafka-node.
-const ALL: [Scenario; 39] = [
+const ALL: [Scenario; 40] = [
     ("install", 420, unit::install),
     ("status", 180, unit::status),
     ("start", 240, unit::start),
@@ -74,6 +75,7 @@ const ALL: [Scenario; 39] = [
     ("migrate", 1200, migration::through),
     ("migrate-back", 3600, migration::back),
     ("migrate-power-cuts", 1800, migration::power_cuts),
+    ("secure", 3600, secure::secure),
     ("takeover", 1200, takeover::tarball),
     ("takeover-vendor", 1200, takeover::vendor),
     ("takeover-apart", 1500, takeover::apart),
@@ -114,7 +116,9 @@ pub fn run(bed: &Bed<'_>, scenarios: &[Scenario]) -> Result<()> {
         bed.task.print(format!("at most {limit} s, load {}", files::read("/proc/loadavg")?.trim()));
         let bed = Bed { until: Instant::now() + Duration::from_secs(*limit), ..bed.clone() };
         // These scenarios create their own cluster, or remove it at the end.
-        let done = if [ALL[0].0, SHORT.0].contains(name) || name.starts_with("takeover") || name.starts_with("migrate")
+        let done = if [ALL[0].0, SHORT.0, "secure"].contains(name)
+            || name.starts_with("takeover")
+            || name.starts_with("migrate")
         {
             act(&bed)
         } else {
@@ -193,6 +197,18 @@ impl Bed<'_> {
     /// Like [`Bed::clients`], for brokers that listen on `port` and whose ids start at `first`. `await_in_sync` must wait until all replicas are in
     /// sync; the caller provides it, because kafka-node may not run on every node.
     fn clients_at(&self, port: u16, first: u8, settings: &str, await_in_sync: impl Fn() -> Result<()>) -> Result<Load> {
+        self.clients_with(port, first, (settings, THROUGHPUT), None, await_in_sync)
+    }
+
+    /// Like [`Bed::clients_at`], with this number of records per second, and with `logins` if the listener is secured.
+    fn clients_with(
+        &self,
+        port: u16,
+        first: u8,
+        (settings, throughput): (&str, u32),
+        logins: Option<Logins>,
+        await_in_sync: impl Fn() -> Result<()>,
+    ) -> Result<Load> {
         let fetched = fetch::fetch(self.task)?;
         let dir = self.dir.join("clients");
         // Remove the files of the last run.
@@ -208,11 +224,14 @@ impl Bed<'_> {
         tools.java = ["ip", "netns", "exec", &self.switch(), &java, &hosts].map(str::to_owned).to_vec();
         tools.bootstrap = tools.bootstrap.replace(":9092", &format!(":{port}"));
         tools.first = first;
+        tools.logins = logins;
         await_in_sync()?;
         // The topic exists only if the bed was kept after an earlier run.
         let _ = tools.delete_topic(TOPIC);
-        self.wait("the topic to be created", || tools.create_topic(TOPIC, &[]))?;
-        let mut load = Load::begin(tools, THROUGHPUT, settings, MEMBERS, await_in_sync)?;
+        // A slow controller creates the topic, and then reports to the repeated request that it exists.
+        let create = || tools.create_topic(TOPIC, &[]).inspect_err(|_| drop(tools.delete_topic(TOPIC)));
+        self.wait("the topic to be created", create)?;
+        let mut load = Load::begin(tools, throughput, settings, MEMBERS, await_in_sync)?;
         load.quiet()?;
         Ok(load)
     }
