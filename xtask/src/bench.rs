@@ -15,10 +15,11 @@ use anyhow::{Result, ensure};
 use clap::Subcommand;
 
 use crate::cargo::{self, cargo};
+use crate::cluster::secured::{self, Security};
 use crate::cluster::{Cluster, ClusterSpec, HEALTHY_LIMIT, within, without_zookeeper};
 use crate::fetch;
 use crate::files;
-use crate::load::{Load, PARTITIONS, TOPIC, Tools};
+use crate::load::{Load, Logins, PARTITIONS, TOPIC, Tools};
 use crate::process;
 use crate::task::{KAFKA_4, Task, sleep};
 
@@ -44,6 +45,12 @@ pub enum Figure {
         /// The Java version of the JVMs: 11 or 17
         #[arg(long, default_value_t = 11)]
         java: u32,
+        /// Use Kafka 4 in KRaft mode, without ZooKeeper, on Java 17
+        #[arg(long)]
+        kraft: bool,
+        /// Use SASL_SSL and an authorizer, with ACLs in ZooKeeper or a secured controller
+        #[arg(long)]
+        secured: bool,
     },
     /// Kill, freeze and partition brokers, supervisors and ZooKeeper under load: write gaps, recovery times, lost records
     Faults(faults::Options),
@@ -62,7 +69,7 @@ pub fn run(task: &Task, figure: &Figure) -> Result<()> {
     task.print(format!("load of this machine before: {}", load.trim()));
     match figure {
         Figure::Startup(options) => startup::run(task, options),
-        Figure::Idle { seconds, java } => idle(task, *seconds, *java),
+        Figure::Idle { seconds, java, kraft, secured } => idle(task, *seconds, *java, *kraft, *secured),
         Figure::Faults(options) => faults::run(task, options),
         Figure::Roll(options) => roll::run(task, options),
         Figure::Logs(options) => logs::run(task, options),
@@ -87,10 +94,16 @@ fn sim(task: &Task) -> Result<()> {
 }
 
 /// Measures memory and CPU of the supervisor from `/proc` while both JVMs are ready and its probes run.
-fn idle(task: &Task, seconds: u64, java: u32) -> Result<()> {
-    let fetched = fetch::fetch_for(task, java)?;
+fn idle(task: &Task, seconds: u64, java: u32, kraft: bool, secured: bool) -> Result<()> {
+    let fetched = if kraft { fetch::release(task, KAFKA_4) } else { fetch::fetch_for(task, java) }?;
     let binary = cargo::kafka_node(task, "release")?;
     within(task, "idle", false, |dir| {
+        if kraft {
+            without_zookeeper(dir)?;
+        }
+        if secured {
+            Security { addresses: ONE_NODE.addresses, kraft, observed: false }.write(task, &fetched, dir)?;
+        }
         let mut cluster = Cluster::start(dir, &binary, &fetched, &ONE_NODE)?;
         let pid = cluster.nodes[0].pid();
         let watched = cluster.await_ready().and_then(|()| {
@@ -125,6 +138,9 @@ struct LoadOptions {
     /// Use Kafka 4 in KRaft mode, without ZooKeeper, on Java 17
     #[arg(long)]
     kraft: bool,
+    /// Use SASL_SSL and an authorizer, with ACLs in ZooKeeper or secured controllers
+    #[arg(long)]
+    secured: bool,
     /// Records per second
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(10..=5000))]
     throughput: u32,
@@ -154,7 +170,13 @@ impl LoadOptions {
             if self.kraft {
                 without_zookeeper(dir)?;
             }
-            let tools = Tools::new(task, &clients, dir, &THREE)?;
+            let mut tools = Tools::new(task, &clients, dir, &THREE)?;
+            if self.secured {
+                Security { addresses: spec.addresses, kraft: self.kraft, observed: true }.write(task, &fetched, dir)?;
+                let login = files::read(dir.join(secured::CLIENT))?;
+                tools.logins = Some(Logins { admin: login.clone(), application: login });
+                tools.bootstrap = tools.bootstrap.replace(":9092", &format!(":{}", secured::PORT));
+            }
             let mut cluster = Cluster::start(dir, &binary, &fetched, spec)?;
             let healthy = cluster.await_ready().and_then(|()| tools.create_topic(TOPIC, &[]));
             let done = healthy.and_then(|()| {

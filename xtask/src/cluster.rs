@@ -1,6 +1,7 @@
 //! kafka-node processes on this machine, for the demo and the benchmarks. Each node has its own loopback address with the production ports; all share
 //! one configuration file. The tasks query them with kafka-node's own commands and stop them with SIGTERM.
 
+pub mod secured;
 pub mod wire;
 
 use std::net::{Ipv4Addr, TcpListener};
@@ -25,8 +26,8 @@ pub const HEALTHY_LIMIT: Duration = Duration::from_secs(180);
 pub const STOP_LIMIT: Duration = Duration::from_secs(120);
 /// The interval between two status queries. Each query starts a process.
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
-/// The production ports: ZooKeeper's client, peer and election port, Kafka's and the controller's.
-const PORTS: [u16; 5] = [2181, 2888, 3888, 9092, 9093];
+/// The production ports: ZooKeeper's client, peer and election port, Kafka's, the controller's, and Kafka's with TLS.
+const PORTS: [u16; 6] = [2181, 2888, 3888, 9092, 9093, secured::PORT];
 /// Variables that systemd sets for a service. If this task itself runs in a service, a node must not report that service as ready, nor inherit its
 /// watchdog.
 const SYSTEMD_VARIABLES: [&str; 6] =

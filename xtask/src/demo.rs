@@ -14,6 +14,7 @@ use anyhow::{Result, anyhow, ensure};
 use nix::sys::signal::Signal;
 
 use crate::cargo;
+use crate::cluster::secured::{self, Security};
 use crate::cluster::{Cluster, ClusterSpec, HEALTHY_LIMIT, STOP_LIMIT, clear_run_dir, make_run_dir, without_zookeeper};
 use crate::fetch::{self, Fetched};
 use crate::files;
@@ -34,13 +35,16 @@ pub struct Options {
     #[arg(long)]
     keep: bool,
     /// Stop the demo that was started with --keep
-    #[arg(long, conflicts_with_all = ["keep", "kraft", "release", "upgrade"])]
+    #[arg(long, conflicts_with_all = ["keep", "kraft", "release", "secured", "upgrade"])]
     stop: bool,
     /// Run Kafka 4 in KRaft mode, without ZooKeeper
     #[arg(long)]
     kraft: bool,
+    /// Accept only SASL_SSL, with an authorizer, and ACLs in ZooKeeper or secured controllers
+    #[arg(long)]
+    secured: bool,
     /// Migrate from Kafka 2.6 with ZooKeeper to Kafka 4 without it, under load; this takes some minutes
-    #[arg(long, conflicts_with_all = ["keep", "kraft"])]
+    #[arg(long, conflicts_with_all = ["keep", "kraft", "secured"])]
     upgrade: bool,
     /// Use the release build of kafka-node, which takes some minutes to build
     #[arg(long)]
@@ -79,7 +83,7 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     }
     let done = match options.upgrade {
         true => upgrade::perform(task, &binary, &fetched, &dir),
-        false => perform(task, options.keep, &binary, &fetched, &dir),
+        false => perform(task, options, &binary, &fetched, &dir),
     };
     if done.is_ok() && options.keep {
         return Ok(());
@@ -88,15 +92,23 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     done.and(cleared)
 }
 
-/// Starts the nodes, checks them, and stops them unless `keep` is set.
-fn perform(task: &Task, keep: bool, binary: &Path, fetched: &Fetched, dir: &Path) -> Result<()> {
+/// Starts the nodes, checks them, and stops them unless `--keep` is set.
+fn perform(task: &Task, options: &Options, binary: &Path, fetched: &Fetched, dir: &Path) -> Result<()> {
     let addresses = [1, 2, 3].map(|n| Ipv4Addr::new(127, 0, 0, n));
     let spec = ClusterSpec { addresses: &addresses, heaps: ("256m", "512m"), properties: &[], more: "" };
+    if options.secured {
+        Security { addresses: &addresses, kraft: options.kraft, observed: false }.write(task, fetched, dir)?;
+        let (port, client) = (secured::PORT, dir.join(secured::CLIENT));
+        task.print(format!(
+            "demo: clients connect with SASL_SSL to port {port}, with the properties in {}",
+            client.display()
+        ));
+    }
     let begun = Instant::now();
     let mut cluster = Cluster::start(dir, binary, fetched, &spec)?;
     task.print(format!("demo: started three nodes with the configuration file {}", cluster.config.display()));
     let served = serve(task, binary, &mut cluster, begun);
-    if keep && served.is_ok() {
+    if options.keep && served.is_ok() {
         print_instructions(task, binary, &cluster);
         return Ok(());
     }

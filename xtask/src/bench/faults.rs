@@ -45,7 +45,7 @@ pub struct Options {
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
     minutes: u64,
     /// Use the stock command lines instead of kafka-node, without any restart: kill -9 of a leader
-    #[arg(long, conflicts_with_all = ["only", "profile"])]
+    #[arg(long, conflicts_with_all = ["only", "profile", "secured"])]
     stock: bool,
     #[command(flatten)]
     common: LoadOptions,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-use super::{LoadOptions, RESTART, THREE};
+use super::{LoadOptions, RESTART, THREE, sum_up};
 use crate::cluster::wire::Partition;
 use crate::cluster::{Cluster, ClusterSpec, HEALTHY_LIMIT};
 use crate::load::{Load, MEMBERS, PLAIN, Tools};
@@ -16,6 +16,8 @@ use crate::task::{Task, seconds, sleep, wait};
 const LIMIT: Duration = Duration::from_secs(900);
 /// The interval between two status queries. Each starts a process with a ZooKeeper session.
 const STATUS_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the safety check is timed.
+const CHECKS: usize = 20;
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
@@ -49,6 +51,7 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
 
 fn measure(task: &Task, options: &Options, cluster: &mut Cluster, mut load: Load) -> Result<()> {
     sleep(Duration::from_secs(options.settle))?;
+    time_safety_check(task, cluster)?;
     load.quiet()?;
     let done = match options.by_hand {
         true => by_hand(task, options, cluster, &load.tools),
@@ -60,6 +63,20 @@ fn measure(task: &Task, options: &Options, cluster: &mut Cluster, mut load: Load
         let (home, all) = (seen.partitions.iter().filter(home).count(), seen.partitions.len());
         task.print(format!("roll: the preferred replica leads {home} of {all} partitions"));
     }
+    Ok(())
+}
+
+/// Prints how long `kafka-node can-reboot` takes to say yes.
+fn time_safety_check(task: &Task, cluster: &Cluster) -> Result<()> {
+    let mut runs = Vec::new();
+    wait(HEALTHY_LIMIT, "the safety check to pass", || {
+        let begun = Instant::now();
+        if cluster.run_command(0, 30, &["can-reboot"])?.status.success() {
+            runs.push(vec![("safety check, s", begun.elapsed().as_secs_f64())]);
+        }
+        Ok((runs.len() == CHECKS).then_some(()))
+    })?;
+    sum_up(task, "roll:", &runs);
     Ok(())
 }
 

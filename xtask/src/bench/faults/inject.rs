@@ -208,6 +208,7 @@ pub fn soak(trial: &mut Trial<'_>) -> Result<()> {
     trial.cluster.await_in_sync(HEALTHY_LIMIT)?;
     let mut load = tools.jvm("org.apache.kafka.tools.ProducerPerformance");
     load.args(["--topic", "load", "--num-records", "2000000000", "--record-size", "1000", "--throughput", "-1"]);
+    load.args(tools.login("--producer.config")?);
     load.args(["--producer-props", "acks=all", "linger.ms=5", &format!("bootstrap.servers={}", tools.bootstrap)]);
     let mut load = process::spawn_into(&mut load, files::create(tools.dir.join("load.log"))?)?;
     let done = collect(trial, &mut load);
