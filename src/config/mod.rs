@@ -6,6 +6,7 @@
 //!
 //! Absent on purpose: anything measured on the machine (`plan`, `machine`), and the exit code (`cli`).
 
+mod controller_listeners;
 mod defaults;
 mod endpoints;
 mod file;
@@ -23,6 +24,7 @@ mod shared;
 mod valid;
 mod zookeeper_ports;
 
+pub use controller_listeners::{CONTROLLER_MECHANISM, ControllerListener};
 pub use defaults::{DEFAULT_FILE, Key, keys, reference};
 pub use endpoints::{Endpoint, Ensemble, Listener, MECHANISMS, Server};
 pub use file::ConfigError;

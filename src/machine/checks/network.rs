@@ -27,7 +27,10 @@ pub fn binds(config: &Config, role: Role) -> Vec<(String, Endpoint)> {
             let plain = ("[zookeeper] client_port".to_owned(), config.zookeeper_plain(node));
             [plain].into_iter().chain(ports.iter().chain(&secure).map(member)).collect()
         }
-        Role::Controller => vec![member(&("[controller] port", config.controller.port))],
+        Role::Controller => {
+            let each = ["[controller] port", "[controller] second_port"].into_iter().zip(config.controller.listeners());
+            each.map(|(key, (_, port))| member(&(key, port))).collect()
+        }
     }
 }
 
