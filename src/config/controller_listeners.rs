@@ -123,12 +123,12 @@ pub(super) fn validate(files: &Files<'_>, config: &Config) -> Result<(), ConfigE
     }
     let keys = [["controller", "listener"], ["controller", "second_listener"]];
     if files.line(&["cluster", "id"]).is_empty() {
-        let what = "the listeners of controllers can only be changed in a KRaft cluster, expected a [cluster] id; a migration from ZooKeeper uses \
+        let what = "the listeners of controllers can only be changed in a KRaft cluster, which has a [cluster] id: remove this key; a migration from ZooKeeper uses \
                     the default listener";
         return Err(files.refuse(&[&keys[0], &keys[1]], what));
     }
     if controller.second_listener.as_ref().is_some_and(|second| second.name == controller.listener.name) {
-        let what = "both listeners of the controllers have the same name, expected different names";
+        let what = "both listeners of the controllers have the same name: rename one of them";
         return Err(files.refuse(&[&keys[1]], what));
     }
     // The file may lack the properties of other nodes, which then have files of their own.
@@ -147,10 +147,12 @@ pub(super) fn validate(files: &Files<'_>, config: &Config) -> Result<(), ConfigE
 fn conflict(node: &Node, listener: &ControllerListener) -> Option<String> {
     let name = &listener.name;
     if node.listeners.iter().any(|own| own.name == *name) {
-        return Some(format!("brokers and controllers both have a listener {name}, expected different names"));
+        return Some(format!("brokers and controllers both have a listener {name}: rename one of them"));
     }
     let mapped = ControllerListener::in_map(value(&node.properties, MAP)?, name).filter(|it| it != listener)?;
-    Some(format!("the broker's property \"{MAP}\" has {mapped}, expected {listener} or no entry for {name}"))
+    Some(format!(
+        "the broker's property \"{MAP}\" has {mapped}: write {listener} there, or remove the entry for {name}"
+    ))
 }
 
 /// What a service of this node lacks to open the listener, or to connect to it.
@@ -161,7 +163,7 @@ fn missing(config: &Config, role: Role, listener: &ControllerListener) -> Option
     let has = |keys: &[&str]| keys.iter().any(|key| listener.value(properties, key).is_some());
     let lacks = |what: &str, key: &str| {
         let own = if is_controller { ", or in [controller.properties] if the controller has its own" } else { "" };
-        Some(format!("the {service} has no {what} for {listener}, expected \"{key}\" in [kafka.properties]{own}"))
+        Some(format!("the {service} has no {what} for {listener}: set \"{key}\" in [kafka.properties]{own}"))
     };
     if listener.has_tls() && is_controller && !has(&["ssl.keystore.location", "ssl.keystore.key"]) {
         return lacks("key store", "ssl.keystore.location");
@@ -175,13 +177,12 @@ fn missing(config: &Config, role: Role, listener: &ControllerListener) -> Option
     let mechanism = value(properties, CONTROLLER_MECHANISM).unwrap_or("PLAIN");
     if is_controller && mechanism.starts_with("SCRAM") {
         return Some(format!(
-            "controllers cannot log in to each other with {mechanism}, because they can read its users only after they have elected a leader, \
-             expected PLAIN in \"{CONTROLLER_MECHANISM}\", or the protocol SSL with client certificates"
+            "controllers cannot log in to each other with {mechanism}, because they can read its users only after they have elected a leader: use PLAIN in \"{CONTROLLER_MECHANISM}\", or the protocol SSL with client certificates"
         ));
     }
     if !MECHANISMS.contains(&mechanism) {
         return Some(format!(
-            "kafka-node cannot log in to the controllers with the SASL mechanism {mechanism}, expected PLAIN in \"{CONTROLLER_MECHANISM}\""
+            "kafka-node cannot log in to the controllers with the SASL mechanism {mechanism}: use PLAIN in \"{CONTROLLER_MECHANISM}\""
         ));
     }
     let login = listener.key(&format!("{}.sasl.jaas.config", mechanism.to_ascii_lowercase()));
