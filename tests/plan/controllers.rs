@@ -93,7 +93,7 @@ fn listeners_that_cannot_work_are_refused() {
             format!(
                 "{TLS}kafka.properties.'listener.security.protocol.map' = 'PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT'"
             ),
-            "expected CONTROLLER:SSL",
+            "write CONTROLLER:SSL there",
         ),
         ("cluster.id", TLS.to_owned(), "only be changed in a KRaft cluster"),
         ("keystore", TLS.to_owned(), "has no key store"),
