@@ -168,7 +168,8 @@ struct FoundSecrets {
 impl FoundSecrets {
     fn pair(&mut self, key: &str, value: &str) {
         let harmless = key.starts_with(ENCODER) && !key.ends_with("secret");
-        if (is_secret(key) && !harmless) || contains_secret(value) {
+        // JSON has no `name=value` pairs, so the whole text is hidden.
+        if (is_secret(key) && !harmless) || (contains_secret(value) && value.contains("\":")) {
             self.add(value);
         }
         self.within(value);
