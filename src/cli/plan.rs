@@ -16,7 +16,7 @@ use crate::machine::processes::{command_line, may_be_truncated, running};
 use crate::model::Role;
 use crate::plan::diff::{Difference, Started, differences};
 use crate::plan::dynamic::UpdateMode;
-use crate::plan::{self, Plan, ServiceSpec};
+use crate::plan::{self, Plan, ServiceSpec, protocol};
 use crate::report::ask;
 
 use super::Exit;
@@ -112,6 +112,9 @@ fn compare(config: Config) -> Result<(Vec<Difference>, Vec<Role>), String> {
             up.push(spec.role);
         }
     }
+    // An upgrade writes the protocol even if it is the default of the release. Without that line the broker uses the same one.
+    let planned = protocol::planned(&plan).map(|run| run.protocol.to_string());
+    found.retain(|it| !(it.what == protocol::KEY && it.to.is_none() && it.from == planned));
     Ok((found, up))
 }
 

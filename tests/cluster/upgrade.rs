@@ -93,6 +93,11 @@ fn one_command_upgrades_all_nodes() {
         assert!(broker(&bed, n).contains(&new), "kafkanode{n}");
         assert!(!properties(&bed, n).contains("\ninter.broker.protocol.version=2.5\n"), "kafkanode{n}");
     }
+    // As after `setup --use`, which restarts nothing.
+    link(&new);
+    fs::remove_file(bed.node_dir(1).join("state/release")).expect("the choice of the upgrade");
+    let (is_unchanged, said) = say(&bed, 1, &["plan", "--diff"]);
+    assert!(is_unchanged, "{said}");
     // `verify` writes to three replicas and reads from each of them, through each broker.
     assert!(say(&bed, 3, &["verify"]).0, "{}", bed.story(3));
     stop_all_cleanly(&mut bed, &[1, 2, 3]);
