@@ -209,7 +209,7 @@ pub(super) fn sweep(config: &Config, now: bool) -> Exit {
         }
     };
     if !now && !stop_was_intended(state_dir) {
-        let text = "nothing was stopped: no stop was requested, so Kafka and ZooKeeper keep running; --now stops them";
+        let text = "Kafka and ZooKeeper keep running, because no stop was requested before kafka-node exited; to stop them: kafka-node sweep --now";
         print_or_log(Priority::Info, text);
         return Exit::Yes;
     }

@@ -417,8 +417,7 @@ fn place(view: &ClusterView, node: &NodeName) -> (u8, String) {
         (_, _, Some(MemberState::Serving { role: QuorumRole::Leader, .. }), _) => {
             return (
                 2,
-                "after the followers: it leads the quorum, and in this order the quorum elects a new leader only once"
-                    .to_owned(),
+                "it leads the quorum, so it restarts after the followers: then only one election is needed".to_owned(),
             );
         }
         _ => return (1, "healthy; in the order of the configuration".to_owned()),

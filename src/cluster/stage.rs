@@ -99,7 +99,9 @@ impl fmt::Display for Stage {
             Stage::Release(release) => write!(f, "restart each node with {release}"),
             Stage::Protocol(protocol) => write!(f, "restart each broker with inter-broker protocol {protocol}"),
             Stage::Documents => f.write_str("move the maintenance lock and this plan from ZooKeeper to a Kafka topic"),
-            Stage::Features(kafka) => write!(f, "raise the features of the cluster to those of Kafka {kafka}"),
+            Stage::Features(kafka) => {
+                write!(f, "raise metadata.version and the other feature levels to those of Kafka {kafka}")
+            }
             Stage::Migration(release) => match (self.phase(), release) {
                 (None, release) => write!(f, "restart each broker with {release}"),
                 (Some(MigrationPhase::Withdrawn), _) => f.write_str("stop all controllers at the same time"),

@@ -476,8 +476,8 @@ impl Upgrade {
             (false, _) => format!("kafka-node upgrade --back restarts each node with {}", self.from),
             (true, true) => "not possible, because Kafka cannot lower the features of a cluster".to_owned(),
             (true, false) => format!(
-                "Kafka does not support a downgrade after the protocol was raised. kafka-node upgrade --back lowers the protocol first and restarts \
-                 each node twice; this worked from 3.9.1 to 2.6.0. Then the nodes run {}",
+                "the Kafka project does not support one after the protocol was raised, but it passed kafka-node's tests from 3.9.1 to 2.6.0. \
+                 kafka-node upgrade --back lowers the protocol, restarts each node twice, and returns to {}",
                 self.from
             ),
         }

@@ -53,7 +53,7 @@ fn each_place_has_its_reason() {
         "n4 first: its broker is out of sync in 1 partitions",
         "n5 first: its broker is not registered",
         "n3 healthy; in the order of the configuration",
-        "n2 after the followers: it leads the quorum, and in this order the quorum elects a new leader only once",
+        "n2 it leads the quorum, so it restarts after the followers: then only one election is needed",
         "n1 last: its broker is the active controller, so the rolling restart moves the controller only once",
     ];
     assert_eq!(said(&[]), expected);

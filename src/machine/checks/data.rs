@@ -286,7 +286,7 @@ fn free_space(role: Role, seen: &DirectoryFacts, found: &mut Findings) {
         );
     } else if space.free < LOW_BYTES || space.free < space.total / LOW_PART {
         let text = format!("{disk} has {free} of {} free", size(space.total));
-        found.add(Warn, "disk-low", text, "free space or lower the retention before the disk is full");
+        found.add(Warn, "disk-low", text, "free up disk space or lower the retention before the disk is full");
     }
 }
 

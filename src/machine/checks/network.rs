@@ -131,7 +131,7 @@ pub(super) fn judge(plan: &Plan, seen: &Survey, found: &mut Findings) {
     let Some(Some(zone)) = found.known("what firewalld allows", &seen.firewall) else { return };
     if let Some((reason, _)) = zone.closed(&plan.config) {
         let text = format!("firewalld: {reason} ({})", firewall::reason(&plan.config));
-        let remedy = "run kafka-node setup as root: it opens the missing ports permanently and immediately";
+        let remedy = "run kafka-node setup as root: it opens these ports in firewalld, now and after reboots";
         found.add(Warn, "firewall-closed", text, remedy);
     }
     if let Some(reason) = zone.limited(&plan.config) {

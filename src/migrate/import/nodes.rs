@@ -322,7 +322,8 @@ impl Import<'_> {
         let known = self.found.hosts.iter().find(|(address, name)| address == host && !name.starts_with("localhost"));
         let own = self.found.host_names.last().filter(|_| is_me);
         known.map(|(_, name)| name).or(own).cloned().unwrap_or_else(|| {
-            let why = "/etc/hosts has no name for this address: replace the name by the host name of that machine";
+            let why =
+                "/etc/hosts has no name for this address: set name in this [[node]] to the host name of that machine";
             self.warn(format!("[[node]] node{id} at {host}"), why);
             format!("node{id}")
         })
