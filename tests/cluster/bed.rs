@@ -22,7 +22,7 @@ const LOOK: Duration = Duration::from_millis(100);
 pub struct Bed {
     dir: tempfile::TempDir,
     running: Vec<Option<Child>>,
-    _turn: MutexGuard<'static, ()>,
+    turn: Option<MutexGuard<'static, ()>>,
 }
 
 /// Up to six JVMs start on two cores, and the second compiler would use most of their time.
@@ -61,7 +61,12 @@ impl Bed {
             provided("KAFKA_NODE_TEST_KAFKA_HOME"),
         );
         fs::write(dir.path().join("kafka-node.toml"), text).expect("the configuration");
-        Bed { dir, running: (0..nodes).map(|_| None).collect(), _turn: turn }
+        Bed { dir, running: (0..nodes).map(|_| None).collect(), turn: Some(turn) }
+    }
+
+    /// Lets the next cluster run beside this one. Only for one node that mostly waits.
+    pub fn share_machine(&mut self) {
+        drop(self.turn.take());
     }
 
     /// A `kafka-node` command with the configuration of this cluster, as node `n`.

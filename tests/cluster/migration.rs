@@ -41,6 +41,7 @@ fn services(bed: &Bed) -> Vec<String> {
 #[test]
 fn a_cluster_with_zookeeper_becomes_one_without_it_and_returns_before_that() {
     let mut bed = bed();
+    bed.share_machine();
     bed.start(1);
     assert_eq!(services(&bed), ["kafka", "zookeeper"]);
 
