@@ -15,6 +15,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
+use nix::sys::wait::waitpid;
+use nix::unistd::Pid;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
@@ -30,7 +32,7 @@ use super::archive::Archive;
 use super::reader::Watches;
 use super::run_file::RunWriter;
 use super::run_task::RunTask;
-use super::sweep::{SweptRun, end};
+use super::sweep::{SweepResult, SweptRun, end};
 use super::{Order, ProcessId, RunRecord, RunStore, find_process};
 
 /// Delay before a process is checked again if its state could not be determined. Waiting is better than starting a second JVM beside a running one.
@@ -120,6 +122,10 @@ impl Children {
             // Nothing needs the data of a controller whose migration was given up. Without a quorum it would take seconds to exit, and refuse requests.
             let grace = if record.role == Role::Controller { Duration::ZERO } else { plan.config.stop.grace };
             let result = end(&plan.config.paths.state_dir, &mut record, grace).await;
+            // After a reload the process is a child of this one, and stays a zombie until it is reaped. For another parent's child this fails at once.
+            if let (SweepResult::Terminated(_) | SweepResult::Killed(_), Some(process)) = (&result, record.process) {
+                spawn_blocking(move || waitpid(Pid::from_raw(process.pid), None));
+            }
             let swept = SweptRun { record, result };
             journal.say(Priority::Info, format!("{swept}; this node no longer needs this service"));
             if swept.is_stopped() {

@@ -53,10 +53,13 @@ fn a_cluster_with_zookeeper_becomes_one_without_it_and_returns_before_that() {
     assert!(say(&bed, 1, &["verify"]).0, "{}", bed.story(1));
 
     // The way back, as long as the controller still writes to ZooKeeper.
+    let controller = pid_of(&bed.status(1), "controller").expect("a controller");
     let (back, said) = say(&bed, 1, &["upgrade", "--back", "--yes", "--soak", "0"]);
     assert!(back, "{said}\n{}", bed.story(1));
     assert_eq!(services(&bed), ["kafka", "zookeeper"]);
     assert!(say(&bed, 1, &["verify"]).0, "{}", bed.story(1));
+    let left = fs::read_to_string(format!("/proc/{controller}/stat")).unwrap_or_default();
+    assert!(!left.contains("(java) Z"), "the controller was not reaped: {left}");
 
     // The second attempt starts with a new controller, takes the fast way and does not stop. Kafka raises the features only if the controller runs 4.4 too.
     let (done, said) = say(&bed, 1, &["upgrade", "--to", "4.4.0", "--yes", "--soak", "0", "--through", "--fast"]);
