@@ -108,7 +108,9 @@ fn idle(task: &Task, seconds: u64, java: u32, kraft: bool, secured: bool) -> Res
         let pid = cluster.nodes[0].pid();
         let watched = cluster.await_ready().and_then(|()| {
             task.print(format!("idle: both JVMs are ready; measuring pid {pid} for {seconds} s"));
-            // Wait until the work of the startup is finished.
+            // Wait until the work of the startup is finished. Child processes count too, such as the JVMs that make the class data archives.
+            let warmed = cluster.run_command(0, 300, &["warm"])?;
+            ensure!(warmed.status.success(), "`kafka-node warm` exited ({}): {}", warmed.status, warmed.summary());
             sleep(Duration::from_secs(10))?;
             let before = process::cpu_time(pid);
             sleep(Duration::from_secs(seconds))?;
