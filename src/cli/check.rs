@@ -160,7 +160,7 @@ fn java_for_next_release(plan: &Plan, root: &HostRoot) -> Option<Finding> {
     let next =
         host::releases(&plan.config).into_iter().max_by_key(|it| numbers(it)).filter(|it| numbers(it) > present)?;
     let remedy = java::find(&plan.config, root, Some(&next)).err()?;
-    let text = format!("Kafka {next} is unpacked, but this node needs another Java before an upgrade to it");
+    let text = format!("Kafka {next} is unpacked, but this node needs another Java version to run that release");
     Some(Finding::new(Weight::Advise, "java-for-upgrade", text, remedy))
 }
 

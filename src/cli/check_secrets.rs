@@ -13,7 +13,8 @@ use crate::config::Config;
 use crate::machine::checks::{Finding, Weight};
 
 const UNREADABLE: &str = "secret-unreadable";
-const CREATE: &str = "create the file, readable by the user of the service; run this check with sudo";
+const CREATE: &str =
+    "create the file and let the user of the service read it; if the file exists, run this check with sudo";
 
 /// `user` runs the service.
 pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {
@@ -22,7 +23,7 @@ pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {
         match (&file.problem, file.is_credential) {
             (Some(problem), false) => found.push(Finding::new(Weight::Refuse, UNREADABLE, problem.clone(), CREATE)),
             (Some(problem), true) => {
-                let remedy = "systemd provides a credential only while the unit runs, and only with LoadCredential= in a drop-in";
+                let remedy = "check that a drop-in of the unit has LoadCredential= for this file; systemd provides a credential only while the unit runs";
                 found.push(Finding::new(Weight::Warn, UNREADABLE, problem.clone(), remedy));
             }
             (None, false) => drop(files.insert(file.path.clone())),

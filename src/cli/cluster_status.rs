@@ -54,7 +54,7 @@ pub(super) fn show(config: &Config, json: bool) -> Exit {
             Seen { config, online_nodes, lock, roll, upgrade, under_replicated, offline_partitions, view, reports };
         print(&if json { seen.json() } else { seen.text() });
         for error in &seen.view.unread {
-            print_error(&format!("cannot read: {error}"));
+            print_error(&format!("cannot read a part of the cluster's state: {error}"));
         }
         seen.exit()
     })

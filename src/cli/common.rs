@@ -103,7 +103,7 @@ pub(super) fn shortened(text: &str) -> String {
 pub(super) fn describe_failure(done: &str, error: &StoreError) -> String {
     match error.is_refusal() {
         true => format!("nothing was changed: {error}"),
-        false => format!("unknown whether {done}: {error}"),
+        false => format!("it is unknown whether {done}: {error}"),
     }
 }
 

@@ -74,7 +74,7 @@ fn describe(lock: &LockDoc, here: Option<&NodeIdentity>) -> String {
             None => "",
         };
         text.push_str(&format!("held by {holder}{ours}\n"));
-        let roll = if holder.roll.is_empty() { String::new() } else { format!("  roll {}", holder.roll) };
+        let roll = if holder.roll.is_empty() { String::new() } else { format!("  rolling restart {}", holder.roll) };
         text.push_str(&format!("  by {}  machine {}  boot {}{roll}\n", holder.by, holder.machine, holder.boot));
     }
     text

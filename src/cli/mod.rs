@@ -123,7 +123,8 @@ Exit codes:
     },
     /// Create the class data archives that shorten the start of the JVMs
     ///
-    /// Needs the lists of classes that the JVMs write when they start without archives. A running node also creates the archives after it was healthy for 30 s.
+    /// Each JVM must have started once without an archive, because it then lists its classes. A running node creates the archives automatically after it
+    /// was healthy for 30 s.
     #[command(after_help = "\
 Exit codes:
   0   all possible archives exist
@@ -134,7 +135,7 @@ Exit codes:
 Exit codes:
   0   the node is ready; with --cluster: all nodes are healthy and all replicas in sync
   1   not ready; with --cluster: not all healthy and in sync
-  69  kafka-node does not run here or does not respond; with --cluster: no response from ZooKeeper or, without it, from controllers and brokers")]
+  69  kafka-node does not run here or does not respond; with --cluster: no response from ZooKeeper or, with KRaft, from controllers and brokers")]
     Status {
         /// Show all nodes of the cluster, the maintenance lock and the rolling restart
         #[arg(long, conflicts_with = "watch")]
@@ -168,7 +169,7 @@ Exit codes:
 Exit codes:
   0   printed
   1   there was no such start, stop or rolling restart
-  69  with --roll: no response from ZooKeeper or, without it, from the brokers")]
+  69  with --roll: no response from ZooKeeper or, with KRaft, from the brokers")]
     Timeline(timeline::TimelineArgs),
     /// Show the log of ZooKeeper, Kafka and kafka-node: journalctl with the right filter
     ///
@@ -234,7 +235,9 @@ Exit codes:
     },
     /// Reboot this machine, as root, if that is safe for the cluster
     ///
-    /// Checks the reboot window, with --if-needed whether a reboot is needed, and whether the node is safe to stop. Then takes the maintenance lock, so that no other node goes down, and lets systemd reboot the machine, which stops Kafka and ZooKeeper cleanly. The node releases the lock when it is in sync again and has been healthy for [reboot] settle.
+    /// Checks the reboot window and whether the node is safe to stop; with --if-needed also whether a reboot is needed. Then takes the maintenance lock, so
+    /// that no other node goes down, and lets systemd reboot the machine, which stops Kafka and ZooKeeper cleanly. The node releases the lock when it is in
+    /// sync again and has been healthy for the time in [reboot] settle.
     #[command(after_help = "\
 Exit codes:
   0   the machine reboots; with --if-needed also: no reboot is needed
@@ -247,27 +250,31 @@ Exit codes:
 Exit codes:
   0   shown or released
   1   not released
-  69  show: no response from ZooKeeper or, without it, from the brokers")]
+  69  show: no response from ZooKeeper or, with KRaft, from the brokers")]
     Lock(lock::LockArgs),
     /// Restart, reboot or reload all nodes, one after the other; or show, pause, resume or abort such a rolling restart
     ///
-    /// Works on any node. The plan is stored in the cluster, and each node does its step when the safety check allows it. So Ctrl-C only ends the display; to show it again: kafka-node roll status --watch. The rolling restart stops at the first node that cannot restart, or is not healthy again within 30 minutes.
+    /// Works on any node. The plan is stored in the cluster, and each node restarts, reboots or reloads when the safety check allows it. So Ctrl-C only
+    /// ends the display; to show it again: kafka-node roll status --watch. The rolling restart stops at the first node that cannot restart, or is not
+    /// healthy again within 30 minutes.
     #[command(after_help = "\
 Exit codes:
   0   done
   1   stopped at a node, aborted, or could not start
-  69  status: no response from ZooKeeper or, without it, from the brokers
+  69  status: no response from ZooKeeper or, with KRaft, from the brokers
   75  interrupted; the rolling restart continues")]
     Roll(roll::RollArgs),
     /// Upgrade Kafka on all nodes, one after the other, or return to the previous release
     ///
-    /// Works on any node. First, every node checks whether it can run the new release. Then the command prints all steps and asks for confirmation. The nodes do the rest: new release, soak time, new inter-broker protocol. So Ctrl-C only ends the display; to show it again: kafka-node upgrade status --watch. Without options, the command shows the last upgrade.
+    /// Works on any node. First, every node checks whether it can run the new release. Then the command prints all steps and asks for confirmation. The
+    /// nodes do the rest: they restart with the new release, run it for the soak time (--soak), and then raise the inter-broker protocol. So Ctrl-C only
+    /// ends the display; to show it again: kafka-node upgrade status --watch. Without options, the command shows the last upgrade.
     #[command(after_help = "\
 Exit codes:
   0   done, or waiting for the end of the soak time or for upgrade resume
   1   a node cannot run the release, or the upgrade stopped or was aborted
   2   no terminal to ask for confirmation, and no --yes
-  69  no response from ZooKeeper or, without it, from the brokers
+  69  no response from ZooKeeper or, with KRaft, from the brokers
   75  interrupted; the upgrade continues")]
     Upgrade(upgrade::UpgradeArgs),
     /// Do this node's next task in an upgrade of Kafka; only kafka-node itself runs this command
@@ -281,7 +288,7 @@ Exit codes:
   0   stopped; with --cluster: the request to stop all nodes was stored
   1   not permitted or failed
   2   no terminal to ask for confirmation, and no --yes
-  69  kafka-node does not run here; with --cluster: no response from ZooKeeper or, without it, from the brokers
+  69  kafka-node does not run here; with --cluster: no response from ZooKeeper or, with KRaft, from the brokers
   75  interrupted; the stop continues")]
     Stop(stop::StopArgs),
     /// Move leadership back to the preferred replicas

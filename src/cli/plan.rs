@@ -91,8 +91,8 @@ pub(super) fn restart_needed(config: &Config) -> Option<String> {
     let count = if found.len() == 1 { "1 change".to_owned() } else { format!("{} changes", found.len()) };
     let dynamic = match without {
         0 => String::new(),
-        _ if without == found.len() => " (possible without a restart, by kafka-configs)".to_owned(),
-        some => format!(" ({some} possible without a restart)"),
+        _ if without == found.len() => " (kafka-configs can apply the same without a restart)".to_owned(),
+        some => format!(" (kafka-configs can apply {some} of them without a restart)"),
     };
     Some(format!(
         "the configuration has changed since the start: {count} for {}{dynamic}; to see them: kafka-node plan --diff; \

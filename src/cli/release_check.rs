@@ -40,11 +40,14 @@ pub(super) async fn ask_nodes(
         // While a node restarts, ZooKeeper may not respond for a moment.
         if let Ok(doc) = store.read_upgrade(REQUEST_TIMEOUT).await {
             let Some(present) = doc.check.filter(|present| present.id == check.id) else {
-                return Err(fail(Exit::No, "another kafka-node upgrade was started meanwhile"));
+                return Err(fail(
+                    Exit::No,
+                    "another kafka-node upgrade was started meanwhile; to see it: kafka-node upgrade status",
+                ));
             };
             for answer in present.answers.iter().filter(|answer| !seen.contains(&answer.node)) {
-                let able = if answer.problems.is_empty() { "can run it" } else { "cannot run it" };
-                print(&format!("  {}: {able}; now runs {}", answer.node, answer.runs));
+                let able = if answer.problems.is_empty() { "can run" } else { "cannot run" };
+                print(&format!("  {}: {able} Kafka {kafka}; now runs {}", answer.node, answer.runs));
                 for remark in &answer.remarks {
                     print(&format!("    note: {remark}"));
                 }

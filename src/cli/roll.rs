@@ -46,7 +46,7 @@ enum Roll {
 Exit codes:
   0   running, paused or done; or there was none
   1   stopped at a node, or aborted
-  69  no response from ZooKeeper or, without it, from the brokers")]
+  69  no response from ZooKeeper or, with KRaft, from the brokers")]
     Status(StatusArgs),
     /// Pause the rolling restart: the current node finishes, and no other node restarts until roll resume
     Pause,
@@ -59,7 +59,7 @@ Exit codes:
 /// The options of `status`, also for an upgrade.
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct StatusArgs {
-    /// Print the stored document as JSON; null if there is none
+    /// Print the stored plan and its progress as JSON; null if there is none
     #[arg(long)]
     pub json: bool,
     /// Show the progress until it ends
@@ -260,7 +260,7 @@ async fn show(store: &Store, id: Option<&str>) -> Exit {
             }
             // Usually that server is just being restarted.
             Err(error) => {
-                const SILENT: &str = "no response, retrying: ";
+                const SILENT: &str = "cannot read the progress, retrying: ";
                 let mut lines = screen.drawn.clone();
                 lines.retain(|drawn| !drawn.starts_with(SILENT));
                 lines.push(format!("{SILENT}{error}"));

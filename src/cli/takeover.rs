@@ -65,7 +65,10 @@ pub(super) fn takeover(config: &Config, args: TakeoverArgs) -> Exit {
     // If an interrupted takeover has already stopped a service, continue without checks: they were done, and the node is down.
     let all_run = running.len() == old.len();
     if !args.back && all_run && !can_start(config, &running, &user) {
-        return fail(Exit::No, "nothing was changed, because kafka-node could not start: first fix the findings above");
+        return fail(
+            Exit::No,
+            "nothing was changed, because kafka-node would not be able to start: first fix the findings above",
+        );
     }
     let steps = if args.back { steps_to_old(&old) } else { steps_to_kafka_node(&old, &user) };
     print(&format!("steps:\n{}", steps.iter().map(|step| format!("  {step}\n")).collect::<String>()));
@@ -231,7 +234,7 @@ async fn take_lock(config: &Config, store: &Store, is_up: bool) -> Exit {
         if Instant::now() > until {
             return fail(
                 Exit::TryLater,
-                "nothing was changed: after a wait of [stop] gate_limit it is still not safe to stop this node; fix the reason above, then run the command again",
+                "nothing was changed: this node is still not safe to stop after the time in [stop] gate_limit; fix the reason above, then run the command again",
             );
         }
         sleep(CHECK_PAUSE).await;
@@ -257,7 +260,7 @@ fn execute(config: &Config, steps: &[Step], begun: Instant) -> bool {
     let mut tell = |text: &str| print_at(begun, text);
     let done = perform(steps, &mut Machine { grace: config.stop.grace }, &mut tell);
     if let Err(error) = &done {
-        let help = "to continue, run the same command again; to undo a takeover: kafka-node takeover --back; to undo that: kafka-node takeover";
+        let help = "to continue, run the same command again; to return to the old services: kafka-node takeover --back; to change to kafka-node: kafka-node takeover";
         print_error(&format!("{error}\n  help: {help}"));
     }
     done.is_ok()
@@ -324,7 +327,9 @@ fn return_to_old(config: &Config, steps: &[Step], begun: Instant) -> Exit {
                 }
                 Err(error) => fail(
                     Exit::No,
-                    &format!("the old services are in sync, but the maintenance lock was not released: {error}"),
+                    &format!(
+                        "the old services are in sync, but the maintenance lock was not released: {error}\n  help: kafka-node takeover --back"
+                    ),
                 ),
             }
         };

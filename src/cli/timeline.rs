@@ -23,7 +23,7 @@ pub(super) struct TimelineArgs {
     /// Show the last stop instead of the last start
     #[arg(long)]
     stop: bool,
-    /// Show the last rolling restart: when each node went down, and when it had been healthy for [reboot] settle
+    /// Show the last rolling restart: when each node went down, and when it had been healthy for the time in [reboot] settle
     #[arg(long, conflicts_with_all = ["stop", "back"])]
     roll: bool,
     /// Also write the timeline to this file, as an SVG picture
@@ -52,7 +52,12 @@ pub(super) fn timeline(node: &str, state_dir: &Path, config: Option<&Config>, ar
                 let wanted = if args.stop { "stop" } else { "start" };
                 let mut found = episodes(&history.entries).into_iter().rev().filter(|it| it.kind == wanted);
                 let found = found.nth(usize::from(args.back) - 1);
-                show(found, node, &format!("the history of this node has no such {wanted}"), args)
+                show(
+                    found,
+                    node,
+                    &format!("the history of this node has no such {wanted}; to see all entries: kafka-node history"),
+                    args,
+                )
             }
             Err(error) => fail(Exit::No, &format!("failed to {error}")),
         },

@@ -47,7 +47,7 @@ pub(super) struct UpgradeArgs {
     /// How long all nodes run the new release before the inter-broker protocol or the features are raised; Kafka supports no way back after that
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = soak)]
     soak: Duration,
-    /// In a migration from ZooKeeper to Kafka 4, do not wait for upgrade resume before the first step that cannot be undone
+    /// In a migration from ZooKeeper to Kafka 4, do not pause before the first step that cannot be undone [default: wait there for kafka-node upgrade resume]
     #[arg(long, requires = "to")]
     through: bool,
     /// In a migration from ZooKeeper to Kafka 4, restart each broker once less: it leaves ZooKeeper and changes to Kafka 4 in the same restart. The Kafka
@@ -220,7 +220,10 @@ async fn no_node_stops(store: &Store) -> Result<(), Exit> {
                     online.iter().flatten().any(|node| node.node.as_str() == step.node && node.life == *life)
                 };
                 let Some(step) = steps.iter().find(stops) else { return Ok(()) };
-                format!("{} must restart for the upgrade, but has not stopped yet", step.node)
+                format!(
+                    "{} must restart for the upgrade, but has not stopped yet; run there: kafka-node why",
+                    step.node
+                )
             }
             Err(error) => error.to_string(),
         };
@@ -419,7 +422,7 @@ async fn show(store: &Store, until_soak: bool, moved: &Cell<bool>) -> Exit {
                 }
                 None if until_soak && upgrade.soaks(roll.as_ref()) => {
                     print(
-                        "all nodes run the new release, and the soak time has begun; kafka-node upgrade status shows what follows",
+                        "all nodes run the new release, and the soak time (--soak) has begun; to see the remaining steps: kafka-node upgrade status",
                     );
                     return Exit::Yes;
                 }

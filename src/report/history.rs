@@ -173,7 +173,10 @@ impl HistoryQueue {
                     say(Priority::Info, &format!("the history can be written again{missing}"));
                 }
                 Ok(()) if lost > 0 => {
-                    say(Priority::Warning, &format!("the disk was too slow for the history{missing}"));
+                    say(
+                        Priority::Warning,
+                        &format!("the disk was too slow for the history of events (kafka-node history){missing}"),
+                    );
                 }
                 Ok(()) => {}
                 Err(error) => {

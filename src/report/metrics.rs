@@ -52,7 +52,7 @@ pub static METRICS: [Metric; 42] = [
             vec![(labels(&[("version", &node.version), ("config", &node.config), ("node", &node.name)]), 1.0)]
         },
     ),
-    gauge("kafka_node_ready", "1 if the node has reached its readiness level", |report| {
+    gauge("kafka_node_ready", "1 if the node is ready, as defined by [readiness] level", |report| {
         alone(f64::from(report.node.ready))
     }),
     gauge("kafka_node_state", "1 for the current state of the node, 0 for all other states", |report| {
@@ -86,7 +86,7 @@ pub static METRICS: [Metric; 42] = [
     ),
     counter(
         "kafka_node_events",
-        "Entries of the history, by kind, service and cause: exits, kills, hangs, locks, rolling restarts",
+        "Entries in kafka-node history, by kind, service and cause: exits, kills, hangs, locks, rolling restarts",
         |report| {
             let happened = report.figures.happened.iter();
             happened
@@ -135,7 +135,7 @@ pub static METRICS: [Metric; 42] = [
     ),
     gauge(
         "kafka_node_upgrade_soak_remaining_seconds",
-        "Soak time that is left before this node begins the next step of the Kafka upgrade; 0 outside the soak time",
+        "How long this node still waits (upgrade --soak) before it begins the next step of the Kafka upgrade; 0 outside that wait",
         |report| {
             let left = report.figures.upgrade.iter().map(|it| it.task.as_ref().map_or(0, |task| task.after_seconds));
             left.map(|seconds| (Labels::new(), seconds as f64)).collect()

@@ -68,7 +68,7 @@ impl WatchedCertificates {
                 }
                 Err(error) => {
                     let text = format!(
-                        "{place}: the {service} could not switch to the new certificate, so restart the {service}: {error}"
+                        "{place}: the {service} could not switch to the new certificate: {error}; restart the {service}"
                     );
                     self.journal.say(Priority::Warning, text);
                 }

@@ -106,7 +106,7 @@ impl Node {
     ) -> Result<Node, StartError> {
         let state_dir = plan.config.paths.state_dir.clone();
         unmark_stop(&state_dir).map_err(|error| StartError::System {
-            what: "delete the flag of the last stop in [paths] state_dir".into(),
+            what: "delete the file that marks the last stop in [paths] state_dir".into(),
             error,
         })?;
         let runs = Arc::new(reporter.open_record(&state_dir)?);
@@ -114,7 +114,7 @@ impl Node {
             let runs = Arc::clone(&runs);
             let found = spawn_blocking(move || find_runs(&runs)).await;
             found.map_err(|error| StartError::System {
-                what: "find the processes of earlier runs".into(),
+                what: "find the JVMs that an earlier kafka-node started".into(),
                 error: error.into(),
             })?
         };
@@ -134,7 +134,7 @@ impl Node {
                 children.retire(record);
             } else {
                 let text = format!(
-                    "a {} process is running (run {}), but the configuration has no such service on this node; stop it with: kill {}",
+                    "a {} process is running (run id {}), but the configuration has no such service on this node; stop it with: kill {}",
                     record.role,
                     record.run,
                     record.process.map_or_else(|| "PID".to_owned(), |process| process.pid.to_string())
@@ -143,7 +143,11 @@ impl Node {
             }
         }
         if let Err(error) = remove_stale_pipes(&state_dir, &keep) {
-            reporter.log(Priority::Warning, None, format!("cannot remove the output pipes of earlier runs: {error}"));
+            reporter.log(
+                Priority::Warning,
+                None,
+                format!("cannot remove the output pipes of JVMs that have exited: {error}"),
+            );
         }
         let policy = Policy::from_config(&plan.config, first_run);
         let mut supervisor = Supervisor::new(policy, &found, reporter.clock.now(), rng);

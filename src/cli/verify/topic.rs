@@ -43,7 +43,7 @@ impl Verifier<'_> {
             self.note("adapted", text);
         }
         let name = random_name().map_err(|error| format!("cannot read /dev/urandom: {error}"));
-        let Ok(name) = name else { return self.check("created", "a topic created", name) };
+        let Ok(name) = name else { return self.check("created", "test topic created", name) };
         let partitions = self.partitions();
         let topic =
             NewTopic { name: &name, partitions: partitions as i32, replicas: replicas as i16, configs: &CONFIGS };
@@ -93,7 +93,7 @@ impl Verifier<'_> {
             incomplete(&partitions, this.partitions(), replicas).map_or(Ok(()), |error| Err(Failure::Temporary(error)))
         });
         let described = described.await;
-        let mut text = format!("described through {}: all replicas in sync", self.brokers[via].name);
+        let mut text = format!("test topic described through {}: all replicas in sync", self.brokers[via].name);
         if described.is_ok() {
             let leaders: Vec<_> = partitions.iter().filter_map(|partition| partition.leader).collect();
             text += &format!(", leaders {}", ids(&leaders));
@@ -108,7 +108,7 @@ impl Verifier<'_> {
         let limit = self.call_limit();
         let broker = &mut self.brokers[via];
         let wanted = CONFIGS.map(|(key, value)| format!("{key}={value}")).join(", ");
-        let text = format!("configuration through {}: {wanted}", broker.name);
+        let text = format!("configuration of the test topic read through {}: {wanted}", broker.name);
         let seen = broker.client.topic_configs(&[topic.to_owned()], &CONFIGS.map(|(key, _)| key), limit).await;
         let result = match seen.and_then(|mut seen| seen.remove(topic).unwrap_or_else(|| Ok(Default::default()))) {
             Ok(seen) if CONFIGS.iter().all(|(key, value)| seen.get(*key).is_some_and(|seen| seen == value)) => Ok(()),
