@@ -1,5 +1,6 @@
 //! Commands that the supervisor runs as child processes: the safety check (`can-reboot`), which people run too; `elect-leaders`, when the node is
-//! healthy again after a restart; and `share`, which accesses the shared documents in a cluster without ZooKeeper.
+//! healthy again after a restart; and `share`, which reads and writes the shared documents (maintenance lock, rolling restart, upgrade) in a cluster
+//! without ZooKeeper.
 //!
 //! Effects: queries brokers, ZooKeeper and the other nodes.
 
@@ -17,15 +18,16 @@ use super::Exit;
 use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, block_on, fail, print, with_store};
 
 /// The supervisor kills the check after 4.5 s. Stop before that, to report by name what did not respond.
-const CHILD: Duration = Duration::from_millis(3500);
+const CHILD_LIMIT: Duration = Duration::from_millis(3500);
 /// The supervisor kills the election of leaders after 8 s.
-const ELECT: Duration = Duration::from_secs(6);
+const ELECT_LIMIT: Duration = Duration::from_secs(6);
 
 pub(super) fn can_reboot(config: &Config, json: bool, powers_off: bool) -> Exit {
     with_store(config, async |store| {
         let identity = NodeIdentity::here(config, String::new()).ok();
         let verdict =
-            ask_gate(config, store, identity.as_ref(), powers_off, if json { CHILD } else { CLUSTER_TIMEOUT }).await;
+            ask_gate(config, store, identity.as_ref(), powers_off, if json { CHILD_LIMIT } else { CLUSTER_TIMEOUT })
+                .await;
         let node = &config.this_node().name;
         let (exit, head) = match verdict.allows() {
             true => (Exit::Yes, format!("yes: {node} is safe to stop now")),
@@ -45,7 +47,7 @@ pub(super) fn can_reboot(config: &Config, json: bool, powers_off: bool) -> Exit 
 /// `kafka-node elect-leaders`: moves leadership to the preferred replicas.
 pub(super) fn elect(config: &Config) -> Exit {
     block_on(async {
-        match elect_preferred(config, ELECT).await {
+        match elect_preferred(config, ELECT_LIMIT).await {
             Ok(moved) => {
                 print(&moved.to_string());
                 Exit::Yes
@@ -79,8 +81,8 @@ pub(super) async fn ask_gate(
     let (view, lock) = tokio::join!(read_view(config, limit), store.read_lock(limit.min(REQUEST_TIMEOUT)));
     let mut verdict = judge(&view, &GatePolicy::of(config, powers_off));
     // If all nodes power off, no node waits for another.
-    let all_go = |remark: &GateRemark| matches!(remark, GateRemark::ClusterStop { .. });
-    if !verdict.remarks.iter().any(all_go) {
+    let is_cluster_stop = |remark: &GateRemark| matches!(remark, GateRemark::ClusterStop { .. });
+    if !verdict.remarks.iter().any(is_cluster_stop) {
         let machine = me.map(|identity| identity.machine.as_str());
         verdict.denials.extend(match lock {
             Ok(lock) => {

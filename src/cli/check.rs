@@ -38,10 +38,10 @@ use super::status::jvms;
 /// Timeout of all queries.
 const LIMIT: Duration = Duration::from_millis(3500);
 /// Timeout of a system program.
-const PROGRAM: Duration = Duration::from_millis(3000);
+const PROGRAM_LIMIT: Duration = Duration::from_millis(3000);
 /// Timeout for all brokers together, and for one of them including the connection.
-const BROKERS: Duration = Duration::from_millis(2500);
-const BROKER: Duration = Duration::from_millis(800);
+const ALL_BROKERS_LIMIT: Duration = Duration::from_millis(2500);
+const BROKER_LIMIT: Duration = Duration::from_millis(800);
 /// The code of the findings about missing rights.
 const RIGHTS_CODE: &str = "authorizer-rights";
 
@@ -70,7 +70,7 @@ pub(super) fn check(config: Config, json: bool) -> Exit {
 }
 
 pub(super) fn access() -> HostAccess {
-    HostAccess { root: HostRoot::machine(), as_root: as_root(), programs: || Box::new(SystemPrograms(PROGRAM)) }
+    HostAccess { root: HostRoot::machine(), as_root: as_root(), programs: || Box::new(SystemPrograms(PROGRAM_LIMIT)) }
 }
 
 /// Whether the node can start. Findings that may disappear while it waits do not count.
@@ -100,11 +100,11 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
     let facts = host::facts(&config, &access.root);
     let usable = facts.is_ok();
     let facts = facts.or_else(|error| {
-        let also = match error {
+        let java_error = match error {
             HostError::Home(..) => java::find(&config, &access.root, None).err().map(HostError::Java),
             HostError::Memory { .. } | HostError::Java(_) => None,
         };
-        findings.extend([error].into_iter().chain(also).map(|error| {
+        findings.extend([error].into_iter().chain(java_error).map(|error| {
             let code = match error {
                 HostError::Memory { .. } => "memory-unknown",
                 HostError::Java(_) => "java",
@@ -131,17 +131,19 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
         let certificates = spawn(move || certificate_findings(&config));
         let (config, user) = (plan.config.clone(), plan.facts.user.clone());
         let secrets = spawn(move || super::check_secrets::findings(&config, &user));
-        let (seen, features, denied) = look(&plan.config, access, running.is_some());
-        findings.extend(judge_survey(plan, &seen).into_iter().filter(|finding| !is_ours(finding, running)));
+        let (machine_facts, features, denied) = collect_facts(&plan.config, access, running.is_some());
+        findings.extend(
+            judge_survey(plan, &machine_facts).into_iter().filter(|finding| !is_about_our_jvm(finding, running)),
+        );
         if let Some(denied) = denied {
             // This is more precise than what follows from the configuration.
             findings.retain(|finding| finding.code != RIGHTS_CODE);
             findings.push(Finding::new(Weight::Advise, RIGHTS_CODE, denied.text(), denied.remedy()));
         }
         findings.extend(judge_features(plan, &features));
-        findings.extend(certificates.wait(Instant::now() + BROKERS).unwrap_or_default());
-        findings.extend(secrets.wait(Instant::now() + BROKERS).unwrap_or_default());
-        findings.extend(judge_release(plan, &others.wait(Instant::now() + BROKERS).unwrap_or_default()));
+        findings.extend(certificates.wait(Instant::now() + ALL_BROKERS_LIMIT).unwrap_or_default());
+        findings.extend(secrets.wait(Instant::now() + ALL_BROKERS_LIMIT).unwrap_or_default());
+        findings.extend(judge_release(plan, &others.wait(Instant::now() + ALL_BROKERS_LIMIT).unwrap_or_default()));
         if usable {
             findings.extend(java_for_next_release(plan, &access.root));
             warnings.clone_from(&plan.warnings);
@@ -156,9 +158,9 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
 
 /// The finding if a newer release of Kafka is unpacked, but no Java of this machine can run it.
 fn java_for_next_release(plan: &Plan, root: &HostRoot) -> Option<Finding> {
-    let present = numbers(plan.facts.kafka.kafka.as_deref()?);
+    let current = numbers(plan.facts.kafka.kafka.as_deref()?);
     let next =
-        host::releases(&plan.config).into_iter().max_by_key(|it| numbers(it)).filter(|it| numbers(it) > present)?;
+        host::releases(&plan.config).into_iter().max_by_key(|it| numbers(it)).filter(|it| numbers(it) > current)?;
     let remedy = java::find(&plan.config, root, Some(&next)).err()?;
     let text = format!("Kafka {next} is unpacked, but this node needs another Java version to run that release");
     Some(Finding::new(Weight::Advise, "java-for-upgrade", text, remedy))
@@ -168,13 +170,13 @@ fn java_for_next_release(plan: &Plan, root: &HostRoot) -> Option<Finding> {
 type Features = BTreeMap<String, i16>;
 
 /// What a running cluster reports.
-struct ClusterSeen {
+struct ClusterFacts {
     topics: (Vec<ListedTopic>, usize),
     features: Features,
     denied: Option<DeniedRights>,
 }
 
-/// The longest time in which a certificate expires that is reported before.
+/// A certificate is reported if it expires within this time.
 const EXPIRES_SOON: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// A finding for each certificate of this node that is invalid, not loaded, or expires soon. `now` is in seconds since 1970.
@@ -183,11 +185,11 @@ fn certificate_finding(certificate: &ListenerCertificate, now: i64) -> Option<Fi
     let place = format!("certificate of the listener {listener} in {file}");
     let days = expires.map(|expires| (expires - now).div_euclid(24 * 3600));
     let service = certificate.service();
-    let renewed =
+    let remedy =
         format!("replace the key store file; kafka-node makes the {service} load the new file within a minute");
     match (certificate.code(), problem, days) {
         (Some(code), Some(problem), _) => {
-            Some(Finding::new(Weight::Warn, code, format!("{place}: {}", problem.about(certificate.role)), renewed))
+            Some(Finding::new(Weight::Warn, code, format!("{place}: {}", problem.about(certificate.role)), remedy))
         }
         (Some(code), None, _) => {
             let text = format!("{place}: the {service} still serves the previous certificate");
@@ -202,7 +204,7 @@ fn certificate_finding(certificate: &ListenerCertificate, now: i64) -> Option<Fi
             if expires.is_some_and(|expires| expires - now < EXPIRES_SOON.as_secs().cast_signed()) =>
         {
             let text = format!("{place}: expires in {days} days");
-            Some(Finding::new(Weight::Advise, "certificate-expires", text, renewed))
+            Some(Finding::new(Weight::Advise, "certificate-expires", text, remedy))
         }
         (None, ..) => None,
     }
@@ -211,54 +213,55 @@ fn certificate_finding(certificate: &ListenerCertificate, now: i64) -> Option<Fi
 fn certificate_findings(config: &Config) -> Vec<Finding> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let Ok(runtime) = runtime else { return Vec::new() };
-    let seen = runtime.block_on(async { tokio::time::timeout(BROKERS, certificates::examine(config)).await });
+    let examined =
+        runtime.block_on(async { tokio::time::timeout(ALL_BROKERS_LIMIT, certificates::examine(config)).await });
     runtime.shutdown_background();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().cast_signed();
-    seen.unwrap_or_default().iter().filter_map(|it| certificate_finding(it, now)).collect()
+    examined.unwrap_or_default().iter().filter_map(|it| certificate_finding(it, now)).collect()
 }
 
 /// Collects the facts of machine and cluster at the same time.
-fn look(config: &Config, access: &HostAccess, running: bool) -> (Survey, Features, Option<DeniedRights>) {
+fn collect_facts(config: &Config, access: &HostAccess, running: bool) -> (Survey, Features, Option<DeniedRights>) {
     let deadline = Instant::now() + LIMIT;
-    let with = config.clone();
-    let cluster = spawn(move || cluster(&with));
-    let seen = survey::examine(access, config, deadline);
+    let thread_config = config.clone();
+    let cluster = spawn(move || cluster(&thread_config));
+    let machine_facts = survey::examine(access, config, deadline);
     match cluster.wait(deadline).flatten() {
-        Some(ClusterSeen { topics, features, denied }) => {
-            (Survey { topics: Some(topics), running, ..seen }, features, denied)
+        Some(ClusterFacts { topics, features, denied }) => {
+            (Survey { topics: Some(topics), running, ..machine_facts }, features, denied)
         }
-        None => (Survey { topics: None, running, ..seen }, Features::new(), None),
+        None => (Survey { topics: None, running, ..machine_facts }, Features::new(), None),
     }
 }
 
 /// Queries this node's own broker first; `None` if no broker responds.
-fn cluster(config: &Config) -> Option<ClusterSeen> {
-    let this = &config.this_node().name;
+fn cluster(config: &Config) -> Option<ClusterFacts> {
+    let this_node = &config.this_node().name;
     let mut nodes: Vec<_> =
         config.nodes.iter().filter_map(|node| Some((&node.name, node.client_listener()?))).collect();
-    nodes.sort_by_key(|(name, _)| *name != this);
+    nodes.sort_by_key(|(name, _)| *name != this_node);
     let connector = Connector::of(config);
     let first_answer = async {
         for (_, listener) in nodes {
             let mut broker = connector.client(listener.advertised.to_string());
-            if let Ok(seen) = broker.metadata(None, BROKER).await {
-                let listed = seen.topics.into_iter().filter_map(|(name, topic)| {
+            if let Ok(metadata) = broker.metadata(None, BROKER_LIMIT).await {
+                let listed = metadata.topics.into_iter().filter_map(|(name, topic)| {
                     let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).min()?;
                     Some(ListedTopic { name, internal: topic.internal, replicas })
                 });
-                let topics = (listed.collect(), seen.brokers.len());
+                let topics = (listed.collect(), metadata.brokers.len());
                 let features = match config.cluster_id {
-                    Some(_) => broker.features(BROKER).await.unwrap_or_default(),
+                    Some(_) => broker.features(BROKER_LIMIT).await.unwrap_or_default(),
                     None => Features::new(),
                 };
-                let denied = broker.denied_rights(BROKER).await.ok().flatten();
-                return Some(ClusterSeen { topics, features, denied });
+                let denied = broker.denied_rights(BROKER_LIMIT).await.ok().flatten();
+                return Some(ClusterFacts { topics, features, denied });
             }
         }
         None
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    let answer = runtime.block_on(async { tokio::time::timeout(BROKERS, first_answer).await.ok().flatten() });
+    let answer = runtime.block_on(async { tokio::time::timeout(ALL_BROKERS_LIMIT, first_answer).await.ok().flatten() });
     // Do not wait for a thread that hangs in a DNS lookup.
     runtime.shutdown_background();
     answer
@@ -268,13 +271,13 @@ fn cluster(config: &Config) -> Option<ClusterSeen> {
 pub(super) fn other_brokers(config: &Config) -> Vec<(NodeName, Option<BrokerProtocol>)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let Some(runtime) = runtime.ok().filter(|_| config.cluster_id.is_none()) else { return Vec::new() };
-    let releases = runtime.block_on(ask_others(config, BROKER));
+    let releases = runtime.block_on(ask_others(config, BROKER_LIMIT));
     runtime.shutdown_background();
     releases
 }
 
 /// Whether the finding is about a JVM that the running kafka-node has started.
-fn is_ours(finding: &Finding, running: Option<&StatusReport>) -> bool {
+fn is_about_our_jvm(finding: &Finding, running: Option<&StatusReport>) -> bool {
     let (Some(WaitReason::EarlierRun { pid }), Some(report)) = (&finding.wait, running) else { return false };
     jvms(report).iter().any(|(_, ours)| ours == pid)
 }

@@ -13,15 +13,17 @@ use crate::config::Config;
 use crate::machine::checks::{Finding, Weight};
 
 const UNREADABLE: &str = "secret-unreadable";
-const CREATE: &str =
+const CREATE_REMEDY: &str =
     "create the file and let the user of the service read it; if the file exists, run this check with sudo";
 
-/// `user` runs the service.
+/// Checks every file with a secret that the configuration names. `user` is the user that runs the service.
 pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {
     let (mut found, mut files) = (Vec::new(), BTreeSet::new());
     for file in &config.secrets.files {
         match (&file.problem, file.is_credential) {
-            (Some(problem), false) => found.push(Finding::new(Weight::Refuse, UNREADABLE, problem.clone(), CREATE)),
+            (Some(problem), false) => {
+                found.push(Finding::new(Weight::Refuse, UNREADABLE, problem.clone(), CREATE_REMEDY))
+            }
             (Some(problem), true) => {
                 let remedy = "check that a drop-in of the unit has LoadCredential= for this file; systemd provides a credential only while the unit runs";
                 found.push(Finding::new(Weight::Warn, UNREADABLE, problem.clone(), remedy));
@@ -33,20 +35,25 @@ pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {
     }
     for (file, problem) in provided(config).files {
         if let (true, Some(problem)) = (files.insert(file), problem) {
-            found.push(Finding::new(Weight::Warn, UNREADABLE, format!("a config provider needs {problem}"), CREATE));
+            found.push(Finding::new(
+                Weight::Warn,
+                UNREADABLE,
+                format!("a config provider needs {problem}"),
+                CREATE_REMEDY,
+            ));
         }
     }
     let node = config.this_node();
-    let stores = node
+    let key_stores = node
         .properties
         .iter()
         .chain(&node.member_properties)
         .filter(|it| it.key.to_ascii_lowercase().ends_with("keystore.location"));
-    files.extend(stores.map(|it| PathBuf::from(it.shown().trim())));
+    files.extend(key_stores.map(|it| PathBuf::from(it.shown().trim())));
     files.extend(jaas_file(config).into_iter().chain(config.kafka.client.properties_file.clone()));
     found.extend(files.iter().filter_map(|file| {
-        let seen = fs::metadata(file).ok()?;
-        judge(file, seen.mode() & 0o777, (seen.uid(), seen.gid()), user)
+        let metadata = fs::metadata(file).ok()?;
+        judge(file, metadata.mode() & 0o777, (metadata.uid(), metadata.gid()), user)
     }));
     found
 }

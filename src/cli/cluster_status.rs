@@ -1,4 +1,5 @@
-//! `kafka-node status --cluster`: the state of all configured nodes, the maintenance lock and the rolling restart.
+//! `kafka-node status --cluster`: the state of all configured nodes, the maintenance lock and the rolling restart. The web page reads the JSON
+//! (`report::cluster`).
 //!
 //! Effects: queries ZooKeeper, its servers and a broker.
 
@@ -21,7 +22,7 @@ use super::Exit;
 use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Row, now, print, print_error, table, with_store};
 
 /// The results of all queries.
-struct Seen<'a> {
+struct ClusterStatus<'a> {
     config: &'a Config,
     view: ClusterView,
     online_nodes: Result<Vec<Result<OnlineNode, String>>, StoreError>,
@@ -31,7 +32,7 @@ struct Seen<'a> {
     under_replicated: usize,
     /// Partitions without a leader.
     offline_partitions: usize,
-    /// What each node reports over HTTP; empty if only people read the answer.
+    /// What each node reports over HTTP; empty without `--json`.
     reports: Vec<Option<StatusReport>>,
 }
 
@@ -50,35 +51,45 @@ pub(super) fn show(config: &Config, json: bool) -> Exit {
         let under_replicated =
             partitions().filter(|it| it.replicas.iter().any(|broker| !it.in_sync.contains(broker))).count();
         let offline_partitions = partitions().filter(|it| it.leader.is_none()).count();
-        let seen =
-            Seen { config, online_nodes, lock, roll, upgrade, under_replicated, offline_partitions, view, reports };
-        print(&if json { seen.json() } else { seen.text() });
-        for error in &seen.view.unread {
+        let status = ClusterStatus {
+            config,
+            online_nodes,
+            lock,
+            roll,
+            upgrade,
+            under_replicated,
+            offline_partitions,
+            view,
+            reports,
+        };
+        print(&if json { status.json() } else { status.text() });
+        for error in &status.view.unread {
             print_error(&format!("cannot read a part of the cluster's state: {error}"));
         }
-        seen.exit()
+        status.exit()
     })
 }
 
-impl Seen<'_> {
+impl ClusterStatus<'_> {
     fn exit(&self) -> Exit {
         let silent = self.view.members.iter().all(|member| member.state == MemberState::Silent);
         if silent && self.online_nodes.is_err() {
             return Exit::Unavailable;
         }
-        let well = |node: &Node| {
+        let is_healthy = |node: &Node| {
             self.presence(node).is_some_and(|online| online.seen.healthy)
                 && (!node.roles.has(Role::Kafka) || self.registered(node) == Some(true))
                 && self.member(node).is_none_or(|member| matches!(member, MemberState::Serving { .. }))
         };
-        let all = self.config.nodes.iter().all(well);
-        if all && self.view.unread.is_empty() && self.under_replicated + self.offline_partitions == 0 {
+        let all_healthy = self.config.nodes.iter().all(is_healthy);
+        if all_healthy && self.view.unread.is_empty() && self.under_replicated + self.offline_partitions == 0 {
             Exit::Yes
         } else {
             Exit::No
         }
     }
 
+    /// The node's presence: the status that its running kafka-node publishes for the other nodes.
     fn presence(&self, node: &Node) -> Option<&OnlineNode> {
         self.online_nodes.iter().flatten().flatten().find(|online| online.node == node.name)
     }
@@ -89,8 +100,8 @@ impl Seen<'_> {
 
     fn registered(&self, node: &Node) -> Option<bool> {
         // If the registrations could not be read, the view counts all brokers as registered.
-        let seen = self.view.brokers.iter().find(|broker| broker.node == node.name)?;
-        self.online_nodes.is_ok().then_some(seen.registered)
+        let registration = self.view.brokers.iter().find(|broker| broker.node == node.name)?;
+        self.online_nodes.is_ok().then_some(registration.registered)
     }
 
     /// The number of partitions that the broker leads, and of its replicas that are out of sync.
@@ -100,7 +111,7 @@ impl Seen<'_> {
         (partitions().filter(|it| it.leader == Some(node.broker)).count(), partitions().filter(behind).count())
     }
 
-    fn controls(&self, node: &Node) -> bool {
+    fn is_controller(&self, node: &Node) -> bool {
         node.roles.has(Role::Kafka) && self.view.controller == Some(node.broker)
     }
 
@@ -170,7 +181,7 @@ impl Seen<'_> {
             (false, _) => "-".to_owned(),
             (true, None) => "?".to_owned(),
             (true, Some(false)) => "not registered".to_owned(),
-            (true, Some(true)) if self.controls(node) => "controller".to_owned(),
+            (true, Some(true)) if self.is_controller(node) => "controller".to_owned(),
             (true, Some(true)) => "registered".to_owned(),
         };
         let (leads, behind) = self.partitions_of(node);
@@ -184,8 +195,8 @@ impl Seen<'_> {
                 };
                 let health = if online.seen.healthy { "healthy" } else { "not healthy" };
                 let status = &online.seen.status;
-                let says = if status.is_empty() { health.to_owned() } else { format!("{health}: {status}") };
-                vec![online.seen.version.clone(), same.to_owned(), Span(online.seen.lasting).to_string(), says]
+                let summary = if status.is_empty() { health.to_owned() } else { format!("{health}: {status}") };
+                vec![online.seen.version.clone(), same.to_owned(), Span(online.seen.lasting).to_string(), summary]
             }
             (None, Ok(_)) => ["-", "-", "-", "kafka-node is down or unreachable"].map(str::to_owned).to_vec(),
             (None, Err(_)) => ["?", "?", "?", "cannot be read"].map(str::to_owned).to_vec(),
@@ -218,7 +229,7 @@ impl Seen<'_> {
         serde_json::to_string_pretty(&value).unwrap_or_default()
     }
 
-    /// Why the cluster is not healthy. The safety check judges from the point of view of a node; here that is one without a broker and a vote.
+    /// Why the cluster is not healthy. The safety check needs a node to stop, so it gets a placeholder without a broker and a vote.
     fn problems(&self) -> Vec<GateMessage> {
         let policy = GatePolicy {
             node: NodeName::new(""),
@@ -236,7 +247,7 @@ impl Seen<'_> {
         let member = self.member(node).map(code);
         let (zookeeper, controller) = match self.config.quorum() {
             Role::Controller => (Value::Null, json!(member)),
-            _ => (json!(member), json!(node.roles.has(Role::Kafka).then(|| self.controls(node)))),
+            _ => (json!(member), json!(node.roles.has(Role::Kafka).then(|| self.is_controller(node)))),
         };
         json!({
             "name": node.name.as_str(),

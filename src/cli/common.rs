@@ -1,4 +1,5 @@
-//! What all commands share: exit codes, output, questions, and access to the documents that the nodes share.
+//! What all commands share: exit codes, output, questions, and access to the shared documents (maintenance lock, rolling restart, upgrade). Their `Store`
+//! is ZooKeeper, or a topic in a cluster without it.
 //!
 //! If stderr is connected to the journal, as in a systemd unit, messages go to the journal with their priority. Commands that only people run
 //! (`status`, `why`, `history`, `plan`) always print to stdout.
@@ -131,12 +132,12 @@ pub(super) fn forward_log_events() {
     });
 }
 
-/// Asks for confirmation. Otherwise prints `nothing`, which says that nothing was changed, and returns the exit code.
-pub(super) fn confirm(question: &str, nothing: &str) -> Result<(), Exit> {
+/// Asks for confirmation. If the operator does not agree, prints `unchanged`, which says that nothing was changed, and returns the exit code.
+pub(super) fn confirm(question: &str, unchanged: &str) -> Result<(), Exit> {
     let mut input = std::io::stdin().lock();
     if !input.is_terminal() {
         let why = "there is no terminal to ask for confirmation; use --yes";
-        return Err(fail(Exit::Usage, &format!("{nothing}: {why}")));
+        return Err(fail(Exit::Usage, &format!("{unchanged}: {why}")));
     }
     print(&format!("{question} [y/N]"));
     let mut answer = String::new();
@@ -144,7 +145,7 @@ pub(super) fn confirm(question: &str, nothing: &str) -> Result<(), Exit> {
     let _ = input.read_line(&mut answer);
     match answer.trim().to_ascii_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(fail(Exit::No, nothing)),
+        _ => Err(fail(Exit::No, unchanged)),
     }
 }
 

@@ -13,7 +13,7 @@ use super::Exit;
 use super::common::{Row, fail, print, print_error, table};
 
 /// Entries that are printed by default: they fit a tall terminal.
-const SHOWN: usize = 40;
+const DEFAULT_ENTRIES: usize = 40;
 
 /// Arguments of `kafka-node history`.
 #[derive(Clone, Debug, Args)]
@@ -46,8 +46,8 @@ struct History<'a> {
 }
 
 pub(super) fn history(state_dir: &Path, args: &HistoryArgs) -> Exit {
-    let mut found = match read(state_dir) {
-        Ok(found) => found,
+    let mut stored = match read(state_dir) {
+        Ok(stored) => stored,
         Err(error) => {
             let help = match error.kind() {
                 ErrorKind::PermissionDenied => {
@@ -58,17 +58,17 @@ pub(super) fn history(state_dir: &Path, args: &HistoryArgs) -> Exit {
             return fail(Exit::No, &format!("failed to {error}{help}"));
         }
     };
-    if let Some(problems) = found.problems() {
+    if let Some(problems) = stored.problems() {
         print_error(&problems);
     }
-    let is_empty = found.entries.is_empty();
-    found.entries.retain(|entry| args.service.is_none_or(|role| entry.service.as_deref() == Some(role.as_str())));
-    found.entries.retain(|entry| args.json || !entry.is_step());
-    let wanted = args.lines.unwrap_or(if args.json { usize::MAX } else { SHOWN });
-    let entries = found.entries.get(found.entries.len().saturating_sub(wanted)..).unwrap_or_default();
-    let whole = History { history: entries, not_understood: found.not_understood };
+    let is_empty = stored.entries.is_empty();
+    stored.entries.retain(|entry| args.service.is_none_or(|role| entry.service.as_deref() == Some(role.as_str())));
+    stored.entries.retain(|entry| args.json || !entry.is_step());
+    let wanted = args.lines.unwrap_or(if args.json { usize::MAX } else { DEFAULT_ENTRIES });
+    let entries = stored.entries.get(stored.entries.len().saturating_sub(wanted)..).unwrap_or_default();
+    let output = History { history: entries, not_understood: stored.not_understood };
     print(&match (args.json, is_empty) {
-        (true, _) => serde_json::to_string_pretty(&whole).unwrap_or_default(),
+        (true, _) => serde_json::to_string_pretty(&output).unwrap_or_default(),
         (false, true) => "no history: kafka-node never ran here".to_owned(),
         (false, false) if entries.is_empty() => "the history has no matching entries".to_owned(),
         (false, false) => table(&rows(entries), ""),

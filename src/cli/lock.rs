@@ -1,4 +1,4 @@
-//! `kafka-node lock`: shows the maintenance lock, and releases it for a machine that will not return.
+//! `kafka-node lock`: shows the maintenance lock, which lets only one node at a time go down, and releases it for a machine that will not return.
 //!
 //! Effects: writes to ZooKeeper and to the journal.
 
@@ -67,13 +67,13 @@ fn describe(lock: &LockDoc, here: Option<&NodeIdentity>) -> String {
     }
     let mut text = String::new();
     for holder in &lock.holders {
-        let ours = match here {
+        let suffix = match here {
             Some(identity) if !holder.is(Some(&identity.machine), identity.node.as_str()) => "",
             Some(identity) if holder.boot == identity.boot => ", this node",
             Some(_) => ", this node, which has rebooted since then: it releases the lock when it is healthy",
             None => "",
         };
-        text.push_str(&format!("held by {holder}{ours}\n"));
+        text.push_str(&format!("held by {holder}{suffix}\n"));
         let roll = if holder.roll.is_empty() { String::new() } else { format!("  rolling restart {}", holder.roll) };
         text.push_str(&format!("  by {}  machine {}  boot {}{roll}\n", holder.by, holder.machine, holder.boot));
     }

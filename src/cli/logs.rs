@@ -94,7 +94,7 @@ pub(super) fn logs(source: &SourceArgs, mut args: LogsArgs) -> Exit {
         ),
     };
     match access(&places) {
-        Access::Readable if choice == JournalChoice::Stderr => print_remark(Priority::Warning, PLAIN),
+        Access::Readable if choice == JournalChoice::Stderr => print_remark(Priority::Warning, PLAIN_TEXT_NOTE),
         Access::Readable => {}
         Access::Denied(path) => {
             let help = "run sudo kafka-node logs; or add the user to the group systemd-journal (usermod -a -G systemd-journal USER) \
@@ -137,7 +137,7 @@ fn argv(args: &LogsArgs) -> Vec<String> {
     flags.chain(valued).chain(matches(args)).collect()
 }
 
-/// The filter: which services and which run.
+/// The filter: which services, and which run (one JVM from its start to its exit).
 fn matches(args: &LogsArgs) -> Vec<String> {
     let run = args.run.map(|run| format!("KAFKA_NODE_RUN={run}"));
     if args.all_units {
@@ -149,20 +149,21 @@ fn matches(args: &LogsArgs) -> Vec<String> {
     if args.run.is_some() || !origins.contains(&Origin::KafkaNode) {
         return origins.iter().flat_map(|origin| ["-t".to_owned(), origin.as_str().to_owned()]).chain(run).collect();
     }
-    let mut ways: Vec<String> = origins.iter().map(|origin| format!("SYSLOG_IDENTIFIER={}", origin.as_str())).collect();
+    let mut alternatives: Vec<String> =
+        origins.iter().map(|origin| format!("SYSLOG_IDENTIFIER={}", origin.as_str())).collect();
     // Systemd's records about the unit, as `journalctl -u` adds them. Only from pid 1, since any process can send a field named UNIT.
-    ways.push(format!("_PID=1 UNIT={UNIT}"));
+    alternatives.push(format!("_PID=1 UNIT={UNIT}"));
     if origins.len() == Origin::ALL.len() {
         // Also the records that the unit's processes send under another identifier. If services are chosen, this would add the others.
-        ways.push(format!("_SYSTEMD_UNIT={UNIT}"));
+        alternatives.push(format!("_SYSTEMD_UNIT={UNIT}"));
     }
     // journalctl combines terms with AND, and `+` means OR.
-    ways.join(" + ").split(' ').map(str::to_owned).collect()
+    alternatives.join(" + ").split(' ').map(str::to_owned).collect()
 }
 
 fn origin(text: &str) -> Result<Origin, String> {
-    let known = Origin::ALL.into_iter().find(|origin| origin.as_str() == text);
-    known.ok_or_else(|| "expected kafka, zookeeper, controller or kafka-node".to_owned())
+    let found = Origin::ALL.into_iter().find(|origin| origin.as_str() == text);
+    found.ok_or_else(|| "expected kafka, zookeeper, controller or kafka-node".to_owned())
 }
 
 /// Converts a priority or a range to the numbers of syslog(3), because journalctl does not know log4j's names.
@@ -209,15 +210,15 @@ enum Access {
     Absent,
 }
 
-/// Tries to open the files, because access depends on groups and access control lists. The files are in a place itself, if it is a copy, or in a
-/// directory for each machine id.
+/// Tries to open the files, because access depends on groups and access control lists. The files are directly in one of `places` if that is a copy,
+/// otherwise in a subdirectory for each machine id.
 fn access(places: &[PathBuf]) -> Access {
     let mut found = Access::Absent;
-    let mut left: Vec<(PathBuf, u8)> = places.iter().map(|place| (place.clone(), 0)).collect();
-    while let Some((path, depth)) = left.pop() {
+    let mut pending: Vec<(PathBuf, u8)> = places.iter().map(|place| (place.clone(), 0)).collect();
+    while let Some((path, depth)) = pending.pop() {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let opened = if depth == 0 || (depth == 1 && path.is_dir()) {
-            fs::read_dir(&path).map(|entries| left.extend(entries.flatten().map(|entry| (entry.path(), depth + 1))))
+            fs::read_dir(&path).map(|entries| pending.extend(entries.flatten().map(|entry| (entry.path(), depth + 1))))
         // Skip `user-1000.journal`: every user can read their own, but it has no records of the services.
         } else if name.starts_with("user-") || !(name.ends_with(".journal") || name.ends_with(".journal~")) {
             continue;
@@ -234,7 +235,7 @@ fn access(places: &[PathBuf]) -> Access {
     found
 }
 
-const PLAIN: &str = "note: [log] journal = \"stderr\" is set, so the journal has only plain text: all records have the identifier kafka-node, and \
+const PLAIN_TEXT_NOTE: &str = "note: [log] journal = \"stderr\" is set, so the journal has only plain text: all records have the identifier kafka-node, and \
                      each begins with the name of its service";
 
 fn absent(choice: JournalChoice, directory: Option<&Path>, listens: bool) -> String {

@@ -1,7 +1,7 @@
 //! The command line: one file for each command, or for a few similar ones. A command reads its arguments, calls other folders, prints, and
 //! returns an [`Exit`].
 //!
-//! Decisions belong into the other folders.
+//! `main.rs` calls [`main`]. Decisions belong in the other folders. The doc comments of commands and options are the text of `--help`.
 //!
 //! Effects: the command line, the environment, this host's name, stdout and stderr.
 
@@ -373,7 +373,6 @@ impl SourceArgs {
         Source {
             path: path.unwrap_or_else(|| DEFAULT_CONFIG.into()),
             node: self.node.clone().or_else(node),
-            // Full, then short.
             host_names: config::full_then_short(&fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default()),
         }
     }

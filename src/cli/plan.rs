@@ -60,7 +60,7 @@ fn archives(plan: &Plan) -> String {
 
 fn diff(config: Config) -> Exit {
     let roles = config.this_node().roles;
-    let (found, up) = match compare(config) {
+    let (found, running_roles) = match compare(config) {
         Ok(found) => found,
         Err(error) => {
             return fail(
@@ -69,14 +69,14 @@ fn diff(config: Config) -> Exit {
             );
         }
     };
-    for role in Role::ALL.into_iter().filter(|role| roles.has(*role) && !up.contains(role)) {
+    for role in Role::ALL.into_iter().filter(|role| roles.has(*role) && !running_roles.contains(role)) {
         print_error(&format!("{role} does not run: it will start with the current configuration"));
     }
     if !found.is_empty() {
         print(&describe(&found));
         return Exit::No;
     }
-    if !up.is_empty() {
+    if !running_roles.is_empty() {
         print("no differences: a restart would change nothing");
     }
     Exit::Yes
@@ -87,11 +87,11 @@ pub(super) fn restart_needed(config: &Config) -> Option<String> {
     let (found, _) = compare(config.clone()).ok().filter(|(found, _)| !found.is_empty())?;
     let mut roles: Vec<&str> = found.iter().map(|it| it.role.as_str()).collect();
     roles.dedup();
-    let without = found.iter().filter(|it| it.mode != UpdateMode::Restart).count();
+    let dynamic_count = found.iter().filter(|it| it.mode != UpdateMode::Restart).count();
     let count = if found.len() == 1 { "1 change".to_owned() } else { format!("{} changes", found.len()) };
-    let dynamic = match without {
+    let dynamic = match dynamic_count {
         0 => String::new(),
-        _ if without == found.len() => " (kafka-configs can apply the same without a restart)".to_owned(),
+        _ if dynamic_count == found.len() => " (kafka-configs can apply the same without a restart)".to_owned(),
         some => format!(" (kafka-configs can apply {some} of them without a restart)"),
     };
     Some(format!(
@@ -105,17 +105,17 @@ pub(super) fn restart_needed(config: &Config) -> Option<String> {
 fn compare(config: Config) -> Result<(Vec<Difference>, Vec<Role>), String> {
     config.require_secrets()?;
     let plan = supervisor_plan(config)?;
-    let (mut found, mut up) = (Vec::new(), Vec::new());
+    let (mut found, mut running_roles) = (Vec::new(), Vec::new());
     for spec in &plan.services {
         if let Some(started) = started(spec)? {
             found.extend(differences(spec, &started));
-            up.push(spec.role);
+            running_roles.push(spec.role);
         }
     }
     // An upgrade writes the protocol even if it is the default of the release. Without that line the broker uses the same one.
     let planned = protocol::planned(&plan).map(|run| run.protocol.to_string());
     found.retain(|it| !(it.what == protocol::KEY && it.to.is_none() && it.from == planned));
-    Ok((found, up))
+    Ok((found, running_roles))
 }
 
 /// The plan that the running kafka-node would make from this configuration.
@@ -161,16 +161,16 @@ fn started(spec: &ServiceSpec) -> Result<Option<Started>, String> {
     Ok(Some(Started { argv, cut, files }))
 }
 
-/// Resolves a class path through the `[kafka] home` link, which kafka-node 0.1 wrote. The link may have changed since the start, so the directory
-/// of the jars that the JVM has open counts.
-fn as_opened(word: &str, pid: i32) -> String {
+/// Resolves the `[kafka] home` link in a class path; kafka-node 0.1 wrote class paths with that link. The link may have changed since the start, so this
+/// uses the directory of the jars that the JVM has open.
+fn as_opened(argument: &str, pid: i32) -> String {
     let resolved = |entry: &str| {
         let directory = Path::new(entry.strip_suffix("/*")?);
         let real = fs::canonicalize(directory).ok().filter(|_| directory.parent().is_some_and(Path::is_symlink))?;
         let open = open_jar(pid).and_then(|jar| Some(jar.parent()?.to_owned()));
         Some(format!("{}/*", open.unwrap_or(real).display()))
     };
-    let entries = word.split(':').map(|entry| resolved(entry).unwrap_or_else(|| entry.to_owned()));
+    let entries = argument.split(':').map(|entry| resolved(entry).unwrap_or_else(|| entry.to_owned()));
     entries.collect::<Vec<_>>().join(":")
 }
 

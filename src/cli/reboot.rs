@@ -26,7 +26,7 @@ use super::status::jvms;
 use clap::Args;
 
 /// Timeout of a system program. `needs-restarting` reads the database of all packages.
-const PROGRAM: Duration = Duration::from_secs(60);
+const PROGRAM_LIMIT: Duration = Duration::from_secs(60);
 const UNIT: &str = "kafka-node.service";
 
 /// Arguments of `kafka-node reboot`.
@@ -52,21 +52,21 @@ pub(super) fn reboot(config: &Config, args: &RebootArgs) -> Exit {
         Err(error) => return fail(Exit::BadConfig, &error),
     };
     match args.dry_run {
-        true => with_store(config, async |store| explain(config, args, &window, store).await),
-        false => really(config, args, &window),
+        true => with_store(config, async |store| dry_run_report(config, args, &window, store).await),
+        false => reboot_if_allowed(config, args, &window),
     }
 }
 
 /// Prints the results of all checks and what would happen. Returns the exit code of the real reboot.
-async fn explain(config: &Config, args: &RebootArgs, window: &Window, store: &Store) -> Exit {
+async fn dry_run_report(config: &Config, args: &RebootArgs, window: &Window, store: &Store) -> Exit {
     let identity = NodeIdentity::here(config, String::new());
     let verdict = ask_gate(config, store, identity.as_ref().ok(), false, CLUSTER_TIMEOUT).await;
     let (needs, window) = (needs(config), window_now(window));
-    let window_lets = needs.ordered.is_some() || window.is_ok();
+    let window_allows = needs.ordered.is_some() || window.is_ok();
     let unneeded = args.if_needed && !needs.any();
-    let never: Vec<String> = identity.err().into_iter().chain(enabled().err()).collect();
+    let permanent: Vec<String> = identity.err().into_iter().chain(enabled().err()).collect();
 
-    let need = need_words(&needs);
+    let need = describe_needs(&needs);
     let mut text = format!("reboot of {}, dry run: nothing is changed\n\n", config.this_node().name);
     let mut line = |name: &str, value: &str| text.push_str(&format!("{name:<8}{value}\n"));
     line(
@@ -91,7 +91,7 @@ async fn explain(config: &Config, args: &RebootArgs, window: &Window, store: &St
 
     // For a rolling restart, the supervisor has already run the safety check.
     let is_safe = needs.ordered.is_some() || verdict.allows();
-    let obstacles = obstacles(window_lets, !unneeded, &never, is_safe);
+    let obstacles = obstacles(window_allows, !unneeded, &permanent, is_safe);
     text.push_str(&match obstacles.is_empty() {
         true => "\nthe machine would reboot now".to_owned(),
         false => {
@@ -103,14 +103,14 @@ async fn explain(config: &Config, args: &RebootArgs, window: &Window, store: &St
     obstacles.first().map_or(Exit::Yes, |(_, exit)| *exit)
 }
 
-/// Everything that prevents a reboot now, in the order in which `reboot` checks it, with its exit code. `never` are obstacles that do not disappear
+/// Everything that prevents a reboot now, in the order in which `reboot` checks it, with its exit code. `permanent` are obstacles that do not disappear
 /// without an operator.
-fn obstacles(open: bool, needed: bool, never: &[String], is_safe: bool) -> Vec<(&str, Exit)> {
+fn obstacles(open: bool, needed: bool, permanent: &[String], is_safe: bool) -> Vec<(&str, Exit)> {
     let closed = (!open).then_some(("outside the reboot window", Exit::TryLater));
     let unneeded = (!needed).then_some(("no reboot is needed", Exit::Yes));
-    let never = never.iter().map(|obstacle| (obstacle.as_str(), Exit::No));
+    let permanent = permanent.iter().map(|obstacle| (obstacle.as_str(), Exit::No));
     let denied = (!is_safe).then_some(("not safe for the cluster", Exit::TryLater));
-    closed.into_iter().chain(unneeded).chain(never).chain(denied).collect()
+    closed.into_iter().chain(unneeded).chain(permanent).chain(denied).collect()
 }
 
 fn what_follows(config: &Config) -> String {
@@ -127,11 +127,11 @@ fn what_follows(config: &Config) -> String {
     )
 }
 
-fn really(config: &Config, args: &RebootArgs, window: &Window) -> Exit {
+fn reboot_if_allowed(config: &Config, args: &RebootArgs, window: &Window) -> Exit {
     let needs = needs(config);
-    let ordered = needs.ordered.is_some();
+    let is_for_roll = needs.ordered.is_some();
     // A rolling restart needs no window: its operator chose the time.
-    if !ordered && let Err(hours) = window_now(window) {
+    if !is_for_roll && let Err(hours) = window_now(window) {
         print_or_log(Priority::Info, &format!("no reboot now: the reboot window is {hours}"));
         return Exit::TryLater;
     }
@@ -142,29 +142,29 @@ fn really(config: &Config, args: &RebootArgs, window: &Window) -> Exit {
         print_or_log(Priority::Info, "no reboot is needed");
         return Exit::Yes;
     }
-    print_or_log(Priority::Info, &format!("reboot needed: {}", need_words(&needs)));
+    print_or_log(Priority::Info, &format!("reboot needed: {}", describe_needs(&needs)));
     if let Err(error) = enabled() {
         return fail(Exit::No, &format!("no reboot: {error}"));
     }
     // For a rolling restart, the supervisor has already run the safety check and taken the lock.
-    if ordered {
-        return go(config);
+    if is_for_roll {
+        return start_reboot(config);
     }
     match ask::reboot(&config.paths.runtime_dir) {
-        Ok(outcome) => judge(config, outcome).map_or_else(|exit| exit, |()| go(config)),
+        Ok(outcome) => print_verdict(config, outcome).map_or_else(|exit| exit, |()| start_reboot(config)),
         Err(failure) => {
             print_remark(Priority::Info, &format!("note: {failure}; this command runs the safety check instead"));
-            with_store(config, async |store| go_without_supervisor(config, store).await)
+            with_store(config, async |store| reboot_without_supervisor(config, store).await)
         }
     }
 }
 
-fn go(config: &Config) -> Exit {
+fn start_reboot(config: &Config) -> Exit {
     print_or_log(
         Priority::Info,
         "rebooting: systemd stops Kafka and ZooKeeper cleanly first. Other nodes can reboot when this one is healthy again",
     );
-    match reboot_machine(&config.paths.state_dir, &mut SystemPrograms(PROGRAM)) {
+    match reboot_machine(&config.paths.state_dir, &mut SystemPrograms(PROGRAM_LIMIT)) {
         Ok(()) => Exit::Yes,
         Err(error) => fail(Exit::No, &error),
     }
@@ -172,36 +172,38 @@ fn go(config: &Config) -> Exit {
 
 /// Runs the safety check, takes the maintenance lock and runs the check again, as a supervisor does. If the machine does not reboot, the lock is
 /// released, unless this node had it before.
-async fn go_without_supervisor(config: &Config, store: &Store) -> Exit {
+async fn reboot_without_supervisor(config: &Config, store: &Store) -> Exit {
     let identity = match NodeIdentity::here(config, String::new()) {
         Ok(identity) => identity,
         Err(error) => return fail(Exit::No, &format!("no reboot: {error}")),
     };
-    let held = store
+    let had_lock = store
         .read_lock(REQUEST_TIMEOUT)
         .await
         .is_ok_and(|lock| lock.seen(&identity.machine, &identity.node) == LockSeen::Ours);
     // Once requested, the lock may have been taken, even if the reply was an error.
-    let asked = Cell::new(false);
-    let gate = async || judge(config, ask_gate(config, store, Some(&identity), false, CLUSTER_TIMEOUT).await.outcome());
+    let lock_requested = Cell::new(false);
+    let safety_check = async || {
+        print_verdict(config, ask_gate(config, store, Some(&identity), false, CLUSTER_TIMEOUT).await.outcome())
+    };
     let steps = async {
-        gate().await?;
-        asked.set(true);
+        safety_check().await?;
+        lock_requested.set(true);
         let denial = match store.take_lock(&identity, "reboot", "", REQUEST_TIMEOUT).await {
-            TokenOutcome::Held => return gate().await,
+            TokenOutcome::Held => return safety_check().await,
             TokenOutcome::Taken(holder) => Denial::LockTaken { holder },
             TokenOutcome::Unreadable(what) => Denial::ViewUnread { what: format!("the maintenance lock: {what}") },
         };
-        judge(config, GateOutcome::Denied(vec![denial.message()]))
+        print_verdict(config, GateOutcome::Denied(vec![denial.message()]))
     };
     let end = tokio::select! {
         end = steps => end,
         signal = interrupted() => Err(fail(Exit::TryLater, &format!("no reboot: interrupted by {signal}"))),
     };
-    let exit = end.map_or_else(|exit| exit, |()| go(config));
+    let exit = end.map_or_else(|exit| exit, |()| start_reboot(config));
     if exit != Exit::Yes
-        && asked.get()
-        && !held
+        && lock_requested.get()
+        && !had_lock
         && let Err(error) = store.release_lock(&identity, REQUEST_TIMEOUT).await
     {
         let help =
@@ -212,7 +214,7 @@ async fn go_without_supervisor(config: &Config, store: &Store) -> Exit {
 }
 
 /// Prints the result of the safety check.
-fn judge(config: &Config, outcome: GateOutcome) -> Result<(), Exit> {
+fn print_verdict(config: &Config, outcome: GateOutcome) -> Result<(), Exit> {
     let node = &config.this_node().name;
     let (end, priority, head, messages) = match outcome {
         GateOutcome::Allowed(remarks) => (Ok(()), Priority::Info, format!("{node} is safe to stop"), remarks),
@@ -230,7 +232,7 @@ fn judge(config: &Config, outcome: GateOutcome) -> Result<(), Exit> {
 fn window_now(window: &Window) -> Result<String, String> {
     let text = window.to_string();
     if text != "any" {
-        let (day, minute) = local_time(&mut SystemPrograms(PROGRAM))
+        let (day, minute) = local_time(&mut SystemPrograms(PROGRAM_LIMIT))
             .map_err(|error| format!("closed, because the local time cannot be determined: {error}"))?;
         if !window.is_open(day, minute) {
             let left = Duration::from_secs(u64::from(window.opens_in(day, minute)) * 60);
@@ -242,10 +244,10 @@ fn window_now(window: &Window) -> Result<String, String> {
 
 fn needs(config: &Config) -> RebootNeeds {
     let jvms = ask::status(&config.paths.runtime_dir).map(|report| jvms(&report)).unwrap_or_default();
-    look(&HostRoot::machine(), &config.paths.state_dir, &jvms, &mut SystemPrograms(PROGRAM))
+    look(&HostRoot::machine(), &config.paths.state_dir, &jvms, &mut SystemPrograms(PROGRAM_LIMIT))
 }
 
-fn need_words(needs: &RebootNeeds) -> String {
+fn describe_needs(needs: &RebootNeeds) -> String {
     if !needs.any() {
         return "no, but without --if-needed the node reboots anyway".to_owned();
     }
@@ -255,7 +257,7 @@ fn need_words(needs: &RebootNeeds) -> String {
 
 /// Fails if the unit does not start at boot: then the lock would stay taken, and no other node could go down.
 fn enabled() -> Result<(), String> {
-    let mut programs = SystemPrograms(PROGRAM);
+    let mut programs = SystemPrograms(PROGRAM_LIMIT);
     if !programs.has("systemctl") {
         return Err("this machine has no systemctl".to_owned());
     }
@@ -275,9 +277,9 @@ mod tests {
 
     #[test]
     fn a_dry_run_exits_like_the_reboot_at_the_first_obstacle() {
-        let exit = |open, needed, never: &[&str], is_safe| {
-            let never: Vec<String> = never.iter().map(|obstacle| (*obstacle).to_owned()).collect();
-            obstacles(open, needed, &never, is_safe).first().map(|(_, exit)| *exit)
+        let exit = |open, needed, permanent: &[&str], is_safe| {
+            let permanent: Vec<String> = permanent.iter().map(|obstacle| (*obstacle).to_owned()).collect();
+            obstacles(open, needed, &permanent, is_safe).first().map(|(_, exit)| *exit)
         };
         let disabled = &["kafka-node.service is disabled"][..];
         assert_eq!(exit(true, true, &[], true), None);

@@ -1,4 +1,5 @@
-//! The question to all nodes whether they can run a release, before an upgrade begins. Each node answers it itself (`upgrade_work`).
+//! Asks all nodes whether they can run a release of Kafka; `upgrade` and `migration` do that before they begin. The question and the answers are stored in
+//! the cluster (`UpgradeDoc`), and each node writes its own answer (`upgrade_work`).
 //!
 //! Effects: the shared documents, the clock, signals, the terminal.
 
@@ -35,29 +36,30 @@ pub(super) async fn ask_nodes(
     })?;
     print(&format!("every node checks whether it can run Kafka {kafka}"));
     let names: Vec<&str> = config.nodes.iter().map(|node| node.name.as_str()).collect();
-    let (deadline, mut seen) = (Instant::now() + CHECK_LIMIT, Vec::new());
+    let (deadline, mut answered) = (Instant::now() + CHECK_LIMIT, Vec::new());
     loop {
         // While a node restarts, ZooKeeper may not respond for a moment.
         if let Ok(doc) = store.read_upgrade(REQUEST_TIMEOUT).await {
-            let Some(present) = doc.check.filter(|present| present.id == check.id) else {
+            let Some(stored) = doc.check.filter(|stored| stored.id == check.id) else {
                 return Err(fail(
                     Exit::No,
                     "another kafka-node upgrade was started meanwhile; to see it: kafka-node upgrade status",
                 ));
             };
-            for answer in present.answers.iter().filter(|answer| !seen.contains(&answer.node)) {
+            for answer in stored.answers.iter().filter(|answer| !answered.contains(&answer.node)) {
                 let able = if answer.problems.is_empty() { "can run" } else { "cannot run" };
                 print(&format!("  {}: {able} Kafka {kafka}; now runs {}", answer.node, answer.runs));
                 for remark in &answer.remarks {
                     print(&format!("    note: {remark}"));
                 }
             }
-            seen = present.answers.iter().map(|answer| answer.node.clone()).collect();
-            if names.iter().all(|name| seen.iter().any(|seen| seen == name)) {
-                return Ok(present.answers);
+            answered = stored.answers.iter().map(|answer| answer.node.clone()).collect();
+            if names.iter().all(|name| answered.iter().any(|node| node == name)) {
+                return Ok(stored.answers);
             }
         }
-        let silent: Vec<&str> = names.iter().copied().filter(|name| !seen.iter().any(|seen| seen == name)).collect();
+        let silent: Vec<&str> =
+            names.iter().copied().filter(|name| !answered.iter().any(|node| node == name)).collect();
         if let Some(reason) = cannot_answer(store, &silent).await {
             return Err(fail(Exit::No, &reason));
         }
@@ -74,9 +76,9 @@ pub(super) async fn ask_nodes(
 
 /// Why waiting for these nodes is pointless: their kafka-node is too old to know the question.
 async fn cannot_answer(store: &Store, silent: &[&str]) -> Option<String> {
-    let present = store.presences(REQUEST_TIMEOUT).await.ok()?;
+    let online = store.presences(REQUEST_TIMEOUT).await.ok()?;
     let old = |version: &str| numbers(version) < vec![0, 2];
-    let old = present.iter().flatten().find(|it| silent.contains(&it.node.as_str()) && old(&it.seen.version))?;
+    let old = online.iter().flatten().find(|it| silent.contains(&it.node.as_str()) && old(&it.seen.version))?;
     Some(format!(
         "{} runs kafka-node {}, which cannot upgrade Kafka: upgrade kafka-node there first",
         old.node, old.seen.version
@@ -99,7 +101,7 @@ pub(super) fn obstacles(answers: &[CheckAnswer]) -> Vec<String> {
     obstacles
 }
 
-/// Fails if there are obstacles.
+/// Prints the obstacles to the release `to` and fails, if there are any.
 pub(super) fn refuse(to: &str, obstacles: &[String]) -> Result<(), Exit> {
     match obstacles.is_empty() {
         true => Ok(()),

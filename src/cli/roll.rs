@@ -1,5 +1,5 @@
-//! `kafka-node roll`: restarts, reboots or reloads one node after the other. This command only writes the plan to ZooKeeper and shows the progress; the
-//! supervisor of each node follows the plan.
+//! `kafka-node roll`: restarts, reboots or reloads one node after the other. This command only writes the plan (`RollDoc`, with one step for each node) to
+//! ZooKeeper or, with KRaft, to the shared topic, and shows the progress. The supervisor of each node follows the plan.
 //!
 //! Effects: ZooKeeper, brokers, the clock, signals, the terminal.
 
@@ -24,7 +24,7 @@ use super::common::{
 /// Interval of the progress display.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 /// Length of the progress bar, in characters.
-const BAR: usize = 24;
+const BAR_LENGTH: usize = 24;
 
 /// Arguments of `kafka-node roll`.
 #[derive(Clone, Debug, Args)]
@@ -103,7 +103,7 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
          the next node follows when this node is healthy again",
         order.len(),
         places.collect::<String>(),
-        what(verb)
+        describe_verb(verb)
     ));
     // If something could not be read, the order of the nodes may be wrong. A node without a supervisor would block all others.
     let mut obstacles: Vec<String> = view.unread.clone();
@@ -114,7 +114,7 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
             obstacles
                 .extend(absent.map(|(node, _)| format!("kafka-node on {node} is down or unreachable: start it first")));
         }
-        Err(words) => obstacles.push(format!("cannot read which nodes run kafka-node: {words}")),
+        Err(error) => obstacles.push(format!("cannot read which nodes run kafka-node: {error}")),
     }
     obstacles.extend(in_upgrade(config, store).await);
     if !obstacles.is_empty() {
@@ -129,13 +129,13 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
     let roll = RollDoc::plan(&id, verb, &user_and_node(config), args.because.trim(), &now(), order);
     if let Err(error) = store.begin_roll(roll, REQUEST_TIMEOUT).await {
         // The reply may have been lost, although ZooKeeper has stored the plan.
-        let words = match store.read_roll(REQUEST_TIMEOUT).await {
+        let failure = match store.read_roll(REQUEST_TIMEOUT).await {
             Ok(Some(roll)) if roll.id == id => None,
             Ok(_) => Some(format!("the rolling restart was not started: {error}")),
             Err(_) => Some(describe_failure("the rolling restart was started", &error)),
         };
-        if let Some(words) = words {
-            return fail(Exit::No, &format!("{words}\n  help: kafka-node roll status"));
+        if let Some(failure) = failure {
+            return fail(Exit::No, &format!("{failure}\n  help: kafka-node roll status"));
         }
     }
     if !args.detach {
@@ -147,16 +147,16 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
 
 /// Why a stage of an upgrade forbids another rolling restart now; `None` during the soak time.
 async fn in_upgrade(config: &Config, store: &Store) -> Option<String> {
-    let seen = match tokio::try_join!(store.read_upgrade(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT)) {
+    let upgrade = match tokio::try_join!(store.read_upgrade(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT)) {
         Ok((doc, roll)) => doc.seen_by(&config.this_node().name, roll.as_ref())?,
         Err(error) => return Some(format!("cannot read whether an upgrade of Kafka is in progress: {error}")),
     };
-    let is_due = seen.task.as_ref().is_some_and(|task| task.after_seconds == 0);
-    (seen.stages > 0 && is_due)
-        .then(|| format!("an upgrade to Kafka {} is in progress: kafka-node upgrade status", seen.to))
+    let is_due = upgrade.task.as_ref().is_some_and(|task| task.after_seconds == 0);
+    (upgrade.stages > 0 && is_due)
+        .then(|| format!("an upgrade to Kafka {} is in progress: kafka-node upgrade status", upgrade.to))
 }
 
-fn what(verb: RollVerb) -> &'static str {
+fn describe_verb(verb: RollVerb) -> &'static str {
     match verb {
         RollVerb::Restart => "all services are restarted",
         RollVerb::Reboot => "all services are stopped and the machine is rebooted",
@@ -167,7 +167,7 @@ fn what(verb: RollVerb) -> &'static str {
 async fn status(store: &Store, json: bool) -> Exit {
     let roll = match store.read_roll(REQUEST_TIMEOUT).await {
         Ok(roll) => roll,
-        Err(words) => return fail(Exit::Unavailable, &format!("cannot read the rolling restart: {words}")),
+        Err(error) => return fail(Exit::Unavailable, &format!("cannot read the rolling restart: {error}")),
     };
     let Some(roll) = roll else {
         print(if json { "null" } else { "there was no rolling restart yet" });
@@ -186,10 +186,10 @@ async fn status(store: &Store, json: bool) -> Exit {
 async fn change(
     config: &Config,
     store: &Store,
-    to: impl Fn(&RollDoc, &str) -> Result<RollDoc, String> + Send + Sync,
+    transition: impl Fn(&RollDoc, &str) -> Result<RollDoc, String> + Send + Sync,
 ) -> Exit {
     let by = user_and_node(config);
-    match store.change_roll(REQUEST_TIMEOUT, |roll| to(roll, &by)).await {
+    match store.change_roll(REQUEST_TIMEOUT, |roll| transition(roll, &by)).await {
         Ok(roll) => {
             print(&roll.lines(&now()).join("\n"));
             Exit::Yes
@@ -258,12 +258,12 @@ async fn show(store: &Store, id: Option<&str>) -> Exit {
                 print("there was no rolling restart yet");
                 return Exit::Yes;
             }
-            // Usually that server is just being restarted.
+            // Usually the server that stores the plan is just being restarted.
             Err(error) => {
-                const SILENT: &str = "cannot read the progress, retrying: ";
+                const RETRY_PREFIX: &str = "cannot read the progress, retrying: ";
                 let mut lines = screen.drawn.clone();
-                lines.retain(|drawn| !drawn.starts_with(SILENT));
-                lines.push(format!("{SILENT}{error}"));
+                lines.retain(|drawn| !drawn.starts_with(RETRY_PREFIX));
+                lines.push(format!("{RETRY_PREFIX}{error}"));
                 screen.show(lines);
             }
         }
@@ -271,15 +271,15 @@ async fn show(store: &Store, id: Option<&str>) -> Exit {
     }
 }
 
-/// The progress of all nodes, and the state of the current one. Without `aged` the lines have no ages, so that they only change if the state does.
-pub(super) fn lines(roll: &RollDoc, online: &[Result<OnlineNode, String>], aged: bool) -> Vec<String> {
-    let mut lines = roll.lines(&if aged { now() } else { String::new() });
+/// The progress of all nodes, and the state of the current one. Without `with_ages` the lines have no ages, so that they only change if the state does.
+pub(super) fn lines(roll: &RollDoc, online: &[Result<OnlineNode, String>], with_ages: bool) -> Vec<String> {
+    let mut lines = roll.lines(&if with_ages { now() } else { String::new() });
     let next = roll.steps.iter().find(|step| !matches!(step.state, StepState::Done { .. }) && !roll.is_over());
     lines.extend(next.map(|step| {
         let Some(running) = online.iter().flatten().find(|online| online.node.as_str() == step.node) else {
             return format!("{}: down or unreachable, it may be restarting", step.node);
         };
-        let age = if aged { format!(" (for {})", Span(running.seen.lasting)) } else { String::new() };
+        let age = if with_ages { format!(" (for {})", Span(running.seen.lasting)) } else { String::new() };
         let status = if running.seen.status.is_empty() { "healthy" } else { &running.seen.status };
         format!("state of {}{age}: {status}", step.node)
     }));
@@ -290,8 +290,8 @@ fn bar(roll: &RollDoc) -> String {
     let all = roll.steps.len().max(1);
     // A node in progress counts half.
     let begun = roll.steps.iter().filter(|step| matches!(step.state, StepState::Began { .. })).count();
-    let full = (BAR * (2 * roll.done() + begun) / (2 * all)).min(BAR);
-    format!("[{}{}] {} of {}", "#".repeat(full), "-".repeat(BAR - full), roll.done(), roll.steps.len())
+    let full = (BAR_LENGTH * (2 * roll.done() + begun) / (2 * all)).min(BAR_LENGTH);
+    format!("[{}{}] {} of {}", "#".repeat(full), "-".repeat(BAR_LENGTH - full), roll.done(), roll.steps.len())
 }
 
 /// On a terminal, redraws all lines; otherwise, prints a line for each change.

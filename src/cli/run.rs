@@ -51,10 +51,10 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     for service in &mut plan.services {
         service.environment.push((NODE_TAG.to_owned(), source.tag()));
     }
-    // If a JVM of the previous supervisor still runs, take it over without these checks: it runs, whatever they would find.
+    // If a JVM of the previous supervisor still runs, take it over without these checks: it is running already, so their findings do not matter.
     if !has_running_jvm(&plan) {
-        let seen: Vec<_> = plan.services.iter().map(|it| (it.role, preflight::examine(&plan, it.role))).collect();
-        let refusals = judge_services(&plan, &seen).into_iter().filter(is_permanent);
+        let preflights: Vec<_> = plan.services.iter().map(|it| (it.role, preflight::examine(&plan, it.role))).collect();
+        let refusals = judge_services(&plan, &preflights).into_iter().filter(is_permanent);
         let refusals: Vec<String> = refusals.map(|finding| finding.to_string()).collect();
         if !refusals.is_empty() {
             return Err(fail(Exit::BadConfig, &refusals.join("\n")));

@@ -16,7 +16,7 @@ use super::common::{confirm, fail};
 use super::{Exit, print};
 
 /// Timeout of one program. Unpacking a release takes 5 s, but minutes on a slow disk.
-const PROGRAM: Duration = Duration::from_secs(600);
+const PROGRAM_LIMIT: Duration = Duration::from_secs(600);
 
 /// Arguments of `kafka-node setup`.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -99,7 +99,7 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
         }
         false => config,
     };
-    let (root, mut programs) = (HostRoot::machine(), SystemPrograms(PROGRAM));
+    let (root, mut programs) = (HostRoot::machine(), SystemPrograms(PROGRAM_LIMIT));
     let mut machine = Machine { config, request: &request, root: &root, programs: &mut programs };
     let steps = machine.steps();
     let any = |state| steps.iter().any(|step| step.state == state);

@@ -44,10 +44,10 @@ pub(super) fn why(runtime_dir: &Path) -> Exit {
     print_report(runtime_dir, |report| as_reasons(report, SystemTime::now()))
 }
 
-fn print_report(runtime_dir: &Path, shown: impl FnOnce(&StatusReport) -> String) -> Exit {
+fn print_report(runtime_dir: &Path, render: impl FnOnce(&StatusReport) -> String) -> Exit {
     match ask::status(runtime_dir) {
         Ok(report) => {
-            print(&shown(&report));
+            print(&render(&report));
             readiness(&report)
         }
         Err(error) => fail(Exit::Unavailable, &describe_control_error(&error)),
@@ -104,18 +104,18 @@ fn as_text(report: &StatusReport, now: SystemTime) -> String {
     let _ =
         writeln!(text, "for {}, since {}; supervisor pid {}\n", age(&node.since, now), node.since, node.supervisor_pid);
     text.push_str(&table(&services(report, now), ""));
-    if let Some(seen) = &report.figures.partitions {
+    if let Some(partitions) = &report.figures.partitions {
         let _ = writeln!(
             text,
             "\nthis broker leads {} of {} partitions (preferred leader of {}), {} of its {} replicas are in sync; \
              whole cluster: {} under-replicated, {} offline",
-            seen.leads,
-            seen.all,
-            seen.preferred,
-            seen.replicas - seen.behind,
-            seen.replicas,
-            seen.under_replicated,
-            seen.offline
+            partitions.leads,
+            partitions.all,
+            partitions.preferred,
+            partitions.replicas - partitions.behind,
+            partitions.replicas,
+            partitions.under_replicated,
+            partitions.offline
         );
     }
     for [path, free, size] in report.figures.disks.iter().map(disk) {
@@ -197,7 +197,7 @@ fn services(report: &StatusReport, now: SystemTime) -> Vec<Row> {
         add(service.as_str(), state, &it.since, it.pid, it.restarts);
     }
     if let Some(it) = &report.services.kafka {
-        // These two add nothing to the state.
+        // "down" and "started" add nothing to the state.
         let state = match it.readiness.as_str() {
             "down" | "started" => it.state.clone(),
             readiness => format!("{} ({readiness})", it.state),
@@ -231,7 +231,7 @@ fn row(EventReport { at, severity, code, text, .. }: &EventReport, now: SystemTi
     vec![format!("{} ago", age(at, now)), at.clone(), word.to_owned(), coded(code.as_deref().unwrap_or_default(), text)]
 }
 
-/// The sentence with its code in front, by which the docs explain it.
+/// Puts the code in front of the sentence, so that an operator can look it up in the docs.
 fn coded(code: &str, text: &str) -> String {
     if code.is_empty() { text.to_owned() } else { format!("{code}: {text}") }
 }

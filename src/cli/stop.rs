@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// How many such intervals the supervisor may take to exit after it has closed its socket. It closes its ZooKeeper sessions then.
 const EXIT_INTERVALS: u32 = 40;
 
-/// How long to wait for a node that has just started, and has not read the orders yet.
+/// How long to wait for a node that has just started, and has not yet read whether a stop of all nodes is requested.
 const FIRST_READ: Duration = Duration::from_secs(15);
 
 /// Arguments of `kafka-node stop`.
@@ -110,11 +110,11 @@ fn cluster(config: &Config, args: &StopArgs) -> Exit {
     }
     with_store(config, async |store| match args.withdraw {
         true => withdraw(config, store).await,
-        false => order(config, store, because, args.yes).await,
+        false => request_cluster_stop(config, store, because, args.yes).await,
     })
 }
 
-async fn order(config: &Config, store: &Store, because: &str, yes: bool) -> Exit {
+async fn request_cluster_stop(config: &Config, store: &Store, because: &str, yes: bool) -> Exit {
     let online = match await_supervisors(config, store).await {
         Ok(online) => online,
         Err(error) => {
@@ -151,8 +151,8 @@ async fn order(config: &Config, store: &Store, because: &str, yes: bool) -> Exit
     }
 }
 
-/// Returns the running supervisors. Waits for a supervisor that has just started: it ignores an order that is older than itself, and announces itself
-/// when it has read the orders.
+/// Returns the running supervisors. Waits for a supervisor that has just started, because it would ignore a request to stop all nodes that is older than
+/// itself. It announces itself when it has read the stored requests.
 async fn await_supervisors(config: &Config, store: &Store) -> Result<Vec<OnlineNode>, String> {
     let until = Instant::now() + FIRST_READ;
     let mut is_printed = false;
@@ -216,8 +216,8 @@ pub(super) fn sweep(config: &Config, now: bool) -> Exit {
     block_on(async {
         let swept = jvm::sweep(state_dir, config.stop.grace).await;
         let report = swept.to_string();
-        let loud = if swept.is_clean() { Priority::Info } else { Priority::Error };
-        print_or_log(loud, if report.is_empty() { "nothing to stop" } else { &report });
+        let priority = if swept.is_clean() { Priority::Info } else { Priority::Error };
+        print_or_log(priority, if report.is_empty() { "nothing to stop" } else { &report });
         match (swept.supervisor, swept.is_clean()) {
             (Some(_), _) => Exit::TryLater,
             (None, true) => Exit::Yes,

@@ -80,7 +80,10 @@ pub(super) fn takeover(config: &Config, args: TakeoverArgs) -> Exit {
         return with_store(config, async |store| match denials(config, store).await {
             denials if is_up && !denials.is_empty() => fail(
                 Exit::TryLater,
-                &format!("it is not safe to stop this node now, so a real takeover would wait:{}", shown(&denials)),
+                &format!(
+                    "it is not safe to stop this node now, so a real takeover would wait:{}",
+                    describe_denials(&denials)
+                ),
             ),
             _ => {
                 print("takeover would start now");
@@ -139,9 +142,9 @@ fn services(config: &Config, back: bool) -> Result<(Vec<OldService>, Vec<OldServ
     let root = HostRoot::machine();
     let user = service_user(&survey::unit(&root))
         .ok_or_else(|| format!("{UNIT} does not exist or has no User=: install the kafka-node package first"))?;
-    let nothing = |error| format!("nothing was changed: {error}");
-    let recorded = read_record(&config.paths.state_dir).map_err(nothing)?;
-    let running = old_services(config, &root, &mut SystemPrograms(CLUSTER_TIMEOUT), &user).map_err(nothing)?;
+    let unchanged = |error| format!("nothing was changed: {error}");
+    let recorded = read_record(&config.paths.state_dir).map_err(unchanged)?;
+    let running = old_services(config, &root, &mut SystemPrograms(CLUSTER_TIMEOUT), &user).map_err(unchanged)?;
     if recorded.is_empty() && back {
         return Err("nothing to return to: there was no takeover on this machine".to_owned());
     }
@@ -194,7 +197,7 @@ async fn denials(config: &Config, store: &Store) -> Vec<Denial> {
     denials
 }
 
-fn shown(denials: &[Denial]) -> String {
+fn describe_denials(denials: &[Denial]) -> String {
     denials.iter().map(|it| format!("\n  {}: {it}\n    help: {}", it.code(), help(it))).collect()
 }
 
@@ -214,7 +217,7 @@ async fn take_lock(config: &Config, store: &Store, is_up: bool) -> Exit {
                 TokenOutcome::Held if is_up => {
                     found = denials(config, store).await;
                     if !found.is_empty() {
-                        // If that fails, the next attempt finds its own lock.
+                        // If the release fails, the next attempt finds that this node has the lock already.
                         let _ = store.release_lock(&identity, REQUEST_TIMEOUT).await;
                     }
                 }
@@ -228,7 +231,7 @@ async fn take_lock(config: &Config, store: &Store, is_up: bool) -> Exit {
         }
         let codes: Vec<_> = found.iter().map(Denial::code).collect();
         if codes != printed {
-            print(&format!("waiting until this node is safe to stop:{}", shown(&found)));
+            print(&format!("waiting until this node is safe to stop:{}", describe_denials(&found)));
             printed = codes;
         }
         if Instant::now() > until {
@@ -257,8 +260,8 @@ async fn unless_interrupted(message: &str, work: impl Future<Output = Exit>) -> 
 
 /// Executes the steps. Returns whether all succeeded.
 fn execute(config: &Config, steps: &[Step], begun: Instant) -> bool {
-    let mut tell = |text: &str| print_at(begun, text);
-    let done = perform(steps, &mut Machine { grace: config.stop.grace }, &mut tell);
+    let mut progress = |text: &str| print_at(begun, text);
+    let done = perform(steps, &mut Machine { grace: config.stop.grace }, &mut progress);
     if let Err(error) = &done {
         let help = "to continue, run the same command again; to return to the old services: kafka-node takeover --back; to change to kafka-node: kafka-node takeover";
         print_error(&format!("{error}\n  help: {help}"));
@@ -313,10 +316,10 @@ fn return_to_old(config: &Config, steps: &[Step], begun: Instant) -> Exit {
     with_store(config, async |store| {
         let follow = async {
             let mut printed = String::new();
-            while let Some(lacking) = missing(&read_view(config, CLUSTER_TIMEOUT).await, &policy) {
-                if lacking != printed {
-                    print_at(begun, &lacking);
-                    printed = lacking;
+            while let Some(waiting_for) = missing(&read_view(config, CLUSTER_TIMEOUT).await, &policy) {
+                if waiting_for != printed {
+                    print_at(begun, &waiting_for);
+                    printed = waiting_for;
                 }
                 sleep(PAUSE).await;
             }

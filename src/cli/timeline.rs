@@ -64,16 +64,16 @@ pub(super) fn timeline(node: &str, state_dir: &Path, config: Option<&Config>, ar
     }
 }
 
-fn show(found: Option<Timeline>, whose: &str, none: &str, args: &TimelineArgs) -> Exit {
-    let Some(found) = found else { return fail(Exit::No, none) };
+fn show(found: Option<Timeline>, subject: &str, not_found: &str, args: &TimelineArgs) -> Exit {
+    let Some(found) = found else { return fail(Exit::No, not_found) };
     if let Some(path) = &args.svg
-        && let Err(error) = fs::write(path, found.svg(whose))
+        && let Err(error) = fs::write(path, found.svg(subject))
     {
         return fail(Exit::No, &format!("cannot write {}: {error}", path.display()));
     }
     match args.json {
         true => print(&serde_json::to_string_pretty(&found).unwrap_or_default()),
-        false => print(&found.text(whose)),
+        false => print(&found.text(subject)),
     };
     Exit::Yes
 }

@@ -1,5 +1,7 @@
 //! `kafka-node upgrade`: changes the release of Kafka on all nodes, or returns to the one before. This command asks every node whether it can run the
-//! release, prints the stages, and writes the plan to the shared store. The supervisors carry it out (`upgrade_work`).
+//! release, prints the stages, and stores the plan in the cluster. The supervisors carry it out (`upgrade_work`).
+//!
+//! A stage is usually one rolling restart; the soak time is the wait before the stage that cannot be undone.
 //!
 //! Effects: ZooKeeper, brokers, the clock, signals, the terminal.
 
@@ -108,7 +110,7 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
         Some(UpgradeVerb::Status(args)) if args.watch => follow(store, false, &moved).await,
         Some(UpgradeVerb::Status(args)) => status(store, args.json).await,
         Some(UpgradeVerb::Pause) => change(config, store, RollDoc::pause, Upgrade::pause).await,
-        Some(UpgradeVerb::Resume { yes }) => match agree(store, yes).await {
+        Some(UpgradeVerb::Resume { yes }) => match confirm_final_step(store, yes).await {
             Ok(agrees) => change(config, store, |roll, _| roll.resume(), |it, _| it.resume(agrees)).await,
             Err(exit) => exit,
         },
@@ -116,7 +118,7 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
         None if args.to.is_none() && !args.back => status(store, false).await,
         None => {
             let exit = begin(config, store, args).await;
-            // The question to the nodes has no use without this command.
+            // Remove the question whether the nodes can run the release, because only this command reads the answers.
             let _ = store.change_upgrade(REQUEST_TIMEOUT, |doc| Ok(UpgradeDoc { check: None, ..doc.clone() })).await;
             match exit {
                 Ok(()) if args.detach => {
@@ -128,7 +130,7 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             }
         }
     });
-    // The configuration of this node has changed with its phase of the migration.
+    // A migration has moved the upgrade's plan out of ZooKeeper. Load the configuration of the new phase, and continue to watch there.
     match moved.get().then(|| load(source)) {
         Some(Ok(config)) => with_store(&config, async |store| follow(store, until_soak, &moved).await),
         Some(Err(exit)) => exit,
@@ -137,7 +139,7 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
 }
 
 /// Asks before the step that has no way back, if that is the next one. Returns whether the operator agrees to it.
-async fn agree(store: &Store, yes: bool) -> Result<bool, Exit> {
+async fn confirm_final_step(store: &Store, yes: bool) -> Result<bool, Exit> {
     let (doc, roll) = read(store).await.map_err(|error| fail(Exit::Unavailable, &error.to_string()))?;
     let waits = doc.upgrade.is_some_and(|upgrade| upgrade.waits_for_operator(roll.as_ref()));
     if waits && !yes {
@@ -149,7 +151,7 @@ async fn agree(store: &Store, yes: bool) -> Result<bool, Exit> {
     Ok(waits)
 }
 
-/// Starts the upgrade, if every node can run the release and the operator agrees.
+/// Starts the upgrade, if every node can run the release and the operator agrees. `Err(Exit::Yes)` means a dry run, or that there is nothing to do.
 async fn begin(config: &Config, store: &Store, args: &UpgradeArgs) -> Result<(), Exit> {
     let (doc, roll) = read(store).await.map_err(|error| fail(Exit::Unavailable, &error.to_string()))?;
     let last = doc.upgrade.as_ref();
@@ -166,36 +168,36 @@ async fn begin(config: &Config, store: &Store, args: &UpgradeArgs) -> Result<(),
         let config = config.with_zookeeper().unwrap_or(config);
         suits(config, &to).map_err(|reason| fail(Exit::No, &format!("cannot upgrade to Kafka {to}: it {reason}")))?;
     }
-    let Some(present) = last.filter(|last| !last.is_over(roll.as_ref())) else {
+    let Some(current) = last.filter(|last| !last.is_over(roll.as_ref())) else {
         return plan_and_start(config, store, args, &to, last).await;
     };
     if !args.back {
         let help = "to see its progress: kafka-node upgrade status; to end it: kafka-node upgrade abort";
-        let text = format!("an upgrade to Kafka {} is in progress\n  help: {help}", present.to.kafka);
+        let text = format!("an upgrade to Kafka {} is in progress\n  help: {help}", current.to.kafka);
         return Err(fail(Exit::No, &text));
     }
     if args.dry_run {
         return plan_and_start(config, store, args, &to, last).await;
     }
-    let runs = *present.current_state(roll.as_ref()) == RollState::Running;
-    if runs {
-        // What the nodes run must not change between their answers and the new plan.
+    let was_running = *current.current_state(roll.as_ref()) == RollState::Running;
+    if was_running {
+        // The releases of the nodes must not change between their answers and the new plan.
         change_state(config, store, RollDoc::pause, Upgrade::pause).await?;
-        print(&format!("paused the upgrade to Kafka {}", present.to.kafka));
+        print(&format!("paused the upgrade to Kafka {}", current.to.kafka));
     }
-    let started = match no_node_stops(store).await {
+    let started = match await_no_node_stopping(store).await {
         Ok(()) => plan_and_start(config, store, args, &to, last).await,
         Err(exit) => Err(exit),
     };
     match started {
-        // There is nothing to undo.
+        // No node has changed yet, so there is nothing to undo.
         Err(Exit::Yes) => {
             change_state(config, store, RollDoc::abort, Upgrade::abort).await?;
-            print(&format!("aborted the upgrade to Kafka {}, which had not changed any node", present.to.kafka));
+            print(&format!("aborted the upgrade to Kafka {}, which had not changed any node", current.to.kafka));
         }
-        Err(_) if runs => {
+        Err(_) if was_running => {
             change_state(config, store, |roll, _| roll.resume(), |it, _| it.resume(false)).await?;
-            print(&format!("the upgrade to Kafka {} continues", present.to.kafka));
+            print(&format!("the upgrade to Kafka {} continues", current.to.kafka));
         }
         Ok(()) | Err(_) => {}
     }
@@ -207,8 +209,8 @@ fn migrates(config: &Config, to: &str) -> bool {
     major(to) >= Some(4) && config.with_zookeeper().is_some()
 }
 
-/// Waits until no node is going down for its step. One that is coming back answers with what it runs then, also if it does not become healthy.
-async fn no_node_stops(store: &Store) -> Result<(), Exit> {
+/// Waits until no node is stopping for the rolling restart. A node that is starting again reports its new release, even if it does not become healthy.
+async fn await_no_node_stopping(store: &Store) -> Result<(), Exit> {
     let deadline = Instant::now() + CHECK_LIMIT;
     loop {
         let read = tokio::try_join!(store.read_roll(REQUEST_TIMEOUT), store.presences(REQUEST_TIMEOUT));
@@ -265,17 +267,17 @@ async fn plan_and_start(
         None => Default::default(),
     };
     let runs: Vec<Release> = answers.iter().map(|answer| answer.runs.clone()).collect();
-    let returns = runs.iter().any(|runs| numbers(&runs.kafka) > numbers(to));
+    let is_downgrade = runs.iter().any(|runs| numbers(&runs.kafka) > numbers(to));
     let mut obstacles = obstacles(&answers);
     let newer = newer_than(&features, to);
-    if returns && !newer.is_empty() {
+    if is_downgrade && !newer.is_empty() {
         obstacles.push(format!(
             "the cluster uses features that Kafka {to} does not support, and Kafka cannot lower them: {}",
             newer.join(", ")
         ));
     }
     refuse(to, &obstacles)?;
-    let raises = config.cluster_id.is_some() && !returns && !lower_than(&features, to).is_empty();
+    let raises_features = config.cluster_id.is_some() && !is_downgrade && !lower_than(&features, to).is_empty();
     let nodes = answers.into_iter().map(|answer| (answer.node, answer.runs)).collect();
     let target = target(to, &runs);
     let to = match last.filter(|_| args.back).map(|last| &last.from) {
@@ -283,7 +285,7 @@ async fn plan_and_start(
         // The cluster has migrated since, and its brokers have no protocol any more.
         Some(_) | None => target,
     };
-    start(config, store, args, last, Upgrade::plan(to, nodes, raises, args.soak.as_secs())).await
+    start(config, store, args, last, Upgrade::plan(to, nodes, raises_features, args.soak.as_secs())).await
 }
 
 /// Starts the upgrade in place of the `last` one, if the operator agrees.
@@ -313,12 +315,12 @@ async fn start(
         change_state(config, store, RollDoc::abort, Upgrade::abort).await?;
     }
     let begun = store.change_upgrade(REQUEST_TIMEOUT, |doc| match &doc.upgrade {
-        Some(present) if present.id == upgrade.id => Ok(doc.clone()),
-        present if present.as_ref().map(|present| &present.id) != before => {
+        Some(stored) if stored.id == upgrade.id => Ok(doc.clone()),
+        stored if stored.as_ref().map(|stored| &stored.id) != before => {
             Err("another upgrade was started meanwhile".to_owned())
         }
-        // It has begun since the nodes were asked.
-        Some(present) if present.leaves_zookeeper && upgrade.returns_to_zookeeper() => Err(NO_WAY_BACK.to_owned()),
+        // The step that leaves ZooKeeper has begun since the nodes were asked.
+        Some(stored) if stored.leaves_zookeeper && upgrade.returns_to_zookeeper() => Err(NO_WAY_BACK.to_owned()),
         Some(_) | None => Ok(UpgradeDoc { check: None, upgrade: Some(upgrade.clone()) }),
     });
     let help = "help: kafka-node upgrade status";
@@ -343,16 +345,16 @@ async fn status(store: &Store, json: bool) -> Exit {
 async fn text(store: &Store, upgrade: &Upgrade, roll: Option<&RollDoc>, now: &str) -> Vec<String> {
     let mut text = upgrade.lines(roll, now);
     if let Some(roll) = roll.filter(|roll| roll.id == upgrade.roll_id() && !roll.is_over()) {
-        let present = store.presences(REQUEST_TIMEOUT).await.unwrap_or_default();
-        text.extend(lines(roll, &present, !now.is_empty()).into_iter().skip(2).map(|line| format!("  {line}")));
+        let online = store.presences(REQUEST_TIMEOUT).await.unwrap_or_default();
+        text.extend(lines(roll, &online, !now.is_empty()).into_iter().skip(2).map(|line| format!("  {line}")));
     }
     text
 }
 
 /// The exit code for an upgrade that has ended or stopped; `None` while it continues.
 fn exit_of(upgrade: &Upgrade, roll: Option<&RollDoc>) -> Option<Exit> {
-    let own = roll.filter(|roll| roll.id == upgrade.roll_id()).map(|roll| &roll.state);
-    match (&upgrade.state, own) {
+    let roll_state = roll.filter(|roll| roll.id == upgrade.roll_id()).map(|roll| &roll.state);
+    match (&upgrade.state, roll_state) {
         (RollState::Done, _) => Some(Exit::Yes),
         (RollState::Aborted { .. } | RollState::Stopped { .. }, _)
         | (_, Some(RollState::Aborted { .. } | RollState::Stopped { .. })) => Some(Exit::No),
@@ -360,8 +362,8 @@ fn exit_of(upgrade: &Upgrade, roll: Option<&RollDoc>) -> Option<Exit> {
     }
 }
 
-/// Shows the progress until the end or an interruption; with `until_soak` only until the soak time begins. Ends with `moved` if the documents are not in
-/// this store any more.
+/// Shows the progress until the end or an interruption; with `until_soak` only until the soak time begins. Sets `moved` and returns if a migration has
+/// moved the upgrade's plan out of this store.
 async fn follow(store: &Store, until_soak: bool, moved: &Cell<bool>) -> Exit {
     tokio::select! {
         exit = show(store, until_soak, moved) => exit,
@@ -460,28 +462,28 @@ async fn change_state(
         let error = describe_failure("the upgrade was changed", &error);
         fail(Exit::No, &format!("{error}\n  help: kafka-node upgrade status"))
     };
-    let (doc, present) = read(store).await.map_err(failed)?;
-    let Some(current) = doc.upgrade.filter(|upgrade| !upgrade.is_over(present.as_ref())) else {
+    let (doc, stored) = read(store).await.map_err(failed)?;
+    let Some(current) = doc.upgrade.filter(|upgrade| !upgrade.is_over(stored.as_ref())) else {
         return Err(fail(Exit::No, "no upgrade is in progress"));
     };
     if current.is_stopping_controllers() {
         let reason = "nothing was changed: the return to ZooKeeper cannot be interrupted while it stops the KRaft controllers, which takes some seconds";
         return Err(fail(Exit::TryLater, &format!("{reason}\n  help: try again when this step is done")));
     }
-    let is_own = |doc: &RollDoc| doc.id == current.roll_id() && !doc.is_over();
-    if let Some(Err(reason)) = present.filter(is_own).map(|present| roll(&present, &by)) {
+    let is_roll_of_upgrade = |doc: &RollDoc| doc.id == current.roll_id() && !doc.is_over();
+    if let Some(Err(reason)) = stored.filter(is_roll_of_upgrade).map(|stored| roll(&stored, &by)) {
         return Err(fail(Exit::No, &reason));
     }
     let changed = store.change_upgrade(REQUEST_TIMEOUT, |doc| match &doc.upgrade {
-        Some(present) if present.id == current.id => {
-            Ok(UpgradeDoc { upgrade: Some(upgrade(present, &by)), ..doc.clone() })
+        Some(stored) if stored.id == current.id => {
+            Ok(UpgradeDoc { upgrade: Some(upgrade(stored, &by)), ..doc.clone() })
         }
         Some(_) | None => Err("another upgrade has replaced this one".to_owned()),
     });
     changed.await.map_err(failed)?;
     // A node that begins a stage writes the rolling restart first and then reads the upgrade. So either it sees the change above, or its rolling restart is
     // seen here.
-    if store.read_roll(REQUEST_TIMEOUT).await.map_err(failed)?.is_some_and(|present| is_own(&present)) {
+    if store.read_roll(REQUEST_TIMEOUT).await.map_err(failed)?.is_some_and(|stored| is_roll_of_upgrade(&stored)) {
         // That node may have made the same change already.
         let change = |doc: &RollDoc| Ok(roll(doc, &by).unwrap_or_else(|_| doc.clone()));
         store.change_roll(REQUEST_TIMEOUT, change).await.map_err(failed)?;

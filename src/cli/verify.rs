@@ -36,13 +36,13 @@ pub(super) struct VerifyArgs {
 }
 
 /// Timeout of one request.
-const CALL: Duration = Duration::from_secs(10);
+const REQUEST_LIMIT: Duration = Duration::from_secs(10);
 /// How long to wait for a registration, or for the deletion of the topic.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Interval between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);
 /// Time limit for deleting the topic.
-const CLEANUP: Duration = Duration::from_secs(15);
+const CLEANUP_LIMIT: Duration = Duration::from_secs(15);
 /// For each service: the code of its check, its main class, and its properties file in `runtime_dir`.
 const JVMS: [(Role, &str, &str, &str); 3] = [
     (Role::ZooKeeper, "zookeeper-runs", "org.apache.zookeeper.server.quorum.QuorumPeerMain", "zookeeper.properties"),
@@ -160,22 +160,22 @@ impl Verifier<'_> {
     /// Runs the checks until the time limit or a signal, and deletes the topic in any case.
     async fn run(&mut self, limit: Duration) {
         let deadline = self.deadline;
-        let over = tokio::select! {
+        let interruption = tokio::select! {
             () = self.run_checks() => None,
             () = sleep_until(deadline) => Some(format!("the time limit of {} s has passed", limit.as_secs_f64())),
             name = signalled() => Some(format!("interrupted by {name}")),
         };
-        if let Some(why) = over {
+        if let Some(why) = interruption {
             self.check("time", self.stage, Err::<(), _>(why));
         }
         // A second Ctrl-C interrupts this too, and prints the name of the topic.
-        self.deadline = Instant::now() + CLEANUP;
+        self.deadline = Instant::now() + CLEANUP_LIMIT;
         tokio::select! {
             () = self.remove_topic() => {}
             name = signalled() => {
-                if let Some(left) = self.topic.take() {
+                if let Some(topic) = self.topic.take() {
                     let why = format!("interrupted by {name}; delete the topic with kafka-topics.sh");
-                    self.check("removed", &format!("topic {left} deleted"), Err::<(), _>(why));
+                    self.check("removed", &format!("topic {topic} deleted"), Err::<(), _>(why));
                 }
             }
         }
@@ -227,12 +227,14 @@ impl Verifier<'_> {
         let mut expected: Vec<_> = self.brokers.iter().map(|broker| broker.id).collect();
         expected.sort_unstable();
         let result = self.retry(PATIENCE, async |this| {
-            let seen = session.brokers(this.call_limit()).await;
-            this.answered |= seen.is_ok();
-            match seen {
-                Ok(seen) if seen == expected => Ok(()),
-                Ok(seen) if seen.is_empty() => Err(Failure::Temporary("no broker is registered".to_owned())),
-                Ok(seen) => Err(Failure::Temporary(format!("found {}", ids(&seen)))),
+            let registered = session.brokers(this.call_limit()).await;
+            this.answered |= registered.is_ok();
+            match registered {
+                Ok(registered) if registered == expected => Ok(()),
+                Ok(registered) if registered.is_empty() => {
+                    Err(Failure::Temporary("no broker is registered".to_owned()))
+                }
+                Ok(registered) => Err(Failure::Temporary(format!("found {}", ids(&registered)))),
                 Err(error) => Err(Failure::Temporary(error.to_string())),
             }
         });
@@ -248,19 +250,20 @@ impl Verifier<'_> {
         let result = self.retry(PATIENCE, async |this| {
             let mut errors = Vec::new();
             for controller @ Controller { address, .. } in &controllers {
-                let seen = quorum::probe(controller, this.call_limit()).await;
-                this.answered |= matches!(seen, ControllerOutcome::Leads(_) | ControllerOutcome::Follows);
-                match seen {
-                    ControllerOutcome::Leads(seen) if seen.high_watermark >= 0 => {
+                let answer = quorum::probe(controller, this.call_limit()).await;
+                this.answered |= matches!(answer, ControllerOutcome::Leads(_) | ControllerOutcome::Follows);
+                match answer {
+                    ControllerOutcome::Leads(answer) if answer.high_watermark >= 0 => {
                         let follows = |ago: Option<Duration>| ago.is_some_and(|ago| ago <= PATIENCE);
-                        let lost = seen.voters.iter().filter(|it| it.id != seen.leader && !follows(it.caught_up_ago));
-                        let lost: Vec<_> = lost.map(|it| BrokerId(it.id)).collect();
-                        return match lost.is_empty() {
-                            true => Ok(seen.leader),
+                        let lagging =
+                            answer.voters.iter().filter(|it| it.id != answer.leader && !follows(it.caught_up_ago));
+                        let lagging: Vec<_> = lagging.map(|it| BrokerId(it.id)).collect();
+                        return match lagging.is_empty() {
+                            true => Ok(answer.leader),
                             false => Err(Failure::Temporary(format!(
                                 "controllers {1} do not follow the leader {0}",
-                                seen.leader,
-                                ids(&lost)
+                                answer.leader,
+                                ids(&lagging)
                             ))),
                         };
                     }
@@ -285,15 +288,15 @@ impl Verifier<'_> {
         let limit = self.call_limit();
         let broker = &mut self.brokers[at];
         let text = format!("{} responds at {}", broker.name, broker.client.address());
-        let seen = broker.client.metadata(Some(&[]), limit).await;
-        self.answered |= seen.as_ref().map_or_else(|error| error.answered(), |_| true);
-        let result = match seen {
-            Ok(seen) if seen.brokers.contains_key(&broker.id) => Ok(()),
-            Ok(seen) => {
-                let living: Vec<_> = seen.brokers.into_keys().collect();
+        let metadata = broker.client.metadata(Some(&[]), limit).await;
+        self.answered |= metadata.as_ref().map_or_else(|error| error.answered(), |_| true);
+        let result = match metadata {
+            Ok(metadata) if metadata.brokers.contains_key(&broker.id) => Ok(()),
+            Ok(metadata) => {
+                let listed: Vec<_> = metadata.brokers.into_keys().collect();
                 Err(format!(
                     "the metadata of this broker lists the brokers {}, but not the broker itself",
-                    ids(&living)
+                    ids(&listed)
                 ))
             }
             Err(error) => Err(error.to_string()),
@@ -325,7 +328,7 @@ impl Verifier<'_> {
     }
 
     fn call_limit(&self) -> Duration {
-        CALL.min(self.deadline.saturating_duration_since(Instant::now()))
+        REQUEST_LIMIT.min(self.deadline.saturating_duration_since(Instant::now()))
     }
 
     /// Retries an attempt until it succeeds, fails permanently, or `patience` or the time limit of all checks has passed. Returns the last error.

@@ -48,7 +48,7 @@ impl Verifier<'_> {
         let topic =
             NewTopic { name: &name, partitions: partitions as i32, replicas: replicas as i16, configs: &CONFIGS };
         let created = self.retry(PATIENCE, async |this| this.create_once(via, &topic).await).await;
-        let named = created.as_ref().ok().filter(|_| self.config.cluster_id.is_none()); // with KRaft, it is any broker
+        let named = created.as_ref().ok().filter(|_| self.config.cluster_id.is_none()); // with KRaft, the metadata names any broker as the controller
         let controller = named.map(|controller| format!(", controller {controller}")).unwrap_or_default();
         let through = &self.brokers[via].name;
         let text = format!(
@@ -71,11 +71,11 @@ impl Verifier<'_> {
             Err(error) => error,
         };
         // The controller may have crashed, and the brokers do not know it yet.
-        let unasked = matches!(error.kind, KafkaErrorKind::NoConnection(_));
-        if unasked || matches!(error.kind, KafkaErrorKind::Refused { .. }) {
+        let not_sent = matches!(error.kind, KafkaErrorKind::NoConnection(_));
+        if not_sent || matches!(error.kind, KafkaErrorKind::Refused { .. }) {
             self.topic = None;
         }
-        let has_moved = unasked || error.is(Reason::NotController);
+        let has_moved = not_sent || error.is(Reason::NotController);
         Err(if has_moved { Failure::Temporary(error.to_string()) } else { Failure::Permanent(error.to_string()) })
     }
 
@@ -88,8 +88,8 @@ impl Verifier<'_> {
         let mut partitions = Vec::new();
         let described = self.retry(IN_SYNC_LIMIT, async |this| {
             let limit = this.call_limit();
-            let seen = this.brokers[via].client.partitions(topic, limit).await;
-            partitions = seen.map_err(|error| Failure::Temporary(error.to_string()))?.unwrap_or_default();
+            let response = this.brokers[via].client.partitions(topic, limit).await;
+            partitions = response.map_err(|error| Failure::Temporary(error.to_string()))?.unwrap_or_default();
             incomplete(&partitions, this.partitions(), replicas).map_or(Ok(()), |error| Err(Failure::Temporary(error)))
         });
         let described = described.await;
@@ -109,12 +109,17 @@ impl Verifier<'_> {
         let broker = &mut self.brokers[via];
         let wanted = CONFIGS.map(|(key, value)| format!("{key}={value}")).join(", ");
         let text = format!("configuration of the test topic read through {}: {wanted}", broker.name);
-        let seen = broker.client.topic_configs(&[topic.to_owned()], &CONFIGS.map(|(key, _)| key), limit).await;
-        let result = match seen.and_then(|mut seen| seen.remove(topic).unwrap_or_else(|| Ok(Default::default()))) {
-            Ok(seen) if CONFIGS.iter().all(|(key, value)| seen.get(*key).is_some_and(|seen| seen == value)) => Ok(()),
-            Ok(seen) => Err(format!("found {seen:?}")),
-            Err(error) => Err(error.to_string()),
-        };
+        let configs = broker.client.topic_configs(&[topic.to_owned()], &CONFIGS.map(|(key, _)| key), limit).await;
+        let result =
+            match configs.and_then(|mut configs| configs.remove(topic).unwrap_or_else(|| Ok(Default::default()))) {
+                Ok(configs)
+                    if CONFIGS.iter().all(|(key, value)| configs.get(*key).is_some_and(|actual| actual == value)) =>
+                {
+                    Ok(())
+                }
+                Ok(configs) => Err(format!("found {configs:?}")),
+                Err(error) => Err(error.to_string()),
+            };
         self.check("configured", &text, result);
     }
 
@@ -210,8 +215,8 @@ impl Verifier<'_> {
     /// Deletes the topic if it exists or may exist, and waits until it is gone.
     pub(super) async fn remove_topic(&mut self) {
         let Some(name) = self.topic.clone() else { return };
-        let mut asked = false;
-        let removed = self.retry(PATIENCE, async |this| match this.is_removed(&name, &mut asked).await {
+        let mut requested = false;
+        let removed = self.retry(PATIENCE, async |this| match this.is_removed(&name, &mut requested).await {
             Ok(true) => Ok(()),
             Ok(false) => {
                 Err(Failure::Temporary("Kafka has marked the topic for deletion, but not deleted it yet".to_owned()))
@@ -224,28 +229,28 @@ impl Verifier<'_> {
     }
 
     /// Sends the request to the controller once, and returns whether the topic is gone.
-    async fn is_removed(&mut self, name: &str, asked: &mut bool) -> Result<bool, String> {
+    async fn is_removed(&mut self, name: &str, requested: &mut bool) -> Result<bool, String> {
         let via = self.other_broker().ok_or("no broker responds")?;
-        if !*asked {
+        if !*requested {
             let controller = self.controller(via).await?;
             let limit = self.call_limit();
             match self.brokers[controller].client.delete_topic(name, limit).await {
                 // The topic is already deleted, or was never created.
                 Err(error) if !error.is(Reason::UnknownTopicOrPartition) => return Err(error.to_string()),
-                Ok(()) | Err(_) => *asked = true,
+                Ok(()) | Err(_) => *requested = true,
             }
         }
         let limit = self.call_limit();
-        let seen = self.brokers[via].client.partitions(name, limit).await.map_err(|error| error.to_string())?;
-        Ok(seen.is_none())
+        let partitions = self.brokers[via].client.partitions(name, limit).await.map_err(|error| error.to_string())?;
+        Ok(partitions.is_none())
     }
 
     /// The index of the controller, as broker `via` knows it.
     async fn controller(&mut self, via: usize) -> Result<usize, String> {
         let limit = self.call_limit();
         let broker = &mut self.brokers[via];
-        let seen = broker.client.metadata(Some(&[]), limit).await.map_err(|error| error.to_string())?;
-        let id = seen.controller.ok_or_else(|| format!("{} knows no active controller", broker.name))?;
+        let metadata = broker.client.metadata(Some(&[]), limit).await.map_err(|error| error.to_string())?;
+        let id = metadata.controller.ok_or_else(|| format!("{} knows no active controller", broker.name))?;
         let at = self.brokers.iter().position(|broker| broker.id == id);
         at.ok_or_else(|| format!("the controller, broker {id}, is not in the configuration"))
     }
