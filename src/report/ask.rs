@@ -1,4 +1,5 @@
-//! The control socket, `control.sock` in `runtime_dir`, both server and client. A client sends one line of JSON and receives one line.
+//! The control socket, `control.sock` in `runtime_dir`, both server and client. `runtime::reporter` runs the server; commands such as `status` and `stop`
+//! are the clients. A client sends one line of JSON and receives one line.
 //!
 //! A request is `{"version":1,"verb":"status"}` (`version` is optional), `{"verb":"stop","now":false}` or `{"verb":"reboot"}`. The answer contains
 //! `version` and either `status`, `"stopping":true`, `reboot` or `error`. The supervisor does not rely on the file's mode alone: the kernel tells it
@@ -40,7 +41,7 @@ const ANSWER_LIMIT: u64 = 1 << 20;
 pub(super) const TALK_LIMIT: Duration = Duration::from_secs(2);
 /// The client's time limit for each step. It is longer than the supervisor's limit, so that the client receives the supervisor's error message.
 const STEP_LIMIT: Duration = Duration::from_secs(5);
-/// How long a reboot request may wait for the gate, the lock and the gate again. Each of them may need two attempts.
+/// How long a reboot request may wait for the safety check, the maintenance lock and the second safety check. Each of them may need two attempts.
 const REBOOT_LIMIT: Duration = Duration::from_secs(60);
 /// Connections at a time. One more receives an error message and is closed.
 const CONNECTION_LIMIT: usize = 16;
@@ -50,7 +51,7 @@ const CONNECTION_LIMIT: usize = 16;
 pub enum ControlRequest {
     /// What `kafka-node status` shows.
     Status(oneshot::Sender<StatusReport>),
-    /// The same report for the metrics. They also need to know whether the cluster can do without this node.
+    /// The same report for the metrics. They also need to know whether this node is safe to stop.
     Metrics(oneshot::Sender<StatusReport>),
     /// Stop the node and keep it stopped.
     Stop { now: bool, uid: u32, answer: oneshot::Sender<()> },
@@ -66,7 +67,7 @@ struct Request {
     version: u32,
     /// `status`, `stop` or `reboot`.
     verb: String,
-    /// With `stop`: skip the gate and all waits.
+    /// With `stop`: skip the safety check and all waits.
     #[serde(default)]
     now: bool,
 }
@@ -91,6 +92,7 @@ enum Reply {
     Error(String),
 }
 
+/// The listening socket. Dropping it removes the file.
 #[derive(Debug)]
 pub struct Control {
     listener: UnixListener,
@@ -101,8 +103,8 @@ impl Control {
     /// Binds the socket in `runtime_dir`, and replaces the socket of a crashed supervisor. Needs the tokio runtime.
     pub async fn bind(runtime_dir: &Path) -> Result<Control, StartError> {
         let path = runtime_dir.join(SOCKET_NAME);
-        if let Ok(Ok(living)) = timeout(TALK_LIMIT, UnixStream::connect(&path)).await {
-            let pid = living.peer_cred().ok().and_then(|peer| peer.pid());
+        if let Ok(Ok(connection)) = timeout(TALK_LIMIT, UnixStream::connect(&path)).await {
+            let pid = connection.peer_cred().ok().and_then(|peer| peer.pid());
             return Err(StartError::AlreadyRunning { pid, how: format!("it responds on {}", path.display()) });
         }
         let bind = || {
@@ -117,19 +119,19 @@ impl Control {
 
     /// Accepts connections until it is dropped. Every request goes to `requests`.
     pub async fn serve(self, requests: mpsc::Sender<ControlRequest>) {
-        let places = Arc::new(Semaphore::new(CONNECTION_LIMIT));
+        let slots = Arc::new(Semaphore::new(CONNECTION_LIMIT));
         loop {
             let Ok((stream, _)) = self.listener.accept().await else {
                 // Most likely out of file descriptors. Without this pause, the loop would use a whole CPU.
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             };
-            match Arc::clone(&places).try_acquire_owned() {
-                Ok(place) => {
+            match Arc::clone(&slots).try_acquire_owned() {
+                Ok(slot) => {
                     let requests = requests.clone();
                     tokio::spawn(async move {
                         handle_connection(stream, &requests).await;
-                        drop(place);
+                        drop(slot);
                     });
                 }
                 Err(_) => {
@@ -149,7 +151,7 @@ impl Drop for Control {
 
 /// Handles one connection: one request, one answer. If a write fails, the client has disconnected, so the error is ignored.
 async fn handle_connection(mut stream: UnixStream, requests: &mpsc::Sender<ControlRequest>) {
-    let reply = match may_ask(&stream) {
+    let reply = match authorize(&stream) {
         Err(error) => Err(error),
         Ok(uid) => match timeout(TALK_LIMIT, read_request(&mut stream)).await {
             Ok(Ok(line)) => answer(&line, uid, requests).await,
@@ -166,7 +168,7 @@ async fn handle_connection(mut stream: UnixStream, requests: &mpsc::Sender<Contr
 }
 
 /// Allows root, the supervisor's own user and its own group. Returns the client's uid.
-fn may_ask(stream: &UnixStream) -> Result<u32, String> {
+fn authorize(stream: &UnixStream) -> Result<u32, String> {
     let peer = stream.peer_cred().map_err(|error| format!("cannot determine the user of the client: {error}"))?;
     let (uid, gid) = (nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw());
     if peer.uid() == 0 || peer.uid() == uid || peer.gid() == gid {
@@ -191,12 +193,12 @@ async fn read_request(stream: &mut UnixStream) -> Result<Vec<u8>, String> {
 }
 
 /// Only users who may send signals to the supervisor may stop it. Membership of its group is enough to read the report.
-fn may_stop(asking: u32) -> Result<(), String> {
+fn may_stop(client_uid: u32) -> Result<(), String> {
     let uid = nix::unistd::geteuid().as_raw();
-    if asking == 0 || asking == uid {
+    if client_uid == 0 || client_uid == uid {
         Ok(())
     } else {
-        Err(format!("uid {asking} is not allowed to stop this node: only root and uid {uid} are; use sudo"))
+        Err(format!("uid {client_uid} is not allowed to stop this node: only root and uid {uid} are; use sudo"))
     }
 }
 
@@ -285,7 +287,7 @@ pub fn status(runtime_dir: &Path) -> Result<StatusReport, ControlError> {
     ask(runtime_dir, "status", false, STEP_LIMIT, |reply| if let Reply::Status(it) = reply { Some(*it) } else { None })
 }
 
-/// Requests that the supervisor stops its node and keeps it stopped; with `now`, without the gate and all waits. When this function returns, the stop
+/// Requests that the supervisor stops its node and keeps it stopped; with `now`, without the safety check and all waits. When this function returns, the stop
 /// has begun but is not complete.
 pub fn stop(runtime_dir: &Path, now: bool) -> Result<(), ControlError> {
     ask(runtime_dir, "stop", now, STEP_LIMIT, |reply| matches!(reply, Reply::Stopping(true)).then_some(()))
@@ -310,15 +312,15 @@ fn ask<T>(
         io::ErrorKind::PermissionDenied => ControlError::NotAllowed { path: path.clone() },
         _ => ControlError::NotRunning { path: path.clone(), error },
     })?;
-    let silent = |reason| ControlError::NoAnswer { path: path.clone(), reason };
+    let no_answer = |reason| ControlError::NoAnswer { path: path.clone(), reason };
     let request = Request { version: VERSION, verb: verb.to_owned(), now };
-    let line = exchange(stream, &request, limit).map_err(|error| silent(error.to_string()))?;
+    let line = exchange(stream, &request, limit).map_err(|error| no_answer(error.to_string()))?;
     match serde_json::from_slice(&line) {
         Ok(Answer { reply: Reply::Error(reason), .. }) => Err(ControlError::Refused { reason }),
         Ok(Answer { reply, .. }) => {
-            wanted(reply).ok_or_else(|| silent(format!("the response does not contain {verb}")))
+            wanted(reply).ok_or_else(|| no_answer(format!("the response does not contain {verb}")))
         }
-        Err(error) => Err(silent(format!("invalid response: {error}"))),
+        Err(error) => Err(no_answer(format!("invalid response: {error}"))),
     }
 }
 

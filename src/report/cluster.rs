@@ -1,7 +1,7 @@
 //! The state of the cluster for the web page: what `kafka-node status --cluster --json` prints, read at most once for all viewers.
 //!
-//! A child process reads it, because that queries every node and takes memory that only a process that exits returns. It runs only while the page is
-//! open somewhere, and never in the supervisor's loop.
+//! `http` requests it. A child process does the read, because querying every node takes much memory, which is returned only when the process exits. The
+//! child runs only while the page is open somewhere, and never in the supervisor's loop.
 //!
 //! Effects: the clock, a thread for each read.
 

@@ -1,5 +1,5 @@
 //! Measurements of this node and counts of its events: the part of the report that changes all the time. `kafka-node status`, the web page and the
-//! metrics show the same values.
+//! metrics show the same values. `runtime::node` and `runtime::reporter` fill them in.
 //!
 //! Effects: reads `/proc`, the JVMs' counters in `/tmp`, and data directories, whose disks may hang. All of this happens on a separate thread, one
 //! measurement at a time.
@@ -45,9 +45,9 @@ pub struct Figures {
     /// How long the services took to respond, since the supervisor started.
     #[serde(rename = "answers")]
     pub response_times: Vec<ResponseTimes>,
-    /// Whether the cluster could do without this node, when this was last checked for the metrics; null before the first check.
+    /// The result of the last safety check for the metrics: whether this node was safe to stop. Null before the first check.
     pub gate: Option<GateFigures>,
-    /// Log records that name a known trouble of a running JVM, since the supervisor started.
+    /// Log records that name a known problem (`logs/signatures.toml`) of a running JVM, since the supervisor started.
     pub troubles: Vec<TroubleFigures>,
     /// The certificate of each listener with TLS.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -120,7 +120,7 @@ pub struct Tally {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TroubleFigures {
     pub service: String,
-    /// The stable word for the trouble.
+    /// The stable code of the known problem.
     pub code: String,
     pub records: u64,
 }
@@ -128,7 +128,7 @@ pub struct TroubleFigures {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateFigures {
     pub listener: String,
-    /// When the certificate in the key store expires, in seconds since 1970; null if the store cannot be read.
+    /// When the certificate in the key store expires, in seconds since 1970; null if the key store cannot be read.
     pub expires: Option<i64>,
     /// The code of the finding in `kafka-node check`; null if the certificate is valid and the broker serves it.
     pub problem: Option<String>,
@@ -148,7 +148,7 @@ pub struct ResponseTimes {
 pub struct GateFigures {
     /// When this was checked.
     pub at: String,
-    /// Why the cluster could not do without this node; empty if it could.
+    /// Why this node was not safe to stop; empty if it was safe.
     pub denials: Vec<GateMessage>,
     /// Whether the configuration has changed since the JVMs were started; null if this cannot be determined.
     pub restart_needed: Option<bool>,
@@ -157,8 +157,8 @@ pub struct GateFigures {
 impl ResponseTimes {
     pub fn add(&mut self, took: Duration) {
         let took = took.as_secs_f64();
-        let class = BOUNDS.iter().position(|bound| took <= *bound).unwrap_or(BOUNDS.len());
-        self.counts.iter_mut().skip(class).take(1).for_each(|count| *count += 1);
+        let bucket = BOUNDS.iter().position(|bound| took <= *bound).unwrap_or(BOUNDS.len());
+        self.counts.iter_mut().skip(bucket).take(1).for_each(|count| *count += 1);
         self.seconds += took;
     }
 }
@@ -180,13 +180,13 @@ impl Measure {
         if self.under_way.swap(true, Ordering::AcqRel) {
             return Default::default();
         }
-        let look = spawn_blocking(move || {
+        let measurement = spawn_blocking(move || {
             let processes = processes.into_iter().filter_map(|(name, pid)| process(name, pid)).collect();
             let disks = directories.iter().filter_map(|path| disk(path)).collect();
             self.under_way.store(false, Ordering::Release);
             (processes, disks)
         });
-        timeout(MEASURE_LIMIT, look).await.ok().and_then(Result::ok).unwrap_or_default()
+        timeout(MEASURE_LIMIT, measurement).await.ok().and_then(Result::ok).unwrap_or_default()
     }
 }
 
@@ -196,12 +196,12 @@ fn process(name: String, pid: i32) -> Option<ProcessFigures> {
     let status = fs::read_to_string(directory.join("status")).ok()?;
     let resident =
         status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB")?.parse().ok());
-    let jvm = hsperf::read(Path::new("/tmp"), pid).map(|seen| JvmFigures {
-        heap_used: seen.heap_used,
-        heap_max: seen.heap_max,
-        collections: seen.collections,
-        collecting_seconds: seen.collecting.as_secs_f64(),
-        stopped_seconds: seen.stopped.as_secs_f64(),
+    let jvm = hsperf::read(Path::new("/tmp"), pid).map(|counters| JvmFigures {
+        heap_used: counters.heap_used,
+        heap_max: counters.heap_max,
+        collections: counters.collections,
+        collecting_seconds: counters.collecting.as_secs_f64(),
+        stopped_seconds: counters.stopped.as_secs_f64(),
     });
     Some(ProcessFigures {
         name,
@@ -222,12 +222,12 @@ fn files(directory: &Path) -> Option<u64> {
 }
 
 fn disk(path: &Path) -> Option<DiskFigures> {
-    let seen = statvfs(path).ok()?;
-    let bytes = |blocks: u64| blocks.saturating_mul(seen.fragment_size());
+    let stats = statvfs(path).ok()?;
+    let bytes = |blocks: u64| blocks.saturating_mul(stats.fragment_size());
     Some(DiskFigures {
         path: path.display().to_string(),
-        size: bytes(seen.blocks()),
-        free: bytes(seen.blocks_available()),
+        size: bytes(stats.blocks()),
+        free: bytes(stats.blocks_available()),
     })
 }
 

@@ -1,7 +1,8 @@
 //! The history of starts, exits, kills and similar events. It is stored in `state_dir`, so that it remains available after the supervisor has exited.
+//! `runtime` adds the entries; `kafka-node history`, `timeline` and the web page read them.
 //!
 //! The history has two files, `history` and the older `history.1`: a header line, then one line of JSON per entry, oldest first; at most 512 KiB in
-//! total. `kafka-node history --json` and the field `history` of `kafka-node status --json` contain the same words. Fields are added, never renamed.
+//! total. `kafka-node history --json` and the field `history` of `kafka-node status --json` have the same fields and values. Fields are added, never renamed.
 //! A separate thread writes each entry in one append and syncs it, so that entries survive a power failure. If the power fails during a write, only
 //! that line is lost. Entries that cannot be written wait; the problem is reported once and blocks nothing. Any process may read the files at any
 //! time.
@@ -36,10 +37,10 @@ const VERSION: u32 = 1;
 /// The group may read the files, because they contain no secrets.
 const MODE: u32 = 0o640;
 /// Most entries that may wait for the disk. An entry has about 250 bytes, and a node writes a handful per hour.
-const WAITING: usize = 256;
+const MAX_QUEUED: usize = 256;
 /// Entries kept in memory for `status`.
 const RECENT: usize = 10;
-/// After the disk has refused an entry, writing is tried again after this long.
+/// Delay before a failed write is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// Characters of the kernel's boot ID that an entry contains: enough to distinguish one boot from the next.
 const BOOT_CHARS: usize = 8;
@@ -73,32 +74,33 @@ struct HistoryState {
     recent: VecDeque<Entry>,
     /// Entries that were dropped because too many waited, since this number was last reported.
     lost: u64,
+    /// `finish` was called: no more entries are accepted.
     closed: bool,
-    over: bool,
+    /// The writing thread has made its last attempt.
+    finished: bool,
 }
 
 impl History {
     /// Reads the history in `state_dir` and starts the thread that appends to it. The caller must hold the node's lock, so that no other process
-    /// writes. `say` receives problems with the files, now and later; it must not block. The node also runs without a history.
-    pub fn open(state_dir: &Path, say: impl Fn(Priority, &str) + Send + 'static) -> io::Result<History> {
+    /// writes. `log_problem` receives problems with the files, now and later; it must not block. The node also runs without a history.
+    pub fn open(state_dir: &Path, log_problem: impl Fn(Priority, &str) + Send + 'static) -> io::Result<History> {
         let mut stored = read(state_dir).unwrap_or_else(|error| {
-            say(Priority::Warning, &format!("failed to {error}; earlier entries of the history are not shown"));
+            log_problem(Priority::Warning, &format!("failed to {error}; earlier entries of the history are not shown"));
             StoredHistory::default()
         });
         if let Some(problems) = stored.problems() {
-            say(Priority::Info, &format!("the history in {}: {problems}", state_dir.display()));
+            log_problem(Priority::Info, &format!("the history in {}: {problems}", state_dir.display()));
         }
         let before = stored.entries.iter().rfind(|entry| entry.is_of_supervisor()).cloned();
         stored.entries.retain(|entry| !entry.is_step());
         let skipped = stored.entries.len().saturating_sub(RECENT);
         let state =
             HistoryState { recent: stored.entries.into_iter().skip(skipped).collect(), ..HistoryState::default() };
-        // The kernel's ID of this boot.
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
         let boot = boot.map(|id| id.trim().chars().take(BOOT_CHARS).collect());
         let shared = Arc::new(HistoryQueue { state: Mutex::new(state), changed: Condvar::new(), boot, before });
         let (writer, state_dir) = (Arc::clone(&shared), state_dir.to_owned());
-        std::thread::Builder::new().name("history".to_owned()).spawn(move || writer.write(&state_dir, say))?;
+        std::thread::Builder::new().name("history".to_owned()).spawn(move || writer.write(&state_dir, log_problem))?;
         Ok(History { shared })
     }
 
@@ -113,7 +115,7 @@ impl History {
             }
             state.recent.push_back(entry);
         }
-        if state.closed || state.lines.len() >= WAITING {
+        if state.closed || state.lines.len() >= MAX_QUEUED {
             state.lost += 1;
         } else {
             state.lines.push_back(line);
@@ -121,13 +123,13 @@ impl History {
         }
     }
 
-    /// Adds an entry that this process began to supervise, and what is known about the exit of the previous supervisor.
+    /// Records that this supervisor starts, and what is known about the exit of the previous supervisor.
     pub fn supervisor_starts(&self, at: &str) {
         let (boot, before) = (self.shared.boot.as_deref(), self.shared.before.as_ref());
         self.note(Entry::supervisor_start(at, own_pid(), boot, before));
     }
 
-    /// Adds an entry that this process exits: see [`Entry::supervisor_end`].
+    /// Records that this supervisor exits: see [`Entry::supervisor_end`].
     pub fn supervisor_ends(&self, at: &str, cause: &str, text: &str) {
         self.note(Entry::supervisor_end(at, own_pid(), cause, text));
     }
@@ -142,7 +144,7 @@ impl History {
         let mut state = lock(&self.shared.state);
         state.closed = true;
         self.shared.changed.notify_all();
-        while !state.over && begun.elapsed() < limit {
+        while !state.finished && begun.elapsed() < limit {
             state = wait(&self.shared.changed, state, limit.saturating_sub(begun.elapsed()));
         }
         state.lines.len()
@@ -151,13 +153,13 @@ impl History {
 
 impl HistoryQueue {
     /// Runs on the history's own thread.
-    fn write(&self, state_dir: &Path, say: impl Fn(Priority, &str)) {
-        let mut refused_at: Option<Instant> = None;
+    fn write(&self, state_dir: &Path, log_problem: impl Fn(Priority, &str)) {
+        let mut failed_at: Option<Instant> = None;
         let mut state = lock(&self.state);
-        while !state.over {
-            let rest = refused_at.map_or(Duration::ZERO, |at| RETRY_AFTER.saturating_sub(at.elapsed()));
-            if !state.closed && (state.lines.is_empty() || !rest.is_zero()) {
-                state = wait(&self.changed, state, if rest.is_zero() { LONG } else { rest });
+        while !state.finished {
+            let delay = failed_at.map_or(Duration::ZERO, |at| RETRY_AFTER.saturating_sub(at.elapsed()));
+            if !state.closed && (state.lines.is_empty() || !delay.is_zero()) {
+                state = wait(&self.changed, state, if delay.is_zero() { LONG } else { delay });
                 continue;
             }
             // Entries stay in the queue until they are written. If the disk refuses them during the shutdown, they are lost.
@@ -169,28 +171,28 @@ impl HistoryQueue {
             let lost = if count == 0 { 0 } else { std::mem::take(&mut state.lost) };
             let missing = if lost == 0 { String::new() } else { format!("; {lost} entries are missing") };
             match result {
-                Ok(()) if refused_at.take().is_some() => {
-                    say(Priority::Info, &format!("the history can be written again{missing}"));
+                Ok(()) if failed_at.take().is_some() => {
+                    log_problem(Priority::Info, &format!("the history can be written again{missing}"));
                 }
                 Ok(()) if lost > 0 => {
-                    say(
+                    log_problem(
                         Priority::Warning,
                         &format!("the disk was too slow for the history of events (kafka-node history){missing}"),
                     );
                 }
                 Ok(()) => {}
                 Err(error) => {
-                    if refused_at.replace(Instant::now()).is_none() {
+                    if failed_at.replace(Instant::now()).is_none() {
                         let path = state_dir.join(CURRENT);
                         let text = format!(
                             "the history {} cannot be written: {error}; ZooKeeper and Kafka are not affected",
                             path.display()
                         );
-                        say(Priority::Warning, &text);
+                        log_problem(Priority::Warning, &text);
                     }
                 }
             }
-            state.over = closed;
+            state.finished = closed;
         }
         self.changed.notify_all();
     }
@@ -294,11 +296,11 @@ pub fn read(state_dir: &Path) -> io::Result<StoredHistory> {
     let [new, old] = [CURRENT, OLDER].map(|name| open_to_read(state_dir.join(name)));
     let (new, old) = (new?, old?);
     let mut stored = StoredHistory::default();
-    let number = |file: &(PathBuf, File)| file.1.metadata().map(|file| file.ino()).ok();
-    let is_new = |old: &(PathBuf, File)| new.as_ref().and_then(number) == number(old);
+    let inode = |file: &(PathBuf, File)| file.1.metadata().map(|file| file.ino()).ok();
+    let is_new = |old: &(PathBuf, File)| new.as_ref().and_then(inode) == inode(old);
     for (path, file) in old.filter(|old| !is_new(old)).into_iter().chain(new) {
         let mut bytes = Vec::new();
-        file.take(READ_LIMIT).read_to_end(&mut bytes).map_err(|error| named(&path, &error))?;
+        file.take(READ_LIMIT).read_to_end(&mut bytes).map_err(|error| read_error(&path, &error))?;
         stored.parse(&bytes);
     }
     Ok(stored)
@@ -308,15 +310,15 @@ fn open_to_read(path: PathBuf) -> io::Result<Option<(PathBuf, File)>> {
     match File::open(&path) {
         Ok(file) => Ok(Some((path, file))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(named(&path, &error)),
+        Err(error) => Err(read_error(&path, &error)),
     }
 }
 
-fn named(path: &Path, error: &io::Error) -> io::Error {
+fn read_error(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("read {}: {error}", path.display()))
 }
 
-/// An event in the history. A word that this version does not know is kept unchanged.
+/// An event in the history. A `kind` or `cause` that this version does not know is kept unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// When it happened, RFC 3339 in UTC to the millisecond, by the system clock at that time.
@@ -331,12 +333,12 @@ pub struct Entry {
     pub run: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pid: Option<i32>,
-    /// The reason, as a stable word. For the exit of a JVM, it is the word of `last_exit.cause` in `status --json`.
+    /// The reason, as a stable code. For the exit of a JVM, it is the same as `last_exit.cause` in `status --json`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     #[serde(default)]
     pub text: String,
-    /// How long the run lasted, in milliseconds; only for the exit of a JVM.
+    /// How long the JVM ran, in milliseconds; only for the exit of a JVM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lived_ms: Option<u64>,
     /// The boot in which it happened: the first eight characters of the kernel's boot ID.
@@ -445,7 +447,7 @@ impl Entry {
         Entry { pid: Some(pid), cause: Some(cause.to_owned()), boot: boot.map(str::to_owned), ..entry }
     }
 
-    /// The supervisor `pid` exits. `cause` is the reason as a stable word, `suffix` is the text after the supervisor's name.
+    /// The supervisor `pid` exits. `cause` is the reason as a stable code, `suffix` is the text after the supervisor's name.
     pub fn supervisor_end(at: &str, pid: i32, cause: &str, suffix: &str) -> Entry {
         let entry = Entry::new(at, SUPERVISOR_END, &format!("kafka-node exited (pid {pid}){suffix}"));
         Entry { pid: Some(pid), cause: Some(cause.to_owned()), ..entry }

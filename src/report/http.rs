@@ -1,4 +1,4 @@
-//! The HTTP server of `[http] listen`: the report for monitoring and for a browser. It is read-only.
+//! The HTTP server of `[http] listen`: the report for monitoring and for a browser. It is read-only. `runtime::reporter` starts it.
 //!
 //! Each request queries the supervisor's main loop, as `kafka-node status` does, so a response proves that the loop is running. Everything is
 //! limited: connections at a time, one request per connection, the size of its header, and the total time. A slow or broken client only occupies one
@@ -38,17 +38,17 @@ use super::status::StatusReport;
 use super::{history, metrics, page, timeline};
 
 /// Connections at a time. One more is closed without a response.
-const CONNECTIONS: usize = 64;
+const MAX_CONNECTIONS: usize = 64;
 /// Largest header of a request, in bytes: the minimum that hyper accepts.
 const HEAD: usize = 8192;
 /// Time limit of a whole connection.
-const WHOLE: Duration = Duration::from_secs(5);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// If the address is in use, the server tries to bind it again after this long.
-const AGAIN: Duration = Duration::from_secs(10);
+const BIND_RETRY: Duration = Duration::from_secs(10);
 
 type RequestSender = mpsc::Sender<ControlRequest>;
 
-/// What the server answers from.
+/// Where the server gets its data: the supervisor's loop, and the reader of the cluster's state.
 #[derive(Clone)]
 struct Sources {
     requests: RequestSender,
@@ -60,11 +60,11 @@ pub async fn serve(listen: String, requests: RequestSender, journal: Journal, re
     if listen.is_empty() {
         return;
     }
-    let mut announced = false;
-    let door = loop {
-        match Door::open(&listen).await {
-            Ok(door) => break door,
-            Err(error) if !std::mem::replace(&mut announced, true) => {
+    let mut is_logged = false;
+    let listener = loop {
+        match Listener::open(&listen).await {
+            Ok(listener) => break listener,
+            Err(error) if !std::mem::replace(&mut is_logged, true) => {
                 let text = format!(
                     "cannot serve the status page and the metrics at {listen} ([http] listen), retrying: {error}"
                 );
@@ -72,27 +72,27 @@ pub async fn serve(listen: String, requests: RequestSender, journal: Journal, re
             }
             Err(_) => {}
         }
-        sleep(AGAIN).await;
+        sleep(BIND_RETRY).await;
     };
     let sources = Sources { requests, cluster: ClusterReader::new(read) };
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
+    let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
-        let Ok(stream) = door.next().await else {
+        let Ok(stream) = listener.next().await else {
             // Usually out of file descriptors. Without this pause, the loop would use a whole CPU.
             sleep(Duration::from_millis(100)).await;
             continue;
         };
-        if let Ok(place) = Arc::clone(&places).try_acquire_owned() {
+        if let Ok(slot) = Arc::clone(&slots).try_acquire_owned() {
             let sources = sources.clone();
             tokio::spawn(async move {
-                let _ = timeout(WHOLE, handle_connection(stream, sources)).await;
-                drop(place);
+                let _ = timeout(CONNECTION_TIMEOUT, handle_connection(stream, sources)).await;
+                drop(slot);
             });
         }
     }
 }
 
-enum Door {
+enum Listener {
     Tcp(TcpListener),
     Unix(UnixListener),
 }
@@ -100,19 +100,21 @@ enum Door {
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
-impl Door {
+impl Listener {
     /// Only the user and the group that run kafka-node may connect to a Unix socket.
-    async fn open(listen: &str) -> io::Result<Door> {
-        let Some(path) = listen.strip_prefix("unix:") else { return TcpListener::bind(listen).await.map(Door::Tcp) };
+    async fn open(listen: &str) -> io::Result<Listener> {
+        let Some(path) = listen.strip_prefix("unix:") else {
+            return TcpListener::bind(listen).await.map(Listener::Tcp);
+        };
         remove_file(Path::new(path))?;
-        let door = UnixListener::bind(path)?;
-        fs::set_permissions(path, fs::Permissions::from_mode(0o660)).map(|()| Door::Unix(door))
+        let listener = UnixListener::bind(path)?;
+        fs::set_permissions(path, fs::Permissions::from_mode(0o660)).map(|()| Listener::Unix(listener))
     }
 
     async fn next(&self) -> io::Result<Box<dyn Stream>> {
         Ok(match self {
-            Door::Tcp(door) => Box::new(door.accept().await?.0),
-            Door::Unix(door) => Box::new(door.accept().await?.0),
+            Listener::Tcp(listener) => Box::new(listener.accept().await?.0),
+            Listener::Unix(listener) => Box::new(listener.accept().await?.0),
         })
     }
 }

@@ -1,6 +1,7 @@
-//! The report in the format of Prometheus: one table of metrics, each with the function that reads its values from the report. Pure.
+//! The report in the format of Prometheus: one table of metrics, each with the function that reads its values from the report. `http` serves the text at
+//! `/metrics`. Pure.
 //!
-//! `docs/monitoring.md` is generated from the table. No label contains external values of unlimited number: no topics, no clients.
+//! `docs/monitoring.md` is generated from the table. No label can have an unlimited number of values, so there are none for topics or clients.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -53,17 +54,17 @@ pub static METRICS: [Metric; 42] = [
         },
     ),
     gauge("kafka_node_ready", "1 if the node is ready, as defined by [readiness] level", |report| {
-        alone(f64::from(report.node.ready))
+        unlabelled(f64::from(report.node.ready))
     }),
     gauge("kafka_node_state", "1 for the current state of the node, 0 for all other states", |report| {
         let states = ["waiting", "starting", "ready", "degraded", "stopping"];
         states.map(|state| (labels(&[("state", state)]), f64::from(state == report.node.state))).to_vec()
     }),
     gauge("kafka_node_service_up", "1 if the service is ready: ZooKeeper in a quorum, Kafka registered", |report| {
-        services(report).map(|(name, state, _)| (of(name), f64::from(state == "ready"))).collect()
+        services(report).map(|(name, state, _)| (service_label(name), f64::from(state == "ready"))).collect()
     }),
     counter("kafka_node_service_restarts", "Restarts of the service since kafka-node started", |report| {
-        services(report).map(|(name, _, restarts)| (of(name), f64::from(restarts))).collect()
+        services(report).map(|(name, _, restarts)| (service_label(name), f64::from(restarts))).collect()
     }),
     counter("kafka_node_hangs", "How often the service hung since kafka-node started", |report| {
         let hung = |it: &Tally| it.kind == "health" && it.cause != "passed";
@@ -71,7 +72,7 @@ pub static METRICS: [Metric; 42] = [
             let all = report.figures.happened.iter().filter(|it| hung(it) && it.service == name);
             all.map(|it| it.count as f64).sum()
         };
-        services(report).map(|(name, ..)| (of(name), count(name))).collect()
+        services(report).map(|(name, ..)| (service_label(name), count(name))).collect()
     }),
     gauge(
         "kafka_node_waiting_seconds",
@@ -168,7 +169,7 @@ pub static METRICS: [Metric; 42] = [
     counter("kafka_node_process_cpu_seconds", "CPU time of a process", |report| processes(report, |it| it.cpu_seconds)),
     gauge("kafka_node_process_threads", "Threads of a process", |report| processes(report, |it| f64::from(it.threads))),
     gauge("kafka_node_process_open_files", "Open file descriptors of a process", |report| {
-        let files = |it: &ProcessFigures| Some((of(&it.name), it.files? as f64));
+        let files = |it: &ProcessFigures| Some((service_label(&it.name), it.files? as f64));
         report.figures.processes.iter().filter_map(files).collect()
     }),
     gauge("kafka_node_jvm_heap_used_bytes", "Heap in use, usually as of the last garbage collection", |report| {
@@ -213,13 +214,13 @@ pub static METRICS: [Metric; 42] = [
         },
     ),
     counter("kafka_node_log_records", "Log records of both JVMs and of kafka-node", |report| {
-        alone(report.figures.log.records as f64)
+        unlabelled(report.figures.log.records as f64)
     }),
     counter("kafka_node_log_folded", "Log records that were merged with others into one journal entry", |report| {
-        alone(report.figures.log.folded as f64)
+        unlabelled(report.figures.log.folded as f64)
     }),
     counter("kafka_node_log_dropped", "Log records that were dropped", |report| {
-        alone(report.figures.log.dropped as f64)
+        unlabelled(report.figures.log.dropped as f64)
     }),
     counter(
         "kafka_node_trouble_records",
@@ -235,7 +236,7 @@ pub static METRICS: [Metric; 42] = [
         |report| {
             let members = report.services.members().map(|(service, it)| (service.as_str(), &it.since));
             let kafka = report.services.kafka.as_ref().map(|it| ("kafka", &it.since));
-            members.chain(kafka).filter_map(|(name, since)| Some((of(name), seconds(since)?))).collect()
+            members.chain(kafka).filter_map(|(name, since)| Some((service_label(name), seconds(since)?))).collect()
         },
     ),
     gauge(
@@ -247,7 +248,7 @@ pub static METRICS: [Metric; 42] = [
         },
     ),
     gauge("kafka_node_time_seconds", "This node's clock, in seconds since 1970", |report| {
-        report_time(report).map_or_else(Vec::new, alone)
+        report_time(report).map_or_else(Vec::new, unlabelled)
     }),
 ];
 
@@ -255,11 +256,11 @@ fn labels(pairs: &[(&'static str, &str)]) -> Labels {
     pairs.iter().map(|(name, value)| (*name, (*value).to_owned())).collect()
 }
 
-fn of(service: &str) -> Labels {
+fn service_label(service: &str) -> Labels {
     labels(&[("service", service)])
 }
 
-fn alone(value: f64) -> Vec<Sample> {
+fn unlabelled(value: f64) -> Vec<Sample> {
     vec![(Labels::new(), value)]
 }
 
@@ -284,17 +285,17 @@ fn partitions(report: &StatusReport, read: fn(&crate::model::Partitions) -> u32)
 }
 
 fn processes(report: &StatusReport, read: fn(&ProcessFigures) -> f64) -> Vec<Sample> {
-    report.figures.processes.iter().map(|it| (of(&it.name), read(it))).collect()
+    report.figures.processes.iter().map(|it| (service_label(&it.name), read(it))).collect()
 }
 
 fn jvms(report: &StatusReport, read: fn(&JvmFigures) -> f64) -> Vec<Sample> {
-    report.figures.processes.iter().filter_map(|it| Some((of(&it.name), read(it.jvm.as_ref()?)))).collect()
+    report.figures.processes.iter().filter_map(|it| Some((service_label(&it.name), read(it.jvm.as_ref()?)))).collect()
 }
 
 #[derive(Debug)]
-struct Exposed(Arc<StatusReport>);
+struct ReportCollector(Arc<StatusReport>);
 
-impl Collector for Exposed {
+impl Collector for ReportCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         for Metric { name, counts, help, read } in &METRICS {
             let samples = read(&self.0);
@@ -318,7 +319,7 @@ impl Collector for Exposed {
             let bounds = BOUNDS.iter().copied().chain([f64::INFINITY]);
             let buckets: Vec<(f64, u64)> = bounds.zip(times.counts).collect();
             let count = times.counts.iter().sum();
-            let labels = of(&times.service);
+            let labels = service_label(&times.service);
             metric.encode_family(&labels)?.encode_histogram::<NoLabelSet>(times.seconds, count, &buckets, None)?;
         }
         Ok(())
@@ -328,7 +329,7 @@ impl Collector for Exposed {
 /// The complete text of all metrics.
 pub fn render(report: StatusReport) -> String {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(Exposed(Arc::new(report))));
+    registry.register_collector(Box::new(ReportCollector(Arc::new(report))));
     let mut text = String::with_capacity(16 * 1024);
     // Writing to a String cannot fail.
     let _ = text::encode(&mut text, &registry);

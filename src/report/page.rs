@@ -1,4 +1,4 @@
-//! The web page: the state of the cluster first, then this node, with a chart of its last start. Pure.
+//! The web page: the state of the cluster first, then this node, with a chart of its last start. `http` serves it at `/`. Pure.
 //!
 //! Its script replaces what has changed; without scripts the browser loads the page again. It needs no other server and changes nothing.
 //! `kafka-node status --json` and `kafka-node status --cluster --json` contain the same facts.
@@ -60,8 +60,9 @@ fn this_node(html: &mut Html, report: &StatusReport) {
     html.tag("<h2>This node: ").text(&node.name).tag("</h2>\n<p id=\"status\">").text(&node.status);
     html.tag(" <small>for ").text(age(&node.since)).tag(", since ").text(&node.since).tag("</small></p>\n");
     table(html, "Services", &["Service", "State", "For", "Restarts", "Memory", "Heap"], 4, services(report, age));
-    if let Some(seen) = &report.figures.partitions {
-        let counts = [seen.replicas, seen.behind, seen.leads, seen.preferred].map(|count| count.to_string());
+    if let Some(partitions) = &report.figures.partitions {
+        let counts = [partitions.replicas, partitions.behind, partitions.leads, partitions.preferred]
+            .map(|count| count.to_string());
         let row = [vec!["kafka".to_owned()], counts.to_vec()].concat();
         let heads = ["Service", "Replicas", "Out of sync", "Leaders", "Preferred leaders"];
         table(html, "Partitions on this node", &heads, 4, vec![row]);

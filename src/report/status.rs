@@ -1,6 +1,6 @@
-//! The report that `kafka-node status` shows, created from the supervisor's view. These types define its JSON, field by field.
+//! The report that `kafka-node status` shows, created from the supervisor's view. These types define its JSON, field by field. `runtime::reporter` creates it.
 //!
-//! Fields are added, never renamed or reordered.
+//! Fields are added, never renamed or reordered. A run is one JVM from its start to its exit; a trouble is a known problem in its log.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -87,11 +87,11 @@ impl ServicesReport {
 /// ZooKeeper or the KRaft controller on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberReport {
-    /// One of the words of `ServiceState`.
+    /// A `ServiceState`, as text.
     pub state: String,
     /// Null if no process is running.
     pub pid: Option<i32>,
-    /// The current run; null if there is none.
+    /// The id of the current run; null if there is none.
     pub run: Option<String>,
     /// When the service entered this state.
     pub since: String,
@@ -105,17 +105,17 @@ pub struct MemberReport {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KafkaReport {
-    /// One of the words of `ServiceState`.
+    /// A `ServiceState`, as text.
     pub state: String,
     /// Null if no process is running.
     pub pid: Option<i32>,
-    /// The current run; null if there is none.
+    /// The id of the current run; null if there is none.
     pub run: Option<String>,
     /// When the service entered this state.
     pub since: String,
     /// Starts after the first one.
     pub restarts: u32,
-    /// One of the words of `BrokerReadiness`.
+    /// A `BrokerReadiness`, as text.
     pub readiness: String,
     /// How the last run ended; null before the first exit.
     pub last_exit: Option<ExitReport>,
@@ -125,7 +125,7 @@ pub struct KafkaReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExitReport {
     pub at: String,
-    /// A stable word.
+    /// A stable code.
     pub cause: String,
     /// The cause as text.
     pub detail: String,
@@ -138,7 +138,7 @@ pub struct ExitReport {
 pub struct WaitingReport {
     /// The service that waits.
     pub service: String,
-    /// A stable word.
+    /// A stable code.
     pub code: String,
     /// One sentence.
     pub text: String,
@@ -151,7 +151,7 @@ pub struct WaitingReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TroubleReport {
     pub service: String,
-    /// A stable word. If a JVM exits because of the trouble, `last_exit.cause` is the same word.
+    /// A stable code. If a JVM exits because of the trouble, `last_exit.cause` is the same code.
     pub code: String,
     /// One sentence.
     pub text: String,
@@ -228,7 +228,7 @@ impl TroubleReport {
 impl EventReport {
     pub(crate) fn new(at: String, severity: Priority, role: Option<Role>, text: String) -> EventReport {
         let service = role.map(|role| role.to_string());
-        EventReport { at, severity: word(severity).to_owned(), service, code: None, text }
+        EventReport { at, severity: severity_name(severity).to_owned(), service, code: None, text }
     }
 
     pub(crate) fn of_notice(at: String, notice: &Notice) -> EventReport {
@@ -237,7 +237,7 @@ impl EventReport {
     }
 }
 
-fn word(severity: Priority) -> &'static str {
+fn severity_name(severity: Priority) -> &'static str {
     match severity {
         Priority::Debug => "debug",
         Priority::Info => "info",

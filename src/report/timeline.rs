@@ -1,5 +1,5 @@
 //! Shows how long each stage of a start, stop or rolling restart took. The entries of the history become bars on one time axis, as text and as an SVG
-//! image. Pure.
+//! image, for `kafka-node timeline` and the web page. Pure.
 //!
 //! An episode begins with the first event of a service while all services are healthy, or while none is running. It ends when all are healthy again,
 //! or none is running any more. Nothing is estimated: a bar begins and ends with an entry.
@@ -57,7 +57,7 @@ const CATCHES_UP: &str = "ready, not in sync yet";
 
 /// The stage that begins with an entry and lasts until the next entry of the same service; `None` if the entry changes nothing. `kraft` is true if
 /// the node has a controller.
-fn after(entry: &Entry, kraft: bool) -> Option<(Stage, String)> {
+fn stage_after(entry: &Entry, kraft: bool) -> Option<(Stage, String)> {
     let kafka = entry.service.as_deref() == Some("kafka");
     let cause = entry.cause.as_deref().unwrap_or_default();
     let (stage, what) = match (entry.kind.as_str(), cause) {
@@ -96,56 +96,56 @@ fn rfc3339(millis: u64) -> String {
 /// All episodes of the history, oldest first. The last one may still be in progress.
 pub fn episodes(entries: &[Entry]) -> Vec<Timeline> {
     let kraft = entries.iter().any(|entry| entry.service.as_deref() == Some(Role::Controller.as_str()));
-    let known = |entry: &Entry| Some((millis(&entry.at)?, entry.service.clone()?, after(entry, kraft)?));
-    let mut events: Vec<_> = entries.iter().filter_map(known).collect();
+    let event_of = |entry: &Entry| Some((millis(&entry.at)?, entry.service.clone()?, stage_after(entry, kraft)?));
+    let mut events: Vec<_> = entries.iter().filter_map(event_of).collect();
     // Steps are written to the history when the start has succeeded or failed, with their original times.
     events.sort_by_key(|(at, ..)| *at);
     let mut stages: BTreeMap<String, Stage> =
         events.iter().map(|(_, service, _)| (service.clone(), Stage::Down)).collect();
-    let (mut episodes, mut open) = (Vec::new(), Vec::new());
+    let (mut episodes, mut episode) = (Vec::new(), Vec::new());
     for (at, service, (stage, what)) in events {
-        let Some(now) = stages.get_mut(&service) else { continue };
+        let Some(current) = stages.get_mut(&service) else { continue };
         // A supervisor that adopts a healthy service reports again that this service is ready.
-        if *now == Stage::Ready && (stage == Stage::Ready || what == CATCHES_UP) {
+        if *current == Stage::Ready && (stage == Stage::Ready || what == CATCHES_UP) {
             continue;
         }
-        *now = stage;
-        open.push((at, service, stage, what));
+        *current = stage;
+        episode.push((at, service, stage, what));
         let all = |wanted| stages.values().all(|stage| *stage == wanted);
         if all(Stage::Ready) || all(Stage::Down) {
-            episodes.extend(timeline(std::mem::take(&mut open)));
+            episodes.extend(timeline(std::mem::take(&mut episode)));
         }
     }
-    episodes.extend(timeline(open));
+    episodes.extend(timeline(episode));
     episodes
 }
 
 fn timeline(events: Vec<(u64, String, Stage, String)>) -> Option<Timeline> {
-    let (begun, over) = (events.first()?.0, events.last()?.0);
+    let (begun, end) = (events.first()?.0, events.last()?.0);
     let bars = events.iter().enumerate().map(|(place, (at, who, stage, what))| {
         let next = events.iter().skip(place + 1).find(|(_, other, ..)| other == who);
         Bar {
             who: who.clone(),
             what: what.clone(),
             from: at - begun,
-            to: next.map_or(over, |next| next.0) - begun,
+            to: next.map_or(end, |next| next.0) - begun,
             stage: *stage,
         }
     });
     let kind = if events.iter().any(|(.., what)| what == "starts its JVM") { "start" } else { "stop" };
-    Some(Timeline { kind, at: rfc3339(begun), length: over - begun, bars: bars.collect() })
+    Some(Timeline { kind, at: rfc3339(begun), length: end - begun, bars: bars.collect() })
 }
 
 /// When each node was down during a rolling restart. The times of each node are by its own clock.
 pub fn of_roll(roll: &RollDoc) -> Option<Timeline> {
-    let away = |step: &crate::cluster::Step| match &step.state {
+    let downtime = |step: &crate::cluster::Step| match &step.state {
         StepState::Began { at, .. } => Some((step.node.clone(), millis(at)?, None)),
         StepState::Done { at, began } => Some((step.node.clone(), millis(began)?, millis(at))),
         StepState::Failed { .. } | StepState::Waiting => None,
     };
-    let steps: Vec<_> = roll.steps.iter().filter_map(away).collect();
+    let steps: Vec<_> = roll.steps.iter().filter_map(downtime).collect();
     let begun = steps.iter().map(|(_, from, _)| *from).min()?;
-    let over = steps.iter().map(|(_, from, to)| to.unwrap_or(*from)).max()?;
+    let end = steps.iter().map(|(_, from, to)| to.unwrap_or(*from)).max()?;
     let bars = steps.iter().enumerate().flat_map(|(place, (who, from, to))| {
         let before = place.checked_sub(1).and_then(|before| steps.get(before)).and_then(|(.., to)| *to);
         let pause = before.filter(|before| before < from).map(|before| Bar {
@@ -157,11 +157,11 @@ pub fn of_roll(roll: &RollDoc) -> Option<Timeline> {
         });
         let what =
             if to.is_some() { format!("{} until healthy", roll.verb) } else { format!("{} in progress", roll.verb) };
-        let own =
-            Bar { who: who.clone(), what, from: from - begun, to: to.unwrap_or(over) - begun, stage: Stage::Changing };
-        pause.into_iter().chain([own])
+        let node_bar =
+            Bar { who: who.clone(), what, from: from - begun, to: to.unwrap_or(end) - begun, stage: Stage::Changing };
+        pause.into_iter().chain([node_bar])
     });
-    Some(Timeline { kind: "roll", at: rfc3339(begun), length: over - begun, bars: bars.collect() })
+    Some(Timeline { kind: "roll", at: rfc3339(begun), length: end - begun, bars: bars.collect() })
 }
 
 fn seconds(millis: u64) -> String {

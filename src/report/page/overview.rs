@@ -1,4 +1,4 @@
-//! The first part of the page: whether the cluster is healthy, the rolling restart, and one row for each node. Pure.
+//! The first part of the page: whether the cluster is healthy, the rolling restart, and one row for each node. `page::render` calls it. Pure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use crate::report::status::StatusReport;
 use super::html::Html;
 use super::{ago, free_share};
 
-/// A disk with less free space is marked, in percent.
+/// A disk is marked if less than this percentage is free.
 const LOW_DISK: f64 = 10.0;
-/// The headline names the nodes that are not ready if their names fit, in bytes.
-const NAMES: usize = 40;
+/// The headline names the nodes that are not ready if their names fit into this many bytes.
+const NAMES_LIMIT: usize = 40;
 /// Codes of the safety check that the page shows elsewhere: in the row of the node, or with the number of partitions.
 const SHOWN_ELSEWHERE: [&str; 3] = ["nodes-absent", "node-unwell", "under-replicated"];
 
@@ -49,7 +49,7 @@ impl Level {
 
 pub(super) struct Overview<'a> {
     /// The report of this node.
-    own: &'a StatusReport,
+    local: &'a StatusReport,
     cluster: Arc<ClusterReport>,
     rows: Vec<Row>,
     /// How old the state of the other nodes is, or why it is unknown.
@@ -65,16 +65,16 @@ struct Row {
 }
 
 impl<'a> Overview<'a> {
-    pub(super) fn new(own: &'a StatusReport, read: Option<&ClusterRead>) -> Overview<'a> {
+    pub(super) fn new(local: &'a StatusReport, read: Option<&ClusterRead>) -> Overview<'a> {
         let (cluster, read) = match read {
             Some(ClusterRead { report: Ok(report), age, .. }) => (Some(Arc::clone(report)), Ok(Span(*age).to_string())),
             Some(ClusterRead { report: Err(error), .. }) => (None, Err(error.clone())),
             None => (None, Err("kafka-node is reading it now".to_owned())),
         };
         let read = read.map_err(|text| GateMessage { code: "view-unread".to_owned(), text });
-        let cluster = cluster.unwrap_or_else(|| Arc::new(without_read(own)));
-        let rows = cluster.nodes.iter().map(|node| Row::new(node, own, &cluster)).collect();
-        Overview { own, cluster, rows, read }
+        let cluster = cluster.unwrap_or_else(|| Arc::new(without_read(local)));
+        let rows = cluster.nodes.iter().map(|node| Row::new(node, local, &cluster)).collect();
+        Overview { local, cluster, rows, read }
     }
 
     /// The most urgent facts in one line, with their level.
@@ -96,7 +96,7 @@ impl<'a> Overview<'a> {
             parts.push(partitions(count.offline, "offline"));
         }
         if !not_ready.is_empty() {
-            let names = Some(not_ready.join(", ")).filter(|names| names.len() <= NAMES);
+            let names = Some(not_ready.join(", ")).filter(|names| names.len() <= NAMES_LIMIT);
             let names = names.map_or_else(String::new, |names| format!(": {names}"));
             parts.push(format!("{} of {all} nodes {} not ready{names}", not_ready.len(), is(&not_ready)));
         }
@@ -114,7 +114,7 @@ impl<'a> Overview<'a> {
         };
         match (parts.is_empty(), all) {
             (false, _) => (level, capital(&parts.join("; "))),
-            (true, 1) => (level, format!("{} is ready", self.own.node.name)),
+            (true, 1) => (level, format!("{} is ready", self.local.node.name)),
             (true, _) => (level, format!("All {all} nodes are ready")),
         }
     }
@@ -172,7 +172,7 @@ impl<'a> Overview<'a> {
 
     fn heads(&self) -> [&'static str; 7] {
         let is_kraft =
-            self.own.services.controller.is_some() || self.cluster.nodes.iter().any(|it| it.controller.is_string());
+            self.local.services.controller.is_some() || self.cluster.nodes.iter().any(|it| it.controller.is_string());
         let member = if is_kraft { "Controller" } else { "ZooKeeper" };
         ["Node", "State", member, "Kafka", "Out of sync", "Disk free", "Version"]
     }
@@ -181,7 +181,7 @@ impl<'a> Overview<'a> {
         let (node, heads) = (&row.node, self.heads());
         html.tag("<tr role=\"row\"><th role=\"rowheader\" scope=\"row\">");
         match &node.http {
-            Some(address) if node.name != self.own.node.name => {
+            Some(address) if node.name != self.local.node.name => {
                 html.tag("<a href=\"http://").text(address).tag("/\">").text(&node.name).tag("</a>")
             }
             Some(_) | None => html.text(&node.name),
@@ -259,7 +259,7 @@ impl<'a> Overview<'a> {
     }
 
     fn rolling(&self, html: &mut Html, roll: &RollDoc) {
-        let now = self.own.figures.at.as_str();
+        let now = self.local.figures.at.as_str();
         let progress = format!("{}: {} of {}", roll.verb, roll.done(), roll.steps.len());
         html.tag("<section><h2>Rolling ")
             .text(progress)
@@ -292,12 +292,12 @@ impl<'a> Overview<'a> {
 }
 
 impl Row {
-    fn new(node: &NodeSeen, own: &StatusReport, cluster: &ClusterReport) -> Row {
+    fn new(node: &NodeSeen, local: &StatusReport, cluster: &ClusterReport) -> Row {
         let mut node = node.clone();
-        if node.name == own.node.name {
-            node.report = Some(own.clone());
+        if node.name == local.node.name {
+            node.report = Some(local.clone());
         }
-        // The supervisor of this node is running. If its presence is missing, no presence could be read.
+        // Each running supervisor publishes its status as a presence. This node's supervisor runs, so if there is no presence at all, the read has failed.
         let is_read = cluster.nodes.iter().any(|it| it.presence.is_some());
         let (level, state, lasting) = match (&node.report, &node.presence) {
             (Some(report), _) => {
@@ -324,13 +324,13 @@ impl Row {
         let mut steps = cluster.roll.iter().flat_map(|roll| &roll.steps);
         let is_restarting = |step: &Step| step.node == node.name && matches!(step.state, StepState::Began { .. });
         let level = if steps.any(is_restarting) { level.min(Level::Busy) } else { level };
-        let reasons = reasons(&node, own, is_read);
+        let reasons = reasons(&node, local, is_read);
         Row { node, level, state, lasting, reasons }
     }
 }
 
 /// Why a node is not ready, as far as it is known.
-fn reasons(node: &NodeSeen, own: &StatusReport, is_read: bool) -> Vec<GateMessage> {
+fn reasons(node: &NodeSeen, local: &StatusReport, is_read: bool) -> Vec<GateMessage> {
     let message = |code: &str, text: String| GateMessage { code: code.to_owned(), text };
     match (&node.report, &node.presence) {
         (Some(report), _) => {
@@ -343,7 +343,7 @@ fn reasons(node: &NodeSeen, own: &StatusReport, is_read: bool) -> Vec<GateMessag
         (None, Some(presence)) if presence.healthy || presence.status.is_empty() => Vec::new(),
         (None, Some(presence)) => vec![message("node-unwell", presence.status.clone())],
         (None, None) => {
-            let machine = own.figures.peers.iter().find(|peer| peer.node == node.name).map(|peer| peer.reachable);
+            let machine = local.figures.peers.iter().find(|peer| peer.node == node.name).map(|peer| peer.reachable);
             let text = match (is_read, machine) {
                 (true, Some(true)) => "kafka-node is down or unreachable; the machine responds",
                 (_, Some(false)) => "the machine does not respond",
@@ -356,8 +356,8 @@ fn reasons(node: &NodeSeen, own: &StatusReport, is_read: bool) -> Vec<GateMessag
 }
 
 /// What this node knows about the cluster without a read: the names of the nodes.
-fn without_read(own: &StatusReport) -> ClusterReport {
-    let names = [&own.node.name].into_iter().chain(own.figures.peers.iter().map(|peer| &peer.node));
+fn without_read(local: &StatusReport) -> ClusterReport {
+    let names = [&local.node.name].into_iter().chain(local.figures.peers.iter().map(|peer| &peer.node));
     let nodes = names.map(|name| NodeSeen { name: name.clone(), ..NodeSeen::default() }).collect();
     ClusterReport { nodes, ..ClusterReport::default() }
 }
