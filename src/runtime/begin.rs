@@ -1,4 +1,4 @@
-//! Starts the node of a plan and, after the node has ended, flushes logs and history before the process exits. Also runs this program as a
+//! Starts the node of a plan for `cli::run` and, after the node has stopped, flushes logs and history before the process exits. Also runs this program as a
 //! child process, for work that must not happen in the supervisor's process: the client of the Kafka protocol allocates memory by lengths that
 //! it reads from the network, and a view of the whole cluster takes memory that a short-lived process returns when it exits.
 //!
@@ -39,11 +39,11 @@ use super::systemd;
 const FLUSH_LIMIT: Duration = Duration::from_secs(5);
 /// Maximum wait at the end of the process for tasks that wait for a disk, such as the last write of the run file.
 const TASKS_LIMIT: Duration = Duration::from_secs(2);
-/// Maximum number of threads for blocking work, started on demand: two spawns, two preflight checks, and the programs that the
-/// gate and a rolling restart run.
+/// Maximum number of threads for blocking work, started on demand: two spawns, two preflight checks, and the child processes of the safety check and of a
+/// rolling restart.
 const BLOCKING_THREADS: usize = 6;
 /// A blocking thread without work exits after this time, so an idle node has none.
-const BLOCKING_KEPT: Duration = Duration::from_secs(1);
+const BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 /// Runs the node of `plan` until it has stopped on request, or until another program version replaces this one.
 pub fn run(plan: Plan, lock: NodeLock, check: SuccessorCheck) -> Result<NodeEnd, StartError> {
@@ -51,7 +51,7 @@ pub fn run(plan: Plan, lock: NodeLock, check: SuccessorCheck) -> Result<NodeEnd,
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .max_blocking_threads(BLOCKING_THREADS)
-        .thread_keep_alive(BLOCKING_KEPT)
+        .thread_keep_alive(BLOCKING_KEEP_ALIVE)
         .build()
         .map_err(system("create the event loop"))?;
     let plan = Arc::new(plan);
@@ -70,7 +70,7 @@ pub fn run(plan: Plan, lock: NodeLock, check: SuccessorCheck) -> Result<NodeEnd,
     let notifier = systemd::start(Arc::clone(&heartbeat)).map_err(system("start the thread that notifies systemd"))?;
     let reporter = Reporter::open(Arc::clone(&plan), journal.clone(), history.clone(), notifier.clone(), heartbeat);
     let end = run_loop(&runtime, async { Node::begin(plan, reporter.await?, check).await }, &journal);
-    // Close the sockets and end the tasks before the lock is released, so that the next supervisor does not meet them.
+    // Close the sockets and end the tasks before the lock is released, so that the next supervisor does not find them still in use.
     runtime.shutdown_timeout(TASKS_LIMIT);
     let (cause, text) = exit_cause(&end);
     history.supervisor_ends(&rfc3339_millis(SystemTime::now()), cause, &text);
@@ -140,7 +140,7 @@ pub(super) fn program() -> io::Result<PathBuf> {
     const REPLACED: &str = " (deleted)";
     let path = std::env::current_exe()?;
     match path.to_str().and_then(|path| path.strip_suffix(REPLACED)) {
-        Some(there) if !path.exists() => Ok(PathBuf::from(there)),
+        Some(installed) if !path.exists() => Ok(PathBuf::from(installed)),
         Some(_) | None => Ok(path),
     }
 }
@@ -148,26 +148,26 @@ pub(super) fn program() -> io::Result<PathBuf> {
 /// The command of the supervisor process.
 const OWN_COMMAND: &str = "run";
 
-/// Time limit for the child that queries the gate, so that its answer reaches the supervisor in time.
+/// Time limit for the child that runs the safety check, so that its answer reaches the supervisor in time.
 const GATE_LIMIT: Duration = Duration::from_millis(4500);
 /// Time limit for the child that reads the cluster for the web page. It reports by name what did not respond within 20 s.
 const READ_LIMIT: Duration = Duration::from_secs(25);
 /// Time limit for the child that elects leaders. It moves as many partitions as it can in six seconds; the supervisor then runs it again.
 const ELECT_LIMIT: Duration = Duration::from_secs(8);
 
-/// Queries the gate, which judges a view of the whole cluster. `powers_off`: the machine will power off, not reboot. Blocks.
+/// Runs the safety check (the gate): whether this node can stop without harm to the cluster. `powers_off`: the machine will power off, not reboot. Blocks.
 pub(super) fn ask_gate(powers_off: bool) -> GateOutcome {
     let args: &[&str] =
         if powers_off { &["can-reboot", "--json", "--powering-off"] } else { &["can-reboot", "--json"] };
     let output = match run_self(args, GATE_LIMIT) {
         Ok(output) => output,
-        Err(error) => return unread(error),
+        Err(error) => return denied_unread(error),
     };
     let line = output.out.lines().next().unwrap_or_default();
     match outcome_from_json(line.as_bytes()) {
         Ok(outcome) => outcome,
-        Err(_) if line.is_empty() => unread(output.summary()),
-        Err(error) => unread(error.to_string()),
+        Err(_) if line.is_empty() => denied_unread(output.summary()),
+        Err(error) => denied_unread(error.to_string()),
     }
 }
 
@@ -196,7 +196,7 @@ pub(super) fn elect_leaders() -> Result<usize, String> {
     }
 }
 
-fn unread(what: String) -> GateOutcome {
+fn denied_unread(what: String) -> GateOutcome {
     GateOutcome::Denied(vec![Denial::ViewUnread { what }.message()])
 }
 
@@ -209,12 +209,12 @@ pub(super) fn run_self(args: &[&str], limit: Duration) -> Result<ProgramOutput, 
     programs::run(&mut command, "", limit)
 }
 
-fn arguments(own: impl Iterator<Item = OsString>, args: &[&str]) -> Vec<OsString> {
-    let mut rest: Vec<OsString> = own.collect();
-    // Find the last `run`. A value of --config or --node with the same name comes earlier, or directly follows its option.
-    let position = rest.iter().enumerate().rev().find(|(at, word)| {
-        let value = at.checked_sub(1).and_then(|before| rest.get(before)).is_some_and(takes_a_value);
-        *word == OWN_COMMAND && !value
+fn arguments(parent_args: impl Iterator<Item = OsString>, args: &[&str]) -> Vec<OsString> {
+    let mut rest: Vec<OsString> = parent_args.collect();
+    // Remove the command: the last `run` that is not the value of --config or --node.
+    let position = rest.iter().enumerate().rev().find(|(at, argument)| {
+        let is_value = at.checked_sub(1).and_then(|before| rest.get(before)).is_some_and(takes_a_value);
+        *argument == OWN_COMMAND && !is_value
     });
     if let Some((at, _)) = position {
         rest.remove(at);

@@ -1,4 +1,4 @@
-//! Watches the certificates of this node's broker and controller: lets them load a renewed one, and logs each problem once.
+//! Watches the certificates of this node's broker and controller: lets them load a renewed one, and logs each problem once. `probes` calls it.
 //!
 //! Effects: reads key stores, connects to the broker and changes its configuration, and writes to the log.
 
@@ -21,13 +21,13 @@ const INTERVAL: Duration = Duration::from_secs(60);
 pub struct WatchedCertificates {
     plan: Arc<Plan>,
     journal: Journal,
-    last: Arc<Mutex<Last>>,
+    last: Arc<Mutex<LastExamination>>,
 }
 
 #[derive(Debug, Default)]
-struct Last {
+struct LastExamination {
     at: Option<Instant>,
-    seen: Vec<ListenerCertificate>,
+    examined: Vec<ListenerCertificate>,
 }
 
 impl WatchedCertificates {
@@ -44,14 +44,14 @@ impl WatchedCertificates {
             }
             last.at = Some(Instant::now());
         }
-        let mut seen = examine(&self.plan.config).await;
-        for certificate in &mut seen {
-            // Each state of a store is handled once. A store that is still being written is examined again after its next change.
-            if !self.last().seen.contains(certificate) {
+        let mut examined = examine(&self.plan.config).await;
+        for certificate in &mut examined {
+            // Each state of a key store is handled once. A key store that is still being written is examined again after its next change.
+            if !self.last().examined.contains(certificate) {
                 self.handle(certificate).await;
             }
         }
-        self.last().seen = seen;
+        self.last().examined = examined;
     }
 
     async fn handle(&self, certificate: &mut ListenerCertificate) {
@@ -83,10 +83,10 @@ impl WatchedCertificates {
             expires: it.expires,
             problem: it.code().map(str::to_owned),
         };
-        self.last().seen.iter().map(figures).collect()
+        self.last().examined.iter().map(figures).collect()
     }
 
-    fn last(&self) -> MutexGuard<'_, Last> {
+    fn last(&self) -> MutexGuard<'_, LastExamination> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,5 +1,5 @@
-//! Log directories that the running broker has taken offline. The broker reports which ones; a check of the directories
-//! finds the reason and the solution.
+//! Log directories that the running broker has taken offline. The broker reports which ones; a check of the directories finds the reason and the solution.
+//! `probes` starts the check, and `node` adds the result to the status.
 //!
 //! Effects: queries the broker, checks directories on a thread, and writes each change to the log.
 
@@ -29,11 +29,11 @@ const INTERVAL: Duration = Duration::from_secs(5);
 pub struct FailedDirectories {
     plan: Arc<Plan>,
     journal: Journal,
-    last: Arc<Lock<Last>>,
+    last: Arc<Lock<LastCheck>>,
 }
 
 #[derive(Debug, Default)]
-struct Last {
+struct LastCheck {
     at: Option<Instant>,
     run: Option<RunId>,
     reasons: Vec<WaitReason>,
@@ -44,8 +44,8 @@ impl FailedDirectories {
         FailedDirectories { plan, journal, last: Arc::default() }
     }
 
-    /// Checks the directories if the last check is old enough. The broker of `run` has just responded on `line`.
-    pub async fn look(self, run: RunId, line: Arc<Mutex<BrokerProber>>) {
+    /// Checks the directories if the last check is old enough. `run` identifies the broker's process, which has just responded on `connection`.
+    pub async fn look(self, run: RunId, connection: Arc<Mutex<BrokerProber>>) {
         {
             let mut last = self.last();
             if last.run == Some(run) && last.at.is_some_and(|at| at.elapsed() < INTERVAL) {
@@ -54,7 +54,7 @@ impl FailedDirectories {
             last.at = Some(Instant::now());
         }
         // If the broker does not report its directories, the next call tries again.
-        let Some(offline) = line.lock().await.offline_directories(PROBE_LIMIT).await else { return };
+        let Some(offline) = connection.lock().await.offline_directories(PROBE_LIMIT).await else { return };
         let offline: Vec<PathBuf> =
             offline.iter().map(|path| path.strip_prefix(OFFLINE).unwrap_or(path).into()).collect();
         let reasons = if offline.is_empty() { Vec::new() } else { self.reasons(offline).await };
@@ -67,24 +67,25 @@ impl FailedDirectories {
 
     async fn reasons(&self, offline: Vec<PathBuf>) -> Vec<WaitReason> {
         let plan = Arc::clone(&self.plan);
-        let look = spawn_blocking(move || {
+        let check = spawn_blocking(move || {
             let is_offline = |path: &Path| offline.iter().any(|offline| offline == path);
             offline_directories(&plan, &preflight::directories(&plan.config, Role::Kafka, is_offline))
         });
-        look.await.unwrap_or_default()
+        check.await.unwrap_or_default()
     }
 
-    /// Adds the offline directories to what the node is waiting for, while the broker's run lasts.
+    /// Adds the offline directories to what the node is waiting for, until that broker process exits.
     pub fn add_to(&self, view: &mut NodeView) {
         let last = self.last();
-        let lives = view.services.iter().any(|it| it.role == Role::Kafka && it.pid.is_some() && it.run == last.run);
-        for reason in last.reasons.iter().filter(|_| lives) {
+        let is_running =
+            view.services.iter().any(|it| it.role == Role::Kafka && it.pid.is_some() && it.run == last.run);
+        for reason in last.reasons.iter().filter(|_| is_running) {
             view.status += &format!("; {}: {reason}", reason.code());
             view.waiting_for.push(Waiting { role: Role::Kafka, reason: reason.clone() });
         }
     }
 
-    fn last(&self) -> std::sync::MutexGuard<'_, Last> {
+    fn last(&self) -> std::sync::MutexGuard<'_, LastCheck> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,7 +1,7 @@
 //! The loop: it passes events to the supervisor and executes the actions that the supervisor returns.
 //!
-//! This module makes no decisions. A panic in the loop leaves both JVMs running (`begin`). A panic in a probe or in the parser of a log line
-//! is logged, and loses only that answer or line.
+//! `begin` creates and runs it. It makes no decisions. A panic in the loop leaves both JVMs running (`begin`). A panic in a probe or in the parser of a log
+//! line is logged, and loses only that answer or line.
 //!
 //! Effects: everything that the loop does.
 
@@ -40,7 +40,7 @@ use super::signal::SignalRequest;
 
 /// Maximum number of queued events of the JVMs. If the queue is full, the task of the JVM waits, not the loop.
 const EVENT_QUEUE: usize = 64;
-/// Interval between gate queries for the metrics. Each query starts a process that reads the state of the whole cluster.
+/// Interval between two safety checks (the gate) for the metrics. Each check starts a process that reads the state of the whole cluster.
 const GATE_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Checks whether the next program version can run with the present configuration. Returns its `state_dir`, or the reason as text.
@@ -82,12 +82,13 @@ pub(super) struct Node {
     /// The client that requested a reboot of the machine and is waiting for the answer.
     reboot: Option<oneshot::Sender<GateOutcome>>,
     measure: Measure,
-    /// The last answer of the gate to a query for the metrics, and the time of that query.
+    /// The result of the last safety check for the metrics, and when that check started.
     gate: Arc<Mutex<Option<GateFigures>>>,
     gate_queried: Option<Instant>,
 }
 
-enum Happened {
+/// What woke the loop.
+enum Wakeup {
     Event(Event),
     Signal(SignalRequest),
     Request(ControlRequest),
@@ -120,8 +121,8 @@ impl Node {
         };
         let (sender, events) = mpsc::channel(EVENT_QUEUE);
         let seed = since_epoch();
-        // Run ids start at the present time in milliseconds, but always after the last recorded run. So they are unique across supervisors,
-        // even if the clock was set back.
+        // A run is one JVM from its start to its exit. Run ids start at the present time in milliseconds, but always after the last recorded run. So they
+        // are unique across supervisors, even if the clock was set back.
         let last_run = found.runs.iter().map(|past| past.run.next()).max().unwrap_or(RunId(0));
         let first_run = RunId(u64::try_from(seed.as_millis()).unwrap_or_default()).max(last_run);
         let rng = Rng::new(u64::try_from(seed.as_nanos()).unwrap_or_default() ^ u64::from(std::process::id()));
@@ -171,7 +172,7 @@ impl Node {
 
     /// Runs the loop until every service has stopped, or until another program version replaces this one.
     pub(super) async fn run(&mut self) -> NodeEnd {
-        let mut stale = true;
+        let mut status_outdated = true;
         loop {
             self.reporter.beat();
             while let Some(action) = self.supervisor.poll_action() {
@@ -189,26 +190,26 @@ impl Node {
                 }
                 // Every change of the state comes with a notice or another action. An idle node only sends probes; its status
                 // line is updated at the next tick.
-                stale |= !matches!(action, Action::Probe(_));
+                status_outdated |= !matches!(action, Action::Probe(_));
                 self.perform(action);
             }
-            if std::mem::take(&mut stale) {
+            if std::mem::take(&mut status_outdated) {
                 self.show();
             }
             match self.next().await {
-                Happened::Event(event) => self.handle_event(event),
-                Happened::Signal(SignalRequest::Stop(cause)) => self.handle_event(Event::Stop { cause }),
-                Happened::Signal(SignalRequest::Reload) => {
+                Wakeup::Event(event) => self.handle_event(event),
+                Wakeup::Signal(SignalRequest::Stop(cause)) => self.handle_event(Event::Stop { cause }),
+                Wakeup::Signal(SignalRequest::Reload) => {
                     if self.may_hand_over().await {
                         self.children.hand_over().await;
                         return NodeEnd::HandedOver;
                     }
                 }
-                Happened::Request(request) => self.answer(request),
-                Happened::Time => self.supervisor.handle_timeout(self.reporter.clock.now()),
-                Happened::Tick => {
+                Wakeup::Request(request) => self.answer(request),
+                Wakeup::Time => self.supervisor.handle_timeout(self.reporter.clock.now()),
+                Wakeup::Tick => {
                     self.reporter.update_troubles(self.children.troubles());
-                    stale = true;
+                    status_outdated = true;
                 }
             }
         }
@@ -228,9 +229,9 @@ impl Node {
             }
             ControlRequest::Stop { now, uid, answer } => {
                 let cause = StopCause::Command { uid };
-                let again = now && !self.supervisor.is_stopping();
+                let stop_twice = now && !self.supervisor.is_stopping();
                 self.handle_event(Event::Stop { cause });
-                if again {
+                if stop_twice {
                     self.handle_event(Event::Stop { cause });
                 }
                 let _ = answer.send(());
@@ -260,18 +261,18 @@ impl Node {
         report.figures.response_times = self.probes.response_times();
         report.figures.upgrade = self.probes.upgrade().filter(|upgrade| upgrade.stages > 0);
         report.figures.gate = self.gate.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let own = i32::try_from(report.node.supervisor_pid).ok().map(|pid| ("kafka-node".to_owned(), pid));
+        let own_process = i32::try_from(report.node.supervisor_pid).ok().map(|pid| ("kafka-node".to_owned(), pid));
         let jvms = Role::ALL.into_iter().filter_map(|role| Some((role.to_string(), self.children.pid(role)?)));
         let directories = Role::ALL.into_iter().filter(|role| config.this_node().roles.has(*role));
         let directories = directories.flat_map(|role| data_directories(config, role)).map(|(_, path)| path).collect();
-        let measured = self.measure.clone().take(own.into_iter().chain(jvms).collect(), directories);
+        let measured = self.measure.clone().take(own_process.into_iter().chain(jvms).collect(), directories);
         tokio::spawn(async move {
             (report.figures.processes, report.figures.disks) = measured.await;
             let _ = answer.send(report);
         });
     }
 
-    /// Queries the gate for the metrics if the last query is old enough. The next report contains the answer.
+    /// Runs the safety check for the metrics if the last one is old enough. The next report contains the result.
     fn query_gate(&mut self) {
         if self.gate_queried.is_some_and(|asked| asked.elapsed() < GATE_INTERVAL) || self.supervisor.is_stopping() {
             return;
@@ -332,19 +333,19 @@ impl Node {
         self.probes.close().await;
     }
 
-    async fn next(&mut self) -> Happened {
+    async fn next(&mut self) -> Wakeup {
         let due = self.supervisor.poll_timeout().map(|moment| self.reporter.clock.instant(moment));
         tokio::select! {
-            Some(event) = self.events.recv() => Happened::Event(event),
-            event = self.probes.next() => Happened::Event(event),
-            asked = self.reporter.signals.next() => Happened::Signal(asked),
-            Some(request) = self.reporter.requests.recv() => Happened::Request(request),
-            _ = self.reporter.tick.tick() => Happened::Tick,
-            () = until(due) => Happened::Time,
+            Some(event) = self.events.recv() => Wakeup::Event(event),
+            event = self.probes.next() => Wakeup::Event(event),
+            asked = self.reporter.signals.next() => Wakeup::Signal(asked),
+            Some(request) = self.reporter.requests.recv() => Wakeup::Request(request),
+            _ = self.reporter.tick.tick() => Wakeup::Tick,
+            () = until(due) => Wakeup::Time,
         }
     }
 
-    /// Writes a file in `state_dir` outside the loop, because a disk can hang. The program does not exit before that.
+    /// Writes a file in `state_dir` outside the loop, because a disk can hang. The program does not exit before the file is written.
     fn write(&self, work: impl FnOnce(&Path) -> Result<(), String> + Send + 'static) {
         let (state_dir, journal) = (self.plan.config.paths.state_dir.clone(), self.reporter.journal.clone());
         spawn_blocking(move || work(&state_dir).map_err(|error| journal.say(Priority::Error, error)));
@@ -381,7 +382,7 @@ impl Node {
                 let (pid, reported) = match &probe {
                     Probe::Progress { role, run } => self.children.progress(*role, *run),
                     Probe::Fence { .. } => (self.children.pid(Role::Kafka), Progress::default()),
-                    _ => (None, Progress::default()), // any: no other looks at a process
+                    _ => (None, Progress::default()), // any: no other probe reads a process
                 };
                 self.probes.start(probe, pid, reported);
             }
@@ -430,7 +431,7 @@ impl Node {
     fn wall(&self, notice: &Notice) {
         let goes_down = match notice {
             Notice::GateWaits { kind: DownKind::Stop, .. } | Notice::GateExpired { .. } => true,
-            _ => false, // any: no operator is waiting because of it
+            _ => false, // any: no other notice delays a shutdown
         };
         if goes_down && self.plan.config.stop.gate == Gate::Shutdown {
             let (journal, text) = (self.reporter.journal.clone(), format!("kafka-node: {notice}"));
@@ -452,13 +453,13 @@ impl Node {
         let now = self.reporter.clock.now();
         let view = self.view(now);
         self.reporter.show(&view);
-        // An upgrade makes the archives of the next release. Those of the present one would block that work, and then replace its result.
+        // An upgrade creates the class data archives of the next release. Creating those of the current one would block that work and replace its result.
         let soaks = |upgrade: UpgradeSeen| upgrade.task.is_some_and(|task| task.after_seconds > 0);
         self.children.archive(view.healthy_since().filter(|_| self.probes.upgrade().is_none_or(soaks)), now);
     }
 }
 
-/// Whether the controller was started for an earlier phase of a migration, and has to restart for the present one.
+/// Whether the controller was started for an earlier phase of a migration from ZooKeeper, and must restart for the current phase.
 fn controller_is_of_earlier_phase(plan: &Plan) -> bool {
     let Some(service) = plan.service(Role::Controller) else { return false };
     let planned = service.files.iter().find(|file| file.path.to_str() == service.properties_path());

@@ -1,8 +1,8 @@
 //! Keeps orphans running: JVMs of an earlier supervisor, while the configuration is invalid. Their output must be read. A pipe without
 //! a reader fills up, and then the JVM blocks in the middle of a log call: a typo in a configuration file would take down a healthy broker.
 //!
-//! This module reads the output, reports the problem, and waits until the configuration is valid. It starts no JVM and makes no decisions
-//! about them. After a SIGTERM it stops the JVMs in the normal order.
+//! `cli::run` calls this module, which reads the output, reports the problem, and waits until the configuration is valid. It starts no JVM and makes no
+//! decisions about them. After a SIGTERM it stops the JVMs in the normal order.
 //!
 //! Effects: runs its own loop, reads pipes, writes to stderr.
 
@@ -61,22 +61,22 @@ pub fn keep_orphans_running(node_tag: &str, check: &SuccessorCheck) -> OrphansEn
     }
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime.block_on(wait_for_config(&orphans, check)),
-        Err(_) => OrphansEnd::NoOrphans, // then the unit exits as it would have
+        Err(_) => OrphansEnd::NoOrphans, // the process exits as if no JVM were running
     }
 }
 
 /// Locks the node of `state_dir` if it has running JVMs and no supervisor.
 fn find_orphans(state_dir: PathBuf) -> Option<Orphans> {
     let records = RunFile::read(&state_dir).ok()?;
-    let lives = records.runs.iter().any(|record| alive(&state_dir, record));
-    let lock = if lives { NodeLock::acquire(&state_dir).ok()? } else { return None };
+    let has_running_jvm = records.runs.iter().any(|record| alive(&state_dir, record));
+    let lock = if has_running_jvm { NodeLock::acquire(&state_dir).ok()? } else { return None };
     Some(Orphans { state_dir, _lock: lock })
 }
 
 async fn wait_for_config(orphans: &[Orphans], check: &SuccessorCheck) -> OrphansEnd {
     let Ok(mut signals) = Signals::listen() else { return OrphansEnd::NoOrphans };
     release();
-    say(
+    print_stderr(
         "kafka-node: the JVMs of this node keep running, unsupervised, until the configuration is valid; their output is still logged",
     );
     let notifier = systemd::start(Arc::new(AtomicU64::new(0)));
@@ -87,7 +87,7 @@ async fn wait_for_config(orphans: &[Orphans], check: &SuccessorCheck) -> Orphans
     loop {
         tokio::select! {
             request = signals.next() => if let SignalRequest::Stop(cause) = request {
-                say(&format!("kafka-node: stop requested by {cause}"));
+                print_stderr(&format!("kafka-node: stop requested by {cause}"));
                 return OrphansEnd::Stopped(stop(orphans).await);
             },
             () = sleep(CHECK_INTERVAL) => {
@@ -145,7 +145,7 @@ impl RecordHandler for OrphanOutput {
     fn record(&mut self, _: &LogRecord<'_>) {}
 
     fn line(&mut self, line: &[u8]) {
-        say(&format!("{}: {}", self.0, readable(line)));
+        print_stderr(&format!("{}: {}", self.0, readable(line)));
     }
 }
 
@@ -155,7 +155,7 @@ async fn stop(orphans: &[Orphans]) -> bool {
     for Orphans { state_dir, .. } in orphans {
         let _ = mark_stop(state_dir);
         let report: SweepReport = sweep(state_dir, GRACE).await;
-        say(&report.to_string());
+        print_stderr(&report.to_string());
         clean &= report.is_clean();
         if report.is_clean() {
             let _ = unmark_stop(state_dir);
@@ -165,6 +165,6 @@ async fn stop(orphans: &[Orphans]) -> bool {
 }
 
 /// Writes to stderr, which systemd forwards to the journal. If stderr is closed, continue anyway.
-fn say(text: &str) {
+fn print_stderr(text: &str) {
     let _ = writeln!(std::io::stderr().lock(), "{text}");
 }

@@ -1,7 +1,7 @@
-//! Queries the services, the machine and the cluster for the supervisor, and sends its messages to the other nodes. Each probe is a separate
-//! task with a time limit, and its answer is an event. At most one probe of each kind is in progress.
+//! Queries the services, the machine and the cluster for the supervisor, and sends its messages to the other nodes. Each query (a probe) is a separate task
+//! with a time limit, and `node` receives its answer as an event. At most one probe of each kind is in progress.
 //!
-//! Effects: TCP connections, a task for each probe, a thread for each probe that blocks, a child process that queries the gate.
+//! Effects: TCP connections, a task for each probe, a thread for each probe that blocks, a child process for the safety check.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -59,7 +59,7 @@ pub struct Probes {
     to_zookeeper: Connector,
     /// All other nodes.
     machines: Vec<Arc<PeerMachine>>,
-    /// The session that holds this node's presence and the restart token.
+    /// The session that owns this node's presence (its status for the other nodes) and the restart token (the permission to restart a hung service).
     session: Arc<ZooKeeperSession>,
     /// The KRaft controllers, if the broker uses them.
     controllers: Option<Arc<Controllers>>,
@@ -78,7 +78,7 @@ pub struct Probes {
     in_progress: HashMap<Kind, AbortHandle>,
 }
 
-/// The connections to the broker of one run. There are two, so that a long response about all partitions does not delay the health check.
+/// The connections to one process (run) of the broker. There are two, so that a long response about all partitions does not delay the health check.
 #[derive(Clone, Debug)]
 struct BrokerConnections {
     run: RunId,
@@ -139,7 +139,7 @@ impl Probes {
             Probe::QuorumMember { role, run } => {
                 let (address, response_times) = (self.address(Role::ZooKeeper), Arc::clone(&self.response_times));
                 let controllers = self.controllers.clone().or(self.new_controllers.clone());
-                // With a broker, the probe of its replicas does this.
+                // On a node with a broker, `Probe::InSync` examines the certificates.
                 if !self.plan.config.this_node().roles.kafka {
                     tokio::spawn(self.certificates.clone().look());
                 }
@@ -155,14 +155,14 @@ impl Probes {
             }
             Probe::Ensemble => {
                 let (other_voters, session) = (self.other_voters.clone(), Arc::clone(&self.session));
-                let (outside, connector) = (self.plan.config.ensemble.is_external, self.to_zookeeper.clone());
+                let (is_external, connector) = (self.plan.config.ensemble.is_external, self.to_zookeeper.clone());
                 let controllers = self.controllers.clone();
                 self.begin(kind, late, async move {
                     if let Some(controllers) = controllers {
                         return Event::Ensemble { view: controllers.others().await };
                     }
                     // Servers that kafka-node does not manage may not support srvr. The ensemble is available if a session works.
-                    let served = async { outside && session.brokers(PROBE_LIMIT).await.is_ok() };
+                    let served = async { is_external && session.brokers(PROBE_LIMIT).await.is_ok() };
                     let (other_voters, session) = tokio::join!(ensemble(connector, other_voters), served);
                     Event::Ensemble { view: EnsembleView { peers: other_voters, session } }
                 });
@@ -171,7 +171,7 @@ impl Probes {
                 let machines = self.machines.clone();
                 self.begin(kind, late, async move {
                     let answers = in_parallel(machines.into_iter().map(async |machine| machine.responds().await)).await;
-                    // If the code of a check failed, assume that the machine is reachable.
+                    // If a check panicked, assume that the machine is reachable.
                     Event::Machines { answered: answers.into_iter().map(|answer| answer.unwrap_or(true)).collect() }
                 });
             }
@@ -234,20 +234,20 @@ impl Probes {
                     Event::Registration { ask, outcome }
                 });
             }
-            Probe::Fence { ask, session: lost } => {
+            Probe::Fence { ask, session: broker_session } => {
                 let (session, controllers) = (Arc::clone(&self.session), self.controllers.clone());
                 let broker = self.plan.config.this_node().broker;
                 self.begin(kind, late, async move {
                     let outcome = match controllers {
-                        Some(controllers) => controllers.fence(lost).await,
+                        Some(controllers) => controllers.fence(broker_session).await,
                         None if session.has_acls() && pid.is_none() => {
-                            session.unregister(broker, lost, PROBE_LIMIT).await
+                            session.unregister(broker, broker_session, PROBE_LIMIT).await
                         }
                         None if session.has_acls() => FenceOutcome::Forbidden(
                             "Kafka protects its znodes with ACLs (zookeeper.set.acl), so the session expires only after its timeout"
                                 .to_owned(),
                         ),
-                        None => session.fence(lost, PROBE_LIMIT).await,
+                        None => session.fence(broker_session, PROBE_LIMIT).await,
                     };
                     Event::Fence { ask, outcome }
                 });
@@ -257,7 +257,7 @@ impl Probes {
             | Probe::Unlock { .. }
             | Probe::RecordStep { .. }
             | Probe::Token { .. } => {
-                // A child process, which does this in a cluster without ZooKeeper, has its own time limit.
+                // In a cluster without ZooKeeper a child process sends the request, and has its own time limit.
                 let documents = self.shared_documents();
                 self.begin(kind, late.filter(|_| documents.session.is_some()), documents.answer(probe));
             }
@@ -333,7 +333,7 @@ impl Probes {
                 Err(error) => error.id(),
             };
             self.in_progress.retain(|_, task| task.id() != id);
-            // Otherwise a newer probe of the same kind replaced this one, or its code failed. The supervisor repeats the probe on its own.
+            // A probe has no answer if a newer one of the same kind replaced it, or if it panicked. The supervisor then repeats the probe.
             if let Ok((_, event)) = ended {
                 return event;
             }
@@ -358,20 +358,20 @@ impl Probes {
 
     /// Starts a blocking probe on a thread. It cannot be cancelled. If a probe of the same kind is in progress, no second one starts: the
     /// supervisor gets the answer of the first, and then asks again.
-    fn begin_blocking(&mut self, kind: Kind, look: impl FnOnce() -> Event + Send + 'static) {
+    fn begin_blocking(&mut self, kind: Kind, probe: impl FnOnce() -> Event + Send + 'static) {
         if !self.in_progress.contains_key(&kind) {
-            let task = self.tasks.spawn_blocking(look);
+            let task = self.tasks.spawn_blocking(probe);
             self.in_progress.insert(kind, task);
         }
     }
 
     /// Starts a probe as a task and cancels an older one of the same kind. After the time limit the answer is `late`, even
     /// if the probe ignores the limit.
-    fn begin(&mut self, kind: Kind, late: Option<Event>, look: impl Future<Output = Event> + Send + 'static) {
+    fn begin(&mut self, kind: Kind, late: Option<Event>, probe: impl Future<Output = Event> + Send + 'static) {
         let task = self.tasks.spawn(async move {
             match late {
-                Some(late) => timeout(PROBE_LIMIT, look).await.unwrap_or(late),
-                None => look.await,
+                Some(late) => timeout(PROBE_LIMIT, probe).await.unwrap_or(late),
+                None => probe.await,
             }
         });
         if let Some(older) = self.in_progress.insert(kind, task) {
@@ -437,8 +437,8 @@ async fn ensemble(connector: Connector, other_voters: Vec<(NodeName, String)>) -
     let (names, addresses): (Vec<_>, Vec<_>) = other_voters.into_iter().unzip();
     let each = addresses.into_iter().zip(std::iter::repeat(connector));
     let answers = in_parallel(each.map(async |(at, by)| srvr::survey(&by, &at, PROBE_LIMIT).await.0)).await;
-    let seen = |(name, answer): (_, Option<_>)| PeerView { name, answer: answer.unwrap_or(QuorumAnswer::TimedOut) };
-    names.into_iter().zip(answers).map(seen).collect()
+    let peer = |(name, answer): (_, Option<_>)| PeerView { name, answer: answer.unwrap_or(QuorumAnswer::TimedOut) };
+    names.into_iter().zip(answers).map(peer).collect()
 }
 
 /// Time limit for each port of a machine: three checks of both ports must fit into four seconds.
@@ -450,7 +450,7 @@ struct PeerMachine {
     /// `host:port` of its broker, or of its controller if it has no broker.
     broker: Option<String>,
     /// IP address and port at which `broker` first responded, so that regular checks need no DNS lookup.
-    known: OnceLock<String>,
+    resolved: OnceLock<String>,
     /// `host:port` of its ZooKeeper.
     zookeeper: Option<String>,
     has_tls: bool,
@@ -464,7 +464,7 @@ impl PeerMachine {
                 .network_listener()
                 .map(|listener| at(listener.bind.port))
                 .or(node.roles.controller.then(|| at(config.controller.port))),
-            known: OnceLock::new(),
+            resolved: OnceLock::new(),
             zookeeper: node.roles.zookeeper.then(|| at(config.zookeeper_network_port())),
             has_tls: config.zookeeper_tls_port().is_some(),
         }
@@ -473,10 +473,10 @@ impl PeerMachine {
     /// Whether the machine responds. A refused connection counts as a response too: the machine is up.
     async fn responds(&self) -> bool {
         if let Some(broker) = &self.broker {
-            match timeout(PORT_LIMIT, dial::connect(self.known.get().unwrap_or(broker))).await {
-                Ok(Ok(line)) => {
-                    if let Ok(address) = line.peer_addr() {
-                        let _ = self.known.set(address.to_string()); // keeps the first address
+            match timeout(PORT_LIMIT, dial::connect(self.resolved.get().unwrap_or(broker))).await {
+                Ok(Ok(stream)) => {
+                    if let Ok(address) = stream.peer_addr() {
+                        let _ = self.resolved.set(address.to_string()); // keeps the first address
                     }
                     return true;
                 }

@@ -1,4 +1,5 @@
-//! The interface of the node to operators and systemd: control socket, signals, notices, READY and STATUS, heartbeat. Sending a message never blocks.
+//! The interface of the node to operators and systemd: control socket, signals, notices, READY and STATUS, heartbeat. Sending a message never blocks. The
+//! loop in `node` owns it.
 //!
 //! Effects: the socket, signals and the heartbeat, and the wall clock for notices.
 
@@ -51,7 +52,7 @@ pub struct Reporter {
     pub requests: mpsc::Receiver<ControlRequest>,
     pub signals: Signals,
     /// The status line that was last sent to systemd.
-    shown: String,
+    sent_status: String,
     waits: Waits,
     /// Number of history entries by kind, service and cause.
     happened: BTreeMap<[String; 3], u64>,
@@ -99,7 +100,7 @@ impl Reporter {
             tick,
             requests,
             signals,
-            shown: String::new(),
+            sent_status: String::new(),
             waits: Waits::new(),
             happened: BTreeMap::new(),
             troubles: Troubles::default(),
@@ -116,9 +117,9 @@ impl Reporter {
         let now = self.clock.now();
         let waits = view.waiting_for.iter().map(|waiting| (waiting.role, waiting.reason.code()));
         self.waits = waits.map(|wait| (wait, self.waits.get(&wait).copied().unwrap_or(now))).collect();
-        if view.status != self.shown {
+        if view.status != self.sent_status {
             self.notifier.status(&view.status);
-            self.shown.clone_from(&view.status);
+            self.sent_status.clone_from(&view.status);
         }
     }
 
@@ -158,7 +159,7 @@ impl Reporter {
         }
     }
 
-    /// Opens the run file. If the file cannot be parsed, logs that and starts a new one.
+    /// Opens the run file, which records the JVMs that supervisors have started. If the file cannot be parsed, logs that and starts a new one.
     pub fn open_record(&mut self, state_dir: &Path) -> Result<RunStore, StartError> {
         match RunStore::open(state_dir) {
             Ok((runs, None)) => Ok(runs),

@@ -1,6 +1,7 @@
-//! Requests of the supervisor to the shared documents: maintenance lock, restart token, rolling restart, cluster stop and presence. With ZooKeeper
-//! the supervisor sends them through its own session. In a cluster without ZooKeeper a child process of this program does so (`kafka-node share`),
-//! because the client of the Kafka protocol allocates memory by lengths that it reads from the network.
+//! Requests of the supervisor to the shared documents: maintenance lock, restart token (the permission to restart a hung service), rolling restart, cluster
+//! stop and presence (a node's status for the other nodes). `probes` calls this module. With ZooKeeper the supervisor sends the requests through its own
+//! session. In a cluster without ZooKeeper a child process of this program does so (`kafka-node share`), because the client of the Kafka protocol allocates
+//! memory by lengths that it reads from the network.
 //!
 //! Effects: queries ZooKeeper or brokers; starts a process and waits for it; writes the release that an upgrade has chosen; reads the clock.
 
@@ -42,7 +43,7 @@ const NOTIFY_TRIES: u32 = 10;
 const NOTIFY_PAUSE: Duration = Duration::from_secs(3);
 /// Same file mode as the other records in `state_dir`.
 const FILE_MODE: u32 = 0o640;
-/// The hidden verb of the child process.
+/// The hidden command that the child process runs.
 const VERB: &str = "share";
 
 /// A request, and its form on the command line of the child. After an upgrade, a supervisor of the earlier release starts children of the new one until
@@ -81,7 +82,7 @@ pub(super) enum Notification {
     WithdrawClusterStop,
 }
 
-/// The way from the supervisor to the shared documents.
+/// The supervisor's access to the shared documents.
 #[derive(Clone, Debug)]
 pub(super) struct SharedDocuments {
     pub plan: Arc<Plan>,
@@ -148,7 +149,7 @@ impl SharedDocuments {
         if let Some(session) = self.session.as_ref().filter(|session| !session.is_left()) {
             let store = Store::ZooKeeper(Arc::clone(session));
             let sent = request.clone().send(&store, &self.plan.config, self.identity.as_deref(), PROBE_LIMIT).await?;
-            // Otherwise nothing was written: the documents are in the topic, or a child process completes their move.
+            // If a migration has moved the documents out of ZooKeeper, nothing was written: they are in the topic, or a child process completes their move.
             line = (!session.is_left()).then_some(sent);
         }
         let line = match line {
@@ -190,8 +191,8 @@ impl SharedRequest {
     }
 }
 
-/// Records a result of this node's step. If the step changes the release of this node, the new release is on disk before the step counts as begun, so
-/// that the node also starts with it after a power failure.
+/// Records a result of this node's step in a rolling restart. If the step changes the release of this node, the new release is on disk before the step
+/// counts as begun, so that the node also starts with it after a power failure.
 async fn record_step(
     store: &Store,
     config: &Config,
@@ -225,9 +226,11 @@ pub async fn choose(config: &Config, release: Option<Release>) -> io::Result<()>
     let (path, config) = (chosen_file(config), config.clone());
     let write = move || {
         let Some(release) = release else { return fs::remove_file(&path) };
-        // A node that was in this phase before, if only for a moment, has a controller with data of the present attempt.
-        let first = chosen_release(&config).and_then(|chosen| chosen.phase()) < Some(MigrationPhase::Copying);
-        if let Some(migration) = release.migration.as_ref().filter(|it| first && it.phase == MigrationPhase::Copying) {
+        // Remove the data of a former migration only when the node first enters this phase: later, its controller has data of the current attempt.
+        let is_first_entry = chosen_release(&config).and_then(|chosen| chosen.phase()) < Some(MigrationPhase::Copying);
+        if let Some(migration) =
+            release.migration.as_ref().filter(|it| is_first_entry && it.phase == MigrationPhase::Copying)
+        {
             former_attempt::remove(&config, &migration.cluster)?;
         }
         write_whole(&path, release_text(&release).as_bytes(), FILE_MODE, Durability::PowerCut)
@@ -242,14 +245,14 @@ fn line(outcome: &impl Serialize) -> String {
 
 /// Runs a child process that sends the request. `life` identifies this supervisor process. Blocks.
 fn send_by_child(life: &str, request: &SharedRequest) -> Result<String, String> {
-    let words = serde_json::to_string(&(life, request)).map_err(|error| error.to_string())?;
-    let answer = run_self(&[VERB, &words], CHILD_LIMIT)?;
+    let argument = serde_json::to_string(&(life, request)).map_err(|error| error.to_string())?;
+    let answer = run_self(&[VERB, &argument], CHILD_LIMIT)?;
     if answer.is_ok() { Ok(answer.out) } else { Err(answer.summary()) }
 }
 
-/// Sends the request on the command line of this child process. Returns the line that the supervisor reads.
-pub async fn fulfil(config: &Config, words: &str) -> Result<String, String> {
-    let (life, request): (String, SharedRequest) = serde_json::from_str(words).map_err(|error| error.to_string())?;
+/// Runs in the child process: sends the request from its command line. Returns the line that the supervisor reads.
+pub async fn fulfil(config: &Config, argument: &str) -> Result<String, String> {
+    let (life, request): (String, SharedRequest) = serde_json::from_str(argument).map_err(|error| error.to_string())?;
     let me = NodeIdentity::here(config, life);
     let limit = if matches!(request, SharedRequest::Token { .. }) { CHILD_TOKEN_REQUEST } else { CHILD_REQUEST };
     let store = Store::of(config);
@@ -263,8 +266,8 @@ pub async fn fulfil(config: &Config, words: &str) -> Result<String, String> {
 /// node has the token in the last ten seconds of a minute.
 fn token_by_clock(config: &Config, now: SystemTime) -> TokenOutcome {
     let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let whose = |seconds: u64| usize::try_from(seconds / 60).unwrap_or_default() % config.nodes.len();
-    match (whose(seconds), whose(seconds + 10)) {
+    let holder_at = |seconds: u64| usize::try_from(seconds / 60).unwrap_or_default() % config.nodes.len();
+    match (holder_at(seconds), holder_at(seconds + 10)) {
         (now, soon) if now == config.this && soon == config.this => TokenOutcome::Held,
         (now, soon) => TokenOutcome::Taken(config.nodes[if now == config.this { soon } else { now }].name.to_string()),
     }

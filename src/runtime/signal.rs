@@ -1,4 +1,4 @@
-//! Signals to the supervisor, with their sender. SIGTERM and SIGINT request a stop, SIGHUP a reload.
+//! Signals to the supervisor, with their sender. SIGTERM and SIGINT request a stop, SIGHUP a reload. The loops in `node` and `orphans` receive them.
 //!
 //! Absent on purpose: SIGPIPE, which Rust's runtime ignores at the start of the program, and SIGCHLD, which tokio handles.
 //!
@@ -22,15 +22,15 @@ use crate::model::StopCause;
 /// Blocks the signals that the loop handles later. A signal that arrives before the loop is ready then stays pending, instead of killing the
 /// process without a log entry. Call this at the very start of the process, before it has other threads.
 pub fn hold() {
-    let _ = listened().thread_block();
+    let _ = handled_signals().thread_block();
 }
 
 /// Unblocks the signals. Call this when the loop is ready to receive them.
 pub fn release() {
-    let _ = listened().thread_unblock();
+    let _ = handled_signals().thread_unblock();
 }
 
-fn listened() -> SigSet {
+fn handled_signals() -> SigSet {
     let mut set = SigSet::empty();
     for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {
         set.add(signal);

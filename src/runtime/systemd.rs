@@ -1,6 +1,6 @@
 //! The notify thread sends READY, STATUS, STOPPING and WATCHDOG to systemd. It sends WATCHDOG only while the loop is making progress.
 //!
-//! Sending can block while systemd does not read, so the loop only queues its notifications. Systemd 219 supports these four and silently
+//! Sending can block while systemd does not read, so the supervisor's loop (`node`) only queues its notifications. Systemd 219 supports these four and silently
 //! ignores others such as EXTEND_TIMEOUT_USEC (`docs/facts.md`).
 //!
 //! Effects: systemd's notify socket, on a separate thread, and the clock.
@@ -40,14 +40,14 @@ struct NotifyQueue {
 
 #[derive(Debug, Default)]
 struct QueueState {
-    notes: Notes,
+    queued: Notifications,
     /// The thread is sending notifications at this moment.
     sending: bool,
     finished: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Notes {
+struct Notifications {
     ready: bool,
     stopping: bool,
     /// Only the newest status: systemd stores only one.
@@ -79,17 +79,17 @@ pub fn last_status(text: &str) {
 
 impl Notifier {
     pub fn ready(&self) {
-        self.leave(|notes| notes.ready = true);
+        self.enqueue(|queued| queued.ready = true);
     }
 
     /// STATUS=: one line for `systemctl status`. If several are queued before the next send, only the newest is sent.
     pub fn status(&self, text: &str) {
-        self.leave(|notes| notes.status = Some(one_line(text)));
+        self.enqueue(|queued| queued.status = Some(one_line(text)));
     }
 
     /// STOPPING=1. Send it only after a stop was requested, because it starts the timer of TimeoutStopSec.
     pub fn stopping(&self) {
-        self.leave(|notes| notes.stopping = true);
+        self.enqueue(|queued| queued.stopping = true);
     }
 
     /// Sends the queued notifications within `limit`, and ends the thread. Returns whether all were sent.
@@ -97,7 +97,7 @@ impl Notifier {
         let Some(shared) = &self.shared else { return true };
         let begun = Instant::now();
         let mut state = lock(&shared.state);
-        let pending = |state: &QueueState| state.sending || state.notes != Notes::default();
+        let pending = |state: &QueueState| state.sending || state.queued != Notifications::default();
         while pending(&state) && begun.elapsed() < limit {
             state = wait(&shared.changed, state, limit.saturating_sub(begun.elapsed()));
         }
@@ -106,9 +106,9 @@ impl Notifier {
         !pending(&state)
     }
 
-    fn leave(&self, note: impl FnOnce(&mut Notes)) {
+    fn enqueue(&self, change: impl FnOnce(&mut Notifications)) {
         if let Some(shared) = &self.shared {
-            note(&mut lock(&shared.state).notes);
+            change(&mut lock(&shared.state).queued);
             shared.changed.notify_all();
         }
     }
@@ -117,28 +117,32 @@ impl Notifier {
 impl NotifyQueue {
     /// The main function of the notify thread.
     fn run(&self, mut watchdog: Option<Watchdog>) {
-        let mut rests_until = Instant::now();
+        let mut retry_at = Instant::now();
         let mut state = lock(&self.state);
         while !state.finished {
             let now = Instant::now();
             let ping = watchdog.as_mut().is_some_and(|watchdog| watchdog.is_due(now));
-            let rests = now < rests_until;
-            let notes = if rests { Notes::default() } else { std::mem::take(&mut state.notes) };
-            state.sending = notes != Notes::default();
+            let waits_for_retry = now < retry_at;
+            let queued = if waits_for_retry { Notifications::default() } else { std::mem::take(&mut state.queued) };
+            state.sending = queued != Notifications::default();
             if !ping && !state.sending {
-                let next = watchdog.iter().map(|watchdog| watchdog.look_at).chain(rests.then_some(rests_until)).min();
+                let next = watchdog
+                    .iter()
+                    .map(|watchdog| watchdog.next_check)
+                    .chain(waits_for_retry.then_some(retry_at))
+                    .min();
                 state = wait(&self.changed, state, next.map_or(LONG, |next| next.saturating_duration_since(now)));
                 continue;
             }
             drop(state);
-            let sent = notify(&notes.states(ping));
+            let sent = notify(&queued.states(ping));
             state = lock(&self.state);
             if sent.is_err() && state.sending {
-                state.notes.ready |= notes.ready;
-                state.notes.stopping |= notes.stopping;
+                state.queued.ready |= queued.ready;
+                state.queued.stopping |= queued.stopping;
                 // A newer status replaces the one that could not be sent.
-                state.notes.status = state.notes.status.take().or(notes.status);
-                rests_until = Instant::now() + RETRY_AFTER;
+                state.queued.status = state.queued.status.take().or(queued.status);
+                retry_at = Instant::now() + RETRY_AFTER;
             }
             state.sending = false;
             self.changed.notify_all();
@@ -146,7 +150,7 @@ impl NotifyQueue {
     }
 }
 
-impl Notes {
+impl Notifications {
     fn states(&self, ping: bool) -> Vec<NotifyState<'_>> {
         let ready = self.ready.then_some(NotifyState::Ready);
         let stopping = self.stopping.then_some(NotifyState::Stopping);
@@ -166,31 +170,32 @@ fn notify(states: &[NotifyState<'_>]) -> io::Result<()> {
 
 /// Decides when to ping systemd's watchdog, and whether the loop has made progress since the last ping.
 struct Watchdog {
-    half: Duration,
+    interval: Duration,
     heartbeat: Arc<AtomicU64>,
-    seen: Option<u64>,
-    look_at: Instant,
+    /// The value of `heartbeat` at the last ping.
+    last_beat: Option<u64>,
+    next_check: Instant,
 }
 
 impl Watchdog {
     fn new(limit: Duration, heartbeat: Arc<AtomicU64>) -> Watchdog {
-        Watchdog { half: limit / 2, heartbeat, seen: None, look_at: Instant::now() }
+        Watchdog { interval: limit / 2, heartbeat, last_beat: None, next_check: Instant::now() }
     }
 
     /// Can be called at any time. Returns `true` at most once per half of the limit, and only if the loop has iterated since the last time.
     fn is_due(&mut self, now: Instant) -> bool {
-        if now < self.look_at {
+        if now < self.next_check {
             return false;
         }
         let beat = self.heartbeat.load(Ordering::Relaxed);
-        if self.seen == Some(beat) {
+        if self.last_beat == Some(beat) {
             // Check again soon. If the loop was only late at this moment, a ping after another half of the limit would be too late, and
             // systemd would kill the process.
-            self.look_at = now + self.half / 10;
+            self.next_check = now + self.interval / 10;
             return false;
         }
-        self.seen = Some(beat);
-        self.look_at = now + self.half;
+        self.last_beat = Some(beat);
+        self.next_check = now + self.interval;
         true
     }
 }
@@ -212,7 +217,7 @@ mod tests {
     fn a_ping_is_earned_by_a_heartbeat_that_moved() {
         let heartbeat = Arc::new(AtomicU64::new(0));
         let mut watchdog = Watchdog::new(Duration::from_secs(30), Arc::clone(&heartbeat));
-        let start = watchdog.look_at;
+        let start = watchdog.next_check;
         let after = |seconds: u64| start + Duration::from_secs(seconds);
         assert!(watchdog.is_due(start), "the first says that the thread is there");
         heartbeat.store(1, Ordering::Relaxed);
