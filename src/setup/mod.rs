@@ -1,4 +1,5 @@
-//! `kafka-node setup`: prepares a machine once, in steps. Each step is shown, confirmed by the operator, executed and checked again.
+//! `kafka-node setup`: prepares a machine once, in steps. Each step is shown, confirmed by the operator, executed and checked again. `cli::setup` calls
+//! [`Machine::steps`], then [`Machine::perform`].
 //!
 //! The package installs the user, the unit, its directories and kernel settings. Setup creates the user if it is missing, and reports anything else
 //! that is missing. Setup never starts the service, and never reverts, replaces or removes anything.
@@ -30,20 +31,20 @@ pub use step::{Outcome, SetupStep, State};
 
 use step::Action;
 
-/// The files that the package installs, apart from the user. The operator may have an own version below `/etc` instead.
-const PACKAGE: [&str; 3] = [
+/// The files that the package installs, apart from the user. The operator may have their own version below `/etc` instead.
+const PACKAGE_FILES: [&str; 3] = [
     "/usr/lib/systemd/system/kafka-node.service",
     "/usr/lib/tmpfiles.d/kafka-node.conf",
     "/usr/lib/sysctl.d/60-kafka-node.conf",
 ];
 /// Groups whose members can become root.
-const POWERFUL: [&str; 3] = ["wheel", "sudo", "root"];
+const ROOT_GROUPS: [&str; 3] = ["wheel", "sudo", "root"];
 /// Mode of the directories for records, logs and partitions: the service can write, and its group can read.
-const CLOSED: u32 = 0o750;
+const PRIVATE_MODE: u32 = 0o750;
 /// Mode of the runtime directory, the same as in `tmpfiles.d`. `kafka-node status` of any user must reach the control socket, which has its own mode.
-const OPEN: u32 = 0o755;
+const RUNTIME_MODE: u32 = 0o755;
 /// System directories. Setup never changes their owner, whatever the configuration says.
-const SYSTEM: &str = "/ /bin /boot /dev /etc /home /lib /lib64 /media /mnt /opt /proc /root /run /sbin /srv /sys /tmp /usr /usr/bin \
+const SYSTEM_DIRECTORIES: &str = "/ /bin /boot /dev /etc /home /lib /lib64 /media /mnt /opt /proc /root /run /sbin /srv /sys /tmp /usr /usr/bin \
                       /usr/lib /usr/local /usr/share /var /var/cache /var/lib /var/log /var/run /var/spool /var/tmp";
 
 /// The options of the operator.
@@ -92,8 +93,8 @@ impl<'a> Machine<'a> {
     pub fn steps(&mut self) -> Vec<SetupStep> {
         let (package, owner) = self.package();
         let mut steps = vec![package];
-        for (path, most, why) in self.directories() {
-            steps.extend(self.directory(path, most, why, owner));
+        for (path, max_mode, why) in self.directories() {
+            steps.extend(self.directory(path, max_mode, why, owner));
         }
         let forbidden = survey::forbidden(self.root, self.config, self.programs);
         steps.extend(forbidden.into_iter().map(|finding| {
@@ -112,13 +113,13 @@ impl<'a> Machine<'a> {
         let account = self.account();
         let is_there =
             |file: &&str| self.root.at(file).exists() || self.root.at(file.replacen("/usr/lib", "/etc", 1)).exists();
-        let absent: Vec<&str> = PACKAGE.into_iter().filter(|file| !is_there(file)).collect();
+        let absent: Vec<&str> = PACKAGE_FILES.into_iter().filter(|file| !is_there(file)).collect();
         let missing =
             format!("files of the package are missing; install the package, or copy them: {}", absent.join(", "));
         let why = "both JVMs run as kafka, never as root, with the limits of the unit";
-        let step = |state, words: String| SetupStep::new("user and files of the package", why, state, words);
+        let step = |state, detail: String| SetupStep::new("user and files of the package", why, state, detail);
         match account {
-            Err(words) => (step(State::Cannot, words), None),
+            Err(detail) => (step(State::Cannot, detail), None),
             Ok(Account::Missing(actions)) => {
                 let warnings = if absent.is_empty() { Vec::new() } else { vec![missing] };
                 let step =
@@ -166,7 +167,7 @@ impl<'a> Machine<'a> {
             ));
         }
         let groups = self.programs.stdout_of(&["id", "-Gn", "kafka"]).unwrap_or_default();
-        warnings.extend(groups.split_whitespace().filter(|name| POWERFUL.contains(name)).map(|name| {
+        warnings.extend(groups.split_whitespace().filter(|name| ROOT_GROUPS.contains(name)).map(|name| {
             format!(
                 "user kafka is in group {name}, so an intruder in a broker could become root; to remove it: gpasswd --delete kafka {name}"
             )
@@ -193,28 +194,36 @@ impl<'a> Machine<'a> {
     /// Returns every directory of this node: the path, the maximum permission bits, and the key that names the directory with its purpose.
     fn directories(&self) -> Vec<(&'a PathBuf, u32, &'static str)> {
         let (config, roles, paths) = (self.config, self.config.this_node().roles, &self.config.paths);
-        let zookeeper =
-            [(&config.zookeeper.data_dir, CLOSED, "[zookeeper] data_dir: ZooKeeper's transactions and snapshots")];
-        let controller = [(&config.controller.data_dir, CLOSED, "[controller] data_dir: the metadata of the cluster")];
+        let zookeeper = [(
+            &config.zookeeper.data_dir,
+            PRIVATE_MODE,
+            "[zookeeper] data_dir: ZooKeeper's transactions and snapshots",
+        )];
+        let controller =
+            [(&config.controller.data_dir, PRIVATE_MODE, "[controller] data_dir: the metadata of the cluster")];
         let kafka =
-            config.kafka.log_dirs.iter().map(|path| (path, CLOSED, "[kafka] log_dirs: the broker's partitions"));
-        let own = [
-            (&paths.state_dir, CLOSED, "[paths] state_dir: records that a restarted kafka-node needs"),
-            (&paths.cache_dir, CLOSED, "[paths] cache_dir: files that kafka-node can create again"),
-            (&paths.runtime_dir, OPEN, "[paths] runtime_dir: generated configuration files and the control socket"),
+            config.kafka.log_dirs.iter().map(|path| (path, PRIVATE_MODE, "[kafka] log_dirs: the broker's partitions"));
+        let own_directories = [
+            (&paths.state_dir, PRIVATE_MODE, "[paths] state_dir: records that a restarted kafka-node needs"),
+            (&paths.cache_dir, PRIVATE_MODE, "[paths] cache_dir: files that kafka-node can create again"),
+            (
+                &paths.runtime_dir,
+                RUNTIME_MODE,
+                "[paths] runtime_dir: generated configuration files and the control socket",
+            ),
         ];
-        let log = [(&paths.log_dir, CLOSED, "[paths] log_dir: log files, because [log] files is set")];
+        let log = [(&paths.log_dir, PRIVATE_MODE, "[paths] log_dir: log files, because [log] files is set")];
         let data = zookeeper.into_iter().filter(|_| roles.zookeeper);
         let data = data.chain(controller.into_iter().filter(|_| roles.controller)).chain(kafka.filter(|_| roles.kafka));
-        data.chain(own).chain(log.into_iter().filter(|_| config.log.files)).collect()
+        data.chain(own_directories).chain(log.into_iter().filter(|_| config.log.files)).collect()
     }
 
     /// Checks a directory, and the files in it that belong to other users.
-    fn directory(&self, path: &Path, most: u32, why: &str, owner: Option<(u32, u32)>) -> Vec<SetupStep> {
+    fn directory(&self, path: &Path, max_mode: u32, why: &str, owner: Option<(u32, u32)>) -> Vec<SetupStep> {
         let (shown, place) = (path.display().to_string(), self.root.at(path));
-        let step = |state, words: String| SetupStep::new(format!("directory {shown}"), why, state, words);
-        let cannot = |words| vec![step(State::Cannot, words)];
-        if SYSTEM.split_whitespace().any(|system| Path::new(system) == path) {
+        let step = |state, detail: String| SetupStep::new(format!("directory {shown}"), why, state, detail);
+        let cannot = |detail| vec![step(State::Cannot, detail)];
+        if SYSTEM_DIRECTORIES.split_whitespace().any(|system| Path::new(system) == path) {
             return cannot(format!("{shown} is a system directory: choose a directory below it"));
         }
         if let Some(point) = unmounted(self.root, path) {
@@ -228,29 +237,29 @@ impl<'a> Machine<'a> {
             Ok(meta) => Some(meta),
         };
         // Keep a stricter mode: only add permissions that the owner needs, and remove those that exceed the maximum.
-        let mode = meta.as_ref().map_or(most, |meta| (meta.mode() & most) | 0o700);
+        let mode = meta.as_ref().map_or(max_mode, |meta| (meta.mode() & max_mode) | 0o700);
         let difference = match meta.as_ref().map(|meta| (meta.uid(), meta.gid(), meta.mode() & 0o7777)) {
             None => Some("it does not exist".to_owned()),
-            Some((uid, gid, is)) if owner != Some((uid, gid)) => {
-                Some(format!("it belongs to uid {uid} and gid {gid}, with mode {is:04o}"))
+            Some((uid, gid, actual)) if owner != Some((uid, gid)) => {
+                Some(format!("it belongs to uid {uid} and gid {gid}, with mode {actual:04o}"))
             }
-            Some((.., is)) => (is != mode).then(|| format!("its mode is {is:04o}")),
+            Some((.., actual)) => (actual != mode).then(|| format!("its mode is {actual:04o}")),
         };
         let step = match difference {
             None => step(State::Already, format!("kafka:kafka, {mode:04o}")),
-            Some(words) => {
+            Some(detail) => {
                 let mode = format!("--mode={mode:04o}");
                 let install = ["install", "--directory", "--owner=kafka", "--group=kafka", &mode, &shown];
-                step(State::Change, words).actions(vec![Action::run(&install)])
+                step(State::Change, detail).actions(vec![Action::run(&install)])
             }
         };
-        let content = meta.and_then(|meta| self.content(path, meta.dev(), owner.map(|(uid, _)| uid)));
-        [step].into_iter().chain(content).collect()
+        let foreign_files = meta.and_then(|meta| self.foreign_files(path, meta.dev(), owner.map(|(uid, _)| uid)));
+        [step].into_iter().chain(foreign_files).collect()
     }
 
     /// Finds the files in a directory, at any depth, that belong to other users. Their owner changes only with `--chown`. The search stays on the
     /// file system `device` and follows no symbolic links.
-    fn content(&self, path: &Path, device: u64, owner: Option<u32>) -> Option<SetupStep> {
+    fn foreign_files(&self, path: &Path, device: u64, owner: Option<u32>) -> Option<SetupStep> {
         let place = self.root.at(path);
         let (mut foreign, mut hard_link, mut folders) = (Vec::new(), None, vec![place.clone()]);
         while let Some(folder) = folders.pop() {
@@ -273,16 +282,16 @@ impl<'a> Machine<'a> {
         }
         let (shown, example) = (path.display().to_string(), foreign.iter().min()?.display());
         let noun = if foreign.len() == 1 { "file belongs to another user" } else { "files belong to other users" };
-        let words = format!("{} {noun}, e.g. {example}", foreign.len());
-        let step = |state, words: String| {
+        let detail = format!("{} {noun}, e.g. {example}", foreign.len());
+        let step = |state, detail: String| {
             let why = "the service does not start if it cannot write its files";
-            SetupStep::new(format!("files in {shown}"), why, state, words)
+            SetupStep::new(format!("files in {shown}"), why, state, detail)
         };
         Some(match hard_link {
             _ if !self.request.chown => step(
                 State::Left,
                 format!(
-                    "{words}; to change their owner to kafka, stop the programs that use them, then run setup --chown"
+                    "{detail}; to change their owner to kafka, stop the programs that use them, then run setup --chown"
                 ),
             ),
             Some(path) => {
@@ -291,7 +300,7 @@ impl<'a> Machine<'a> {
             }
             None => {
                 let chown = Action::run(&["chown", "--recursive", "--no-dereference", "kafka:kafka", &shown]);
-                step(State::Change, words).actions(vec![chown])
+                step(State::Change, detail).actions(vec![chown])
             }
         })
     }
@@ -301,7 +310,7 @@ impl<'a> Machine<'a> {
         let file = source.path.as_path();
         let shown = file.display().to_string();
         let why = "the cluster has migrated from ZooKeeper to KRaft; the configuration file must now say so too";
-        let step = |state, words: String| SetupStep::new(format!("configuration file {shown}"), why, state, words);
+        let step = |state, detail: String| SetupStep::new(format!("configuration file {shown}"), why, state, detail);
         let text = match fs::read_to_string(self.root.at(file)) {
             Ok(text) => text,
             Err(error) => return step(State::Cannot, format!("it cannot be read: {error}")),
@@ -324,7 +333,7 @@ impl<'a> Machine<'a> {
 
     fn firewall(&mut self) -> SetupStep {
         let why = firewall::reason(self.config);
-        let step = |state, words: String| SetupStep::new("firewalld", why.as_str(), state, words);
+        let step = |state, detail: String| SetupStep::new("firewalld", why.as_str(), state, detail);
         let zone = match machine::firewall::zone(self.programs, self.request.zone.as_deref(), self.config) {
             Ok(Some(zone)) => zone,
             Ok(None) => {
@@ -335,24 +344,24 @@ impl<'a> Machine<'a> {
                     ),
                 );
             }
-            Err(words) => return step(State::Cannot, words),
+            Err(detail) => return step(State::Cannot, detail),
         };
         let limited = zone.limited(self.config);
-        let Some((words, options)) = zone.closed(self.config) else {
+        let Some((detail, options)) = zone.closed(self.config) else {
             return match limited {
-                Some(words) => step(State::Left, words),
+                Some(detail) => step(State::Left, detail),
                 None => step(State::Already, format!("zone {} allows the ports", zone.name)),
             };
         };
-        let of = format!("--zone={}", zone.name);
-        let add = options.iter().map(|option| Action::run(&["firewall-cmd", "--permanent", &of, option]));
+        let zone_option = format!("--zone={}", zone.name);
+        let add = options.iter().map(|option| Action::run(&["firewall-cmd", "--permanent", &zone_option, option]));
         let mut step =
-            step(State::Change, words).actions(add.chain([Action::run(&["firewall-cmd", "--reload"])]).collect());
-        step.warnings.extend(limited.map(|words| format!("{words}; setup does not change that")));
+            step(State::Change, detail).actions(add.chain([Action::run(&["firewall-cmd", "--reload"])]).collect());
+        step.warnings.extend(limited.map(|detail| format!("{detail}; setup does not change that")));
         let lost: Vec<String> = zone.present.into_iter().filter(|rule| !zone.permanent.contains(rule)).collect();
         if !lost.is_empty() {
-            let words = "the reload of firewalld removes rules that are not permanent";
-            step.warnings.push(format!("{words}: {}", lost.join(", ")));
+            let detail = "the reload of firewalld removes rules that are not permanent";
+            step.warnings.push(format!("{detail}: {}", lost.join(", ")));
         }
         step
     }

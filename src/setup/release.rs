@@ -1,5 +1,5 @@
-//! Installs a release of Kafka. Each release is unpacked next to `[kafka] home`, into a directory with its version, and `home` is a link to the
-//! release in use. Existing files are never replaced or removed.
+//! The steps of `setup` that install a release of Kafka. Each release is unpacked next to `[kafka] home`, into a directory with its version, and `home` is
+//! a link to the release in use. Existing files are never replaced or removed.
 //!
 //! Unpacking a release does not upgrade the node: the link changes only in a first installation, or if `--use` names the release. So a node that
 //! restarts for any other reason keeps its release.
@@ -25,7 +25,7 @@ use super::Machine;
 use super::step::{Action, Outcome, SetupStep, State};
 
 /// The maximum size after unpacking, in bytes. Kafka 2.6.0 has 72 MB; 3.9 has 135 MB.
-const MOST_BYTES: u64 = 1 << 30;
+const MAX_BYTES: u64 = 1 << 30;
 
 /// An archive that contains a release.
 struct Archive {
@@ -37,17 +37,17 @@ struct Archive {
     files: BTreeMap<String, u64>,
 }
 
-fn step(what: String, state: State, words: String) -> SetupStep {
-    SetupStep::new(what, "both JVMs run the jars in its libs directory", state, words)
+fn step(what: String, state: State, detail: String) -> SetupStep {
+    SetupStep::new(what, "both JVMs run the jars in its libs directory", state, detail)
 }
 
 /// Returns the state of the installed release; or, if the operator named an archive, the two steps that install it.
 pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     let (home, request) = (&machine.config.kafka.home, machine.request);
     if let Some(wanted) = &request.release
-        && let Err(words) = suits(machine.config, wanted)
+        && let Err(detail) = suits(machine.config, wanted)
     {
-        return vec![step(format!("Kafka {wanted}"), State::Cannot, format!("it {words}"))];
+        return vec![step(format!("Kafka {wanted}"), State::Cannot, format!("it {detail}"))];
     }
     let place = machine.root.at(home);
     let link = fs::read_link(&place).ok();
@@ -57,7 +57,7 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
         if let Some(wanted) = &request.release {
             return vec![switch_to(machine, wanted, link.as_deref())];
         }
-        let (state, words) = match (version, link) {
+        let (state, detail) = match (version, link) {
             (Some(version), link) => {
                 let link = link.map_or(String::new(), |link| format!(", a link to {}", link.display()));
                 let chosen = chosen(machine).filter(|chosen| chosen.kafka != version);
@@ -71,12 +71,12 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
                 (State::Left, format!("libs/kafka_*.jar does not exist: {unpack}"))
             }
         };
-        return vec![step(format!("Kafka in {}", home.display()), state, words)];
+        return vec![step(format!("Kafka in {}", home.display()), state, detail)];
     };
-    let refused = |words| vec![step(format!("Kafka from {}", path.display()), State::Cannot, words)];
+    let refused = |detail| vec![step(format!("Kafka from {}", path.display()), State::Cannot, detail)];
     let archive = match archive(path, machine.programs) {
         Ok(archive) => archive,
-        Err(words) => return refused(format!("{} is refused: {words}", path.display())),
+        Err(detail) => return refused(format!("{} is refused: {detail}", path.display())),
     };
     let sha512 = &archive.sha512;
     let compared = match &request.sha512 {
@@ -90,26 +90,26 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     let target = home.with_file_name(format!("kafka-{}", archive.version));
     // The operator created a directory at `home`, not a link. Another release goes beside it, where an upgrade finds it.
     let is_directory = link.is_none() && fs::symlink_metadata(&place).is_ok() && target != *home;
-    let is_own = is_directory && version.as_ref().is_none_or(|version| *version == archive.version);
-    let unpacked = if is_own { home } else { &target };
+    let is_in_home = is_directory && version.as_ref().is_none_or(|version| *version == archive.version);
+    let unpacked = if is_in_home { home } else { &target };
     let shown = unpacked.display();
     let what = format!("Kafka {} in {}", archive.version, target.display());
     let unpack = match differing_programs(&archive.files, &machine.root.at(unpacked)).as_deref() {
         None => step(what, State::Change, format!("not installed yet; SHA-512 {sha512} ({compared})"))
             .actions(unpack_actions(path, sha512, &target)),
         Some([]) => {
-            let words = format!("{shown} contains all files of the archive; SHA-512 {sha512} ({compared})");
-            step(what, State::Already, words)
+            let detail = format!("{shown} contains all files of the archive; SHA-512 {sha512} ({compared})");
+            step(what, State::Already, detail)
         }
-        Some(_) if is_own => {
+        Some(_) if is_in_home => {
             let beside = target.display();
             let help =
                 format!("to upgrade, unpack the release into {beside} with tar; if {shown} has no Kafka, move it away");
             step(what, State::Cannot, format!("{shown} is not a link, so setup does not replace it: {help}"))
         }
         Some([example, rest @ ..]) => {
-            let words = format!("{} of its files differ from the archive, e.g. {example}", rest.len() + 1);
-            step(what, State::Cannot, format!("{shown} exists, but {words}: move the directory away"))
+            let detail = format!("{} of its files differ from the archive, e.g. {example}", rest.len() + 1);
+            step(what, State::Cannot, format!("{shown} exists, but {detail}: move the directory away"))
         }
     };
     let linked = (target != *home && !is_directory).then(|| match (&request.release, version) {
@@ -118,7 +118,7 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
         (None, Some(_)) => keep_link(link_step(home, link.as_deref(), &target), &archive.version),
         (None, None) => link_step(home, link.as_deref(), &target),
     });
-    let ignored = request.release.as_deref().filter(|_| is_directory && !is_own);
+    let ignored = request.release.as_deref().filter(|_| is_directory && !is_in_home);
     let ignored = ignored.map(|wanted| switch_to(machine, wanted, link.as_deref()));
     [unpack].into_iter().chain(linked).chain(ignored).collect()
 }
@@ -149,11 +149,12 @@ fn keep_link(step: SetupStep, version: &str) -> SetupStep {
     if step.state != State::Change {
         return step;
     }
-    let words = format!("{}; to change to the new release on all nodes: kafka-node upgrade --to {version}", step.words);
-    SetupStep::new(step.what, step.why, State::Left, words)
+    let detail =
+        format!("{}; to change to the new release on all nodes: kafka-node upgrade --to {version}", step.words);
+    SetupStep::new(step.what, step.why, State::Left, detail)
 }
 
-/// What `kafka-node upgrade` has chosen for the node.
+/// The release that `kafka-node upgrade` has chosen for the node. It takes precedence over `[kafka] home`.
 fn chosen(machine: &Machine<'_>) -> Option<Release> {
     read_release(&fs::read(machine.root.at(chosen_file(machine.config))).ok()?)
 }
@@ -163,7 +164,7 @@ fn switch_to(machine: &Machine<'_>, wanted: &str, link: Option<&Path>) -> SetupS
     let home = &machine.config.kafka.home;
     let target = home.with_file_name(format!("kafka-{wanted}"));
     let shown = target.display();
-    let cannot = |words| step(format!("Kafka {wanted} in {shown}"), State::Cannot, words);
+    let cannot = |detail| step(format!("Kafka {wanted} in {shown}"), State::Cannot, detail);
     if link.is_none() && fs::symlink_metadata(machine.root.at(home)).is_ok() {
         let home = home.display();
         return cannot(format!(
@@ -178,19 +179,18 @@ fn switch_to(machine: &Machine<'_>, wanted: &str, link: Option<&Path>) -> SetupS
     forget_chosen(machine, wanted, step)
 }
 
-/// Adds what lets the node use the release `wanted`, and not the one that `kafka-node upgrade` has chosen.
+/// Adds an action that replaces the choice of `kafka-node upgrade`, because the node would otherwise ignore the release `wanted`.
 fn forget_chosen(machine: &Machine<'_>, wanted: &str, mut step: SetupStep) -> SetupStep {
     let file = chosen_file(machine.config);
     if machine.root.at(&file).exists() {
-        // Otherwise the node would go on with the release that `kafka-node upgrade` has chosen.
-        let present = chosen(machine);
-        let phase = present.as_ref().and_then(|release| release.phase());
+        let current = chosen(machine);
+        let phase = current.as_ref().and_then(|release| release.phase());
         let file = file.display().to_string();
         let action = match phase {
             // The data of a broker that has migrated looks like that of a cluster with ZooKeeper. Only this file says that it belongs to this cluster.
             Some(MigrationPhase::Done) => {
                 let change = || Action::run(&["sed", "--in-place", &format!("s/^kafka=.*/kafka={wanted}/"), &file]);
-                present.is_some_and(|release| release.kafka != wanted).then(change)
+                current.is_some_and(|release| release.kafka != wanted).then(change)
             }
             None => Some(Action::run(&["rm", "--force", &file])),
             Some(_) => {
@@ -215,24 +215,24 @@ fn forget_chosen(machine: &Machine<'_>, wanted: &str, mut step: SetupStep) -> Se
 }
 
 /// Makes `home` a link to `target`.
-fn link_step(home: &Path, present: Option<&Path>, target: &Path) -> SetupStep {
+fn link_step(home: &Path, current_target: Option<&Path>, target: &Path) -> SetupStep {
     let name = Path::new(target.file_name().unwrap_or_default());
-    let step = |state, words: String| {
+    let step = |state, detail: String| {
         let why = "with this link, [kafka] home stays the same for every release";
-        SetupStep::new(format!("{} -> {}", home.display(), name.display()), why, state, words)
+        SetupStep::new(format!("{} -> {}", home.display(), name.display()), why, state, detail)
     };
-    let words = match present {
-        Some(present) if present == name || present == target => {
+    let detail = match current_target {
+        Some(current_target) if current_target == name || current_target == target => {
             return step(State::Already, "the link is correct".to_owned());
         }
-        Some(present) => format!("it points to {}", present.display()),
+        Some(current_target) => format!("it points to {}", current_target.display()),
         None => "the link does not exist".to_owned(),
     };
     // Create the link under another name and rename it, so that other processes always find the old or the new target.
     let new = temporary_name(home, "linking");
     let ln = ["ln", "--symbolic", "--force", "--no-dereference", &name.to_string_lossy(), &new.to_string_lossy()];
-    let mut step = step(State::Change, words).actions(vec![Action::run(&ln), Action::Rename(new, home.to_path_buf())]);
-    step.warnings.extend(present.map(|_| {
+    let mut step = step(State::Change, detail).actions(vec![Action::run(&ln), Action::Rename(new, home.to_path_buf())]);
+    step.warnings.extend(current_target.map(|_| {
         "running services keep their release until they restart; to change all nodes: kafka-node upgrade".to_owned()
     }));
     step
@@ -279,27 +279,27 @@ pub(super) fn sha512(path: &Path, programs: &mut dyn Programs) -> Result<String,
 fn contents(listing: &str) -> Result<(String, BTreeMap<String, u64>), String> {
     let (mut top, mut files, mut total) = (None, BTreeMap::new(), 0u64);
     for line in listing.lines() {
-        let strange = || format!("unexpected output of tar: {line}");
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let [mode, _owner, size, _day, _time, name, more @ ..] = words.as_slice() else { return Err(strange()) };
+        let unexpected = || format!("unexpected output of tar: {line}");
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let [mode, _owner, size, _day, _time, name, more @ ..] = fields.as_slice() else { return Err(unexpected()) };
         match mode.get(..1) {
             Some("-" | "d") => {}
             Some("l" | "h") => return Err(format!("{name} is a link, but a Kafka release contains no links")),
             _ => return Err(format!("{name} is neither a file nor a directory")),
         }
         let (first, below) = name.split_once('/').unwrap_or((name, ""));
-        let odd = |part: &str| part.is_empty() || part == "." || part == ".." || part.contains('\\');
-        if !more.is_empty() || name.strip_suffix('/').unwrap_or(name).split('/').any(odd) {
+        let is_invalid = |part: &str| part.is_empty() || part == "." || part == ".." || part.contains('\\');
+        if !more.is_empty() || name.strip_suffix('/').unwrap_or(name).split('/').any(is_invalid) {
             return Err(format!("it contains a path that is absolute, invalid or has \"..\": {name}"));
         }
         let top = *top.get_or_insert(first);
         if top != first {
             return Err(format!("it contains two top directories, {top} and {first}"));
         }
-        let size: u64 = size.parse().map_err(|_| strange())?;
+        let size: u64 = size.parse().map_err(|_| unexpected())?;
         total = total.saturating_add(size);
-        if total > MOST_BYTES {
-            return Err(format!("it unpacks to more than {} MiB", MOST_BYTES >> 20));
+        if total > MAX_BYTES {
+            return Err(format!("it unpacks to more than {} MiB", MAX_BYTES >> 20));
         }
         if mode.starts_with('-') && files.insert(below.to_owned(), size).is_some() {
             return Err(format!("it contains {name} twice"));

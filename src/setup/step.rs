@@ -1,4 +1,4 @@
-//! One step of a setup: how it is shown to the operator, and how it is executed.
+//! One step of a setup: how it is shown to the operator, and how it is executed. `Machine::steps` creates the steps.
 //!
 //! Effects: runs system programs that change the system, and renames one file or directory at a time.
 
@@ -77,8 +77,8 @@ pub enum Action {
 }
 
 impl Action {
-    pub(super) fn run(words: &[&str]) -> Action {
-        Action::Run(words.iter().map(|word| (*word).to_owned()).collect())
+    pub(super) fn run(argv: &[&str]) -> Action {
+        Action::Run(argv.iter().map(|word| (*word).to_owned()).collect())
     }
 }
 
@@ -86,12 +86,12 @@ impl Action {
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_=+./:,@%".contains(c);
-        let typed = |word: &String| match !word.is_empty() && word.chars().all(plain) {
+        let quoted = |word: &String| match !word.is_empty() && word.chars().all(plain) {
             true => word.clone(),
             false => format!("'{}'", word.replace('\'', "'\\''")),
         };
         match self {
-            Action::Run(words) => write!(f, "$ {}", words.iter().map(typed).collect::<Vec<_>>().join(" ")),
+            Action::Run(argv) => write!(f, "$ {}", argv.iter().map(quoted).collect::<Vec<_>>().join(" ")),
             Action::Compare(archive, _) => write!(f, "compare the SHA-512 of {} again", archive.display()),
             Action::Write(path, [old, new]) => {
                 write!(f, "change {}:", path.display())?;
@@ -155,14 +155,14 @@ impl Machine<'_> {
                 report(&format!("    {action}"));
                 self.execute(action)
             });
-            if let Err(words) = done {
+            if let Err(error) = done {
                 for action in &step.actions {
                     // Free the space of the incomplete files, because the disk may be full.
-                    if let Action::Rename(half, _) = action {
-                        let _ = fs::remove_dir_all(self.root.at(half));
+                    if let Action::Rename(incomplete, _) = action {
+                        let _ = fs::remove_dir_all(self.root.at(incomplete));
                     }
                 }
-                (step.result, step.error) = (Outcome::Failed, Some(words));
+                (step.result, step.error) = (Outcome::Failed, Some(error));
                 break;
             }
             step.result = Outcome::Changed;
@@ -178,26 +178,26 @@ impl Machine<'_> {
 
     fn execute(&mut self, action: &Action) -> Result<(), String> {
         match action {
-            Action::Run(words) => {
-                self.programs.stdout_of(&words.iter().map(String::as_str).collect::<Vec<_>>()).map(drop)
+            Action::Run(argv) => {
+                self.programs.stdout_of(&argv.iter().map(String::as_str).collect::<Vec<_>>()).map(drop)
             }
-            Action::Compare(archive, judged) => match release::sha512(archive, self.programs)? == *judged {
+            Action::Compare(archive, expected) => match release::sha512(archive, self.programs)? == *expected {
                 true => Ok(()),
                 false => Err(format!("{} has changed since setup checked it", archive.display())),
             },
             Action::Write(path, [_, new]) => {
-                let (place, half) = (self.root.at(path), self.root.at(path.with_extension("new")));
-                let written = fs::write(&half, new)
-                    .and_then(|()| fs::set_permissions(&half, fs::metadata(&place)?.permissions()))
-                    .and_then(|()| sync(&half))
-                    .and_then(|()| fs::rename(&half, &place));
+                let (place, temporary) = (self.root.at(path), self.root.at(path.with_extension("new")));
+                let written = fs::write(&temporary, new)
+                    .and_then(|()| fs::set_permissions(&temporary, fs::metadata(&place)?.permissions()))
+                    .and_then(|()| sync(&temporary))
+                    .and_then(|()| fs::rename(&temporary, &place));
                 written.map_err(|error| format!("cannot write {}: {error}", path.display()))
             }
             Action::Rename(from, to) => {
-                let (below, place) = (self.root.at(from), self.root.at(to));
-                let above = place.parent().unwrap_or(&place);
-                let renamed = sync(&below).and_then(|()| fs::rename(&below, &place));
-                let renamed = renamed.and_then(|()| File::open(above)?.sync_all());
+                let (source, place) = (self.root.at(from), self.root.at(to));
+                let parent = place.parent().unwrap_or(&place);
+                let renamed = sync(&source).and_then(|()| fs::rename(&source, &place));
+                let renamed = renamed.and_then(|()| File::open(parent)?.sync_all());
                 renamed.map_err(|error| format!("cannot rename {} to {}: {error}", from.display(), to.display()))
             }
         }
