@@ -124,7 +124,7 @@ fn what_a_notice_leaves_is_this() {
         ),
         (
             Notice::Stopped { clean: false },
-            r#""kind":"stop","cause":"unclean","text":"stopped; at least one service did not shut down cleanly""#,
+            r#""kind":"stop","cause":"unclean","text":"the node stopped; at least one service did not shut down cleanly""#,
         ),
     ];
     for (notice, expected) in notices {

@@ -261,7 +261,8 @@ mod rights {
             assert_eq!(hidden, Hidden::Topics(["gone", "shut"].map(str::to_owned).into()));
             let words = hidden.to_string();
             assert!(
-                words.starts_with("the authorizer hides topics (gone, shut); ") && words.contains("super.users"),
+                words.starts_with("the authorizer hides topics from kafka-node (gone, shut); ")
+                    && words.contains("super.users"),
                 "{words}"
             );
             assert_eq!(seen(4, &[holds]), Ok(None), "as many partitions are visible as the broker holds");

@@ -256,7 +256,7 @@ fn metadata(reply: &[u8], correlation: i32, me: i32) -> Result<Metadata, String>
     for _ in 0..fields.count("the list of topics")? {
         fields.short("a topic's error code")?;
         let topic = fields.text("a topic's name")?;
-        fields.take::<1>("a topic's mark")?;
+        fields.take::<1>("a topic's is_internal flag")?;
         for _ in 0..fields.count("the list of partitions")? {
             // A partition without a leader has an error code, but still lists its replicas and its ISR.
             fields.short("a partition's error code")?;

@@ -195,7 +195,8 @@ pub async fn reload(config: &Config, certificate: &ListenerCertificate) -> Resul
         return Err(problem.about(certificate.role));
     }
     let found = listeners(config).into_iter().find(|(_, it)| it.name == certificate.listener);
-    let ((role, listener), service) = (found.ok_or("no such listener")?, certificate.service());
+    let ((role, listener), service) =
+        (found.ok_or("the configuration has no TLS listener with this name")?, certificate.service());
     let key = format!("listener.name.{}.ssl.keystore.location", listener.name.to_ascii_lowercase());
     let set = alter(config, role, &key, Some(&certificate.file)).await;
     let loaded = match &set {
@@ -240,7 +241,12 @@ async fn alter(config: &Config, role: Role, key: &str, value: Option<&str>) -> R
             let controllers = Controller::all(config);
             quorum::leading(&controllers, RELOAD / 2).await?.send(&request(BrokerId(node.controller))).await
         } else {
-            let own = node.client_listener().ok_or("no listener for kafka-node")?.bind.on_this_machine().to_string();
+            let own = node
+                .client_listener()
+                .ok_or("the broker has no listener that kafka-node can use")?
+                .bind
+                .on_this_machine()
+                .to_string();
             let mut link = Connector::of(config).connect(&own, Target::Own).await.map_err(|error| error.to_string())?;
             exchange(&mut link, &request(node.broker), CAP).await
         };
@@ -249,7 +255,7 @@ async fn alter(config: &Config, role: Role, key: &str, value: Option<&str>) -> R
     match timeout(RELOAD, answer).await {
         Ok(Ok(None)) => Ok(()),
         Ok(Ok(Some(refusal)) | Err(refusal)) => Err(refusal),
-        Err(_) => Err("no response in time".to_owned()),
+        Err(_) => Err("Kafka did not respond in time to the change of ssl.keystore.location".to_owned()),
     }
 }
 
@@ -272,7 +278,9 @@ fn refusal(reply: &[u8]) -> Result<Option<String>, String> {
         let code = fields.short("the error code")?;
         let message = String::from_utf8_lossy(fields.text("the error message")?).into_owned();
         if code != 0 {
-            return Ok(Some(format!("Kafka refuses to change the setting: error code {code} ({message})")));
+            return Ok(Some(format!(
+                "Kafka refuses to change ssl.keystore.location of the listener: error code {code} ({message})"
+            )));
         }
         fields.take::<1>("the type of the resource")?;
         fields.text("the name of the resource")?;
@@ -292,7 +300,8 @@ mod tests {
             [&(content.len() as i32).to_be_bytes(), content.as_slice()].concat()
         };
         assert_eq!(refusal(&reply(0, "")), Ok(None));
-        let expected = "Kafka refuses to change the setting: error code 42 (bad store)".to_owned();
+        let expected =
+            "Kafka refuses to change ssl.keystore.location of the listener: error code 42 (bad store)".to_owned();
         assert_eq!(refusal(&reply(42, "bad store")), Ok(Some(expected)));
         assert!(refusal(&reply(0, "")[..15]).is_err());
     }

@@ -152,7 +152,7 @@ impl Controllers {
     ) {
         let announced = match recorded.await {
             true => quorum::announce_shutdown(&self.all, self.broker, epoch.0, ELECTION, self.grace / 2).await,
-            false => Err("the list of running JVMs cannot be written".to_owned()),
+            false => Err("kafka-node cannot record the shutdown in [paths] state_dir".to_owned()),
         };
         if let Err(error) = announced {
             journal.say(

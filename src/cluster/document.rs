@@ -39,7 +39,7 @@ pub fn parse<T: DeserializeOwned>(bytes: &[u8], what: &str) -> Result<T, ParseEr
     match value.get("v").and_then(Value::as_u64) {
         Some(VERSION) => deserialize(value, what),
         Some(other) => Err(ParseError(format!(
-            "{what} has format version {other}, but this kafka-node supports only version {VERSION}"
+            "{what} has format version {other}, but this kafka-node supports only version {VERSION}; install the same kafka-node release on all nodes"
         ))),
         None => Err(ParseError(format!("{what} has no format version"))),
     }
@@ -108,7 +108,10 @@ mod tests {
         let read = |bytes: &[u8]| parse::<Value>(bytes, "the lock");
         assert!(read(b"{\"v\":1}").is_ok());
         for (bytes, why) in [
-            (&b"{\"v\":2}"[..], "the lock has format version 2, but this kafka-node supports only version 1"),
+            (
+                &b"{\"v\":2}"[..],
+                "the lock has format version 2, but this kafka-node supports only version 1; install the same kafka-node release on all nodes",
+            ),
             (b"{\"v\":\"1\"}", "the lock has no format version"),
             (b"{}", "the lock has no format version"),
             (b"[1]", "the lock is not a JSON object"),

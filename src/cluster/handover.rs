@@ -65,9 +65,10 @@ impl Store {
 
 /// Fails if there is a document that is not copied.
 async fn nothing_is_ordered(client: &Client) -> Result<(), StoreError> {
-    for (path, what) in
-        [(TOKEN, "the restart token is released"), (CLUSTER_STOP, "the request to stop all nodes is withdrawn")]
-    {
+    for (path, what) in [
+        (TOKEN, "the node that is restarting a hung service has finished"),
+        (CLUSTER_STOP, "the request to stop all nodes is withdrawn"),
+    ] {
         if read(client, path).await?.stat.is_some() {
             return Err(StoreError::NotSent(format!(
                 "kafka-node cannot move the maintenance lock and the upgrade plan to a Kafka topic until {what}"

@@ -103,7 +103,7 @@ fn refused(reply: &[u8], correlation: i32) -> Result<BTreeSet<String>, String> {
         if code == TOPIC_AUTHORIZATION_FAILED {
             refused.insert(String::from_utf8_lossy(topic).into_owned());
         }
-        fields.take::<1>("a topic's mark")?;
+        fields.take::<1>("a topic's is_internal flag")?;
         for _ in 0..fields.count("the list of partitions")? {
             fields.short("a partition's error code")?;
             fields.int("a partition's index")?;

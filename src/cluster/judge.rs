@@ -403,8 +403,10 @@ fn place(view: &ClusterView, node: &NodeName) -> (u8, String) {
     let ails = match (broker, broker.map_or(0, lost), member, presence) {
         (Some(BrokerSeen { registered: false, .. }), ..) => "its broker is not registered".to_owned(),
         (_, lost @ 1.., ..) => format!("its broker is out of sync in {lost} partitions"),
-        (_, _, Some(MemberState::NotServing), _) => "its quorum member is running but not ready".to_owned(),
-        (_, _, Some(MemberState::Silent), _) => "its quorum member does not respond".to_owned(),
+        (_, _, Some(MemberState::NotServing), _) => {
+            "its ZooKeeper server or controller is running but not ready".to_owned()
+        }
+        (_, _, Some(MemberState::Silent), _) => "its ZooKeeper server or controller does not respond".to_owned(),
         (.., Some(None)) => "its kafka-node is down or unreachable".to_owned(),
         (.., Some(Some(presence))) if !presence.healthy => format!("unhealthy: {}", presence.status),
         _ if broker.is_some_and(|broker| Some(broker.broker) == view.controller) => {

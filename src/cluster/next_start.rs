@@ -16,7 +16,7 @@ use super::tls;
 /// Fails with the reason why the broker must not be restarted. Blocks.
 pub fn check_stores(config: &Config) -> Result<(), String> {
     if let Some(problem) = provided(config).files.into_iter().find_map(|(_, problem)| problem) {
-        return Err(format!("the broker would not start again, because a config provider needs {problem}"));
+        return Err(format!("the broker would not start again, because a config provider cannot read {problem}"));
     }
     let node = config.this_node();
     let properties: Vec<_> = node.properties.iter().map(|it| (it.key.clone(), it.value.clone())).collect();

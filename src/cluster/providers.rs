@@ -79,7 +79,7 @@ fn look_up(
     let Some(class) = get(&format!("config.providers.{name}.class")).filter(|_| is_listed) else { return Ok(None) };
     if ![FILE, DIRECTORY].contains(&class) {
         return Err(format!(
-            "only Kafka can use the config provider {name}; set [kafka] client.properties_file to a file with the value itself"
+            "only Kafka can use the config provider {name}; set [kafka] client.properties_file to a file that has the value instead of the reference"
         ));
     }
     // Kafka would resolve a relative path from the working directory of the broker, which is not that of a command.

@@ -131,7 +131,7 @@ pub async fn fence(controllers: &[Controller], broker: BrokerId, epoch: i64, lim
             let outcome = match heartbeat(controllers, broker, epoch, HeartbeatRequest::Fence).await {
                 Ok(None) => FenceOutcome::AlreadyClosed,
                 Ok(Some([_, 0, _])) => FenceOutcome::Failed(
-                    "the broker is in a controlled shutdown: first other brokers must take over its partitions".into(),
+                    "the broker is in a controlled shutdown, so the controller fences it only after other brokers have taken over its partitions".into(),
                 ),
                 Ok(Some(_)) => FenceOutcome::Closed,
                 Err(error) => FenceOutcome::Failed(error),

@@ -94,7 +94,9 @@ pub enum StoreError {
     #[error("the cluster has migrated to KRaft, and the maintenance lock has moved from ZooKeeper to a Kafka topic")]
     Moved,
     /// Nothing was written: a node is moving the shared documents to the topic, or has crashed meanwhile.
-    #[error("the maintenance lock and the plan of the upgrade are being moved from ZooKeeper to a Kafka topic")]
+    #[error(
+        "the maintenance lock and the plan of the upgrade are being moved from ZooKeeper to a Kafka topic; try again"
+    )]
     Moving,
     /// The document at this path cannot be parsed. It is never overwritten.
     #[error("{0}: {1}")]

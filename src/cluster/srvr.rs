@@ -109,7 +109,7 @@ fn role(mode: &[u8]) -> QuorumAnswer {
         b"observer" => QuorumAnswer::Serving(QuorumRole::Observer),
         b"standalone" => QuorumAnswer::Serving(QuorumRole::Standalone),
         b"read-only" => QuorumAnswer::NotServing,
-        other => QuorumAnswer::Invalid(format!("unknown mode \"{}\"", printable(other))),
+        other => QuorumAnswer::Invalid(format!("the reply to srvr has the unknown mode \"{}\"", printable(other))),
     }
 }
 
@@ -155,7 +155,10 @@ mod tests {
         assert_eq!(of("observer"), QuorumAnswer::Serving(QuorumRole::Observer));
         assert_eq!(of("standalone"), QuorumAnswer::Serving(QuorumRole::Standalone));
         assert_eq!(of("read-only"), QuorumAnswer::NotServing);
-        assert_eq!(of("leaderless"), QuorumAnswer::Invalid("unknown mode \"leaderless\"".into()));
+        assert_eq!(
+            of("leaderless"),
+            QuorumAnswer::Invalid("the reply to srvr has the unknown mode \"leaderless\"".into())
+        );
     }
 
     #[test]

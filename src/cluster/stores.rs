@@ -26,7 +26,8 @@ pub(super) enum StoreError {
     #[error("the private key in this PEM file is encrypted, which kafka-node does not support; use a PKCS12 store")]
     EncryptedPem,
     #[error(
-        "the store uses scrypt or more than {MOST_ITERATIONS} iterations in total; export it again with keytool -importkeystore"
+        "the store uses scrypt or more than {MOST_ITERATIONS} iterations to derive its keys, which is too slow for kafka-node; export the store again \
+         with keytool -importkeystore"
     )]
     Costly,
 }

@@ -468,7 +468,8 @@ async fn ask_controller<T>(
     deadline: Instant,
     ask: impl AsyncFn(&mut BrokerClient, Duration) -> Result<T, KafkaError>,
 ) -> Result<T, String> {
-    let known = |address: Option<String>| address.map(|it| connector.client(it)).ok_or("no controller is known");
+    let known =
+        |address: Option<String>| address.map(|it| connector.client(it)).ok_or("the broker knows no active controller");
     let mut client = known(address)?;
     let answer = match ask(&mut client, time_left(deadline)).await {
         Err(error) if error.is(Reason::NotController) => {

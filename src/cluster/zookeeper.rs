@@ -188,8 +188,9 @@ impl ZooKeeperSession {
         let mut routes = self.servers.clone();
         if let Some(((connector, tunnels), secure)) = self.tls.as_ref().zip(routes.last_mut()) {
             let tunnels = tunnels.get_or_try_init(|| Tunnels::open(connector, secure)).await;
-            let tunnels = tunnels
-                .map_err(|error| StoreError::NotSent(format!("cannot listen on the loopback address: {error}")))?;
+            let tunnels = tunnels.map_err(|error| {
+                StoreError::NotSent(format!("cannot open a loopback port for TLS to ZooKeeper: {error}"))
+            })?;
             *secure = tunnels.entrances.join(",");
         }
         Ok(routes)
@@ -306,7 +307,7 @@ impl ZooKeeperSession {
                 Err(ClientError::NoHosts) => {
                     refusal = format!("none of the ZooKeeper servers {} accepts a session", self.servers().join(","));
                 }
-                Err(error) => refusal = format!("no session with {servers}: {error}"),
+                Err(error) => refusal = format!("cannot open a ZooKeeper session with {servers}: {error}"),
             }
         }
         let handshake = self.tls.as_ref().and_then(|(_, tunnels)| tunnels.get()?.take_failure());

@@ -70,10 +70,10 @@ fn explained(error: &AccessError) -> String {
             format!("is not valid for {expected}, because it names {presented}")
         }
         AccessError::ClientCertificateRequired | AccessError::ClientCertificateRejected(_) => {
-            return "the ZooKeeper server requires a certificate that it trusts in zookeeper.ssl.keystore.location"
+            return "the ZooKeeper server requires a client certificate that it trusts; set zookeeper.ssl.keystore.location to a key store with one"
                 .to_owned();
         }
-        other => return format!("no TLS connection with the properties zookeeper.ssl.*: {other}"),
+        other => return format!("cannot connect to ZooKeeper with the properties zookeeper.ssl.*: {other}"),
     };
     format!("the certificate of the ZooKeeper server {what}")
 }

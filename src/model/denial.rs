@@ -51,7 +51,7 @@ pub enum Denial {
     #[error("{} being reassigned: {partitions}", .partitions.total())]
     Reassigning { partitions: Counted },
     /// The topic was created with too few replicas to lose one.
-    #[error("{} with too few replicas to lose one, which [reboot] strict does not allow: {partitions}", .partitions.total())]
+    #[error("{} cannot lose a replica (replication factor too low), so [reboot] strict does not allow a stop: {partitions}", .partitions.total())]
     NoSpareReplica { partitions: Counted },
     #[error("a quorum of {members} cannot lose a member, so [reboot] strict does not allow a stop")]
     NoSpareMember { members: usize },

@@ -36,7 +36,7 @@ pub enum ExitCause {
     #[error("{} that kafka-node did not send", ExitStatus::Signal(*.0))]
     Signal(i32),
     /// An adopted run exited although nobody asked it to stop.
-    #[error("exit code unknown, because an earlier kafka-node had started the process")]
+    #[error("exit code unknown, because an earlier kafka-node process started this JVM")]
     Unseen,
     #[error("{0}")]
     NotSpawned(SpawnFailure),
@@ -173,7 +173,9 @@ impl ExitCause {
             }
             ExitCause::Signal(6 | 11) => "look for an hs_err_pid file in the service's working directory",
             ExitCause::Signal(_) => "find out who sent the signal",
-            ExitCause::Health(_) => "the thread dump in the service's log shows what it was doing: kafka-node logs",
+            ExitCause::Health(_) => {
+                "read the thread dump in the service's log (kafka-node logs) to see where the JVM hung"
+            }
             ExitCause::Unseen => READ_LOG,
             ExitCause::NotSpawned(failure) => failure.remedy(),
         }
@@ -313,7 +315,7 @@ pub enum HangKind {
     #[error("busy, but no response for {}", Span(*.silent))]
     Unresponsive { silent: Duration },
     /// Measured as jvmquake does: GC pauses fill a bucket, and running for five times as long empties it again.
-    #[error("heap too small: the JVM spends most of its time on garbage collection (paused for {} more than allowed)", Span(*.deficit))]
+    #[error("heap too small: the JVM spends most of its time on garbage collection (its GC pauses exceed the limit by {})", Span(*.deficit))]
     Collecting { deficit: Duration },
     /// Clients and other brokers do not send requests to a broker that is not registered.
     #[error("running, but not registered in the cluster for {}, although there is a quorum", Span(*.since))]

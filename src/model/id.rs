@@ -55,7 +55,7 @@ impl SessionId {
     /// The name of the registration in a sentence. `quorum` is the kind of quorum that the broker uses.
     pub fn named(self, quorum: Role) -> String {
         if quorum == Role::Controller {
-            format!("registration {}", self.0)
+            format!("registration (broker epoch {})", self.0)
         } else {
             format!("ZooKeeper session {self}")
         }

@@ -178,24 +178,26 @@ pub enum Notice {
     HangPassed { role: Role, run: RunId },
     #[error("requested a thread dump of {role} (run {run}): see its next log lines")]
     Dumps { role: Role, run: RunId },
-    #[error("restart token acquired: no other node restarts a hung service until this node releases the token")]
+    #[error(
+        "restart token acquired: only this node may restart a hung service now; other nodes wait until it releases the token"
+    )]
     TokenAcquired,
-    #[error("restart token released")]
+    #[error("restart token released: other nodes may restart their hung services again")]
     TokenReleased,
     #[error("{}", WaitReason::Gate { kind: *kind, denials: denials.clone(), left: None })]
     GateWaits { kind: DownKind, denials: Vec<GateMessage> },
-    #[error("safe to {kind} (checked for {:.1}){}", Span(*.waited), list(.remarks))]
+    #[error("safe to {kind}: the safety check of the cluster passed after {:.1}{}", Span(*.waited), list(.remarks))]
     GateOpens { kind: DownKind, waited: Duration, remarks: Vec<GateMessage> },
     /// The node has waited for the longest time that is allowed.
     #[error(
-        "stopping after a wait of {}, although it is not safe{}",
+        "this node has waited for {} and stops now, although it is not safe for the cluster{}",
         Span(*.waited),
         list(.denials)
     )]
     GateExpired { waited: Duration, denials: Vec<GateMessage> },
     #[error("maintenance lock acquired: other nodes must wait before they stop, restart or reboot")]
     LockAcquired,
-    #[error("maintenance lock released: this node is healthy")]
+    #[error("maintenance lock released: this node is healthy, so other nodes may stop, restart or reboot")]
     LockReleased,
     #[error("rolling restart {id}: it is this node's turn to {verb}")]
     RollTurn { id: String, verb: RollVerb },
@@ -205,7 +207,7 @@ pub enum Notice {
     RollFails { id: String, reason: String },
     #[error("stopping the whole cluster: {text}")]
     ClusterStop { text: String },
-    #[error("stopped{}", if *.clean { " cleanly" } else { "; at least one service did not shut down cleanly" })]
+    #[error("the node stopped{}", if *.clean { " cleanly" } else { "; at least one service did not shut down cleanly" })]
     Stopped { clean: bool },
 }
 

@@ -85,8 +85,8 @@ pub enum Hidden {
 }
 
 /// What an operator must do if an authorizer refuses requests from kafka-node.
-pub const RIGHTS: &str = "add kafka-node's user (User:ANONYMOUS without a login) to super.users, or allow it Describe and DescribeConfigs on topic \
-                          '*', and Describe and Alter on the cluster; kafka-node check prints the commands";
+pub const RIGHTS: &str = "add kafka-node's user (User:ANONYMOUS without a login) to super.users, or grant that user Describe and DescribeConfigs on \
+                          topic '*', and Describe and Alter on the cluster; kafka-node check prints the commands";
 
 impl fmt::Display for Hidden {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -94,9 +94,9 @@ impl fmt::Display for Hidden {
             Hidden::Topics(names) => {
                 let mut topics = Counted::default();
                 names.iter().for_each(|name| topics.add(name));
-                write!(f, "the authorizer hides topics ({topics}); {RIGHTS}")
+                write!(f, "the authorizer hides topics from kafka-node ({topics}); {RIGHTS}")
             }
-            Hidden::Unknown => write!(f, "the authorizer may hide topics; {RIGHTS}"),
+            Hidden::Unknown => write!(f, "the authorizer may hide topics from kafka-node; {RIGHTS}"),
         }
     }
 }

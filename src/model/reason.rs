@@ -20,7 +20,7 @@ pub enum WaitReason {
     /// ZooKeeper resolves these names only once, when it starts.
     #[error("host names that do not resolve yet: {}", List(.names, ", "))]
     PeerNames { names: Vec<NodeName> },
-    #[error("{path} is not mounted, but /etc/fstab or an earlier start had a file system there")]
+    #[error("{path} is not mounted, although /etc/fstab lists it or it was mounted at an earlier start")]
     Mount { path: String },
     #[error("{path} {what}")]
     Directory { path: String, what: String },
@@ -54,7 +54,9 @@ pub enum WaitReason {
     /// The broker is loading its logs, or has not registered yet.
     #[error("the broker is starting")]
     BrokerStarting,
-    #[error("the broker is recovering its logs after an unclean shutdown ({steps} steps done)")]
+    #[error(
+        "the broker is recovering its logs after an unclean shutdown ({steps} progress messages in its log so far)"
+    )]
     BrokerRecovering { steps: u64 },
     #[error("the broker has not responded on its listener for {}", Span(*.since))]
     BrokerSilent { since: Duration },
@@ -64,18 +66,18 @@ pub enum WaitReason {
     /// The process has certainly exited, and kafka-node is removing its registration.
     #[error(fmt = fencing)]
     Fencing { role: Role, session: SessionId, error: String },
-    #[error("busy, no response for {}; kafka-node restarts it after [watchdog] slow_after", Span(*.since))]
+    #[error("the JVM is busy, but has not responded for {}; kafka-node restarts it after [watchdog] slow_after", Span(*.since))]
     Slow { since: Duration },
     #[error(
-        "no response for {}, but kafka-node itself was delayed by {:.1}: this machine is short of CPU",
+        "the JVM has not responded for {}, but kafka-node itself was delayed by {:.1}: this machine is short of CPU",
         Span(*.since),
         Span(*.late)
     )]
     Starved { since: Duration, late: Duration },
     /// The person who uses the debugger knows why.
-    #[error("no response for {}: a debugger has stopped the process, so kafka-node does not restart it", Span(*.since))]
+    #[error("the JVM has not responded for {}: a debugger has stopped it, so kafka-node does not restart it", Span(*.since))]
     Traced { since: Duration },
-    #[error("about to be restarted: {kind}")]
+    #[error("the service is about to be restarted: {kind}")]
     Hung { kind: HangKind },
     /// Only one node at a time restarts a hung service. `holder` is the node that has the token, or the error of the request; `None` before an answer.
     #[error("{kind}; {}", restart_token(.holder))]
@@ -91,7 +93,7 @@ pub enum WaitReason {
     /// The controller sends the list of brokers to each broker over a connection of its own. It cannot connect to this broker.
     #[error(
         "the controller cannot connect to the broker at its advertised address {advertised}: add the name to DNS or /etc/hosts on every node, or \
-         correct advertised"
+         correct the key advertised in [kafka] or [[node]]"
     )]
     BrokerUnlisted { advertised: String },
     /// The broker continues to run with its other log directories.
@@ -114,7 +116,7 @@ pub enum WaitReason {
     #[error(fmt = gate)]
     Gate { kind: DownKind, denials: Vec<GateMessage>, left: Option<Duration> },
     /// This node was down, or may have been down.
-    #[error("healthy for {} of the required {}; other nodes may restart after that", Span(whole_seconds(*.healthy_for)), Span(*.settle))]
+    #[error("this node has been healthy for {} of the required {}; other nodes may restart after that", Span(whole_seconds(*.healthy_for)), Span(*.settle))]
     LockHeld { healthy_for: Duration, settle: Duration },
     /// SIGTERM was sent. The broker is moving its partition leaderships to other brokers and closing its logs.
     #[error("the broker is shutting down ({} so far{})", Span(*.since), still_leads(*.drain))]
@@ -124,7 +126,7 @@ pub enum WaitReason {
     #[error("SIGKILL was sent {} ago, but the process still exists: it may be blocked on a disk or NFS mount", Span(*.since))]
     KernelToEnd { since: Duration },
     #[error(
-        "the broker cannot finish its shutdown without a ZooKeeper quorum: kafka-node stops the local ZooKeeper first, then the broker can finish"
+        "the broker cannot finish its shutdown without a ZooKeeper quorum: kafka-node stops the local ZooKeeper first, then tells the broker that its session has expired"
     )]
     StopWithoutQuorum,
     #[error(
@@ -136,7 +138,7 @@ pub enum WaitReason {
     StopNeedsQuorum,
     /// Without a quorum these brokers would hang during their shutdown until they are killed.
     #[error(
-        "ZooKeeper keeps running until the brokers on nodes with an older kafka-node have stopped, because they need the quorum: {}",
+        "ZooKeeper keeps running until the brokers on {} have stopped: with the older kafka-node there, a broker needs the quorum to shut down",
         List(.nodes, ", ")
     )]
     OtherBrokers { nodes: Vec<NodeName> },
@@ -238,9 +240,13 @@ fn fencing(role: &Role, session: &SessionId, error: &str, f: &mut fmt::Formatter
 
 fn restart_token(holder: &Option<Result<String, String>>) -> String {
     match holder {
-        None => "restart delayed until this node has the restart token, which lets only one node at a time restart a hung service".to_owned(),
-        Some(Ok(node)) => format!("restarts when {node} has restarted its own hung service"),
-        Some(Err(error)) => format!("restarts when this node can acquire the cluster's restart token: {error}"),
+        None => "restart delayed while kafka-node checks that no other node is restarting a hung service".to_owned(),
+        Some(Ok(node)) => {
+            format!("restart delayed until {node} has restarted its own hung service (one node at a time)")
+        }
+        Some(Err(error)) => format!(
+            "restart delayed, because kafka-node cannot check that no other node is restarting a hung service: {error}"
+        ),
     }
 }
 

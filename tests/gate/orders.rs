@@ -58,6 +58,6 @@ fn each_place_has_its_reason() {
     ];
     assert_eq!(said(&[]), expected);
     let ailing = said(&["node 3 absent", "node 2 unwell waits", "member 1 silent"]);
-    assert_eq!(ailing[0], "n1 first: its quorum member does not respond");
+    assert_eq!(ailing[0], "n1 first: its ZooKeeper server or controller does not respond");
     assert_eq!(ailing[1..3], ["n2 first: unhealthy: waits", "n3 first: its kafka-node is down or unreachable"]);
 }
