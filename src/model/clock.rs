@@ -1,4 +1,4 @@
-//! The two clocks: a monotonic one for the supervisor's decisions, and the wall clock for times that people read.
+//! The two clocks: a monotonic one for the supervisor's decisions (`runtime` owns it), and the wall clock for times that people read.
 //!
 //! Times for people and scripts are always RFC 3339 in UTC.
 //!
@@ -15,25 +15,25 @@ use super::{Moment, since_1970};
 /// [`Moment`]. Anything older counts as one year old.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    made: Instant,
+    created: Instant,
 }
 
 /// Time between the origin and the creation of the clock.
-const BEFORE: Duration = Duration::from_secs(365 * 86_400);
+const ORIGIN_AGE: Duration = Duration::from_secs(365 * 86_400);
 
 impl Clock {
     pub fn start() -> Clock {
-        Clock { made: Instant::now() }
+        Clock { created: Instant::now() }
     }
 
     pub fn now(&self) -> Moment {
-        Moment::from_origin(BEFORE + self.made.elapsed())
+        Moment::from_origin(ORIGIN_AGE + self.created.elapsed())
     }
 
     /// Converts `moment` for use with a timer.
     pub fn instant(&self, moment: Moment) -> Instant {
         // A moment 584 years away would overflow some clocks. One day is good enough, since it does no harm if a timer fires early.
-        let ahead = self.made.checked_add(moment.since_origin().saturating_sub(BEFORE));
+        let ahead = self.created.checked_add(moment.since_origin().saturating_sub(ORIGIN_AGE));
         ahead.unwrap_or_else(|| Instant::now() + Duration::from_secs(86_400))
     }
 

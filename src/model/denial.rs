@@ -1,5 +1,5 @@
-//! Why it is not safe for the cluster to stop a node: every denial of the gate as a variant with one sentence, and every remark that the gate makes
-//! when it allows the stop.
+//! The results of the safety check (the "gate"), which runs before a node stops: each reason against the stop (`Denial`), and each warning that does not block
+//! it (`GateRemark`), as a variant with one sentence. `cluster::judge` creates them.
 //!
 //! `can-reboot`, `reboot`, `roll`, the status line, wall messages and the journal all show the same sentence. `docs/maintenance.md` tells for
 //! each code what an operator can do.
@@ -12,8 +12,9 @@ use thiserror::Error;
 
 use super::{NodeName, Span};
 
-/// The code of [`GateRemark::ClusterStop`]. A node that receives it does not need the lock.
+/// The code of [`GateRemark::ClusterStop`]. A node that receives it does not need the maintenance lock.
 pub const CLUSTER_STOP: &str = "power-down";
+/// How many elements of a list a sentence names.
 pub const NAMED: usize = 10;
 
 /// A list of which only the first elements have names; all are counted.
@@ -34,7 +35,7 @@ pub enum Denial {
     BrokersMissing { nodes: Vec<NodeName> },
     #[error("the quorum would be lost: {}, {needed} needed{}", members_ready(*.serving), no_response(.silent))]
     NoMajority { serving: usize, needed: usize, silent: Vec<NodeName> },
-    /// The quorum members are starting, or have lost the quorum.
+    /// The quorum members (ZooKeeper servers or controllers) are starting, or have lost the quorum.
     #[error("quorum members that are running but not ready: {}", List(.nodes, ", "))]
     MembersNotServing { nodes: Vec<NodeName> },
     /// The quorum members follow another epoch than the leader's, or are far behind the leader.

@@ -1,5 +1,5 @@
-//! How and why a run ended, in words that tell an operator what to do: why kafka-node sent a signal to a JVM and who asked for it, the status from
-//! `waitpid`, other evidence, and the cause that results from all of this.
+//! Why a run (one JVM process, from its start to its exit) ended, and what an operator can do about it. `supervisor::service` calls [`ExitCause::classify`]
+//! with the signals that kafka-node sent, the status from `waitpid`, and the evidence from the logs.
 
 use std::fmt;
 use std::time::Duration;
@@ -27,15 +27,15 @@ pub enum ExitCause {
     /// The recovery has to start from the beginning.
     #[error("{0}: stopped during log recovery by a SIGTERM that kafka-node did not send")]
     StoppedInRecovery(ExitStatus),
-    /// It exited although nobody asked it to stop, and its output explains why.
+    /// The JVM exited without a stop request, and its output explains why.
     #[error("{status}: {}", .signature.cause)]
     Known { status: ExitStatus, signature: &'static Signature },
-    /// It exited with this code although nobody asked it to stop.
+    /// The JVM exited with this code without a stop request.
     #[error(fmt = code_and_meaning)]
     Code(Role, i32),
     #[error("{} that kafka-node did not send", ExitStatus::Signal(*.0))]
     Signal(i32),
-    /// An adopted run exited although nobody asked it to stop.
+    /// An adopted run (a JVM that an earlier kafka-node process started) exited without a stop request.
     #[error("exit code unknown, because an earlier kafka-node process started this JVM")]
     Unseen,
     #[error("{0}")]
@@ -56,7 +56,7 @@ impl ExitCause {
     /// 143 does not prove a clean stop.
     ///
     /// The most reliable evidence comes first: kafka-node's own SIGKILL, the kernel's OOM killer, the JVM's report of its own crash, a SIGTERM from
-    /// outside, the known trouble in the JVM's last lines, and finally the status from `waitpid` alone.
+    /// outside, the known problem in the JVM's last lines, and finally the status from `waitpid` alone.
     pub fn classify(
         role: Role,
         status: ExitStatus,
@@ -124,7 +124,7 @@ impl ExitCause {
         }
     }
 
-    /// The stable code, for `last_exit.cause` in `status --json`: that of a known trouble, or one of these.
+    /// The stable code, for `last_exit.cause` in `status --json`: that of a known problem, or one of these.
     pub fn code(&self) -> &'static str {
         match self {
             ExitCause::Stopped => "stopped",
@@ -191,7 +191,7 @@ fn sent_sigterm(status: ExitStatus, evidence: &Evidence) -> bool {
         || evidence.signature.is_some_and(|signature| signature.code == Signature::SIGTERM)
 }
 
-/// Whether the status alone proves that a signal from outside ended the process. Then no trouble in its log is the cause.
+/// Whether the status alone proves that a signal from outside ended the process. Then no problem in its log is the cause.
 fn ended_from_outside(status: ExitStatus) -> bool {
     match status {
         ExitStatus::Code(code) => CODES_OF_SIGNALS.contains(&code),
@@ -292,7 +292,7 @@ pub enum StopCause {
     /// Received on the control socket.
     #[error("kafka-node stop (uid {uid})")]
     Command { uid: u32 },
-    /// A separate notice tells who gave the order.
+    /// A separate notice tells who requested the stop.
     #[error("the request to stop all nodes")]
     ClusterStop,
     /// The service starts again immediately after the stop.
@@ -381,6 +381,7 @@ fn signal_name(signal: &i32, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     })
 }
 
+/// What fixes a known problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Cure {
@@ -392,7 +393,7 @@ pub enum Cure {
     Operator,
 }
 
-/// A known trouble, recognized by the JVM's output.
+/// A known problem, recognized by the JVM's output. `src/logs/signatures.toml` lists them.
 #[derive(Debug, PartialEq, Eq, Deserialize)]
 pub struct Signature {
     /// Stable word for `last_exit.cause`, such as `cluster-id-mismatch`.
@@ -407,21 +408,21 @@ pub struct Signature {
 }
 
 impl Signature {
-    /// The code of the signature for a broker that logs that it received SIGTERM. It is the only known trouble whose meaning also depends on the
+    /// The code of the signature for a broker that logs that it received SIGTERM. It is the only known problem whose meaning also depends on the
     /// circumstances.
     pub const SIGTERM: &'static str = "sigterm";
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Evidence {
-    /// The known trouble with the highest weight in the output.
+    /// The known problem with the highest weight in the output.
     pub signature: Option<&'static Signature>,
     pub oom_killed: bool,
     /// The path of the JVM's report about its own crash (`hs_err_pidN.log`).
     pub hs_err: Option<String>,
-    /// According to its output, it was recovering its logs when it exited.
+    /// According to its output, the broker was recovering its logs when it exited.
     pub recovering: bool,
-    /// It logged that its stop was complete (Kafka: "shut down completed").
+    /// The broker logged that its stop was complete (Kafka: "shut down completed").
     pub said_stopped: bool,
     /// The last lines of its output, oldest first; limited in number and length.
     pub last_lines: Vec<String>,

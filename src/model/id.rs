@@ -1,5 +1,5 @@
-//! Names and numbers of nodes, roles, runs and sessions. Each kind of number has its own type, because code that mixes up two ids would still
-//! compile, and the resulting configuration would look correct.
+//! Names and numbers of nodes, roles, runs (a run is one JVM process, from its start to its exit) and sessions. Each kind of number has its own type, because
+//! code that mixes up two ids would otherwise compile, and the resulting configuration would look correct.
 
 use std::fmt;
 
@@ -44,12 +44,12 @@ impl SessionId {
     /// addition to the one that registers the broker (Kafka 2.6 to 3.9). Both may just have been replaced by new ones.
     pub const KEPT: usize = 4;
 
-    /// Moves or adds this session to the end of `known`, the sessions of a run. If there are too many, the oldest is removed.
-    pub fn put_last(self, known: &mut Vec<SessionId>) {
-        known.retain(|session| *session != self);
-        known.push(self);
-        let surplus = known.len().saturating_sub(SessionId::KEPT);
-        known.drain(..surplus);
+    /// Moves or adds this session to the end of the `sessions` of a run. If there are too many, the oldest is removed.
+    pub fn put_last(self, sessions: &mut Vec<SessionId>) {
+        sessions.retain(|session| *session != self);
+        sessions.push(self);
+        let surplus = sessions.len().saturating_sub(SessionId::KEPT);
+        sessions.drain(..surplus);
     }
 
     /// The name of the registration in a sentence. `quorum` is the kind of quorum that the broker uses.
@@ -86,8 +86,8 @@ pub enum RunFact {
     ShutdownAnnounced,
 }
 
-/// The kind of a service. A node has at most two JVMs: a quorum member, which is a ZooKeeper server or a controller, and a broker. Only while a cluster
-/// migrates from ZooKeeper to KRaft, a node has both quorum members.
+/// The kind of a service. A node has at most two JVMs: a quorum member, which is a ZooKeeper server or a controller, and a broker. A node has both quorum
+/// members only while its cluster migrates from ZooKeeper to KRaft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {

@@ -1,4 +1,4 @@
-//! Types that all folders share: who (nodes, roles, runs), when (moments), what was observed (outcomes) and why (reasons).
+//! Types that all folders share: ids of nodes and JVM processes, time, results of probes, reasons to wait, causes of an exit, and notices.
 //!
 //! Pure: no clock, no random source, no I/O. Absent on purpose: decisions, and types that only one folder uses.
 //!

@@ -1,4 +1,5 @@
-//! What the supervisor reports: every change as a variant with one sentence, its priority, and the id for searching.
+//! What the supervisor reports: every change as a variant with one sentence, its priority, and its `MESSAGE_ID`. In these sentences a "run" is one JVM process,
+//! from its start to its exit.
 //!
 //! The journal, `status` and stderr all print these types. `config/kafka-node.catalog` contains the explanation of each id for `journalctl -x`.
 
@@ -215,8 +216,8 @@ fn restarts(pause: Option<Duration>) -> String {
     pause.map_or_else(String::new, |pause| format!("; restarts in {:.1}", Span(pause)))
 }
 
-fn list(more: &[GateMessage]) -> String {
-    more.iter().map(|message| format!("; {message}")).collect()
+fn list(messages: &[GateMessage]) -> String {
+    messages.iter().map(|message| format!("; {message}")).collect()
 }
 
 impl Notice {
@@ -239,7 +240,7 @@ impl Notice {
     }
 
     pub fn severity(&self) -> Priority {
-        self.kind().0
+        self.priority_role_and_id().0
     }
 
     pub fn run(&self) -> Option<RunId> {
@@ -260,14 +261,14 @@ impl Notice {
     }
 
     pub fn role(&self) -> Option<Role> {
-        self.kind().1
+        self.priority_role_and_id().1
     }
 
     pub fn event(&self) -> EventId {
-        self.kind().2
+        self.priority_role_and_id().2
     }
 
-    fn kind(&self) -> (Priority, Option<Role>, EventId) {
+    fn priority_role_and_id(&self) -> (Priority, Option<Role>, EventId) {
         use Priority::{Error, Info, Warning};
         const KAFKA: Option<Role> = Some(Role::Kafka);
         match self {

@@ -1,5 +1,5 @@
-//! What the probes observed, as facts, and the words for the state of a node and its services. `machine`, `jvm` and `cluster` create the facts;
-//! `supervisor` decides what they mean.
+//! The results of probes, and the names for the states of a node and its services. `machine`, `jvm` and `cluster` create the results; `supervisor` decides what
+//! they mean.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,9 +13,9 @@ use super::{BrokerId, Counted, NodeName, RunId, SessionId, WaitReason};
 /// The response of a ZooKeeper server to `srvr`. The response of a controller to DescribeQuorum is converted to the same variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuorumAnswer {
-    /// It is in a quorum and has this role.
+    /// The server is in a quorum and has this role.
     Serving(QuorumRole),
-    /// It responds that it is not serving requests, because there is no quorum yet, or not any more.
+    /// The server responds that it is not serving requests, because there is no quorum yet, or not any more.
     NotServing,
     Refused,
     /// No complete response in time.
@@ -46,7 +46,7 @@ pub enum RegistrationOutcome {
     Absent,
     /// The znode exists and belongs to this session. `endpoint` is the broker's `host:port` from the znode's JSON; empty if it could not be read.
     Held { session: SessionId, endpoint: String },
-    /// It could not be read (no session, no quorum, no permission). Contains the reason.
+    /// The znode could not be read (no session, no quorum, no permission). Contains the reason.
     Unreadable(String),
 }
 
@@ -124,6 +124,7 @@ impl FencedBroker {
     }
 }
 
+/// The result of fencing a broker: closing its session from outside, so that other brokers take over its partitions at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FenceOutcome {
     /// The session is closed, and its ephemeral znodes are deleted.
@@ -132,10 +133,11 @@ pub enum FenceOutcome {
     AlreadyClosed,
     /// There is no permission to close it. Contains the reason. Do not retry: each attempt would keep the session alive.
     Forbidden(String),
-    /// It could not be closed now (no quorum, no response in time). Contains the reason. The session may be closed nevertheless.
+    /// The session could not be closed now (no quorum, no response in time). Contains the reason. The session may be closed nevertheless.
     Failed(String),
 }
 
+/// The result of a request for the maintenance lock, or for the restart token, which lets only one node at a time restart a hung service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TokenOutcome {
     /// This node has the token.
@@ -177,7 +179,7 @@ pub struct JvmCounters {
     pub heap_max: u64,
 }
 
-/// Counters of a run that only increase, and only while it makes progress; and its state.
+/// The state of a JVM process, and counters that increase only while it makes progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     pub cpu: Duration,

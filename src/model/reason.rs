@@ -1,4 +1,4 @@
-//! What a service waits for: every reason as a variant with one sentence.
+//! What a service waits for: every reason as a variant with one sentence. `supervisor` and the checks before a start (`machine::checks`) create them.
 //!
 //! `systemctl status`, `kafka-node status` and the journal show the same sentence, because all of them print these types. `docs/troubleshooting.md`
 //! tells for each code what an operator can do.
@@ -41,7 +41,7 @@ pub enum WaitReason {
     #[error(fmt = quorum)]
     Quorum { role: Role, silent: Vec<NodeName>, not_serving: Vec<NodeName> },
     /// `error` is empty while the registration is being read.
-    #[error("{}", unread(.error, "checking whether the broker id is in use", "cannot check whether the broker id is in use"))]
+    #[error("{}", checking_or_failed(.error, "checking whether the broker id is in use", "cannot check whether the broker id is in use"))]
     RegistrationUnread { error: String },
     #[error("the old ZooKeeper session {session} of broker {broker} has not expired yet ({} so far)", Span(*.seen_for))]
     StaleRegistration { broker: BrokerId, session: SessionId, seen_for: Duration },
@@ -79,7 +79,7 @@ pub enum WaitReason {
     Traced { since: Duration },
     #[error("the service is about to be restarted: {kind}")]
     Hung { kind: HangKind },
-    /// Only one node at a time restarts a hung service. `holder` is the node that has the token, or the error of the request; `None` before an answer.
+    /// Only one node at a time restarts a hung service. `holder` is the node that does so now, or the error of the request; `None` before an answer.
     #[error("{kind}; {}", restart_token(.holder))]
     RestartToken { kind: HangKind, holder: Option<Result<String, String>> },
     /// Without a quorum a restart would not help.
@@ -102,7 +102,7 @@ pub enum WaitReason {
     #[error("not in sync yet: {behind} of {replicas} replicas are behind")]
     BehindInSync { behind: u32, replicas: u32 },
     /// `error` is empty while the broker is being queried.
-    #[error("{}", unread(.error, "checking whether the broker is in sync", "cannot check whether the broker is in sync"))]
+    #[error("{}", checking_or_failed(.error, "checking whether the broker is in sync", "cannot check whether the broker is in sync"))]
     InSyncUnread { error: String },
     #[error("{}: {cause}; restarts in {}", .cause.verb(), Span(whole_seconds(*.left)))]
     Backoff { left: Duration, cause: ExitCause },
@@ -112,10 +112,10 @@ pub enum WaitReason {
         "stop delayed until the broker has started (at most [stop] grace): an earlier stop would be unclean"
     })]
     StopDeferred { recovering: bool },
-    /// If `denials` is empty, the gate is still checking whether it is safe to stop. After `left` the node stops in any case.
+    /// If `denials` is empty, the safety check is still running. After `left` the node stops in any case.
     #[error(fmt = gate)]
     Gate { kind: DownKind, denials: Vec<GateMessage>, left: Option<Duration> },
-    /// This node was down, or may have been down.
+    /// This node keeps the maintenance lock, because it was down or may have been down.
     #[error("this node has been healthy for {} of the required {}; other nodes may restart after that", Span(whole_seconds(*.healthy_for)), Span(*.settle))]
     LockHeld { healthy_for: Duration, settle: Duration },
     /// SIGTERM was sent. The broker is moving its partition leaderships to other brokers and closing its logs.
@@ -226,7 +226,7 @@ fn quorum(role: &Role, silent: &[NodeName], not_serving: &[NodeName], f: &mut fm
 }
 
 /// Returns `asking` while there is no error yet (`error` is empty), else `failed` with the error.
-fn unread(error: &str, asking: &str, failed: &str) -> String {
+fn checking_or_failed(error: &str, asking: &str, failed: &str) -> String {
     if error.is_empty() { asking.to_owned() } else { format!("{failed}: {error}") }
 }
 

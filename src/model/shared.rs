@@ -1,5 +1,5 @@
-//! What the supervisors of a cluster share, from the point of view of one of them: which nodes are present, which node may go down, the rolling
-//! restart, and the order to stop all nodes.
+//! What the supervisors of a cluster share, from the point of view of one of them: which nodes are online, which node has the maintenance lock, the rolling
+//! restart ("roll"), and the order to stop all nodes. `cluster::shared` reads and writes this data; `supervisor` acts on it.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -27,7 +27,7 @@ pub enum DownKind {
     Roll(RollVerb),
 }
 
-/// What a supervisor publishes about its node. It is written only when it changes, so its age tells how long the state has lasted.
+/// The state that a supervisor publishes about its node. It is written only when it changes, so its age tells how long the state has lasted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Presence {
     /// The node is in a quorum and in sync, and is not about to stop.
@@ -47,7 +47,7 @@ pub struct Presence {
 }
 
 impl Presence {
-    /// The `status` of a node that is about to stop. If a Kafka topic stores them, they remain for half a minute after the node has stopped.
+    /// The `status` of a node that is about to stop. In a Kafka topic, a presence remains for half a minute after the node has stopped.
     pub const STOPPING: &str = "stopping";
 }
 
@@ -100,9 +100,10 @@ pub enum LockSeen {
 pub enum RollTask {
     /// Nothing to do: there is no rolling restart, it is paused, another node is next, or this node is done.
     Rest,
-    /// This node may begin its step.
+    /// This node may begin its step: its own restart, reboot or reload.
     Begin { id: String, verb: RollVerb },
-    /// This node has begun its step, and must report when it is healthy again.
+    /// This node has begun its step, and must report when it is healthy again. `this_boot` and `this_life` tell whether the current boot and the
+    /// current supervisor began the step.
     Finish { id: String, verb: RollVerb, this_boot: bool, this_life: bool, tries: u32 },
 }
 
@@ -114,6 +115,7 @@ pub enum StepResult {
     Failed(String),
 }
 
+/// The result of recording a [`StepResult`] in the shared plan of the rolling restart.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MarkOutcome {
     Marked,
@@ -123,7 +125,7 @@ pub enum MarkOutcome {
     Unread(String),
 }
 
-/// An order to stop all nodes (`kafka-node stop --cluster`). Every node stops without waiting for the gate.
+/// An order to stop all nodes (`kafka-node stop --cluster`). Every node stops without the safety check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStop {
     /// Identifies the order: the creation of the znode, or the version of the document. A new order has a new number.
@@ -133,7 +135,7 @@ pub struct ClusterStop {
     pub text: String,
 }
 
-/// Whether the gate lets this node stop.
+/// The result of the safety check: whether this node may stop.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum GateOutcome {
@@ -147,7 +149,7 @@ pub enum GateOutcome {
 pub enum SystemOutcome {
     /// The machine is shutting down: `powers_off` distinguishes a power-off from a reboot.
     GoingDown { powers_off: bool },
-    /// The machine does neither.
+    /// The machine is not shutting down.
     Staying,
     /// Unknown. Contains the reason.
     Unknown(String),

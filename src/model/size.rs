@@ -15,7 +15,7 @@ pub fn size(bytes: u64) -> String {
     }
 }
 
-/// The exact size as a JVM option has it. Never in gigabytes: other text for the same heap would look like a change of a running JVM's options.
+/// The exact size for a JVM option. Never in gigabytes: a different text for the same heap would look like a change of a running JVM's options.
 pub fn jvm_size(bytes: u64) -> String {
     if bytes.is_multiple_of(MIB) { format!("{}m", bytes / MIB) } else { bytes.to_string() }
 }
@@ -53,7 +53,7 @@ pub enum HeapOption {
     Minimum,
 }
 
-/// All options that set the heap, up to their value.
+/// The prefixes of all options that set the heap.
 const HEAP_OPTIONS: [(&str, HeapOption); 12] = [
     ("-Xmx", HeapOption::MaxSize),
     ("-XX:MaxHeapSize=", HeapOption::MaxSize),

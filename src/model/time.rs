@@ -117,11 +117,11 @@ pub fn systemd_span(text: &str) -> Option<Duration> {
     }
     let mut seconds = 0.0;
     loop {
-        let (number, behind) = split(rest, |c| c.is_ascii_digit() || c == '.');
-        let (unit, behind) = split(behind.trim_start(), |c| c.is_alphabetic());
+        let (number, after) = split(rest, |c| c.is_ascii_digit() || c == '.');
+        let (unit, after) = split(after.trim_start(), |c| c.is_alphabetic());
         let (_, length) = UNITS.iter().find(|(names, _)| names.contains(&unit))?;
         seconds += number.parse::<f64>().ok()? * length;
-        rest = behind.trim_start();
+        rest = after.trim_start();
         if rest.is_empty() {
             return Duration::try_from_secs_f64(seconds).ok();
         }
@@ -154,9 +154,9 @@ pub fn since_1970(text: &str) -> Option<Duration> {
     Some(Duration::from_millis(seconds * 1000 + millis))
 }
 
-fn numbers(text: &str, between: char) -> Option<[u64; 3]> {
-    let read: Vec<u64> = text.split(between).map(|part| part.parse().ok()).collect::<Option<_>>()?;
-    read.try_into().ok()
+fn numbers(text: &str, separator: char) -> Option<[u64; 3]> {
+    let parts: Vec<u64> = text.split(separator).map(|part| part.parse().ok()).collect::<Option<_>>()?;
+    parts.try_into().ok()
 }
 
 /// Year, month and day of the Gregorian calendar, `days` after 1970-01-01 (Hinnant, "chrono-compatible low-level date algorithms"). Years are counted

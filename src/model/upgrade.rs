@@ -1,4 +1,5 @@
-//! An upgrade of Kafka from the point of view of one node: the release to run, and what the node has to do next.
+//! An upgrade of Kafka from the point of view of one node: the release to run, and what the node has to do next. `cluster::upgrade` derives these values from
+//! the shared plan, and `runtime::upgrade` acts on them.
 
 use std::fmt;
 
@@ -28,18 +29,18 @@ pub struct Migration {
     pub bridge: Option<String>,
 }
 
-/// What a node runs in the migration, in the order of the way forward. Two nodes are never more than one phase apart.
+/// What a node runs in the migration, in the order of the migration. Two nodes are never more than one phase apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MigrationPhase {
-    /// The migration was given up, and the controllers are gone. The broker runs as in `Enabled`, but it still looks for these controllers, so it has to
+    /// The migration was aborted, and the controllers are gone. The broker runs as in `Enabled`, but it still looks for these controllers, so it has to
     /// restart before a new attempt.
     Withdrawn,
     /// The broker works with ZooKeeper, and is ready for controllers. There are none yet.
     Enabled,
     /// A controller runs beside ZooKeeper. Once all nodes have one, the controllers copy the metadata, and write each change to ZooKeeper too.
     Copying,
-    /// The broker works with the controllers. They still write each change to ZooKeeper, so there is a way back.
+    /// The broker works with the controllers. They still write each change to ZooKeeper, so a rollback is possible.
     Brokers,
     /// The controllers do not write to ZooKeeper any more.
     Finalized,
@@ -113,7 +114,7 @@ pub struct UpgradeSeen {
     pub stages: usize,
     /// How many stages are complete.
     pub done: usize,
-    /// Kafka supports the way back from here.
+    /// Kafka supports a rollback from this stage.
     pub reversible: bool,
     /// What this node has to do now; `None` if it waits for other nodes or for an operator.
     pub task: Option<UpgradeTask>,
@@ -139,6 +140,6 @@ pub enum UpgradeWork {
     Begin,
     /// Check that the stage is complete on all nodes, and record that. Any node can do this for the cluster.
     Complete,
-    /// Stop this node's controller, at the same time as the other nodes: the migration is given up.
+    /// Stop this node's controller, at the same time as the other nodes: the migration is aborted.
     Withdraw,
 }
