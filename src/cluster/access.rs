@@ -1,4 +1,5 @@
-//! How kafka-node itself gets access to brokers: the security protocol, the stores for TLS and the login for SASL.
+//! What kafka-node itself needs to connect to brokers: the security protocol, the key store and trust store for TLS, and the login for SASL. `connector`,
+//! `certificates` and `next_start` use it.
 //!
 //! All of it is read from properties in Kafka's own format: by default from those of this node's broker, with which the broker connects to the other
 //! brokers, otherwise from the file in `[kafka] client.properties_file`. Secrets are never part of a message.
@@ -118,10 +119,10 @@ pub(super) struct Settings<'a> {
 impl Settings<'_> {
     /// What a connection with this security protocol needs.
     pub fn access(&self, protocol: &str) -> Result<Access, AccessError> {
-        let written = self.get("security.protocol")?.filter(|_| self.listener.is_none());
-        if let Some(written) = written.filter(|written| !written.eq_ignore_ascii_case(protocol)) {
+        let configured = self.get("security.protocol")?.filter(|_| self.listener.is_none());
+        if let Some(configured) = configured.filter(|configured| !configured.eq_ignore_ascii_case(protocol)) {
             let what = format!(
-                "security.protocol is {written}, but the listener that kafka-node connects to uses {protocol}; choose another listener in [kafka] \
+                "security.protocol is {configured}, but the listener that kafka-node connects to uses {protocol}; choose another listener in [kafka] \
                  client.listener"
             );
             return Err(AccessError::Settings(what));
@@ -134,8 +135,9 @@ impl Settings<'_> {
     pub fn get(&self, key: &str) -> Result<Option<&str>, AccessError> {
         let find =
             |key: &str| self.properties.iter().rev().find(|(name, _)| name == key).map(|(_, value)| value.trim());
-        let own = self.listener.and_then(|name| find(&format!("listener.name.{}.{key}", name.to_ascii_lowercase())));
-        let value = own.or_else(|| find(key));
+        let of_listener =
+            self.listener.and_then(|name| find(&format!("listener.name.{}.{key}", name.to_ascii_lowercase())));
+        let value = of_listener.or_else(|| find(key));
         match value.and_then(why_unread) {
             Some(why) => Err(AccessError::Settings(format!("kafka-node cannot read {key}: {why}"))),
             None => Ok(value),

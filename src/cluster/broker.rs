@@ -1,4 +1,4 @@
-//! Checks whether this node's broker responds and whether it is in sync: ApiVersions once for each connection, Metadata each time.
+//! Checks whether this node's broker responds and whether it is in sync: ApiVersions once for each connection, Metadata each time. `runtime::probes` calls it.
 //!
 //! If a probe gets no reply, its connection is closed. The next probe opens a new one and so shows whether the listener still *accepts* connections.
 //! The message formats are those in `clients/src/main/resources/common/message` of Kafka 2.6.
@@ -27,7 +27,7 @@ use super::wire::{Failure, Fields, exchange, request};
 const LIVENESS_CAP: i32 = 1024 * 1024;
 /// For a reply with all topics: about 40 bytes a partition, so some 800,000 partitions.
 const IN_SYNC_CAP: i32 = 32 * 1024 * 1024;
-/// After a failed login or TLS handshake, wait this long before the next one. Brokers log each.
+/// After a failed login or TLS handshake, wait this long before the next one. Brokers log each failure.
 const ACCESS_PAUSE: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -36,9 +36,10 @@ pub struct BrokerProber {
     broker: BrokerId,
     connector: Connector,
     link: Option<Link>,
+    /// The broker has accepted the connection of the current probe.
     accepted: bool,
     /// When the last login or TLS handshake failed, and why.
-    refused: Option<(Instant, AccessError)>,
+    access_failure: Option<(Instant, AccessError)>,
     correlation: i32,
     /// The partitions (topic and index) whose ISR did not contain this broker at the last check.
     pub behind: Vec<(String, i32)>,
@@ -48,8 +49,8 @@ impl Connector {
     /// A prober for the broker `broker` on this node, which listens at `address` (`host:port`). It connects at the first probe.
     pub fn prober(&self, address: String, broker: BrokerId) -> BrokerProber {
         let connector = self.clone();
-        let (link, refused, behind) = (None, None, Vec::new());
-        BrokerProber { address, broker, connector, link, accepted: false, refused, correlation: 0, behind }
+        let (link, access_failure, behind) = (None, None, Vec::new());
+        BrokerProber { address, broker, connector, link, accepted: false, access_failure, correlation: 0, behind }
     }
 }
 
@@ -71,9 +72,9 @@ impl BrokerProber {
         self.accepted = false;
         match tokio::time::timeout(limit, self.liveness()).await {
             Err(_) => BrokerOutcome::TimedOut { accepts: self.accepted },
-            Ok(Ok(seen)) => BrokerOutcome::Responds {
-                lists_itself: seen.lists_me,
-                controller: (seen.controller >= 0).then_some(BrokerId(seen.controller)),
+            Ok(Ok(parsed)) => BrokerOutcome::Responds {
+                lists_itself: parsed.lists_me,
+                controller: (parsed.controller >= 0).then_some(BrokerId(parsed.controller)),
             },
             Ok(Err(Failure::NoConnection(NoConnection::Refused))) => BrokerOutcome::Refused,
             Ok(Err(Failure::NoConnection(NoConnection::Unreachable))) => BrokerOutcome::TimedOut { accepts: false },
@@ -88,12 +89,12 @@ impl BrokerProber {
                 InSyncOutcome::Unreadable(format!("the broker sent no complete reply within {} s", limit.as_secs_f64()))
             }
             // The controller sends a broker the list of brokers and all partitions in one request. Before that request, there is nothing to count.
-            Ok(Ok(seen)) if !seen.lists_me => {
+            Ok(Ok(parsed)) if !parsed.lists_me => {
                 InSyncOutcome::Unreadable("the broker has not received the cluster's metadata yet".into())
             }
-            Ok(Ok(seen)) => {
-                self.behind = seen.behind;
-                InSyncOutcome::Seen(seen.partitions)
+            Ok(Ok(parsed)) => {
+                self.behind = parsed.behind;
+                InSyncOutcome::Seen(parsed.partitions)
             }
             Ok(Err(failure)) => InSyncOutcome::Unreadable(failure.to_string()),
         }
@@ -108,7 +109,7 @@ impl BrokerProber {
         let reply = tokio::time::timeout(limit, exchange(&mut link, &request, LIVENESS_CAP)).await.ok()?.ok()?;
         let directories = log_dirs(&reply, correlation).ok()?;
         self.link = Some(link);
-        directories.map(|it| it.offline)
+        directories.map(|found| found.offline)
     }
 
     /// The partitions that the broker hides from kafka-node, within `limit`; `None` if there are none, or without a reply. `replicas` is the number of
@@ -162,18 +163,18 @@ impl BrokerProber {
     async fn ask(&mut self, mut link: Link, topics: i32, cap: i32) -> Result<Metadata, Failure> {
         let correlation = self.next_correlation();
         let reply = exchange(&mut link, &request(METADATA, correlation, &topics.to_be_bytes()), cap).await?;
-        let seen = metadata(&reply, correlation, self.broker.0).map_err(Failure::Invalid)?;
+        let parsed = metadata(&reply, correlation, self.broker.0).map_err(Failure::Invalid)?;
         self.link = Some(link);
-        Ok(seen)
+        Ok(parsed)
     }
 
     /// Opens a connection and logs in, unless that has just failed.
     async fn open(&mut self) -> Result<Link, Failure> {
-        if let Some((_, error)) = self.refused.as_ref().filter(|(at, _)| at.elapsed() < ACCESS_PAUSE) {
+        if let Some((_, error)) = self.access_failure.as_ref().filter(|(at, _)| at.elapsed() < ACCESS_PAUSE) {
             return Err(Failure::NoConnection(NoConnection::Access(error.clone())));
         }
         let opened = self.open_now().await;
-        self.refused = match &opened {
+        self.access_failure = match &opened {
             Err(Failure::NoConnection(NoConnection::Access(error))) => Some((Instant::now(), error.clone())),
             Ok(_) | Err(_) => None,
         };
@@ -215,7 +216,7 @@ const STORAGE_ERROR: i16 = 56;
 const ZERO_TOPICS: i32 = 0;
 pub(super) const ALL_TOPICS: i32 = -1;
 
-/// The part of a Metadata reply that concerns one broker.
+/// What a Metadata reply says about one broker.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Metadata {
     lists_me: bool,
@@ -235,8 +236,8 @@ pub(super) fn versions(reply: &[u8], correlation: i32, key: i16) -> Result<Optio
     let mut found = None;
     for _ in 0..fields.count("the list of APIs")? {
         let api = fields.short("an API's key")?;
-        let spoken = (fields.short("an API's lowest version")?, fields.short("an API's highest version")?);
-        found = if api == key { Some(spoken) } else { found };
+        let range = (fields.short("an API's lowest version")?, fields.short("an API's highest version")?);
+        found = if api == key { Some(range) } else { found };
     }
     fields.end()?;
     Ok(found)
@@ -245,14 +246,14 @@ pub(super) fn versions(reply: &[u8], correlation: i32, key: i16) -> Result<Optio
 /// The part of a complete Metadata reply that concerns the broker `me`.
 fn metadata(reply: &[u8], correlation: i32, me: i32) -> Result<Metadata, String> {
     let mut fields = Fields::of(reply, correlation)?;
-    let mut seen = Metadata::default();
+    let mut parsed = Metadata::default();
     for _ in 0..fields.count("the list of brokers")? {
-        seen.lists_me |= fields.int("a broker's id")? == me;
+        parsed.lists_me |= fields.int("a broker's id")? == me;
         fields.text("a broker's host")?;
         fields.int("a broker's port")?;
         fields.text("a broker's rack")?;
     }
-    seen.controller = fields.int("the controller's id")?;
+    parsed.controller = fields.int("the controller's id")?;
     for _ in 0..fields.count("the list of topics")? {
         fields.short("a topic's error code")?;
         let topic = fields.text("a topic's name")?;
@@ -265,20 +266,20 @@ fn metadata(reply: &[u8], correlation: i32, me: i32) -> Result<Metadata, String>
             let replicas = fields.brokers("the list of replicas", me)?;
             let in_sync = fields.brokers("an ISR", me)?;
             if replicas.has && !in_sync.has {
-                seen.behind.push((String::from_utf8_lossy(topic).into_owned(), index));
+                parsed.behind.push((String::from_utf8_lossy(topic).into_owned(), index));
             }
-            let seen = &mut seen.partitions;
-            seen.all += 1;
-            seen.under_replicated += u32::from(in_sync.count < replicas.count);
-            seen.offline += u32::from(leader < 0);
-            seen.replicas += u32::from(replicas.has);
-            seen.behind += u32::from(replicas.has && !in_sync.has);
-            seen.leads += u32::from(leader == me);
-            seen.preferred += u32::from(replicas.is_first);
+            let counts = &mut parsed.partitions;
+            counts.all += 1;
+            counts.under_replicated += u32::from(in_sync.count < replicas.count);
+            counts.offline += u32::from(leader < 0);
+            counts.replicas += u32::from(replicas.has);
+            counts.behind += u32::from(replicas.has && !in_sync.has);
+            counts.leads += u32::from(leader == me);
+            counts.preferred += u32::from(replicas.is_first);
         }
     }
     fields.end()?;
-    Ok(seen)
+    Ok(parsed)
 }
 
 /// The log directories of a broker.
@@ -296,12 +297,12 @@ pub(super) struct LogDirs<'a> {
 pub(super) fn log_dirs(reply: &[u8], correlation: i32) -> Result<Option<LogDirs<'_>>, String> {
     let mut fields = Fields::of(reply, correlation)?;
     fields.int("the throttle time")?;
-    let (directories, mut seen) = (fields.count("the list of log directories")?, LogDirs::default());
+    let (directories, mut parsed) = (fields.count("the list of log directories")?, LogDirs::default());
     for _ in 0..directories {
         let code = fields.short("the error code of a log directory")?;
         let path = fields.text("the path of a log directory")?;
         if code == STORAGE_ERROR {
-            seen.offline.push(String::from_utf8_lossy(path).into_owned());
+            parsed.offline.push(String::from_utf8_lossy(path).into_owned());
         }
         for _ in 0..fields.count("the list of topics")? {
             let topic = fields.text("a topic's name")?;
@@ -309,14 +310,14 @@ pub(super) fn log_dirs(reply: &[u8], correlation: i32) -> Result<Option<LogDirs<
                 fields.take::<20>("a partition's index, size and lag")?;
                 // A copy that is being moved to another directory of the same broker is not a replica yet.
                 if fields.take("the is_future_key flag of a partition")? == [0] {
-                    seen.topics.insert(topic);
-                    seen.partitions += 1;
+                    parsed.topics.insert(topic);
+                    parsed.partitions += 1;
                 }
             }
         }
     }
     fields.end()?;
-    Ok((directories > 0).then_some(seen))
+    Ok((directories > 0).then_some(parsed))
 }
 
 /// A list of brokers: whether it contains the wanted broker, and whether that broker is first.
@@ -331,9 +332,9 @@ impl Fields<'_> {
     fn brokers(&mut self, what: &str, wanted: i32) -> Result<Brokers, String> {
         let mut list = Brokers { count: self.count(what)?, ..Brokers::default() };
         for place in 0..list.count {
-            let is_it = self.int(what)? == wanted;
-            list.has |= is_it;
-            list.is_first |= is_it && place == 0;
+            let is_wanted = self.int(what)? == wanted;
+            list.has |= is_wanted;
+            list.is_first |= is_wanted && place == 0;
         }
         Ok(list)
     }

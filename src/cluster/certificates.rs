@@ -1,7 +1,8 @@
-//! The certificates of this node's broker and controller: what their key stores contain, what they serve, and how they load a new certificate without a restart.
+//! The certificates of this node's broker and controller: what their key stores contain, what they serve, and how they load a new certificate without a
+//! restart. `cli::check` and `runtime::certificates` call it.
 //!
 //! Kafka reads a key store again when `ssl.keystore.location` of the listener is set to the same path. The reply proves nothing, because Kafka 4.4 reports
-//! no error for a store that it cannot load. So the store is examined before, and a handshake shows the result. The broker also saves the setting, which
+//! no error for a store that it cannot load. So kafka-node examines the store first, and a handshake shows the result. The broker also saves the setting, which
 //! would override its configuration file at the next start, so it is deleted at once.
 //!
 //! Effects: reads stores; TLS handshakes with the broker, and changes to its configuration; the clock.
@@ -83,7 +84,7 @@ impl ListenerCertificate {
 }
 
 /// What the examination of a listener needs from the configuration.
-struct Examined {
+struct ListenerSettings {
     role: Role,
     listener: Listener,
     properties: Vec<(String, String)>,
@@ -93,17 +94,17 @@ struct Examined {
 pub async fn examine(config: &Config) -> Vec<ListenerCertificate> {
     let node = config.this_node();
     let pair = |property: &Property| (property.key.clone(), property.value.clone());
-    let mut seen = Vec::new();
+    let mut certificates = Vec::new();
     for (role, listener) in listeners(config) {
         let address = listener.bind.on_this_machine().to_string();
         let properties = if role == Role::Controller { &node.member_properties } else { &node.properties };
-        let examined = Examined { role, listener, properties: properties.iter().map(pair).collect() };
-        let Ok(Some((mut certificate, identity))) = spawn_blocking(move || examined.read()).await else { continue };
+        let of_listener = ListenerSettings { role, listener, properties: properties.iter().map(pair).collect() };
+        let Ok(Some((mut certificate, identity))) = spawn_blocking(move || of_listener.read()).await else { continue };
         let served = served(&address, identity.as_ref()).await;
-        certificate.is_served = certificate.leaf.as_ref().zip(served).map(|(own, served)| *own == served);
-        seen.push(certificate);
+        certificate.is_served = certificate.leaf.as_ref().zip(served).map(|(in_store, served)| *in_store == served);
+        certificates.push(certificate);
     }
-    seen
+    certificates
 }
 
 /// The listeners with TLS on this node. Their names are unique.
@@ -130,15 +131,15 @@ fn listeners(config: &Config) -> Vec<(Role, Listener)> {
     all.filter(|(_, listener)| listener.protocol.ends_with("SSL")).collect()
 }
 
-impl Examined {
+impl ListenerSettings {
     /// `None` if the listener has no key store in a file. Blocks.
     fn read(&self) -> Option<(ListenerCertificate, Option<Identity>)> {
         let properties = resolved(&self.properties, &mut read_file);
         let settings = Settings { properties: &properties, listener: Some(&self.listener.name), jaas_file: None };
-        let own = settings.store("keystore").ok()??;
-        let StoreContent::File(path) = &own.content else { return None };
+        let key_store = settings.store("keystore").ok()??;
+        let StoreContent::File(path) = &key_store.content else { return None };
         let file = path.display().to_string();
-        let identity = store(&own, &mut read_file).and_then(|store| {
+        let identity = store(&key_store, &mut read_file).and_then(|store| {
             let problem = "the key store has no private key".to_owned();
             store.identity.ok_or_else(|| AccessError::Store { file: file.clone(), problem })
         });
@@ -241,13 +242,14 @@ async fn alter(config: &Config, role: Role, key: &str, value: Option<&str>) -> R
             let controllers = Controller::all(config);
             quorum::leading(&controllers, RELOAD / 2).await?.send(&request(BrokerId(node.controller))).await
         } else {
-            let own = node
+            let address = node
                 .client_listener()
                 .ok_or("the broker has no listener that kafka-node can use")?
                 .bind
                 .on_this_machine()
                 .to_string();
-            let mut link = Connector::of(config).connect(&own, Target::Own).await.map_err(|error| error.to_string())?;
+            let mut link =
+                Connector::of(config).connect(&address, Target::Own).await.map_err(|error| error.to_string())?;
             exchange(&mut link, &request(node.broker), CAP).await
         };
         refusal(&reply.map_err(|error| error.to_string())?)

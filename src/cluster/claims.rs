@@ -1,4 +1,5 @@
-//! Shared documents in a cluster without ZooKeeper: evaluates a log of claims and finds the current version of each document.
+//! How a cluster without ZooKeeper agrees on its shared documents (maintenance lock, rolling restart and others, see `shared`). `topic` reads a log of claims
+//! from Kafka; this file finds the current version of each document in it.
 //!
 //! A claim is a record with the key `PATH/VERSION/NONCE` and a complete new document as its value. To change a document, a node reads the log, writes
 //! a claim for the version after the current one, and reads the log up to its own record. If several nodes claim the same version, the first claim in

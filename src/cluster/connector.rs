@@ -1,6 +1,7 @@
-//! Opens connections to brokers as the configuration says: TCP, then the TLS handshake, then the login.
+//! Opens connections to brokers, controllers and ZooKeeper servers as the configuration says: TCP, then the TLS handshake, then the login. The clients in this
+//! folder connect through it.
 //!
-//! The stores are read at the first connection, and again after a file has changed. They are read in a thread, because a disk can hang.
+//! The key store and the trust store are read at the first connection, and again after a file has changed. They are read in a thread, because a disk can hang.
 //!
 //! Effects: TCP connections to brokers; reads stores, a JAAS file and a properties file.
 
@@ -33,7 +34,7 @@ use super::stores::Certificates;
 use super::tls::{self, Proof};
 use super::wire::Failure;
 
-/// Larger files are no stores: one with the certificates of all public authorities has 0.2 MB.
+/// A larger file cannot be a store: one with the certificates of all public authorities has 0.2 MB.
 const LARGEST_FILE: u64 = 4 * 1024 * 1024;
 /// The JVM option that names the JAAS file.
 const JAAS_FILE: &str = "-Djava.security.auth.login.config=";
@@ -70,10 +71,8 @@ struct Loaded {
 }
 
 struct TlsClients {
-    /// For other brokers.
-    others: Arc<ClientConfig>,
-    /// For the broker on this node.
-    own: Arc<ClientConfig>,
+    other_brokers: Arc<ClientConfig>,
+    own_broker: Arc<ClientConfig>,
     /// The subject of kafka-node's client certificate.
     subject: Option<String>,
 }
@@ -81,7 +80,7 @@ struct TlsClients {
 /// Changes when a file is replaced or written. `None` if it does not exist.
 type Stamp = Option<(SystemTime, u64)>;
 
-/// Which broker, and how far the connection goes.
+/// Which broker to connect to, and whether to log in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Target {
     /// A broker that is known by its advertised address.
@@ -112,7 +111,7 @@ impl Connector {
         let secured = Secured {
             protocol: listener.protocol.clone(),
             source: config.kafka.client.properties_file.clone().map_or_else(|| Ok(listener.name.clone()), Err),
-            properties: node.properties.iter().map(|it| (it.key.clone(), it.value.clone())).collect(),
+            properties: node.properties.iter().map(|property| (property.key.clone(), property.value.clone())).collect(),
             asks_for_identity: asks_for_identity(&node.properties, &listener.name),
             jaas_file: jaas_file(config),
             loopback: listener
@@ -137,19 +136,20 @@ impl Connector {
         if listener.protocol == "PLAINTEXT" {
             return Connector::plain();
         }
-        let (role, own) = match node.roles.controller {
+        let (role, of_service) = match node.roles.controller {
             true => (Role::Controller, &node.member_properties),
             false => (Role::Kafka, &node.properties),
         };
-        let mut properties: Vec<_> = own.iter().map(|it| (it.key.clone(), it.value.clone())).collect();
+        let mut properties: Vec<_> =
+            of_service.iter().map(|property| (property.key.clone(), property.value.clone())).collect();
         // Only the key of the mechanism differs from a connection between brokers. The last value of a key counts.
-        let mechanism = own.iter().find(|it| it.key == CONTROLLER_MECHANISM).map_or("PLAIN", |it| &it.value);
+        let mechanism = of_service.iter().find(|it| it.key == CONTROLLER_MECHANISM).map_or("PLAIN", |it| &it.value);
         properties.push(("sasl.mechanism.inter.broker.protocol".to_owned(), mechanism.to_owned()));
         Connector(Some(Arc::new(Secured {
             protocol: listener.protocol.clone(),
             source: Ok(listener.name.clone()),
             properties,
-            asks_for_identity: asks_for_identity(own, &listener.name),
+            asks_for_identity: asks_for_identity(of_service, &listener.name),
             jaas_file: jaas_file_of(config, role),
             loopback: None,
             loaded: Mutex::default(),
@@ -171,13 +171,13 @@ impl Connector {
 
     /// Connects to `address` (`host:port`) and logs in.
     pub(super) async fn connect(&self, address: &str, target: Target) -> Result<Link, Failure> {
-        let own = self
+        let loopback_address = self
             .0
             .as_ref()
             .and_then(|it| it.loopback.as_ref())
-            .map(|(own, _)| on_loopback(own, address))
+            .map(|(listener, _)| on_loopback(listener, address))
             .transpose()?;
-        let address = own.as_deref().unwrap_or(address);
+        let address = loopback_address.as_deref().unwrap_or(address);
         let stream = dial::connect(address).await.map_err(Failure::NoConnection)?;
         let Some(secured) = self.0.clone() else { return Ok(stream.into()) };
         if target == Target::OwnWithoutLogin {
@@ -193,7 +193,7 @@ impl Connector {
         let mut link = match &loaded.tls {
             None => Link::from(stream),
             Some(clients) => {
-                let client = if target == Target::Own { &clients.own } else { &clients.others };
+                let client = if target == Target::Own { &clients.own_broker } else { &clients.other_brokers };
                 shake_hands(stream, address, client, clients.subject.is_some()).await?
             }
         };
@@ -206,18 +206,20 @@ impl Connector {
     }
 }
 
-/// Where the loopback listener with this address is. Its password is never sent to another machine.
-fn on_loopback(own: &Listener, address: &str) -> Result<String, AccessError> {
-    match [&own.bind, &own.advertised].iter().any(|at| at.to_string() == address) {
-        true => Ok(own.bind.to_string()),
+/// The bind address of this node's loopback listener. Fails for any other address, so that its password is never sent to another machine.
+fn on_loopback(listener: &Listener, address: &str) -> Result<String, AccessError> {
+    match [&listener.bind, &listener.advertised].iter().any(|at| at.to_string() == address) {
+        true => Ok(listener.bind.to_string()),
         false => Err(AccessError::Settings("kafka-node can log in only to the broker of its own node".to_owned())),
     }
 }
 
 fn asks_for_identity(properties: &[Property], listener: &str) -> bool {
-    let own = format!("listener.name.{}.ssl.client.auth", listener.to_ascii_lowercase());
+    let listener_key = format!("listener.name.{}.ssl.client.auth", listener.to_ascii_lowercase());
     let find = |key: &str| properties.iter().find(|property| property.key == key);
-    find(&own).or_else(|| find("ssl.client.auth")).is_some_and(|it| !it.value.trim().eq_ignore_ascii_case("none"))
+    find(&listener_key)
+        .or_else(|| find("ssl.client.auth"))
+        .is_some_and(|it| !it.value.trim().eq_ignore_ascii_case("none"))
 }
 
 async fn shake_hands(
@@ -262,18 +264,19 @@ impl Secured {
                 if trust.is_empty() {
                     let problem =
                         "the trust store has no trusted certificate; import one with keytool -importcert".to_owned();
-                    return Err(AccessError::Store { file: place(&settings.trust), problem });
+                    return Err(AccessError::Store { file: store_name(&settings.trust), problem });
                 }
                 let identity = match &settings.identity {
                     Some(settings) => store(settings, &mut read)?.identity,
                     None => None,
                 };
-                let own = identity.iter().filter_map(|it| it.chain.first()).chain(&trust).cloned().collect::<Vec<_>>();
+                let with_own_certificate =
+                    identity.iter().filter_map(|it| it.chain.first()).chain(&trust).cloned().collect::<Vec<_>>();
                 let proof = if settings.checks_names { Proof::AuthorityAndName } else { Proof::Authority };
                 let client = |trusted, proof| tls::client(trusted, identity.as_ref(), proof).map(Arc::new);
                 Some(TlsClients {
-                    others: client(&trust, proof)?,
-                    own: client(&own, Proof::Authority)?,
+                    other_brokers: client(&trust, proof)?,
+                    own_broker: client(&with_own_certificate, Proof::Authority)?,
                     subject: identity.as_ref().and_then(|it| tls::subject(it.chain.first()?)),
                 })
             }
@@ -284,10 +287,10 @@ impl Secured {
     }
 
     fn access(&self, read: &mut impl FnMut(&Path) -> Result<Vec<u8>, AccessError>) -> Result<Access, AccessError> {
-        if let Some((own, rendered)) = &self.loopback {
+        if let Some((loopback, rendered)) = &self.loopback {
             let mut properties = properties::parse(&read(rendered)?);
             properties.push(("sasl.mechanism.inter.broker.protocol".to_owned(), "PLAIN".to_owned()));
-            return Settings { properties: &properties, listener: Some(&own.name), jaas_file: None }
+            return Settings { properties: &properties, listener: Some(&loopback.name), jaas_file: None }
                 .access(&self.protocol);
         }
         match &self.source {
@@ -323,7 +326,7 @@ fn jaas_file_of(config: &Config, role: Role) -> Option<PathBuf> {
 pub(super) fn read_file(file: &Path) -> Result<Vec<u8>, AccessError> {
     let problem = |problem: String| AccessError::Store { file: file.display().to_string(), problem };
     // Opening a named pipe would block until another process writes to it.
-    if fs::metadata(file).is_ok_and(|seen| !seen.is_file()) {
+    if fs::metadata(file).is_ok_and(|metadata| !metadata.is_file()) {
         return Err(problem("this is not a regular file".to_owned()));
     }
     let mut bytes = Vec::new();
@@ -336,11 +339,11 @@ pub(super) fn read_file(file: &Path) -> Result<Vec<u8>, AccessError> {
 }
 
 fn stamp(file: &Path) -> Stamp {
-    fs::metadata(file).ok().and_then(|seen| Some((seen.modified().ok()?, seen.len())))
+    fs::metadata(file).ok().and_then(|metadata| Some((metadata.modified().ok()?, metadata.len())))
 }
 
 /// The file of a store, for messages.
-fn place(settings: &StoreSettings) -> String {
+fn store_name(settings: &StoreSettings) -> String {
     match &settings.content {
         StoreContent::File(file) => file.display().to_string(),
         StoreContent::Pem(_) => "the PEM certificates in the properties".to_owned(),
@@ -356,6 +359,6 @@ pub(super) fn store(
         StoreContent::File(file) => read(file)?,
         StoreContent::Pem(text) => text.clone().into_bytes(),
     };
-    let seen = store_cache::read(settings, bytes);
-    seen.map_err(|problem| AccessError::Store { file: place(settings), problem: problem.to_string() })
+    let content = store_cache::read(settings, bytes);
+    content.map_err(|problem| AccessError::Store { file: store_name(settings), problem: problem.to_string() })
 }

@@ -1,7 +1,8 @@
-//! The connection to one KRaft controller. With TLS or SASL it stays open between requests, because a handshake for each probe would cost both sides
+//! The connection to one KRaft controller, for `quorum`. With TLS or SASL it stays open between requests, because a handshake for each probe would cost both
+//! sides
 //! many times as much as the probe.
 //!
-//! Absent on purpose: what is asked (`quorum`), and how long the caller waits.
+//! Absent on purpose: the requests themselves (`quorum`), and the caller's time limit.
 //!
 //! Effects: TCP connections to a controller, and a task for each probe.
 
@@ -26,7 +27,8 @@ const REPLY_CAP: i32 = 64 * 1024;
 const TURN_LIMIT: Duration = Duration::from_secs(5);
 
 thread_local! {
-    /// The secured controllers of the last configuration. Four parts of a safety check ask each controller, and share one handshake this way. A
+    /// The controllers of the last configuration, if they use TLS or SASL. Four parts of a safety check ask each controller, and share one handshake this way.
+    /// A
     /// connection works only in the event loop that has opened it, so threads do not share them.
     static LAST: RefCell<Option<(Config, Vec<Controller>)>> = const { RefCell::new(None) };
 }

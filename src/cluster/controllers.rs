@@ -1,6 +1,6 @@
 //! Does for a KRaft cluster what `runtime::probes` otherwise does with ZooKeeper: reads the state of the quorum, and fences a crashed broker.
 //!
-//! `runtime::share` exchanges the documents that supervisors share.
+//! `runtime::share` exchanges the data that supervisors share, such as the maintenance lock.
 //!
 //! Effects: TCP connections; reads a file of the controller.
 
@@ -40,7 +40,7 @@ pub(crate) struct Controllers {
     all: Vec<Controller>,
     names: Vec<NodeName>,
     /// The id of this node's own controller; [`NO_CONTROLLER`] if it has none.
-    own: i32,
+    own_id: i32,
     broker: BrokerId,
     /// The time that a broker has from the request to stop until it must have exited. Moving thousands of partition leaders takes some 10 s of it.
     grace: Duration,
@@ -58,7 +58,7 @@ impl Controllers {
             cluster: config.cluster_id.clone()?,
             all: Controller::all(config),
             names: config.nodes_with(Role::Controller).map(|node| node.name.clone()).collect(),
-            own: if this.roles.controller { this.controller } else { NO_CONTROLLER },
+            own_id: if this.roles.controller { this.controller } else { NO_CONTROLLER },
             broker: this.broker,
             grace: config.stop.grace,
             leader: AtomicI32::new(NO_CONTROLLER),
@@ -67,10 +67,10 @@ impl Controllers {
     }
 
     async fn ask(&self, limit: Duration, wanted: impl Fn(i32) -> bool) -> Vec<(i32, ControllerOutcome)> {
-        let asked: Vec<Controller> = self.all.iter().filter(|it| wanted(it.id)).cloned().collect();
-        let seen = quorum::probe_all(&asked, limit).await;
+        let asked: Vec<Controller> = self.all.iter().filter(|controller| wanted(controller.id)).cloned().collect();
+        let outcomes = quorum::probe_all(&asked, limit).await;
         let mut logged = self.no_access.lock().unwrap_or_else(PoisonError::into_inner);
-        for (id, outcome) in &seen {
+        for (id, outcome) in &outcomes {
             let ControllerOutcome::NoAccess(reason) = outcome else {
                 logged.remove(id);
                 continue;
@@ -79,30 +79,31 @@ impl Controllers {
                 tracing::warn!("kafka-node has no access to controller {id}: {reason}");
             }
         }
-        seen
+        outcomes
     }
 
     /// The state of this node's own controller. A controller that does not lead cannot tell whether it follows, so its leader is queried too.
     pub(crate) async fn own(&self) -> QuorumAnswer {
-        let mut seen = self.ask(PROBE_LIMIT, |id| id == self.own).await;
+        let mut outcomes = self.ask(PROBE_LIMIT, |id| id == self.own_id).await;
         let last_leader = self.leader.load(Ordering::Relaxed);
         for asks_leader in [true, false] {
-            if !matches!(seen.first(), Some((_, ControllerOutcome::Follows))) || quorum::active(&seen).is_some() {
+            if !matches!(outcomes.first(), Some((_, ControllerOutcome::Follows))) || quorum::active(&outcomes).is_some()
+            {
                 break;
             }
-            seen.extend(self.ask(OTHERS_LIMIT, |id| id != self.own && (id == last_leader) == asks_leader).await);
+            outcomes.extend(self.ask(OTHERS_LIMIT, |id| id != self.own_id && (id == last_leader) == asks_leader).await);
         }
-        if let Some(seen) = quorum::active(&seen) {
-            self.leader.store(seen.leader, Ordering::Relaxed);
+        if let Some(active) = quorum::active(&outcomes) {
+            self.leader.store(active.leader, Ordering::Relaxed);
         }
-        quorum::answers(&seen).into_iter().next().unwrap_or(QuorumAnswer::Refused)
+        quorum::answers(&outcomes).into_iter().next().unwrap_or(QuorumAnswer::Refused)
     }
 
     /// The state of the controllers on the other nodes.
     pub(crate) async fn others(&self) -> EnsembleView {
-        let seen = self.ask(OTHERS_LIMIT, |_| true).await;
-        let each = self.names.iter().zip(&self.all).zip(quorum::answers(&seen));
-        let others = each.filter(|((_, it), _)| it.id != self.own);
+        let outcomes = self.ask(OTHERS_LIMIT, |_| true).await;
+        let each = self.names.iter().zip(&self.all).zip(quorum::answers(&outcomes));
+        let others = each.filter(|((_, controller), _)| controller.id != self.own_id);
         let peers = others.map(|((name, _), answer)| PeerView { name: name.clone(), answer }).collect();
         EnsembleView { peers, session: false }
     }
@@ -110,17 +111,17 @@ impl Controllers {
     /// Checks whether this node's broker has current metadata; only then its own report that it is in sync counts. A broker that is cut off from the
     /// controllers still answers from its last copy.
     pub(crate) async fn confirm(&self, outcome: InSyncOutcome) -> InSyncOutcome {
-        if !matches!(outcome, InSyncOutcome::Seen(seen) if seen.behind == 0) {
+        if !matches!(outcome, InSyncOutcome::Seen(partitions) if partitions.behind == 0) {
             return outcome;
         }
         let until = Instant::now() + FOLLOWS_WITHIN;
         loop {
-            let seen = quorum::leader(&self.all, OTHERS_LIMIT).await;
-            if seen.as_ref().is_some_and(|(_, seen)| seen.is_fresh(self.broker.0)) {
+            let active = quorum::leader(&self.all, OTHERS_LIMIT).await;
+            if active.as_ref().is_some_and(|(_, state)| state.is_fresh(self.broker.0)) {
                 return outcome;
             }
             if Instant::now() + CHECK_PAUSE >= until {
-                let reason = match seen {
+                let reason = match active {
                     Some((leader, _)) => format!(
                         "the broker no longer receives metadata, according to the active controller ({leader}): check the network to the \
                          controllers, or restart this node"
@@ -166,8 +167,9 @@ impl Controllers {
     /// This node's controller has exited. If it was the leader, reports that to the other controllers, as it would have done itself in a normal stop,
     /// so that they elect a new leader at once.
     pub(crate) async fn end_epoch(&self, epoch: i32) -> Result<(), String> {
-        let others: Vec<Controller> = self.all.iter().filter(|it| it.id != self.own).cloned().collect();
-        quorum::end_epoch(&others, &self.cluster, self.own, epoch, PROBE_LIMIT).await
+        let others: Vec<Controller> =
+            self.all.iter().filter(|controller| controller.id != self.own_id).cloned().collect();
+        quorum::end_epoch(&others, &self.cluster, self.own_id, epoch, PROBE_LIMIT).await
     }
 }
 
@@ -176,7 +178,7 @@ impl Controllers {
 pub(crate) fn led_epoch(config: &Config) -> Option<i32> {
     let state = config.controller.data_dir.join("__cluster_metadata-0/quorum-state");
     let state: serde_json::Value = serde_json::from_slice(&std::fs::read(state).ok()?).ok()?;
-    let own = i64::from(config.this_node().controller);
-    let epoch = state["leaderEpoch"].as_i64().filter(|_| state["leaderId"].as_i64() == Some(own));
+    let own_id = i64::from(config.this_node().controller);
+    let epoch = state["leaderEpoch"].as_i64().filter(|_| state["leaderId"].as_i64() == Some(own_id));
     epoch.and_then(|epoch| i32::try_from(epoch).ok())
 }

@@ -1,4 +1,4 @@
-//! Opens a TCP connection, or returns the reason why it cannot. A [`Link`] is such a connection, with or without TLS.
+//! Opens a TCP connection for `connector`, or returns the reason why it cannot. A [`Link`] is such a connection, with or without TLS.
 //!
 //! Absent on purpose: a time limit, which applies to a whole exchange, so the caller sets it; and TLS and logins (`connector`).
 //!
@@ -79,13 +79,13 @@ pub async fn connect(address: &str) -> Result<TcpStream, NoConnection> {
                 let _ = stream.set_nodelay(true);
                 return Ok(stream);
             }
-            Err(error) => last = judge(&error),
+            Err(error) => last = classify(&error),
         }
     }
     Err(last)
 }
 
-fn judge(error: &io::Error) -> NoConnection {
+fn classify(error: &io::Error) -> NoConnection {
     match error.kind() {
         ErrorKind::ConnectionRefused => NoConnection::Refused,
         ErrorKind::TimedOut

@@ -1,4 +1,5 @@
-//! Parsing and rendering that all shared documents have in common. Any client may have written the JSON, so sizes are limited and texts are cleaned.
+//! Parses and renders the JSON documents that the nodes of a cluster share (`lock`, `roll`, `upgrade`, `identity`). Any client may have written the JSON, so
+//! this file limits sizes and cleans texts.
 //!
 //! Unknown fields are ignored, because a later release may have written them.
 

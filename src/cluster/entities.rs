@@ -1,5 +1,5 @@
-//! The quotas and logins that a cluster stores: what `kafka-configs.sh` calls the entities user, client-id and ip. Read from ZooKeeper's data and from a
-//! broker, and compared during a migration to KRaft.
+//! The quotas and logins that a cluster stores: what `kafka-configs.sh` calls the entities user, client-id and ip. During a migration to KRaft, `inventory`
+//! reads them from ZooKeeper's data and from a broker, so that they can be compared.
 //!
 //! Effects: sends requests to a broker.
 
@@ -36,9 +36,10 @@ pub(super) struct ConfigZnode {
 pub fn of_zookeeper(znodes: &BTreeMap<String, String>) -> Entities {
     let mut all = Entities::new();
     for (path, text) in znodes {
-        let words: Vec<&str> = path.trim_start_matches("/config/").split('/').collect();
-        let kind = |directory: &str| KINDS.into_iter().find(|(_, known)| *known == directory).map(|(kind, _)| kind);
-        let entity = match words.as_slice() {
+        let parts: Vec<&str> = path.trim_start_matches("/config/").split('/').collect();
+        let kind =
+            |directory: &str| KINDS.into_iter().find(|(_, candidate)| *candidate == directory).map(|(kind, _)| kind);
+        let entity = match parts.as_slice() {
             [directory, name] => kind(directory).map(|kind| format!("{kind} {}", decoded(name))),
             ["users", user, "clients", client] => {
                 Some(format!("user {}, client-id {}", decoded(user), decoded(client)))

@@ -1,9 +1,9 @@
 //! Closes the ZooKeeper session of a crashed broker, and stops a broker that waits for a lost quorum by reporting to it that its session has expired.
-//! Both use ZooKeeper's own protocol.
+//! Both use ZooKeeper's own protocol. `runtime::probes` calls them.
 //!
 //! To fence a broker, kafka-node closes its session. ZooKeeper would do the same later, when the session expires: it deletes all ephemeral znodes of
-//! that run at once. A session id can recur only after a reboot of the server that assigned it, so a late or repeated request cannot affect the next
-//! run (ADR 12).
+//! that broker at once. A session id can recur only after a reboot of the server that assigned it, so a late or repeated request cannot affect the next
+//! broker process (ADR 12).
 //!
 //! If Kafka protects its znodes with ACLs, kafka-node uses only rights that it has: it deletes the registration of a crashed broker as Kafka's own
 //! ZooKeeper user. The session of a broker that still runs then expires after its timeout.
@@ -222,10 +222,10 @@ async fn packet(stream: &mut TcpStream, lengths: RangeInclusive<u32>) -> io::Res
 /// password), and returns whether to close the connection afterwards. A timeout of 0 means that the session has expired.
 fn connect_reply(request: &[u8]) -> Option<(Vec<u8>, bool)> {
     let (timeout, session) = (request.get(12..16)?, request.get(16..24)?);
-    let known = session != [0; 8];
-    let (timeout, session) = if known { (&[0; 4][..], 0i64) } else { (timeout, 1) };
+    let has_session = session != [0; 8];
+    let (timeout, session) = if has_session { (&[0; 4][..], 0i64) } else { (timeout, 1) };
     let response = [&[0; 4], timeout, &session.to_be_bytes(), &16i32.to_be_bytes(), &[0; 16], &[0]].concat();
-    Some((response, known))
+    Some((response, has_session))
 }
 
 /// Creates the `ReplyHeader` (number, zxid, error) for a `RequestHeader` (number, kind), and returns whether to close the connection afterwards.

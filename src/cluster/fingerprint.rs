@@ -1,4 +1,4 @@
-//! Compares the configurations of two nodes by the fingerprints that the nodes publish.
+//! Compares the configurations of two nodes by the fingerprints (hashes) that the nodes publish. `judge` and `cli::cluster_status` call it.
 
 /// `None` if the fingerprints were created in different ways, for example by the first release and a later one. Then they cannot be compared.
 pub fn is_same_configuration(one: &str, other: &str) -> Option<bool> {

@@ -1,4 +1,5 @@
-//! Moves the shared documents from ZooKeeper to the topic, in the middle of a migration to KRaft. None is lost, and no lock is held in both places.
+//! Moves the shared documents (maintenance lock, rolling restart and upgrade, see `shared`) from ZooKeeper to a Kafka topic during a migration to KRaft. No
+//! document is lost, and no lock is held in both places. `cli::upgrade_work` begins the move, and `shared` completes an interrupted one.
 //!
 //! # How
 //! 1. A node creates the znode [`MOVED`]. From now on the documents in ZooKeeper may only be deleted.
@@ -55,7 +56,7 @@ impl Store {
             if !text.is_empty() {
                 let copy = |text: &str| Ok((Some(text.to_owned()), ()));
                 topic
-                    .change(limit, path, |there| if there.number.is_none() { copy(&text) } else { Ok((None, ())) })
+                    .change(limit, path, |found| if found.number.is_none() { copy(&text) } else { Ok((None, ())) })
                     .await?;
             }
         }
@@ -63,8 +64,8 @@ impl Store {
     }
 }
 
-/// Fails if there is a document that is not copied.
-async fn nothing_is_ordered(client: &Client) -> Result<(), StoreError> {
+/// Fails if the restart token or an order to stop all nodes exists, because the move does not copy them.
+async fn check_no_token_or_stop(client: &Client) -> Result<(), StoreError> {
     for (path, what) in [
         (TOKEN, "the node that is restarting a hung service has finished"),
         (CLUSTER_STOP, "the request to stop all nodes is withdrawn"),
@@ -92,14 +93,14 @@ impl ZooKeeperSession {
         let begun = self.ask(limit, |client| async move {
             if read(&client, MOVED).await?.stat.is_none() {
                 // As soon as the znode exists, no node can change a document until the move is complete.
-                nothing_is_ordered(&client).await?;
+                check_no_token_or_stop(&client).await?;
                 make(&client, HOME, self.protects()).await?;
                 make(&client, MOVED, self.protects()).await?;
             }
             if read(&client, MOVED).await?.data == DONE {
                 return Ok(true);
             }
-            nothing_is_ordered(&client).await.map(|()| false)
+            check_no_token_or_stop(&client).await.map(|()| false)
         });
         begun.await
     }

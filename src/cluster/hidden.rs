@@ -1,4 +1,4 @@
-//! Checks whether a broker's authorizer hides topics from kafka-node.
+//! Checks whether a broker's authorizer hides topics from kafka-node. `view` and `broker` call it.
 //!
 //! A Metadata reply for all topics omits, without an error, each topic that the client may not describe (`KafkaApis.getTopicMetadata`, 2.6 to 4.4).
 //! But the log directories of a broker list every partition that it has, whatever the ACLs of the topics are. If Metadata requests a hidden topic by
@@ -61,8 +61,8 @@ pub(super) async fn hidden_on(link: &mut Link, replicas: u32) -> Result<Option<H
     };
     let directories = log_dirs(&reply, 1).map_err(Failure::Invalid)?;
     let names = match &directories {
-        Some(it) if it.partitions <= replicas => return Ok(None),
-        Some(it) => it.topics.iter().copied().collect(),
+        Some(found) if found.partitions <= replicas => return Ok(None),
+        Some(found) => found.topics.iter().copied().collect(),
         None => vec![NONEXISTENT_TOPIC.as_bytes()],
     };
     let answer = exchange(link, &request(METADATA, 2, &by_name(&names)), REPLY_CAP).await?;

@@ -1,4 +1,5 @@
-//! The identity of this node, and the presence that its supervisor publishes: one line of JSON with its identity and state.
+//! The identity of this node, and its "presence": one line of JSON with that identity and the state of the node, which its supervisor publishes for the other
+//! nodes. `znodes` and `topic` store the presences.
 //!
 //! Effects: reads the ids of machine and boot, writes the marker file of a boot.
 
@@ -25,7 +26,7 @@ const RANDOM: &str = "/proc/sys/kernel/random/uuid";
 /// The file in `runtime_dir` that marks the current boot.
 const BOOT_MARKER: &str = "boot-id";
 
-/// Who publishes a presence. If a field changes, the time since when the node is healthy begins again.
+/// Who publishes a presence. If a field changes, the time for which the node has been healthy starts again at zero.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeIdentity {
     #[serde(skip)]
@@ -33,7 +34,7 @@ pub struct NodeIdentity {
     /// The id of the machine. Several nodes can share a machine, so machine and node together identify a holder of the lock.
     pub machine: String,
     pub boot: String,
-    /// Identifies one run of the supervisor. The caller chooses the value.
+    /// Identifies one start of the supervisor. The caller chooses the value.
     pub life: String,
     pub version: String,
     /// The fingerprint of its configuration.
@@ -61,13 +62,14 @@ impl NodeIdentity {
 /// runs a command, only the kernel's id is used.
 fn boot(runtime_dir: &Path) -> Result<String, String> {
     let kernel = id(BOOT)?;
-    let place = runtime_dir.join(BOOT_MARKER);
-    let read = || fs::read_to_string(&place).ok().map(|marker| marker.trim().to_owned()).filter(|marker| is_id(marker));
+    let marker_file = runtime_dir.join(BOOT_MARKER);
+    let read =
+        || fs::read_to_string(&marker_file).ok().map(|marker| marker.trim().to_owned()).filter(|marker| is_id(marker));
     let marker = read().or_else(|| {
         let fresh = id(RANDOM).ok()?;
         // A link appears with its whole content, and never replaces an existing file.
-        let draft = place.with_extension(&fresh);
-        let _ = fs::write(&draft, &fresh).and_then(|()| fs::hard_link(&draft, &place));
+        let draft = marker_file.with_extension(&fresh);
+        let _ = fs::write(&draft, &fresh).and_then(|()| fs::hard_link(&draft, &marker_file));
         let _ = fs::remove_file(&draft);
         read() // the content of the file, also if another process created it first
     });
@@ -78,11 +80,11 @@ fn is_id(text: &str) -> bool {
     !text.is_empty() && text.len() <= 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
 }
 
-fn machine(places: &[&str]) -> Result<String, String> {
-    let mut refused = Vec::new();
-    let found = places.iter().find_map(|place| id(place).map_err(|error| refused.push(error)).ok());
+fn machine(files: &[&str]) -> Result<String, String> {
+    let mut errors = Vec::new();
+    let found = files.iter().find_map(|file| id(file).map_err(|error| errors.push(error)).ok());
     found.ok_or_else(|| {
-        format!("this machine has no machine-id (create it with systemd-machine-id-setup): {}", refused.join("; "))
+        format!("this machine has no machine-id (create it with systemd-machine-id-setup): {}", errors.join("; "))
     })
 }
 
@@ -114,7 +116,7 @@ pub struct OnlineNode {
     pub node: NodeName,
     pub machine: String,
     pub boot: String,
-    /// The run of its supervisor.
+    /// Identifies the start of its supervisor.
     #[serde(default)]
     pub life: String,
     #[serde(flatten)]
@@ -158,9 +160,9 @@ pub(super) fn presence_json(identity: &NodeIdentity, presence: &Presence, since:
 
 pub(super) fn parse(node: NodeName, data: &[u8], lasting: Duration) -> Result<OnlineNode, String> {
     let invalid = |_| format!("the state published by kafka-node on {node} cannot be parsed");
-    let mut present: OnlineNode = document::parse(data, "the presence").map_err(invalid)?;
-    (present.node, present.seen.lasting) = (node, lasting);
-    Ok(present)
+    let mut online: OnlineNode = document::parse(data, "the presence").map_err(invalid)?;
+    (online.node, online.seen.lasting) = (node, lasting);
+    Ok(online)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Reads the ISRs from ZooKeeper, where the leader of each partition writes them into a znode.
+//! Reads the ISRs from ZooKeeper, where the leader of each partition writes them into a znode. `runtime::probes` and `view` call it.
 //!
 //! If `inter.broker.protocol.version` is below 2.7, the ISRs in broker metadata are outdated: a leader reports its changes to the controller only
 //! after 5 s without a further change, and it checks this every 2.5 s (`ReplicaManager.maybePropagateIsrChanges`). With that metadata, kafka-node
@@ -26,21 +26,21 @@ const AT_ONCE: usize = 500;
 /// `session`, within a quarter of `limit`: a server replies within milliseconds, or has no quorum. If an authorizer hides partitions of the broker,
 /// it is unknown whether the broker is in sync.
 pub async fn in_sync(
-    line: &mut BrokerProber,
+    prober: &mut BrokerProber,
     session: Option<&ZooKeeperSession>,
     broker: BrokerId,
     limit: Duration,
 ) -> InSyncOutcome {
-    let mut outcome = line.in_sync(limit).await;
-    if let (InSyncOutcome::Seen(seen), Some(session)) = (&mut outcome, session)
-        && seen.behind > 0
-        && session.is_behind(broker, &line.behind, limit / 4).await == Ok(false)
+    let mut outcome = prober.in_sync(limit).await;
+    if let (InSyncOutcome::Seen(partitions), Some(session)) = (&mut outcome, session)
+        && partitions.behind > 0
+        && session.is_behind(broker, &prober.behind, limit / 4).await == Ok(false)
     {
-        seen.behind = 0;
+        partitions.behind = 0;
     }
-    if let InSyncOutcome::Seen(seen) = &outcome
-        && seen.behind == 0
-        && let Some(topics @ Hidden::Topics(_)) = line.hidden(seen.replicas, limit / 4).await
+    if let InSyncOutcome::Seen(partitions) = &outcome
+        && partitions.behind == 0
+        && let Some(topics @ Hidden::Topics(_)) = prober.hidden(partitions.replicas, limit / 4).await
     {
         outcome = InSyncOutcome::Unreadable(topics.to_string());
     }
@@ -62,9 +62,9 @@ impl ZooKeeperSession {
         let answer = self.ask(limit, |client| async move {
             client.sync("/brokers/topics").await?;
             let mut isrs = Vec::with_capacity(partitions.len());
-            for some in partitions.chunks(AT_ONCE) {
+            for batch in partitions.chunks(AT_ONCE) {
                 let path = |(topic, index): &(&str, i32)| format!("/brokers/topics/{topic}/partitions/{index}/state");
-                let asked: Vec<_> = some.iter().map(|partition| read(&client, &path(partition))).collect();
+                let asked: Vec<_> = batch.iter().map(|partition| read(&client, &path(partition))).collect();
                 for state in asked {
                     let state = serde_json::from_slice(&state.await?.data).ok();
                     isrs.push(state.map(|State { isr }| isr.into_iter().map(BrokerId).collect()));
@@ -82,9 +82,9 @@ impl ZooKeeperSession {
         partitions: &[(String, i32)],
         limit: Duration,
     ) -> Result<bool, StoreError> {
-        for some in partitions.chunks(AT_ONCE) {
-            let some: Vec<_> = some.iter().map(|(topic, index)| (topic.as_str(), *index)).collect();
-            let isrs = self.isrs(&some, limit).await?;
+        for batch in partitions.chunks(AT_ONCE) {
+            let batch: Vec<_> = batch.iter().map(|(topic, index)| (topic.as_str(), *index)).collect();
+            let isrs = self.isrs(&batch, limit).await?;
             if isrs.iter().any(|isr| isr.as_ref().is_none_or(|isr| !isr.contains(&broker))) {
                 return Ok(true);
             }
@@ -100,7 +100,7 @@ impl ZooKeeperSession {
     ) -> Result<(), StoreError> {
         let mut partitions: Vec<_> = partitions.collect();
         if partitions.is_empty() {
-            return Ok(()); // do not open a session for nothing
+            return Ok(()); // avoids opening a session
         }
         let names: Vec<_> = partitions.iter().map(|(topic, partition)| (*topic, partition.index)).collect();
         for ((_, partition), isr) in partitions.iter_mut().zip(self.isrs(&names, limit).await?) {

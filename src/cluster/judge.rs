@@ -1,4 +1,4 @@
-//! Decides whether it is safe to stop one node of the cluster, and in which order a rolling restart takes the nodes.
+//! The safety check (the "gate"): decides whether it is safe to stop one node of the cluster. Also decides in which order a rolling restart takes the nodes.
 //!
 //! `cluster::view` collects the input; `can-reboot --json` passes the verdict to the supervisor that runs it. Brokers and partitions, quorum members,
 //! and supervisors are checked separately, so that an operator sees all reasons at once. Which other nodes are down on purpose is not checked here:
@@ -29,7 +29,7 @@ pub struct ClusterView {
     /// The active controller, if a broker named it.
     pub controller: Option<BrokerId>,
     pub topics: Vec<TopicSeen>,
-    /// All quorum members of the configuration, in the order of the configuration, including this node.
+    /// All quorum members (ZooKeeper servers or controllers), in the order of the configuration, including this node.
     pub members: Vec<MemberSeen>,
     /// All other nodes of the configuration, in the order of the configuration, with the state that their supervisors publish.
     pub nodes: Vec<NodeSeen>,
@@ -100,6 +100,7 @@ impl MemberState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeSeen {
     pub node: NodeName,
+    /// The state that its supervisor publishes; `None` if the supervisor is offline.
     pub presence: Option<PresenceSeen>,
     /// The node is down permanently: it holds the lock, and acquired it when its machine powered off.
     pub powered_off: bool,
@@ -126,9 +127,11 @@ pub struct PresenceSeen {
 pub struct GatePolicy {
     pub node: NodeName,
     pub broker: Option<BrokerId>,
+    /// `[reboot] headroom`: in-sync replicas that must remain beyond the minimum.
     pub headroom: u32,
+    /// `[reboot] settle`: how long the other nodes must have been healthy.
     pub settle: Duration,
-    /// `[reboot] strict`: partitions and quorums that can never spare a replica or a member block a reboot, too.
+    /// `[reboot] strict`: partitions and quorums that can never lose a replica or a member block a reboot, too.
     pub strict: bool,
     pub config: String,
     pub powers_off: bool,
@@ -159,7 +162,7 @@ pub struct Verdict {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Written {
+struct VerdictJson {
     allowed: bool,
     denials: Vec<GateMessage>,
     node: String,
@@ -189,14 +192,14 @@ impl Verdict {
     pub fn json(&self, node: &NodeName) -> String {
         let (denials, remarks) = self.messages();
         // Serializing strings cannot fail.
-        let written = Written { allowed: self.allows(), denials, node: node.to_string(), remarks };
-        serde_json::to_string(&written).unwrap_or_default()
+        let fields = VerdictJson { allowed: self.allows(), denials, node: node.to_string(), remarks };
+        serde_json::to_string(&fields).unwrap_or_default()
     }
 }
 
 /// Parses the output of [`Verdict::json`], with or without the newline at its end. A contradictory verdict is an error, so the node must not stop.
 pub fn outcome_from_json(bytes: &[u8]) -> Result<GateOutcome, ParseError> {
-    let Written { allowed, denials, remarks, .. } = document::parse_plain(bytes, VERDICT, LONGEST_SENTENCE)?;
+    let VerdictJson { allowed, denials, remarks, .. } = document::parse_plain(bytes, VERDICT, LONGEST_SENTENCE)?;
     match (allowed, denials.is_empty()) {
         (true, true) => Ok(GateOutcome::Allowed(remarks)),
         (true, false) => Err(ParseError(format!("{VERDICT} allows the stop, but contains reasons against it"))),
@@ -313,21 +316,21 @@ fn ensemble(view: &ClusterView, policy: &GatePolicy, verdict: &mut Verdict) {
         others().filter(|member| which(&member.state)).map(|member| member.node.clone()).collect()
     };
     let members = voters.len();
-    let spare = members > 2;
-    match (spare, policy.strict) {
+    let can_lose_one = members > 2;
+    match (can_lose_one, policy.strict) {
         (true, _) => {}
         (false, true) => verdict.denials.push(Denial::NoSpareMember { members }),
         (false, false) => verdict.remarks.push(GateRemark::NoSpareMember { members }),
     }
     // A quorum of one or two members always loses its majority without this node. In that case all other members must be up, so that the quorum
     // returns as soon as this node does.
-    let needed = if spare { members / 2 + 1 } else { others().count() };
+    let needed = if can_lose_one { members / 2 + 1 } else { others().count() };
     // A standalone server has no vote in the configured ensemble.
     let serves = |state: &MemberState| matches!(state.role(), Some(QuorumRole::Leader | QuorumRole::Follower));
     let serving = named(&serves).len();
     let silent = named(&|state| *state == MemberState::Silent);
-    let up = named(&|state| *state != MemberState::Silent && !serves(state));
-    let led = voters.iter().any(|member| member.state.role() == Some(QuorumRole::Leader));
+    let not_serving = named(&|state| *state != MemberState::Silent && !serves(state));
+    let has_leader = voters.iter().any(|member| member.state.role() == Some(QuorumRole::Leader));
     let leaderless = "no quorum member reports that it is the leader".to_owned();
     let epoch_and_counter = epoch_and_counter(&voters);
     let lagging = named(&|state| {
@@ -339,8 +342,8 @@ fn ensemble(view: &ClusterView, policy: &GatePolicy, verdict: &mut Verdict) {
     });
     verdict.deny([
         (serving < needed, Denial::NoMajority { serving, needed, silent }),
-        (!up.is_empty(), Denial::MembersNotServing { nodes: up }),
-        (serving >= needed && !led && members > 1, Denial::ViewUnread { what: leaderless }),
+        (!not_serving.is_empty(), Denial::MembersNotServing { nodes: not_serving }),
+        (serving >= needed && !has_leader && members > 1, Denial::ViewUnread { what: leaderless }),
         (!lagging.is_empty(), Denial::MembersLagging { nodes: lagging }),
     ]);
 }
@@ -372,8 +375,8 @@ fn supervisors(others: &[&NodeSeen], policy: &GatePolicy, verdict: &mut Verdict)
         verdict.denials.push(Denial::Settling { healthy_for, settle: policy.settle });
     }
     let differs = |other: &str| is_same_configuration(other, &policy.config) == Some(false);
-    let other_files = present.iter().filter(|(_, presence)| differs(&presence.config));
-    let nodes: Vec<NodeName> = other_files.map(|(node, _)| (*node).clone()).collect();
+    let differing = present.iter().filter(|(_, presence)| differs(&presence.config));
+    let nodes: Vec<NodeName> = differing.map(|(node, _)| (*node).clone()).collect();
     if !nodes.is_empty() {
         verdict.remarks.push(GateRemark::ConfigurationsDiffer { nodes });
     }
@@ -385,24 +388,24 @@ fn supervisors(others: &[&NodeSeen], policy: &GatePolicy, verdict: &mut Verdict)
 /// controller is last, so that the controller moves only once and not with every restart. For the same reason the leader of the ZooKeeper quorum is
 /// just before it.
 pub fn order(view: &ClusterView, nodes: &[NodeName]) -> Vec<(NodeName, String)> {
-    let mut placed: Vec<_> = nodes.iter().map(|node| (place(view, node), node.clone())).collect();
+    let mut placed: Vec<_> = nodes.iter().map(|node| (rank_and_reason(view, node), node.clone())).collect();
     // The sort is stable: nodes with the same rank stay in the order of the configuration.
     placed.sort_by_key(|((rank, _), _)| *rank);
     placed.into_iter().map(|((_, why), node)| (node, why)).collect()
 }
 
 /// The rank of a node, and the first reason that applies.
-fn place(view: &ClusterView, node: &NodeName) -> (u8, String) {
+fn rank_and_reason(view: &ClusterView, node: &NodeName) -> (u8, String) {
     let broker = view.brokers.iter().find(|broker| broker.node == *node);
     let member = view.members.iter().find(|member| member.node == *node).map(|member| member.state);
     let presence = view.nodes.iter().find(|other| other.node == *node).map(|other| &other.presence);
     let partitions = view.topics.iter().flat_map(|topic| &topic.partitions);
-    let lost = |broker: &BrokerSeen| {
+    let out_of_sync = |broker: &BrokerSeen| {
         partitions.filter(|it| it.replicas.contains(&broker.broker) && !it.in_sync.contains(&broker.broker)).count()
     };
-    let ails = match (broker, broker.map_or(0, lost), member, presence) {
+    let problem = match (broker, broker.map_or(0, out_of_sync), member, presence) {
         (Some(BrokerSeen { registered: false, .. }), ..) => "its broker is not registered".to_owned(),
-        (_, lost @ 1.., ..) => format!("its broker is out of sync in {lost} partitions"),
+        (_, out_of_sync @ 1.., ..) => format!("its broker is out of sync in {out_of_sync} partitions"),
         (_, _, Some(MemberState::NotServing), _) => {
             "its ZooKeeper server or controller is running but not ready".to_owned()
         }
@@ -424,7 +427,7 @@ fn place(view: &ClusterView, node: &NodeName) -> (u8, String) {
         }
         _ => return (1, "healthy; in the order of the configuration".to_owned()),
     };
-    (0, format!("first: {ails}"))
+    (0, format!("first: {problem}"))
 }
 
 #[cfg(test)]

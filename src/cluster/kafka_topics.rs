@@ -1,5 +1,5 @@
-//! The requests that kafka-node sends to brokers: cluster and topic metadata, creating and deleting topics, records, reassignments, and the election
-//! of preferred leaders. Each constant has its meaning next to it.
+//! The requests that commands send to brokers through a `kafka::BrokerClient`: cluster and topic metadata, creating and deleting topics, records,
+//! reassignments, and the election of preferred leaders.
 //!
 //! All brokers from Kafka 2.6 to 4.4 support one of the versions used here, except for UpdateFeatures, which only clusters without ZooKeeper need.
 //!
@@ -127,7 +127,7 @@ impl ClusterMetadata {
 impl BrokerClient {
     /// Reads the metadata of the cluster and of these topics, or of all topics if `topics` is `None`. Never creates a topic.
     pub async fn metadata(&mut self, topics: Option<&[&str]>, limit: Duration) -> Result<ClusterMetadata, KafkaError> {
-        let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(named(name)));
+        let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let request = api::MetadataRequest::default()
             .with_topics(topics.map(|names| names.iter().map(topic).collect()))
             .with_allow_auto_topic_creation(false);
@@ -138,30 +138,30 @@ impl BrokerClient {
         };
         let brokers = answer.brokers.iter().map(|b| (BrokerId(b.node_id.0), address(&b.host, b.port))).collect();
         let controller = some_broker(answer.controller_id.0);
-        let mut seen = ClusterMetadata { brokers, controller, ..ClusterMetadata::default() };
+        let mut cluster = ClusterMetadata { brokers, controller, ..ClusterMetadata::default() };
         for topic in answer.topics {
             let name = topic.name.as_ref().map(|name| name.as_str().to_owned()).unwrap_or_default();
             match self.check_code(METADATA, topic.error_code, None) {
                 Ok(()) => {
                     let mut partitions: Vec<_> = topic.partitions.iter().map(partition).collect();
                     partitions.sort_unstable_by_key(|partition| partition.index);
-                    seen.topics.insert(name, Topic { internal: topic.is_internal, partitions });
+                    cluster.topics.insert(name, Topic { internal: topic.is_internal, partitions });
                 }
                 // The topic was deleted while the broker prepared the reply.
                 Err(error) if topics.is_none() && error.is(Reason::UnknownTopicOrPartition) => {}
-                Err(error) => seen.refused.push((name, error)),
+                Err(error) => cluster.refused.push((name, error)),
             }
         }
-        Ok(seen)
+        Ok(cluster)
     }
 
     pub async fn partitions(&mut self, topic: &str, limit: Duration) -> Result<Option<Vec<PartitionSeen>>, KafkaError> {
-        let mut seen = self.metadata(Some(&[topic]), limit).await?;
-        match seen.refused.pop() {
+        let mut cluster = self.metadata(Some(&[topic]), limit).await?;
+        match cluster.refused.pop() {
             Some((_, error)) if error.is(Reason::UnknownTopicOrPartition) => Ok(None),
             Some((_, error)) => Err(error),
             None => {
-                seen.topics.remove(topic).map(|seen| Some(seen.partitions)).ok_or_else(|| self.missing(METADATA, topic))
+                cluster.topics.remove(topic).map(|it| Some(it.partitions)).ok_or_else(|| self.missing(METADATA, topic))
             }
         }
     }
@@ -172,7 +172,7 @@ impl BrokerClient {
             CreatableTopicConfig::default().with_name(StrBytes::from_static_str(name)).with_value(value)
         });
         let creatable = CreatableTopic::default()
-            .with_name(named(topic.name))
+            .with_name(topic_name(topic.name))
             .with_num_partitions(topic.partitions)
             .with_replication_factor(topic.replicas)
             .with_configs(configs.collect());
@@ -184,7 +184,7 @@ impl BrokerClient {
 
     pub async fn delete_topic(&mut self, name: &str, limit: Duration) -> Result<(), KafkaError> {
         let request = api::DeleteTopicsRequest::default();
-        let request = request.with_topic_names(vec![named(name)]).with_timeout_ms(millis(limit));
+        let request = request.with_topic_names(vec![topic_name(name)]).with_timeout_ms(millis(limit));
         let answer: api::DeleteTopicsResponse = self.call(DELETE_TOPICS, limit, &request).await?;
         let result = answer.responses.first().ok_or_else(|| self.missing(DELETE_TOPICS, name))?;
         self.check_code(DELETE_TOPICS, result.error_code, None)
@@ -265,7 +265,8 @@ impl BrokerClient {
         let answer: api::UpdateFeaturesResponse = self.call(UPDATE_FEATURES, limit, &request).await?;
         self.check_code(UPDATE_FEATURES, answer.error_code, answer.error_message.as_ref())?;
         let mut results = answer.results.iter();
-        results.try_for_each(|it| self.check_code(UPDATE_FEATURES, it.error_code, it.error_message.as_ref()))
+        results
+            .try_for_each(|result| self.check_code(UPDATE_FEATURES, result.error_code, result.error_message.as_ref()))
     }
 
     /// The partitions that are being reassigned. Only the controller can answer this.
@@ -286,9 +287,9 @@ impl BrokerClient {
     pub async fn elect_preferred(&mut self, partitions: &[(&str, i32)], limit: Duration) -> Result<usize, KafkaError> {
         let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         partitions.iter().for_each(|(topic, index)| topics.entry(topic).or_default().push(*index));
-        let topics = topics
-            .into_iter()
-            .map(|(topic, partitions)| TopicPartitions::default().with_topic(named(topic)).with_partitions(partitions));
+        let topics = topics.into_iter().map(|(topic, partitions)| {
+            TopicPartitions::default().with_topic(topic_name(topic)).with_partitions(partitions)
+        });
         // The broker gets less time than this function waits, so that its own error message arrives if the election takes too long.
         let request = api::ElectLeadersRequest::default()
             .with_election_type(PREFERRED)
@@ -297,7 +298,8 @@ impl BrokerClient {
         let answer: api::ElectLeadersResponse = self.call(ELECT_LEADERS, limit, &request).await?;
         self.check_code(ELECT_LEADERS, answer.error_code, None)?;
         let results = answer.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
-        let results = results.map(|it| self.check_code(ELECT_LEADERS, it.error_code, it.error_message.as_ref()));
+        let results =
+            results.map(|result| self.check_code(ELECT_LEADERS, result.error_code, result.error_message.as_ref()));
         // The preferred replica may already lead, because another node has elected it.
         let (led, refused): (Vec<_>, Vec<_>) = results.partition(|result| match result {
             Ok(()) => true,
@@ -319,7 +321,7 @@ impl BrokerClient {
     ) -> Result<i64, KafkaError> {
         let batch = batch(records).map_err(|error| self.error(PRODUCE, KafkaErrorKind::Invalid(error)))?;
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
-        let data = TopicProduceData::default().with_name(named(topic)).with_partition_data(vec![data]);
+        let data = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
         let request = api::ProduceRequest::default();
         let request = request.with_acks(ACKS_ALL).with_timeout_ms(millis(limit)).with_topic_data(vec![data]);
         let answer: api::ProduceResponse = self.call(PRODUCE, limit, &request).await?;
@@ -348,7 +350,7 @@ impl BrokerClient {
             .with_max_bytes(FETCH_BYTES)
             .with_session_id(NO_SESSION.0)
             .with_session_epoch(NO_SESSION.1)
-            .with_topics(vec![FetchTopic::default().with_topic(named(topic)).with_partitions(wanted)]);
+            .with_topics(vec![FetchTopic::default().with_topic(topic_name(topic)).with_partitions(wanted)]);
         let answer: api::FetchResponse = self.call(FETCH, limit, &request).await?;
         self.check_code(FETCH, answer.error_code, None)?;
         let result = answer.responses.first().and_then(|topic| topic.partitions.first());
@@ -385,7 +387,7 @@ impl BrokerClient {
         let wanted = vec![ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(LATEST)];
         let request = api::ListOffsetsRequest::default()
             .with_replica_id(CONSUMER.into())
-            .with_topics(vec![ListOffsetsTopic::default().with_name(named(topic)).with_partitions(wanted)]);
+            .with_topics(vec![ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(wanted)]);
         let answer: api::ListOffsetsResponse = self.call(LIST_OFFSETS, limit, &request).await?;
         let result = answer.topics.first().and_then(|topic| topic.partitions.first());
         let result = result.ok_or_else(|| self.missing(LIST_OFFSETS, topic))?;
@@ -410,7 +412,7 @@ fn some_broker(id: i32) -> Option<BrokerId> {
     (id >= 0).then_some(BrokerId(id))
 }
 
-fn named(topic: &str) -> TopicName {
+fn topic_name(topic: &str) -> TopicName {
     TopicName(StrBytes::from_string(topic.to_owned()))
 }
 

@@ -1,9 +1,11 @@
-//! The maintenance lock, which a node holds while it may be down: which node may acquire it, which node holds it, and the document in ZooKeeper.
+//! The maintenance lock, which a node holds while it may be down, so that no second node goes down: its JSON document, and the rules for acquiring and
+//! releasing it.
 //!
-//! The rules are those of FleetLock: acquiring the lock twice has the same effect as acquiring it once, and a reboot does not release it. The holder
+//! The rules are those of Fedora CoreOS's FleetLock protocol: acquiring the lock twice has the same effect as acquiring it once, and a reboot does not release
+//! it. The holder
 //! releases it when it is healthy again. For a machine that will not return, a person can release it.
 //!
-//! `shared` does the compare-and-swap that makes concurrent changes safe.
+//! `shared` stores the document, with a compare-and-swap that makes concurrent changes safe.
 
 use std::fmt;
 
@@ -53,13 +55,13 @@ impl LockDoc {
         if bytes.is_empty() {
             return Ok(LockDoc::free());
         }
-        let LockDoc { slots, holders: read } = document::parse(bytes, WHAT)?;
+        let LockDoc { slots, holders: listed } = document::parse(bytes, WHAT)?;
         if !(1..=MAX_HOLDERS).contains(&slots) {
             return Err(ParseError(format!("`slots` in {WHAT} is not a number from 1 to {MAX_HOLDERS}")));
         }
-        check_length(&read, "holders", MAX_HOLDERS, WHAT)?;
+        check_length(&listed, "holders", MAX_HOLDERS, WHAT)?;
         let mut holders: Vec<Holder> = Vec::new();
-        for holder in read {
+        for holder in listed {
             check_name(&holder.machine, "machine", "a holder of the maintenance lock")?;
             check_name(&holder.node, "node", "a holder of the maintenance lock")?;
             if !holders.iter().any(|other| other.is(Some(&holder.machine), &holder.node)) {

@@ -1,7 +1,9 @@
-//! Everything that concerns the other nodes: the safety check before a node goes down, the maintenance lock, rolling restarts, the store for shared
-//! documents (ZooKeeper, or a topic in a cluster without it), quorum members, the sessions of crashed brokers, and the Kafka client.
+//! Everything that concerns the other nodes: the safety check before a node goes down, the maintenance lock, rolling restarts, the storage of such shared data
+//! (in ZooKeeper, or in a Kafka topic), probes of ZooKeeper servers and controllers, the sessions of crashed brokers, and the Kafka client. `runtime` and `cli`
+//! are the main callers.
 //!
-//! The files `judge`, `lock`, `roll`, `upgrade`, `stage`, `claims`, `document`, `window` and `fingerprint` make decisions and have no effects; the others read and write.
+//! The files `judge`, `lock`, `roll`, `upgrade`, `stage`, `claims`, `document`, `window` and `fingerprint` make decisions and have no effects; the others read
+//! and write.
 //! Absent on purpose: what this node does with a result (`supervisor`).
 
 mod access;

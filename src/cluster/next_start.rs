@@ -1,5 +1,5 @@
-//! Whether this node's broker would work with the stores that are on disk now. A running broker keeps what it has loaded, so a broken store shows
-//! only at its next start.
+//! Checks for `cli::run` whether this node's broker would work with the key stores and trust stores that are on disk now. A running broker keeps what it has
+//! loaded, so a broken store shows only at its next start.
 //!
 //! Only problems that affect Kafka itself count. A store that Java can read but kafka-node cannot must not block rolling restarts.
 
@@ -19,7 +19,8 @@ pub fn check_stores(config: &Config) -> Result<(), String> {
         return Err(format!("the broker would not start again, because a config provider cannot read {problem}"));
     }
     let node = config.this_node();
-    let properties: Vec<_> = node.properties.iter().map(|it| (it.key.clone(), it.value.clone())).collect();
+    let properties: Vec<_> =
+        node.properties.iter().map(|property| (property.key.clone(), property.value.clone())).collect();
     let properties = resolved(&properties, &mut read_file);
     for listener in node.listeners.iter().filter(|listener| listener.protocol.ends_with("SSL")) {
         let settings = Settings { properties: &properties, listener: Some(&listener.name), jaas_file: None };
@@ -31,8 +32,9 @@ pub fn check_stores(config: &Config) -> Result<(), String> {
 
 fn check(listener: &Listener, settings: &Settings<'_>) -> Result<(), AccessError> {
     let trusted = content(settings, "truststore")?.unwrap_or_default().trusted;
-    let Some(own) = content(settings, "keystore")? else { return Ok(()) };
-    let identity = own.identity.ok_or_else(|| AccessError::Settings("the key store has no private key".to_owned()))?;
+    let Some(key_store) = content(settings, "keystore")? else { return Ok(()) };
+    let identity =
+        key_store.identity.ok_or_else(|| AccessError::Settings("the key store has no private key".to_owned()))?;
     let host = Some(listener.advertised.host.trim_matches(['[', ']'])).filter(|_| settings.checks_names() == Ok(true));
     let problem = tls::judge(&identity, &trusted, host, UnixTime::now()).err();
     problem.filter(|problem| is_fatal(problem, listener)).map_or(Ok(()), Err)

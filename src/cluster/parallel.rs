@@ -1,4 +1,4 @@
-//! Runs requests to several nodes at the same time.
+//! Runs requests to several nodes at the same time, for `quorum`, `view` and `runtime::probes`.
 //!
 //! Effects: starts tasks.
 
@@ -11,12 +11,12 @@ pub async fn in_parallel<T: Send + 'static>(
     requests: impl Iterator<Item = impl Future<Output = T> + Send + 'static>,
 ) -> Vec<Option<T>> {
     let mut tasks = JoinSet::new();
-    for (place, request) in requests.enumerate() {
-        tasks.spawn(async move { (place, request.await) });
+    for (index, request) in requests.enumerate() {
+        tasks.spawn(async move { (index, request.await) });
     }
     let (count, mut results) = (tasks.len(), BTreeMap::new());
     while let Some(result) = tasks.join_next().await {
         results.extend(result);
     }
-    (0..count).map(|place| results.remove(&place)).collect()
+    (0..count).map(|index| results.remove(&index)).collect()
 }

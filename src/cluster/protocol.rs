@@ -1,4 +1,4 @@
-//! Reads which inter-broker protocol the brokers on the other nodes use.
+//! Reads which inter-broker protocol the brokers on the other nodes use. `jvm::protocol`, `cli::check` and `cli::upgrade_work` call it.
 //!
 //! Kafka 2.6 to 3.9, the last release with ZooKeeper, support the versions of both requests: ApiVersions v0 returns the requests that a broker
 //! supports, and DescribeConfigs v1 returns its configuration. If brokers have an authorizer, DescribeConfigs needs a permission; ApiVersions needs
@@ -43,23 +43,23 @@ async fn ask(
     limit: Duration,
     wanted: impl Fn(&Node) -> bool,
 ) -> Vec<(NodeName, Option<BrokerProtocol>)> {
-    let (connector, mut asked) = (Connector::of(config), JoinSet::new());
+    let (connector, mut requests) = (Connector::of(config), JoinSet::new());
     for node in config.nodes_with(Role::Kafka).filter(|node| wanted(node)) {
         let (name, broker) = (node.name.clone(), node.broker);
         // The loopback listener of another node cannot be reached, but ApiVersions needs no login.
         let (listener, connector, target) = match node.network_listener() {
-            Some(it) if !it.for_kafka_node && name != config.this_node().name => {
-                (Some(it), Connector::with_properties(&it.protocol, Vec::new()), Target::OwnWithoutLogin)
+            Some(network) if !network.for_kafka_node && name != config.this_node().name => {
+                (Some(network), Connector::with_properties(&network.protocol, Vec::new()), Target::OwnWithoutLogin)
             }
             Some(_) | None => (node.client_listener(), connector.clone(), Target::Any),
         };
         let address = listener.map(|listener| listener.advertised.to_string());
-        asked.spawn(async move {
+        requests.spawn(async move {
             let answer = async { ask_broker(&connector, &address?, target, broker).await.ok() };
             (name, timeout(limit, answer).await.ok().flatten())
         });
     }
-    let mut protocols = asked.join_all().await;
+    let mut protocols = requests.join_all().await;
     protocols.sort_by(|(one, _), (other, _)| one.cmp(other));
     protocols
 }
@@ -78,18 +78,18 @@ async fn ask_broker(
         return Ok(BrokerProtocol::new(fetch, leader_and_isr, None));
     }
     // A broker that does not return its configuration, because a permission is missing, is judged by its supported requests alone.
-    let reply = exchange(&mut link, &request(DESCRIBE_CONFIGS, 2, &question(broker)), CAP).await;
-    let speaks = reply.ok().and_then(|reply| property(&reply, 2).ok().flatten());
-    Ok(BrokerProtocol::new(fetch, leader_and_isr, speaks.and_then(|text| Protocol::read(&text))))
+    let reply = exchange(&mut link, &request(DESCRIBE_CONFIGS, 2, &describe_request(broker)), CAP).await;
+    let configured = reply.ok().and_then(|reply| property(&reply, 2).ok().flatten());
+    Ok(BrokerProtocol::new(fetch, leader_and_isr, configured.and_then(|text| Protocol::read(&text))))
 }
 
 /// Requests one property of one broker, without its synonyms.
-fn question(broker: BrokerId) -> Vec<u8> {
+fn describe_request(broker: BrokerId) -> Vec<u8> {
     let one = 1_i32.to_be_bytes();
     [&one[..], &BROKER.to_be_bytes(), &text(broker.to_string()), &one, &text(KEY), &[0]].concat()
 }
 
-/// The value in a complete reply to [`question`]; `None` if the broker does not return it.
+/// The value in a complete reply to [`describe_request`]; `None` if the broker does not return it.
 fn property(reply: &[u8], correlation: i32) -> Result<Option<String>, String> {
     let mut fields = Fields::of(reply, correlation)?;
     fields.int("the throttle time")?;

@@ -26,10 +26,10 @@ pub struct Provided {
 
 /// Reads the secrets that the providers supply to this node's broker. Blocks.
 pub fn provided(config: &Config) -> Provided {
-    let own = &config.this_node().properties;
-    let properties: Vec<_> = own.iter().map(|it| (it.key.clone(), it.value.clone())).collect();
+    let of_broker = &config.this_node().properties;
+    let properties: Vec<_> = of_broker.iter().map(|property| (property.key.clone(), property.value.clone())).collect();
     let mut found = Provided::default();
-    for property in own.iter().filter(|it| is_secret(&it.key) && it.value.contains("${")) {
+    for property in of_broker.iter().filter(|it| is_secret(&it.key) && it.value.contains("${")) {
         let value = resolve(&property.value, &properties, &mut |file| {
             let content = read_file(file);
             found.files.push((file.to_owned(), content.as_ref().err().cloned()));
@@ -40,7 +40,8 @@ pub fn provided(config: &Config) -> Provided {
     found
 }
 
-/// The properties with their references resolved. One that cannot be resolved gets an unread value, which is an error only if a connection needs it.
+/// The properties with their references resolved. An unresolvable reference gets a placeholder (`config::unread`), which is an error only if a
+/// connection needs the value.
 pub(super) fn resolved(
     properties: &Pairs,
     read: &mut dyn FnMut(&Path) -> Result<Vec<u8>, AccessError>,

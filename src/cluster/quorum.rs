@@ -1,7 +1,8 @@
-//! Asks KRaft controllers which of them leads, and reports a crashed broker or leader to them, so that they need not wait for their own timeouts.
+//! Asks KRaft controllers which of them leads, and reports a crashed broker or leader to them, so that they need not wait for their own timeouts. `controllers`
+//! calls it for the supervisor, `view` for the safety check.
 //!
 //! To fence a broker, kafka-node sends a heartbeat in the name of that broker. To end the epoch of a crashed leader, it sends the request that a
-//! leader sends when it resigns. Both requests name an epoch that no later run has, so a late or repeated request changes nothing. Requests go to the
+//! leader sends when it resigns. Both requests name an epoch that no later process has, so a late or repeated request changes nothing. Requests go to the
 //! controllers' own ports. All releases from 3.3 to 4.4 support the versions used here, so versions are not negotiated.
 //!
 //! Absent on purpose: the proof that a process is dead. The caller must have it.
@@ -88,7 +89,7 @@ impl QuorumSeen {
     /// Whether this controller or broker had all metadata within the last [`CAUGHT_UP_WITHIN`].
     pub fn is_fresh(&self, id: i32) -> bool {
         let mut replicas = self.voters.iter().chain(&self.observers);
-        replicas.any(|it| it.id == id && it.caught_up_ago.is_some_and(|ago| ago <= CAUGHT_UP_WITHIN))
+        replicas.any(|replica| replica.id == id && replica.caught_up_ago.is_some_and(|ago| ago <= CAUGHT_UP_WITHIN))
     }
 }
 
@@ -123,7 +124,7 @@ pub async fn probe_all(controllers: &[Controller], limit: Duration) -> Vec<(i32,
 }
 
 /// Fences a crashed or frozen broker, within `limit`: the active controller removes it from ISRs and moves its partition leaders. `epoch` is the
-/// broker epoch of the run that is over. After [`FenceOutcome::Failed`] the broker may be fenced or not, and the caller may try again.
+/// broker epoch of the crashed or frozen process. After [`FenceOutcome::Failed`] the broker may be fenced or not, and the caller may try again.
 pub async fn fence(controllers: &[Controller], broker: BrokerId, epoch: i64, limit: Duration) -> FenceOutcome {
     let (mut fenced, mut last_error) = (false, String::from("no response in time"));
     let done = timeout(limit, async {
@@ -167,7 +168,7 @@ pub async fn announce_shutdown(
     let mut last_reply = begun;
     loop {
         let error = match heartbeat(controllers, broker, epoch, HeartbeatRequest::ShutDown).await {
-            // `None` means that the broker has already registered with a later epoch. That run must not be stopped.
+            // `None` means that the broker has already registered with a later epoch. That process must not be stopped.
             Ok(None | Some([_, _, 1])) => return Ok(()),
             Ok(Some(_)) => {
                 last_reply = Instant::now();
@@ -219,8 +220,8 @@ pub async fn end_epoch(
 
 /// What the leader reports. If two controllers report that they lead, the one with the later epoch counts. A leader that has not committed anything
 /// yet does not count.
-pub fn active(seen: &[(i32, ControllerOutcome)]) -> Option<&QuorumSeen> {
-    let leads = seen.iter().filter_map(|(_, outcome)| match outcome {
+pub fn active(outcomes: &[(i32, ControllerOutcome)]) -> Option<&QuorumSeen> {
+    let leads = outcomes.iter().filter_map(|(_, outcome)| match outcome {
         ControllerOutcome::Leads(quorum) if quorum.high_watermark >= 0 => Some(quorum),
         _ => None, // any: it does not lead
     });
@@ -228,10 +229,10 @@ pub fn active(seen: &[(i32, ControllerOutcome)]) -> Option<&QuorumSeen> {
 }
 
 /// The state of each controller, in the terms used for ZooKeeper servers.
-pub fn answers(seen: &[(i32, ControllerOutcome)]) -> Vec<QuorumAnswer> {
-    let quorum = active(seen);
+pub fn answers(outcomes: &[(i32, ControllerOutcome)]) -> Vec<QuorumAnswer> {
+    let quorum = active(outcomes);
     let follows = |id: i32| quorum.is_some_and(|quorum| quorum.is_fresh(id));
-    let each = seen.iter().map(|(id, outcome)| match outcome {
+    let each = outcomes.iter().map(|(id, outcome)| match outcome {
         ControllerOutcome::Leads(_) if quorum.is_some_and(|quorum| quorum.leader == *id) => {
             QuorumAnswer::Serving(QuorumRole::Leader)
         }
@@ -255,10 +256,10 @@ pub async fn leader(controllers: &[Controller], limit: Duration) -> Option<(Stri
     }
     let (mut leader, mut until) = (None::<(String, QuorumSeen)>, tokio::time::Instant::now() + limit);
     while let Ok(Some(answer)) = timeout_at(until, requests.join_next()).await {
-        if let Ok((ControllerOutcome::Leads(seen), address)) = answer
-            && leader.as_ref().is_none_or(|(_, earlier)| earlier.epoch < seen.epoch)
+        if let Ok((ControllerOutcome::Leads(quorum), address)) = answer
+            && leader.as_ref().is_none_or(|(_, earlier)| earlier.epoch < quorum.epoch)
         {
-            leader = Some((address, seen));
+            leader = Some((address, quorum));
             until = until.min(tokio::time::Instant::now() + LATER_EPOCH);
         }
     }
@@ -268,7 +269,7 @@ pub async fn leader(controllers: &[Controller], limit: Duration) -> Option<(Stri
 /// The leading controller, within `limit`.
 pub(super) async fn leading(controllers: &[Controller], limit: Duration) -> Result<&Controller, &'static str> {
     let address = leader(controllers, limit).await.map(|(address, _)| address);
-    controllers.iter().find(|it| Some(&it.address) == address.as_ref()).ok_or("no controller is active")
+    controllers.iter().find(|controller| Some(&controller.address) == address.as_ref()).ok_or("no controller is active")
 }
 
 /// What a heartbeat in the broker's name requests.
@@ -278,8 +279,9 @@ enum HeartbeatRequest {
     ShutDown,
 }
 
-/// The state of the broker in the active controller: has caught up, is fenced, may shut down. `None` if the controller knows no broker with this id,
-/// or a later run of it.
+/// Sends a heartbeat, and returns the three flags of the reply: is caught up, is fenced, should shut down. `None` if the controller knows no broker with this
+/// id,
+/// or if the broker has registered again with a later epoch.
 async fn heartbeat(
     controllers: &[Controller],
     broker: BrokerId,
@@ -340,8 +342,8 @@ fn parse_quorum(reply: &[u8]) -> Result<ControllerOutcome, String> {
     // The leader reports the time of its reply as its own time, so no other time is later.
     let now = voters.iter().map(|(.., caught_up)| *caught_up).max().unwrap_or_default();
     let ago = |then: i64| (then >= 0).then(|| Duration::from_millis(now.abs_diff(then)));
-    let seen = |(id, end_offset, then)| ReplicaSeen { id, end_offset, caught_up_ago: ago(then) };
-    let (voters, observers) = (voters.into_iter().map(seen).collect(), observers.into_iter().map(seen).collect());
+    let replica = |(id, end_offset, then)| ReplicaSeen { id, end_offset, caught_up_ago: ago(then) };
+    let (voters, observers) = (voters.into_iter().map(replica).collect(), observers.into_iter().map(replica).collect());
     Ok(ControllerOutcome::Leads(QuorumSeen { leader, epoch, high_watermark, voters, observers }))
 }
 

@@ -1,4 +1,5 @@
-//! The question to all nodes whether they can run a release of Kafka, and their answers. Part of the document of an upgrade.
+//! The request to all nodes to check whether they can run a release of Kafka, and their answers. Both are stored with the plan of an upgrade (`upgrade`).
+//! `cli::release_check` and `cli::upgrade_work` use them.
 
 use serde::{Deserialize, Serialize};
 

@@ -69,10 +69,10 @@ impl DeniedRights {
 
     /// The commands that grant the rights.
     pub fn remedy(&self) -> String {
-        let resources: BTreeSet<&str> = self.rights.iter().map(|it| it.resource()).collect();
+        let resources: BTreeSet<&str> = self.rights.iter().map(|right| right.resource()).collect();
         let command = |resource: &str| {
-            let rights = self.rights.iter().filter(|it| it.resource() == resource);
-            let operations: String = rights.map(|it| format!(" --operation {}", it.operation())).collect();
+            let rights = self.rights.iter().filter(|right| right.resource() == resource);
+            let operations: String = rights.map(|right| format!(" --operation {}", right.operation())).collect();
             let (address, user) = (&self.address, &self.user);
             format!(
                 "kafka-acls.sh --bootstrap-server {address} --add --allow-principal '{user}'{operations} {resource}"

@@ -1,4 +1,5 @@
-//! A rolling restart ("roll"): what is done to one node after the other, whose turn it is, the progress so far, and the document in ZooKeeper.
+//! A rolling restart ("roll"): the JSON document that all nodes share, with the order of the nodes and their progress, and the rules for changing it. A "step"
+//! is the restart, reboot or reload of one node.
 //!
 //! Every supervisor reads the document, performs its own step when its turn comes, and records only its own result. The turn of a node comes when all
 //! nodes before it are done. So a node that fails, or never reports that it is done, stops the roll for all nodes after it. `supervisor` performs the
@@ -68,13 +69,13 @@ pub struct Step {
 pub enum StepState {
     /// The turn of this node has not come yet, or it has come but the node has not started.
     Waiting,
-    /// The node went down for its step and has not reported yet that it is healthy again. `boot` and `life` identify the boot and the supervisor run
-    /// that started the step.
+    /// The node went down for its step and has not reported yet that it is healthy again. `boot` and `life` identify the boot and the start of the
+    /// supervisor that began the step.
     Began {
         boot: String,
         life: String,
         at: String,
-        /// How often the step was started. It is started again if an earlier supervisor run did not complete it. 1 if the field is missing.
+        /// How often the step was started. It is started again if an earlier supervisor did not complete it. 1 if the field is missing.
         #[serde(default = "first")]
         tries: u32,
     },
@@ -99,9 +100,9 @@ impl RollDoc {
         let doc: RollDoc = document::parse(bytes, WHAT)?;
         check_name(&doc.id, "id", WHAT)?;
         check_length(&doc.steps, "steps", MAX_STEPS, WHAT)?;
-        for (place, Step { node, .. }) in doc.steps.iter().enumerate() {
+        for (index, Step { node, .. }) in doc.steps.iter().enumerate() {
             check_name(node, "node", "a step of the rolling restart")?;
-            if doc.steps.iter().take(place).any(|earlier| earlier.node == *node) {
+            if doc.steps.iter().take(index).any(|earlier| earlier.node == *node) {
                 return Err(ParseError(format!("{WHAT} contains {node} twice")));
             }
         }
@@ -140,7 +141,8 @@ impl RollDoc {
     /// The same roll, in which each of these nodes changes to a release of its own.
     pub fn with_releases(mut self, releases: &[(NodeName, Release)]) -> RollDoc {
         for step in &mut self.steps {
-            step.release = releases.iter().find(|(node, _)| step.node == node.as_str()).map(|(_, it)| it.clone());
+            step.release =
+                releases.iter().find(|(node, _)| step.node == node.as_str()).map(|(_, release)| release.clone());
         }
         self
     }
@@ -150,7 +152,7 @@ impl RollDoc {
         self.step(node)?.1.release.as_ref()
     }
 
-    /// What `node` has to do now; `boot` and `life` identify the current boot and supervisor run.
+    /// What `node` has to do now; `boot` and `life` identify the current boot and the current start of the supervisor.
     pub fn task_of(&self, node: &NodeName, boot: &str, life: &str) -> RollTask {
         let Some((at, step)) = self.step(node) else { return RollTask::Rest };
         match &step.state {
@@ -183,7 +185,7 @@ impl RollDoc {
         if self.id != id {
             return Err(format!("another rolling {}, started by {}, has replaced this one", self.verb, self.by));
         }
-        let Some((place, step)) = self.step(node) else {
+        let Some((index, step)) = self.step(node) else {
             return Err(format!("{node} is not part of this rolling restart"));
         };
         let (boot, life, at) = (boot.to_owned(), life.to_owned(), at.to_owned());
@@ -196,18 +198,18 @@ impl RollDoc {
                 return Ok(self.clone());
             }
             (StepResult::Began, StepState::Waiting) => {
-                self.may_begin(place)?;
+                self.may_begin(index)?;
                 StepState::Began { boot, life, at, tries: 1 }
             }
-            // An earlier boot or supervisor run started this step but did not complete it, so it is started again.
+            // An earlier boot or supervisor started this step but did not complete it, so it is started again.
             (StepResult::Began, StepState::Began { tries, .. }) => {
-                self.may_begin(place)?;
+                self.may_begin(index)?;
                 StepState::Began { boot, life, at, tries: tries.saturating_add(1) }
             }
             (StepResult::Done, StepState::Began { at: began, .. }) => StepState::Done { at, began: began.clone() },
             (StepResult::Failed(reason), StepState::Began { .. }) => StepState::Failed { reason: reason.clone(), at },
             (StepResult::Failed(reason), StepState::Waiting) => {
-                self.may_begin(place)?;
+                self.may_begin(index)?;
                 StepState::Failed { reason: reason.clone(), at }
             }
             (StepResult::Done, StepState::Waiting) => {
@@ -221,7 +223,7 @@ impl RollDoc {
             }
         };
         let mut doc = self.clone();
-        if let Some(step) = doc.steps.get_mut(place) {
+        if let Some(step) = doc.steps.get_mut(index) {
             step.state = state;
         }
         match result {
@@ -298,12 +300,12 @@ impl RollDoc {
             with_age(&self.since, now)
         )];
         lines.push(format!("{}; {} of {} {nodes} done", self.state, self.done(), self.steps.len()));
-        lines.extend(self.steps.iter().enumerate().map(|(place, step)| self.step_line(place, step, now)));
+        lines.extend(self.steps.iter().enumerate().map(|(index, step)| self.step_line(index, step, now)));
         lines
     }
 
-    fn step_line(&self, place: usize, step: &Step, now: &str) -> String {
-        let earlier = self.steps.iter().take(place).find(|step| !matches!(step.state, StepState::Done { .. }));
+    fn step_line(&self, index: usize, step: &Step, now: &str) -> String {
+        let earlier = self.steps.iter().take(index).find(|step| !matches!(step.state, StepState::Done { .. }));
         let state = match &step.state {
             StepState::Waiting => match (&self.state, earlier) {
                 (RollState::Running, None) => "next, not started yet".to_owned(),
@@ -324,13 +326,13 @@ impl RollDoc {
         self.steps.iter().enumerate().find(|(_, step)| step.node == node.as_str())
     }
 
-    fn all_done(&self, place: usize) -> bool {
-        self.steps.iter().take(place).all(|step| matches!(step.state, StepState::Done { .. }))
+    fn all_done(&self, index: usize) -> bool {
+        self.steps.iter().take(index).all(|step| matches!(step.state, StepState::Done { .. }))
     }
 
-    fn may_begin(&self, place: usize) -> Result<(), String> {
+    fn may_begin(&self, index: usize) -> Result<(), String> {
         match &self.state {
-            RollState::Running if self.all_done(place) => Ok(()),
+            RollState::Running if self.all_done(index) => Ok(()),
             RollState::Running => Err("an earlier node in the rolling restart is not done yet".to_owned()),
             RollState::Paused { by } => Err(format!("the rolling restart was paused by {by}")),
             RollState::Stopped { node, reason } => Err(format!("the rolling restart stopped at {node}: {reason}")),

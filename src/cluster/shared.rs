@@ -1,9 +1,9 @@
-//! Cluster-wide documents: maintenance lock, rolling restart, upgrade, cluster stop and restart token. This file reads and changes them; `lock`,
-//! `roll` and `upgrade` define what they contain.
+//! The "documents" (small JSON texts) that all nodes share: maintenance lock, rolling restart, upgrade, cluster stop and restart token. `runtime::share` and
+//! the commands read and change them through a [`Store`]; `lock`, `roll` and `upgrade` define what they contain.
 //!
 //! They are stored in ZooKeeper (`znodes`), or in a Kafka topic if the cluster has no ZooKeeper (`topic`). Both have the same three operations:
 //! - `change`: read one document, and write a new one if no other node has changed it since. This is a compare-and-swap with retries.
-//! - `announce`: publish this node's presence, and read the documents that a supervisor follows.
+//! - `announce`: publish this node's state (its "presence"), and read the documents that a supervisor follows.
 //! - `registered`: read which supervisors and brokers are online.
 //!
 //! A document that cannot be parsed is never overwritten. Documents are persistent: they survive sessions, reboots and the node that wrote them. Only
@@ -231,7 +231,7 @@ impl Store {
         });
         match marked.await {
             Ok(_) => MarkOutcome::Marked,
-            Err(StoreError::Refused(words)) => MarkOutcome::Refused(words),
+            Err(StoreError::Refused(reason)) => MarkOutcome::Refused(reason),
             Err(error) => MarkOutcome::Unread(error.to_string()),
         }
     }
@@ -342,8 +342,8 @@ impl Store {
 
     /// Publishes `presence` and reads the shared documents that this node needs, within `limit`.
     pub async fn exchange(&self, me: &NodeIdentity, presence: &Presence, limit: Duration) -> SharedOutcome {
-        let seen = self.announce(me, presence, limit).await.and_then(|read| seen_by(me, read));
-        seen.map_or_else(|error| SharedOutcome::Unread(error.to_string()), SharedOutcome::Seen)
+        let state = self.announce(me, presence, limit).await.and_then(|documents| shared_state(me, documents));
+        state.map_or_else(|error| SharedOutcome::Unread(error.to_string()), SharedOutcome::Seen)
     }
 
     async fn announce(
@@ -420,19 +420,19 @@ impl Store {
     }
 }
 
-fn seen_by(me: &NodeIdentity, read: FollowedDocuments) -> Result<SharedState, StoreError> {
-    let lock = LockDoc::parse(&read.lock.text).map_err(|why| StoreError::Invalid(LOCK, why))?;
-    let roll = RollDoc::parse_optional(&read.roll.text).map_err(|why| StoreError::Invalid(ROLL, why))?;
-    let cluster_stop = cluster_stop(&read.cluster_stop)?;
+fn shared_state(me: &NodeIdentity, documents: FollowedDocuments) -> Result<SharedState, StoreError> {
+    let lock = LockDoc::parse(&documents.lock.text).map_err(|why| StoreError::Invalid(LOCK, why))?;
+    let roll = RollDoc::parse_optional(&documents.roll.text).map_err(|why| StoreError::Invalid(ROLL, why))?;
+    let cluster_stop = cluster_stop(&documents.cluster_stop)?;
     let ordered = cluster_stop.is_some();
     // Only a later kafka-node writes an upgrade that this one cannot parse. `kafka-node upgrade` reports it.
-    let upgrade = UpgradeDoc::parse(&read.upgrade.text).unwrap_or_default();
+    let upgrade = UpgradeDoc::parse(&documents.upgrade.text).unwrap_or_default();
     Ok(SharedState {
         lock: lock.seen(&me.machine, &me.node),
         upgrade: upgrade.seen_by(&me.node, roll.as_ref()),
         roll: roll.map_or(RollTask::Rest, |roll| roll.task_of(&me.node, &me.boot, &me.life)),
         cluster_stop,
-        witnesses: read.others.into_iter().map(|(node, line)| witness(node, &line, ordered)).collect(),
+        witnesses: documents.others.into_iter().map(|(node, line)| witness(node, &line, ordered)).collect(),
     })
 }
 

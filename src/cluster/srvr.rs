@@ -1,4 +1,4 @@
-//! Sends `srvr` to a ZooKeeper server: opens a connection, writes four bytes, reads the whole reply and evaluates it.
+//! Sends `srvr` to a ZooKeeper server and evaluates the reply. `runtime::probes` calls it for the supervisor, `view` for the safety check.
 //!
 //! Absent on purpose: all other four-letter words, because since 3.5.8 a server allows only `srvr` by default; retries and time limits, which belong
 //! to `supervisor`.

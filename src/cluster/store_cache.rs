@@ -1,5 +1,5 @@
-//! Remembers the content of the stores that this process has decrypted. PKCS12 derives its keys with thousands of hashes, and one safety check uses up to
-//! five connectors with the same stores. The bytes and passwords identify a store, so an entry is never outdated.
+//! Caches for `connector` the key stores and trust stores that this process has decrypted. PKCS12 derives its keys with thousands of hashes, and one safety
+//! check uses up to five connectors with the same stores. The bytes and passwords identify a store, so an entry is never outdated.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -13,14 +13,16 @@ static DECRYPTED: Mutex<Vec<(StoreSettings, Vec<u8>, Certificates)>> = Mutex::ne
 
 /// The content of the store with these bytes. Blocks while another thread decrypts a store, which is usually the same one.
 pub(super) fn read(settings: &StoreSettings, bytes: Vec<u8>) -> Result<Certificates, StoreError> {
-    let mut all = DECRYPTED.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some((.., content)) = all.iter().find(|(known, then, _)| known == settings && *then == bytes) {
+    let mut cache = DECRYPTED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((.., content)) =
+        cache.iter().find(|(cached_settings, cached_bytes, _)| cached_settings == settings && *cached_bytes == bytes)
+    {
         return Ok(copy(content));
     }
     let content = stores::read(&bytes, settings.password.as_deref(), settings.key_password.as_deref())?;
-    all.retain(|(known, ..)| known != settings);
-    all.insert(0, (settings.clone(), bytes, copy(&content)));
-    all.truncate(KEPT);
+    cache.retain(|(cached_settings, ..)| cached_settings != settings);
+    cache.insert(0, (settings.clone(), bytes, copy(&content)));
+    cache.truncate(KEPT);
     Ok(content)
 }
 

@@ -1,5 +1,5 @@
 //! Reads key stores and trust stores in the formats that Kafka accepts: JKS, PKCS12 and PEM. The content decides, not the name of the file: since Java 9
-//! `keytool` writes PKCS12 into files called `.jks`.
+//! `keytool` writes PKCS12 into files called `.jks`. `store_cache` calls it.
 //!
 //! JKS has its own parser here, because the available crate allocates memory by lengths that it reads from the file.
 
@@ -82,18 +82,19 @@ fn pem(bytes: &[u8]) -> Result<Certificates, StoreError> {
             kind => key = key.or(PrivateKeyDer::from_pem(kind, content)),
         }
     }
-    let mut seen = Certificates::default();
+    let mut certificates = Certificates::default();
     match key {
-        Some(key) => seen.add_identity(chain, key),
+        Some(key) => certificates.add_identity(chain, key),
         None if String::from_utf8_lossy(bytes).contains("BEGIN ENCRYPTED PRIVATE KEY") => {
             return Err(StoreError::EncryptedPem);
         }
-        None => seen.trusted = chain,
+        None => certificates.trusted = chain,
     }
-    Ok(seen)
+    Ok(certificates)
 }
 
-/// Of all key derivations in a store. Java uses at most 200,000 for a store with one key. The crate limits each derivation, but not their number.
+/// The limit for all key derivations of a store together. Java uses at most 200,000 for a store with one key. The crate limits each derivation, but not their
+/// number.
 const MOST_ITERATIONS: u64 = 2_000_000;
 /// The object identifier of scrypt, which Java cannot read, and for which the crate would allocate up to 1 GiB.
 const SCRYPT: &[u8] = &[0x2b, 6, 1, 4, 1, 0xda, 0x47, 4, 11];
@@ -107,7 +108,7 @@ fn iterations(mut der: &[u8], depth: u32) -> u64 {
         sum = sum.saturating_add(match value.tag() {
             Tag::Oid if value.data == SCRYPT => u64::MAX,
             Tag::Integer if after_salt => value.as_u32().map_or(0, u64::from),
-            // Other strings than sequences are salts or encrypted.
+            // An octet string that does not contain a sequence is a salt, or is encrypted.
             Tag::OctetString if depth < DEEPEST && value.data.first() == Some(&0x30) => {
                 iterations(value.data, depth + 1)
             }
@@ -127,18 +128,18 @@ fn pkcs12(bytes: &[u8], password: &str) -> Result<Certificates, StoreError> {
         Pkcs12Error::MacError(_) | Pkcs12Error::Pkcs5Error(_) | Pkcs12Error::UnpadError => StoreError::Password,
         _ => StoreError::Damaged,
     })?;
-    let mut seen = Certificates::default();
+    let mut certificates = Certificates::default();
     for (_, entry) in store.entries() {
         match entry {
-            KeyStoreEntry::Certificate(certificate) => seen.trusted.push(certificate.as_der().to_vec().into()),
-            KeyStoreEntry::PrivateKeyChain(it) => {
-                let chain = it.certs().iter().map(|certificate| certificate.as_der().to_vec().into()).collect();
-                seen.add_identity(chain, PrivatePkcs8KeyDer::from(it.key().as_der().to_vec()).into());
+            KeyStoreEntry::Certificate(certificate) => certificates.trusted.push(certificate.as_der().to_vec().into()),
+            KeyStoreEntry::PrivateKeyChain(key_chain) => {
+                let chain = key_chain.certs().iter().map(|certificate| certificate.as_der().to_vec().into()).collect();
+                certificates.add_identity(chain, PrivatePkcs8KeyDer::from(key_chain.key().as_der().to_vec()).into());
             }
             KeyStoreEntry::Secret(_) => {}
         }
     }
-    Ok(seen)
+    Ok(certificates)
 }
 
 /// Entries of a JKS store: a private key with its chain, or a trusted certificate.
@@ -155,14 +156,14 @@ fn jks(bytes: &[u8], password: Option<&str>, key_password: &str) -> Result<Certi
         return Err(StoreError::Password);
     }
     let entries = jks_entries(content).map_err(|_| StoreError::Damaged)?;
-    let mut seen = Certificates::default();
+    let mut certificates = Certificates::default();
     for (key, chain) in entries {
         match key {
-            None => seen.trusted.extend(chain),
-            Some(key) => seen.add_identity(chain, PrivatePkcs8KeyDer::from(unseal(key, key_password)?).into()),
+            None => certificates.trusted.extend(chain),
+            Some(key) => certificates.add_identity(chain, PrivatePkcs8KeyDer::from(unseal(key, key_password)?).into()),
         }
     }
-    Ok(seen)
+    Ok(certificates)
 }
 
 /// Encrypted private keys with their chains; trusted certificates have no key.

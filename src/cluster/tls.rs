@@ -1,4 +1,5 @@
-//! TLS as Java's clients do it: which certificates of brokers are accepted, and one sentence for each kind of failed handshake.
+//! TLS for `connector` and `certificates`, with the rules of Java's clients: which certificates of brokers are accepted, and one sentence for each kind of
+//! failed handshake.
 //!
 //! rustls alone would reject certificates that are common in Kafka clusters and that Java accepts: with a common name but without alternative names,
 //! of X.509 version 1 (as `openssl x509 -req` writes them without an extension file), and certificates of authorities that servers use themselves.
@@ -55,7 +56,7 @@ pub(super) fn client(
 /// The certificate that a server has shown.
 pub(super) type Shown = Arc<OnceLock<CertificateDer<'static>>>;
 
-/// A client for one handshake that accepts every certificate, and where to find it afterwards.
+/// A client for one handshake that accepts every certificate, and the cell that receives the server's certificate.
 pub(super) fn observer(identity: Option<&Identity>) -> Result<(ClientConfig, Shown), AccessError> {
     let shown = Shown::default();
     Ok((client_with(&[], identity, Proof::Nothing, Arc::clone(&shown))?, shown))
@@ -97,7 +98,8 @@ pub(super) fn expiry(certificate: &CertificateDer<'_>) -> Option<i64> {
     parse(certificate).ok().map(|it| it.validity().not_after.timestamp())
 }
 
-/// Whether other nodes would accept this certificate for `host`; `None` if they do not check names. `trusted` are the certificates in the trust store;
+/// Whether other nodes would accept this certificate for `host`. `host` is `None` if they do not check names. `trusted` are the certificates in the trust
+/// store;
 /// without any, the authority is not checked.
 pub(super) fn judge(
     identity: &Identity,
@@ -107,8 +109,8 @@ pub(super) fn judge(
 ) -> Result<(), AccessError> {
     let judged = || -> Result<(), Error> {
         let provider = provider();
-        let (own, chain) = identity.chain.split_first().ok_or(Error::NoCertificatesPresented)?;
-        let certificate = parse(own)?;
+        let (leaf, chain) = identity.chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+        let certificate = parse(leaf)?;
         verify_dates(&certificate, now)?;
         let pair = certified(&provider, identity)?;
         let key = pair.key.public_key();
@@ -118,7 +120,7 @@ pub(super) fn judge(
         if !trusted.is_empty() {
             let verifier = Verifier::new(&provider, trusted, Proof::Authority, Shown::default());
             let any = ServerName::IpAddress(std::net::Ipv4Addr::LOCALHOST.into());
-            verifier.verify_server_cert(own, chain, &any, &[], now)?;
+            verifier.verify_server_cert(leaf, chain, &any, &[], now)?;
         }
         if let Some(host) = host {
             let name = ServerName::try_from(host.to_owned()).map_err(|_| CertificateError::NotValidForName)?;
@@ -155,25 +157,25 @@ struct Verifier {
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        own: &CertificateDer<'_>,
+        leaf: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let _ = self.shown.set(own.clone().into_owned()); // keeps the first one
+        let _ = self.shown.set(leaf.clone().into_owned()); // keeps the first one
         // Java accepts a certificate that is in the trust store itself without any further check.
-        if self.proof != Proof::Nothing && !self.trusted.contains(own) {
-            match ParsedCertificate::try_from(own) {
+        if self.proof != Proof::Nothing && !self.trusted.contains(leaf) {
+            match ParsedCertificate::try_from(leaf) {
                 Ok(parsed) => {
                     let algorithms = self.algorithms.all;
                     verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, algorithms)?;
                 }
-                Err(_) => self.verify_version_1(&parse(own)?, now)?,
+                Err(_) => self.verify_version_1(&parse(leaf)?, now)?,
             }
         }
         if self.proof == Proof::AuthorityAndName {
-            verify_name(&parse(own)?, name)?;
+            verify_name(&parse(leaf)?, name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -181,26 +183,26 @@ impl ServerCertVerifier for Verifier {
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        own: &CertificateDer<'_>,
+        leaf: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match ParsedCertificate::try_from(own) {
-            Ok(_) => verify_tls12_signature(message, own, signed, &self.algorithms),
-            Err(_) => self.verify_signature(message, own, signed),
+        match ParsedCertificate::try_from(leaf) {
+            Ok(_) => verify_tls12_signature(message, leaf, signed, &self.algorithms),
+            Err(_) => self.verify_signature(message, leaf, signed),
         }
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        own: &CertificateDer<'_>,
+        leaf: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         use SignatureScheme::{RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512};
         let is_old = matches!(signed.scheme, RSA_PKCS1_SHA256 | RSA_PKCS1_SHA384 | RSA_PKCS1_SHA512);
-        match ParsedCertificate::try_from(own) {
-            Err(_) if !is_old => self.verify_signature(message, own, signed),
-            Ok(_) | Err(_) => verify_tls13_signature(message, own, signed, &self.algorithms),
+        match ParsedCertificate::try_from(leaf) {
+            Err(_) if !is_old => self.verify_signature(message, leaf, signed),
+            Ok(_) | Err(_) => verify_tls13_signature(message, leaf, signed, &self.algorithms),
         }
     }
 
@@ -218,12 +220,12 @@ impl Verifier {
     }
 
     /// Verifies a certificate of X.509 version 1, which rustls cannot read. An authority in the trust store must have issued it directly.
-    fn verify_version_1(&self, own: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
-        verify_dates(own, now)?;
+    fn verify_version_1(&self, leaf: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
+        verify_dates(leaf, now)?;
         let is_issuer = |authority: &CertificateDer<'_>| {
             let Ok(authority) = parse(authority) else { return false };
-            let (content, signature) = (own.tbs_certificate.as_ref(), &own.signature_value.data);
-            authority.subject().as_raw() == own.issuer().as_raw()
+            let (content, signature) = (leaf.tbs_certificate.as_ref(), &leaf.signature_value.data);
+            authority.subject().as_raw() == leaf.issuer().as_raw()
                 && is_signed(self.algorithms.all, &authority, content, signature)
         };
         match self.trusted.iter().any(is_issuer) {
@@ -236,12 +238,12 @@ impl Verifier {
     fn verify_signature(
         &self,
         message: &[u8],
-        own: &CertificateDer<'_>,
+        leaf: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let scheme = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
         let algorithms = scheme.map_or(&[][..], |(_, algorithms)| *algorithms);
-        match is_signed(algorithms, &parse(own)?, message, signed.signature()) {
+        match is_signed(algorithms, &parse(leaf)?, message, signed.signature()) {
             true => Ok(HandshakeSignatureValid::assertion()),
             false => Err(CertificateError::BadSignature.into()),
         }
@@ -281,8 +283,8 @@ fn is_signed(
 
 /// Java's rules (`sun.security.util.HostnameChecker`): an IP address must be among the alternative names. So must a host name, but if the certificate
 /// has no alternative host names, its common name counts.
-fn verify_name(own: &X509Certificate<'_>, expected: &ServerName<'_>) -> Result<(), Error> {
-    let alternative = own.subject_alternative_name().ok().flatten();
+fn verify_name(leaf: &X509Certificate<'_>, expected: &ServerName<'_>) -> Result<(), Error> {
+    let alternative = leaf.subject_alternative_name().ok().flatten();
     let names = alternative.map(|it| it.value.general_names.as_slice()).unwrap_or_default();
     let addresses = names.iter().filter_map(|name| match name {
         GeneralName::IPAddress(bytes) => address(bytes),
@@ -296,7 +298,7 @@ fn verify_name(own: &X509Certificate<'_>, expected: &ServerName<'_>) -> Result<(
         })
         .collect();
     if hosts.is_empty() {
-        hosts.extend(own.subject().iter_common_name().last().and_then(|name| name.as_str().ok()));
+        hosts.extend(leaf.subject().iter_common_name().last().and_then(|name| name.as_str().ok()));
     }
     let is_for = match expected {
         ServerName::IpAddress(expected) => addresses.clone().any(|it| it == IpAddr::from(*expected)),

@@ -1,5 +1,5 @@
-//! The store for shared documents in a cluster without ZooKeeper: a compacted topic. Its first partition is the log of claims that `cluster::claims`
-//! evaluates; its second partition contains the presence of each supervisor.
+//! Stores the shared documents (maintenance lock and others) for `shared` in a cluster without ZooKeeper, in a compacted topic. Its first partition is the log
+//! of changes that `cluster::claims` evaluates; its second partition contains the state that each supervisor publishes (its "presence").
 //!
 //! The first node that does not find the topic creates it. All in-sync replicas, which are a majority, write each record to disk. So a written record
 //! is permanent, and a former leader that does not know about its successor cannot confirm a write. All ages are by the clock of the partition
@@ -65,7 +65,7 @@ struct PartitionLog {
     deadline: Instant,
 }
 
-/// A field that only presences in the topic have: since when the state has been the same, if that is longer than the record exists.
+/// A field that only presences in the topic have: when the state began, if that was before this record was written.
 #[derive(Default, Deserialize)]
 struct Since {
     #[serde(default)]
@@ -123,8 +123,8 @@ impl Topic {
     ) -> Result<T, StoreError> {
         let mut log = self.find(deadline).await?.log(DOCUMENTS)?;
         // A former leader would return an old document, but it cannot confirm this write.
-        let (read, now) = log.append(NOW, "", 0).await?;
-        let claims = Claims::fold(&read);
+        let (entries, now) = log.append(NOW, "", 0).await?;
+        let claims = Claims::fold(&entries);
         let current = claims.current(path);
         // Kafka has no sessions with which the restart token could expire, so it expires by its age.
         let expired = path == TOKEN && age(now, current.at) >= TOKEN_LASTS;
@@ -177,10 +177,10 @@ impl Topic {
     async fn online_nodes(&self, leaders: &Leaders) -> Result<Vec<(NodeName, Result<OnlineNode, String>)>, StoreError> {
         let mut log = leaders.log(PRESENCES)?;
         let recent = log.recent().await?;
-        let (read, now) = log.append(NOW, "", recent).await?;
+        let (entries, now) = log.append(NOW, "", recent).await?;
         let mut online = Vec::new();
         for node in &self.config.nodes {
-            let latest = read.iter().rev().find(|entry| entry.key == node.name.as_str());
+            let latest = entries.iter().rev().find(|entry| entry.key == node.name.as_str());
             if let Some(entry) = latest.filter(|entry| age(now, entry.at) <= PRESENCE_LASTS) {
                 let Since { since } = document::parse(entry.value.as_bytes(), "the presence").unwrap_or_default();
                 let lasting = age(now, since.unwrap_or(entry.at));
@@ -198,11 +198,11 @@ impl Topic {
             Err(_) => connect_to_any(&self.config, deadline, |_| true).await,
         };
         let mut client = client.map_err(StoreError::NotSent)?;
-        let mut seen = client.metadata(Some(&[TOPIC]), time_left(deadline)).await?;
-        match (seen.topics.remove(TOPIC), seen.refused.pop()) {
+        let mut metadata = client.metadata(Some(&[TOPIC]), time_left(deadline)).await?;
+        match (metadata.topics.remove(TOPIC), metadata.refused.pop()) {
             (Some(topic), _) => {
                 let connector = client.connector().clone();
-                Ok(Leaders { partitions: topic.partitions, brokers: seen.brokers, connector, deadline })
+                Ok(Leaders { partitions: topic.partitions, brokers: metadata.brokers, connector, deadline })
             }
             (None, Some((_, error))) if !error.is(Reason::UnknownTopicOrPartition) => Err(error.into()),
             (None, _) => self.create(&mut client, deadline).await,
@@ -235,10 +235,11 @@ impl Topic {
 async fn write_presence(leaders: &Leaders, me: &NodeIdentity, presence: &Presence) -> Result<(), StoreError> {
     let mut log = leaders.log(PRESENCES)?;
     let recent = log.recent().await?;
-    let read = log.read(recent, -1).await?;
-    let latest = read.last().map_or(0, |entry| entry.at);
-    let own = read.iter().rev().find(|entry| entry.key == me.node.as_str() && age(latest, entry.at) <= PRESENCE_LASTS);
-    let since = own.and_then(|entry| {
+    let entries = log.read(recent, -1).await?;
+    let latest = entries.last().map_or(0, |entry| entry.at);
+    let previous =
+        entries.iter().rev().find(|entry| entry.key == me.node.as_str() && age(latest, entry.at) <= PRESENCE_LASTS);
+    let since = previous.and_then(|entry| {
         let Since { since } = document::parse(entry.value.as_bytes(), "the presence").ok()?;
         (identity::presence_json(me, presence, since) == entry.value).then_some(since.unwrap_or(entry.at))
     });
@@ -273,9 +274,9 @@ impl PartitionLog {
     /// Appends a record and reads the log from offset `from` up to this record. Returns the records and the time at which the record was appended.
     async fn append(&mut self, key: &str, value: &str, from: i64) -> Result<(Vec<Entry>, i64), KafkaError> {
         let offset = self.write(key, value).await?;
-        let read = self.read(from, offset).await?;
-        let now = read.iter().rev().find(|entry| entry.key == key).map_or(0, |entry| entry.at);
-        Ok((read, now))
+        let entries = self.read(from, offset).await?;
+        let now = entries.iter().rev().find(|entry| entry.key == key).map_or(0, |entry| entry.at);
+        Ok((entries, now))
     }
 
     /// Reads from offset `from` to the end of the log, which must be after offset `last`.
@@ -283,7 +284,7 @@ impl PartitionLog {
     /// Compressed records are skipped. A topic that an earlier kafka-node created can contain them; that release could not read them either, so it
     /// never based a decision on them. If the record at `last` is compressed, this function changes the topic so that later records are not.
     async fn read(&mut self, from: i64, last: i64) -> Result<Vec<Entry>, KafkaError> {
-        let (mut next, mut read, mut has_last) = (from, Vec::new(), last < from);
+        let (mut next, mut entries, mut has_last) = (from, Vec::new(), last < from);
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         loop {
             let limit = time_left(self.deadline);
@@ -292,7 +293,7 @@ impl PartitionLog {
             for ((offset, (key, value)), at) in fetched.records.into_iter().zip(fetched.times) {
                 // The broker always returns whole batches, so the first records may be before the requested offset.
                 if offset >= next {
-                    read.push(Entry { key: text(key), value: text(value), at });
+                    entries.push(Entry { key: text(key), value: text(value), at });
                     next = offset + 1;
                     has_last |= offset == last;
                 }
@@ -303,7 +304,7 @@ impl PartitionLog {
                 if next > last && !has_last {
                     self.client.leave_uncompressed(TOPIC, time_left(self.deadline)).await?;
                 }
-                return if next > last && has_last { Ok(read) } else { Err(self.client.ends_early(TOPIC)) };
+                return if next > last && has_last { Ok(entries) } else { Err(self.client.ends_early(TOPIC)) };
             }
         }
     }

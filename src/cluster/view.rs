@@ -1,6 +1,6 @@
-//! Collects the state of the cluster for the safety check, in parallel: topics, `min.insync.replicas` and reassignments from one broker and the
-//! controller; the state of each quorum member from the member itself (`srvr` for ZooKeeper, DescribeQuorum for controllers); and what brokers and
-//! supervisors have registered.
+//! Collects the state of the cluster for the safety check (`judge`), in parallel: topics, `min.insync.replicas` and reassignments from one broker and the
+//! controller; the state of each quorum member from the member itself (`srvr` for ZooKeeper, DescribeQuorum for controllers); and what brokers and supervisors
+//! have registered. Also elects preferred leaders. `cli::can_reboot` and other commands call it.
 //!
 //! If something cannot be read, a text is added to `unread` and everything else is still read. A node that is down is not such a gap: an unregistered
 //! broker, a silent quorum member and an absent supervisor are results. Topics that an authorizer hides are a gap. Registered brokers that are not in
@@ -54,7 +54,7 @@ pub async fn read_view(config: &Config, limit: Duration) -> ClusterView {
     let has_controllers = deciding.quorum() == Role::Controller;
     if registered.is_ok() && !has_controllers {
         let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));
-        let partitions = each.flat_map(|(topic, them)| them.iter_mut().map(move |it| (topic, it)));
+        let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |partition| (topic, partition)));
         view.unread.extend(correct_isrs(&store, partitions, deadline).await.err());
     }
     store.close().await;
@@ -92,8 +92,8 @@ fn add_registered(view: &mut ClusterView, config: &Config, registered: Registere
         Err(error) => view.unread.push(error.to_string()),
     }
     let powered_off = powered_off(&registered.lock);
-    let own = &config.this_node().name;
-    for node in config.nodes.iter().filter(|node| node.name != *own) {
+    let this_node = &config.this_node().name;
+    for node in config.nodes.iter().filter(|node| node.name != *this_node) {
         let presence = match registered.online.iter().find(|(name, _)| *name == node.name) {
             Some((_, Ok(online))) => Some(online.seen.clone()),
             Some((_, Err(error))) => {
@@ -107,9 +107,9 @@ fn add_registered(view: &mut ClusterView, config: &Config, registered: Registere
 }
 
 fn brokers(config: &Config, registered: impl Fn(BrokerId) -> bool) -> Vec<BrokerSeen> {
-    let seen =
+    let broker_of =
         |node: &Node| BrokerSeen { node: node.name.clone(), broker: node.broker, registered: registered(node.broker) };
-    config.nodes_with(Role::Kafka).map(seen).collect()
+    config.nodes_with(Role::Kafka).map(broker_of).collect()
 }
 
 /// The state of each quorum member, in the order of the configuration. While a cluster migrates, both quorums are needed, and a node counts with the
@@ -119,7 +119,7 @@ async fn members(config: &Config, limit: Duration) -> Vec<MemberSeen> {
     let Some(other) = config.other_member().filter(is_needed) else { return members_of(config, limit).await };
     let (mut members, others) = tokio::join!(members_of(config, limit), members_of(other, limit));
     let serves = |member: &MemberSeen| matches!(member.state, MemberState::Serving { .. });
-    // The controllers are only being started.
+    // No controller serves yet, so only ZooKeeper counts.
     if config.phase() == Some(MigrationPhase::Copying) && !others.iter().any(serves) {
         return members;
     }
@@ -142,18 +142,18 @@ async fn members_of(config: &Config, limit: Duration) -> Vec<MemberSeen> {
         async move { srvr::survey(&connector, &address, limit.min(MEMBER_LIMIT)).await }
     });
     let each = servers.iter().zip(in_parallel(requests).await);
-    let seen = each.map(|(server, answer)| MemberSeen {
+    let members = each.map(|(server, answer)| MemberSeen {
         node: server.name.clone(),
         votes: server.votes,
         state: answer.map_or(MemberState::Silent, |(outcome, zxid)| state(&outcome, zxid)),
     });
-    seen.collect()
+    members.collect()
 }
 
 /// As [`members`], for a quorum of controllers. A controller that lags behind the leader counts as not serving.
 async fn controllers(config: &Config, limit: Duration) -> Vec<MemberSeen> {
-    let seen = quorum::probe_all(&Controller::all(config), limit).await;
-    let each = config.nodes_with(Role::Controller).zip(quorum::answers(&seen));
+    let outcomes = quorum::probe_all(&Controller::all(config), limit).await;
+    let each = config.nodes_with(Role::Controller).zip(quorum::answers(&outcomes));
     each.map(|(node, outcome)| MemberSeen { node: node.name.clone(), votes: true, state: state(&outcome, None) })
         .collect()
 }
@@ -192,11 +192,12 @@ pub(super) async fn connect(config: &Config, deadline: Instant) -> Result<Broker
     // With TLS, this first connection also decrypts the stores.
     let divisor = if config.controller.listener.has_tls() { FIRST_REPLY_DIVISOR / 2 } else { FIRST_REPLY_DIVISOR };
     let leader = quorum::leader(&Controller::all(config), time_left(deadline) / divisor).await;
-    let (_, seen) = leader.ok_or("no controller is active, so it is unknown which brokers have up-to-date metadata")?;
-    if !config.nodes_with(Role::Kafka).any(|node| seen.is_fresh(node.broker.0)) {
+    let (_, state) =
+        leader.ok_or("no controller is active, so it is unknown which brokers have up-to-date metadata")?;
+    if !config.nodes_with(Role::Kafka).any(|node| state.is_fresh(node.broker.0)) {
         return Err("no broker has current metadata, according to the active controller".to_owned());
     }
-    connect_to_any(config, deadline, |node| seen.is_fresh(node.broker.0)).await
+    connect_to_any(config, deadline, |node| state.is_fresh(node.broker.0)).await
 }
 
 /// Connects to the first broker that responds, of the nodes that are `wanted`: first on other nodes, then on this one. A KRaft broker may have old
@@ -207,11 +208,11 @@ pub(super) async fn connect_to_any(
     wanted: impl Fn(&Node) -> bool,
 ) -> Result<BrokerClient, String> {
     let (patience, connector) = (time_left(deadline) / FIRST_REPLY_DIVISOR, Connector::of(config));
-    let mut refused = Vec::new();
-    let own = &config.this_node().name;
+    let mut errors = Vec::new();
+    let this_node = &config.this_node().name;
     for is_own in [false, true] {
         let mut connections = JoinSet::new();
-        let nodes = config.nodes.iter().filter(|node| (node.name == *own) == is_own && wanted(node));
+        let nodes = config.nodes.iter().filter(|node| (node.name == *this_node) == is_own && wanted(node));
         for listener in nodes.filter_map(Node::client_listener) {
             let mut client = connector.client(listener.advertised.to_string());
             connections.spawn(async move { client.connect(patience).await.map(|()| client) });
@@ -219,14 +220,14 @@ pub(super) async fn connect_to_any(
         while let Some(answer) = connections.join_next().await {
             match answer {
                 Ok(Ok(client)) => return Ok(client),
-                Ok(Err(error)) => refused.push(error.to_string()),
-                Err(error) => refused.push(error.to_string()),
+                Ok(Err(error)) => errors.push(error.to_string()),
+                Err(error) => errors.push(error.to_string()),
             }
         }
     }
-    match refused.is_empty() {
+    match errors.is_empty() {
         true => Err("no node in the configuration has a broker".to_owned()),
-        false => Err(format!("no broker responds: {}", refused.join("; "))),
+        false => Err(format!("no broker responds: {}", errors.join("; "))),
     }
 }
 
@@ -239,24 +240,24 @@ async fn read_topics(config: &Config, deadline: Instant, view: &mut ClusterView)
     }
     let metadata = async {
         let mut client = connect(config, deadline).await?;
-        let seen = client.metadata(None, time_left(deadline)).await.map_err(|error| error.to_string())?;
-        Ok((client, seen))
+        let cluster = client.metadata(None, time_left(deadline)).await.map_err(|error| error.to_string())?;
+        Ok((client, cluster))
     };
-    let (mut client, seen) = match metadata.await {
+    let (mut client, cluster) = match metadata.await {
         Ok(metadata) => metadata,
         Err(error) => {
             view.unread.push(error);
             return Vec::new();
         }
     };
-    let live = seen.brokers.keys().copied().collect();
+    let live = cluster.brokers.keys().copied().collect();
     // In a KRaft cluster, brokers report an arbitrary broker as the controller.
-    view.controller = seen.controller.filter(|_| config.quorum() == Role::ZooKeeper);
-    let (own, connector) = (config.this_node().broker, client.connector());
+    view.controller = cluster.controller.filter(|_| config.quorum() == Role::ZooKeeper);
+    let (own_broker, connector) = (config.this_node().broker, client.connector());
     let (mut min_insync, reassigning, hidden) = tokio::join!(
-        min_insync(&client, &seen, deadline),
-        reassigning(connector, &seen, deadline),
-        hidden_topics(connector, &seen, own, deadline)
+        min_insync(&client, &cluster, deadline),
+        reassigning(connector, &cluster, deadline),
+        hidden_topics(connector, &cluster, own_broker, deadline)
     );
     view.unread.extend(hidden);
     let reassigning = reassigning.unwrap_or_else(|error| {
@@ -264,8 +265,8 @@ async fn read_topics(config: &Config, deadline: Instant, view: &mut ClusterView)
         Reassigning::new()
     });
     let (mut no_metadata, mut no_min_insync) = (Failed::default(), Failed::default());
-    seen.refused.into_iter().for_each(|(topic, error)| no_metadata.add(topic, &error));
-    for (name, mut topic) in seen.topics {
+    cluster.refused.into_iter().for_each(|(topic, error)| no_metadata.add(topic, &error));
+    for (name, mut topic) in cluster.topics {
         let min_insync = match min_insync.remove(&name) {
             Some(Err(error)) if !error.is(Reason::UnknownTopicOrPartition) => Err(error),
             Some(Ok(number)) => Ok(number),
@@ -314,8 +315,8 @@ type MinInsync = BTreeMap<String, Result<u32, KafkaError>>;
 
 /// Reads `min.insync.replicas` of all topics from the broker of `client`, in batches over several connections. Topics that the broker omits are
 /// omitted.
-pub(super) async fn min_insync(client: &BrokerClient, seen: &ClusterMetadata, deadline: Instant) -> MinInsync {
-    let topics: Vec<String> = seen.topics.keys().cloned().collect();
+pub(super) async fn min_insync(client: &BrokerClient, cluster: &ClusterMetadata, deadline: Instant) -> MinInsync {
+    let topics: Vec<String> = cluster.topics.keys().cloned().collect();
     let mut connections = JoinSet::new();
     for connection in 0..CONNECTIONS.min(topics.len().div_ceil(BATCH)) {
         let batches: Vec<Vec<String>> =
@@ -331,37 +332,39 @@ pub(super) async fn min_insync(client: &BrokerClient, seen: &ClusterMetadata, de
 }
 
 async fn read_min_insync(mut client: BrokerClient, batches: Vec<Vec<String>>, deadline: Instant) -> MinInsync {
-    let mut seen = MinInsync::new();
+    let mut by_topic = MinInsync::new();
     for batch in batches {
         match client.topic_configs(&batch, &[MIN_INSYNC], time_left(deadline)).await {
-            Ok(answers) => seen.extend(answers.into_iter().map(|(topic, answer)| {
+            Ok(answers) => by_topic.extend(answers.into_iter().map(|(topic, answer)| {
                 let number = answer.map(|values| values.get(MIN_INSYNC).and_then(|value| value.parse().ok()));
                 (topic, number.and_then(|number| number.ok_or_else(|| client.missing(DESCRIBE_CONFIGS, MIN_INSYNC))))
             })),
-            Err(error) => seen.extend(batch.into_iter().map(|topic| (topic, Err(error.clone())))),
+            Err(error) => by_topic.extend(batch.into_iter().map(|topic| (topic, Err(error.clone())))),
         }
     }
-    seen
+    by_topic
 }
 
 /// Whether an authorizer hides topics, as text. Each broker reports which partitions it has. The broker of this node is asked only if it is the only
 /// one: it may hang, and other brokers have the same partitions.
 async fn hidden_topics(
     connector: &Connector,
-    seen: &ClusterMetadata,
-    own: BrokerId,
+    cluster: &ClusterMetadata,
+    own_broker: BrokerId,
     deadline: Instant,
 ) -> Option<String> {
     let mut requests = JoinSet::new();
-    for (broker, address) in seen.brokers.iter().filter(|(broker, _)| **broker != own || seen.brokers.len() == 1) {
-        let partitions = seen.topics.values().flat_map(|topic| &topic.partitions);
-        let replicas = partitions.filter(|it| it.replicas.contains(broker)).count();
+    for (broker, address) in
+        cluster.brokers.iter().filter(|(broker, _)| **broker != own_broker || cluster.brokers.len() == 1)
+    {
+        let partitions = cluster.topics.values().flat_map(|topic| &topic.partitions);
+        let replicas = partitions.filter(|partition| partition.replicas.contains(broker)).count();
         let (connector, address, limit) =
             (connector.clone(), address.clone(), time_left(deadline) / FIRST_REPLY_DIVISOR);
         let replicas = u32::try_from(replicas).unwrap_or(u32::MAX);
         requests.spawn(async move { hidden(&connector, &address, replicas, limit).await });
     }
-    let (mut topics, mut unknown, mut answers, mut silent) = (BTreeSet::new(), false, 0, String::new());
+    let (mut topics, mut unknown, mut answers, mut last_error) = (BTreeSet::new(), false, 0, String::new());
     while let Some(answer) = requests.join_next().await {
         match answer {
             Ok(Ok(hidden)) => {
@@ -372,25 +375,29 @@ async fn hidden_topics(
                     None => {}
                 }
             }
-            Ok(Err(error)) => silent = error,
-            Err(error) => silent = error.to_string(),
+            Ok(Err(error)) => last_error = error,
+            Err(error) => last_error = error.to_string(),
         }
     }
     match (topics.is_empty(), unknown, answers) {
         (false, ..) => Some(Hidden::Topics(topics).to_string()),
         (true, true, _) => Some(Hidden::Unknown.to_string()),
-        (true, false, 0) => Some(format!("it is unknown whether an authorizer hides topics: {silent}")),
+        (true, false, 0) => Some(format!("it is unknown whether an authorizer hides topics: {last_error}")),
         (true, false, _) => None,
     }
 }
 
-async fn reassigning(connector: &Connector, seen: &ClusterMetadata, deadline: Instant) -> Result<Reassigning, String> {
+async fn reassigning(
+    connector: &Connector,
+    cluster: &ClusterMetadata,
+    deadline: Instant,
+) -> Result<Reassigning, String> {
     let ask = async |client: &mut BrokerClient, limit| match client.reassigning(limit).await {
         // Before Kafka 2.4, brokers have no API that lists reassignments.
         Err(error) if error.kind == KafkaErrorKind::Version(None) => Ok(Reassigning::new()),
         answer => answer,
     };
-    ask_controller(connector, seen.controller_address(), deadline, ask).await
+    ask_controller(connector, cluster.controller_address(), deadline, ask).await
 }
 
 /// How many partitions get a new leader at a time. A broker needs 10 to 130 ms to become the leader of one partition, and handles them one after the
@@ -411,26 +418,27 @@ pub async fn elect_preferred(config: &Config, limit: Duration) -> Result<usize, 
         return zookeeper_topics::elect_preferred(config, deadline).await;
     }
     let mut client = connect(config, deadline).await?;
-    let mut seen = client.metadata(None, time_left(deadline)).await.map_err(|error| error.to_string())?;
+    let mut cluster = client.metadata(None, time_left(deadline)).await.map_err(|error| error.to_string())?;
     let connector = client.connector();
     let store = Store::of(config);
-    let each = seen.topics.iter_mut().map(|(name, topic)| (name.as_str(), &mut topic.partitions));
-    let partitions = each.flat_map(|(topic, them)| them.iter_mut().map(move |it| (topic, it)));
+    let each = cluster.topics.iter_mut().map(|(name, topic)| (name.as_str(), &mut topic.partitions));
+    let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |it| (topic, it)));
     let displaced = partitions.filter(|(_, it)| it.leader != it.replicas.first().copied());
     let corrected = correct_isrs(&store, displaced, deadline).await;
     store.close().await;
     corrected?;
-    let displaced = seen.topics.iter().flat_map(|(topic, it)| it.partitions.iter().map(move |it| (topic.as_str(), it)));
+    let displaced =
+        cluster.topics.iter().flat_map(|(name, topic)| topic.partitions.iter().map(move |it| (name.as_str(), it)));
     let displaced = displaced.filter_map(|(topic, it)| {
         let first = it.replicas.first().filter(|first| it.leader != Some(**first) && it.in_sync.contains(first))?;
-        Some((seen.brokers.get(first)?, (topic, it.index)))
+        Some((cluster.brokers.get(first)?, (topic, it.index)))
     });
     let displaced: Vec<_> = displaced.collect();
     let (mut moved, mut refused) = (0, None);
     for batch in displaced.chunks(ELECTED_AT_ONCE) {
         let partitions: Vec<_> = batch.iter().map(|(_, partition)| *partition).collect();
         let elect = async |client: &mut BrokerClient, limit| client.elect_preferred(&partitions, limit).await;
-        match ask_controller(connector, seen.controller_address(), deadline, elect).await {
+        match ask_controller(connector, cluster.controller_address(), deadline, elect).await {
             Ok(count) => {
                 moved += count;
                 await_leaders(connector, batch, deadline).await;
@@ -444,8 +452,8 @@ pub async fn elect_preferred(config: &Config, limit: Duration) -> Result<usize, 
     if moved > 0 {
         return Ok(moved);
     }
-    let unseen = hidden_topics(connector, &seen, config.this_node().broker, deadline).await;
-    refused.or(unseen).map_or(Ok(0), |error| Err(format!("no preferred leader could be elected: {error}")))
+    let hidden_reason = hidden_topics(connector, &cluster, config.this_node().broker, deadline).await;
+    refused.or(hidden_reason).map_or(Ok(0), |error| Err(format!("no preferred leader could be elected: {error}")))
 }
 
 /// Waits until these brokers lead these partitions, or until [`NEW_LEADER_LIMIT`] has passed.
@@ -468,12 +476,12 @@ async fn ask_controller<T>(
     deadline: Instant,
     ask: impl AsyncFn(&mut BrokerClient, Duration) -> Result<T, KafkaError>,
 ) -> Result<T, String> {
-    let known =
+    let client_for =
         |address: Option<String>| address.map(|it| connector.client(it)).ok_or("the broker knows no active controller");
-    let mut client = known(address)?;
+    let mut client = client_for(address)?;
     let answer = match ask(&mut client, time_left(deadline)).await {
         Err(error) if error.is(Reason::NotController) => {
-            ask(&mut known(find_controller(&mut client, deadline).await?)?, time_left(deadline)).await
+            ask(&mut client_for(find_controller(&mut client, deadline).await?)?, time_left(deadline)).await
         }
         answer => answer,
     };
@@ -481,6 +489,6 @@ async fn ask_controller<T>(
 }
 
 async fn find_controller(client: &mut BrokerClient, deadline: Instant) -> Result<Option<String>, String> {
-    let seen = client.metadata(Some(&[]), time_left(deadline)).await.map_err(|error| error.to_string())?;
-    Ok(seen.controller_address())
+    let cluster = client.metadata(Some(&[]), time_left(deadline)).await.map_err(|error| error.to_string())?;
+    Ok(cluster.controller_address())
 }

@@ -1,4 +1,4 @@
-//! `[reboot] window`: when a node may reboot, and how long it must wait until then. The caller passes the day of the week and the minute of the day
+//! `[reboot] window`: when a node may reboot, and how long it must wait until then. `cli::reboot` passes the day of the week and the minute of the day
 //! in local time.
 
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Kafka's network protocol for probes: writes a request, receives the complete reply, and reads it field by field.
+//! Kafka's network protocol for the probes in this folder: writes a request, receives the complete reply, and reads it field by field.
 //!
 //! A reply is received completely, up to a size limit, before it is parsed. Memory is never allocated by a length that came over the network. That is
 //! why `kafka-protocol` is not used here.
@@ -84,7 +84,7 @@ pub fn is_whole(received: &[u8], cap: i32) -> Result<bool, String> {
         length => match content.len().checked_sub(length as usize) {
             None => Ok(false),
             Some(0) => Ok(true),
-            Some(spare) => Err(format!("{spare} unexpected bytes after the reply")),
+            Some(extra) => Err(format!("{extra} unexpected bytes after the reply")),
         },
     }
 }

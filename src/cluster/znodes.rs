@@ -1,5 +1,5 @@
-//! The shared documents and the presences of supervisors, as znodes under `/kafka-node`. The functions of [`ZooKeeperSession`] here are the operations
-//! of `shared`.
+//! Stores the shared documents (maintenance lock and others) and the state that each supervisor publishes (its "presence") as znodes under `/kafka-node`.
+//! `shared` calls the functions of [`ZooKeeperSession`] in this file.
 //!
 //! - Lock, roll and upgrade are persistent znodes, written on the version that was read. Each is first created empty, so its version 0 never has content. If a
 //!   person deletes the znode and it is created again, ZooKeeper therefore refuses a write that is based on a version from before the deletion.
@@ -79,13 +79,13 @@ impl ZooKeeperSession {
         let changed = self.retry(limit, path, |client| async move {
             // All requests are sent at once. Without `sync`, a server that lags behind would return an old document, or none.
             let (synced, home, current) = (client.sync(path), client.check_stat(HOME), read(&client, path));
-            let moved = has_moved(&client); // after the document, see `handover`
+            let moved = has_moved(&client); // must be read after the document, see `handover`
             synced.await?;
             let (home, current) = (home.await?, current.await?);
             let stat = current.stat;
             let edited = edit(&current.into());
-            let ends = matches!(&edited, Ok((Some(text), _)) if text.is_empty());
-            if !ends {
+            let deletes = matches!(&edited, Ok((Some(text), _)) if text.is_empty());
+            if !deletes {
                 self.check_moved(moved.await)?;
             }
             let (text, answer) = edited?;
@@ -154,15 +154,15 @@ impl ZooKeeperSession {
         registered.await
     }
 
-    /// Runs `step` within `limit`. It reads the znode at `path` and writes on the version that it read. If another node was faster, it runs again.
-    async fn retry<T, F>(&self, limit: Duration, path: &str, step: impl Fn(Client) -> F) -> Result<T, StoreError>
+    /// Runs `attempt` within `limit`. It reads the znode at `path` and writes on the version that it read. If another node was faster, it runs again.
+    async fn retry<T, F>(&self, limit: Duration, path: &str, attempt: impl Fn(Client) -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        let step = &step;
+        let attempt = &attempt;
         let answer = self.ask(limit, |client| async move {
             for _ in 0..TRIES {
-                match step(client.clone()).await {
+                match attempt(client.clone()).await {
                     Err(StoreError::NoNode | StoreError::Conflict) => {}
                     answer => return answer,
                 }

@@ -1,5 +1,5 @@
-//! The ZooKeeper session: opened for the first request, and opened again after it was lost. Only this file and the files next to it that write znodes
-//! use the `zookeeper-client` crate.
+//! kafka-node's own ZooKeeper session: opened for the first request, and opened again after it was lost. `shared`, `runtime::probes` and commands use it. Only
+//! this file and the files next to it that write znodes use the `zookeeper-client` crate.
 //!
 //! How the crate (0.11.2) behaves, and what follows from it:
 //! - After its session has expired, a client cannot be used again. The next request opens a new session.
@@ -39,7 +39,7 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 const SERVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the client tries only this node's own server before it tries the others. After an election the own server is ready again at once, but one
 /// of the others may be on the machine whose failure caused the election.
-const OWN_PATIENCE: Duration = Duration::from_secs(3);
+const OWN_SERVER_LIMIT: Duration = Duration::from_secs(3);
 pub(super) const IDS: &str = "/brokers/ids";
 
 /// One session with one ensemble. Must be used on a tokio runtime.
@@ -52,7 +52,7 @@ pub struct ZooKeeperSession {
     /// The znode that contains all others (chroot); empty if there is none.
     chroot: String,
     /// Locked while a session is opened, but not during requests.
-    client: Mutex<Option<Kept>>,
+    client: Mutex<Option<OpenSession>>,
     /// The JAAS file of the broker, which has the login for ZooKeeper.
     jaas_file: Option<PathBuf>,
     /// Kafka protects its znodes with ACLs (`zookeeper.set.acl`).
@@ -61,14 +61,14 @@ pub struct ZooKeeperSession {
     logged_in: AtomicBool,
     /// The shared documents are not in ZooKeeper any more (`handover`).
     moved: AtomicBool,
+    /// A node is moving the shared documents to the topic.
     moving: AtomicBool,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct OpenSession {
     client: Client,
-    /// Since when the client has had no server.
-    lost: Option<Instant>,
+    disconnected_since: Option<Instant>,
 }
 
 impl From<ClientError> for StoreError {
@@ -100,17 +100,17 @@ impl ZooKeeperSession {
     pub fn of(config: &Config) -> ZooKeeperSession {
         let Ensemble { servers, chroot, .. } = &config.ensemble;
         let here = &config.this_node().name;
-        let (own, others): (Vec<_>, Vec<_>) = servers.iter().partition(|server| server.name == *here);
+        let (own_server, others): (Vec<_>, Vec<_>) = servers.iter().partition(|server| server.name == *here);
         let connect =
             |servers: Vec<&Server>| servers.iter().map(|server| server.at.to_string()).collect::<Vec<_>>().join(",");
         let tls = config.zookeeper_tls_port().map(|_| (Connector::for_zookeeper(config), OnceCell::new()));
-        let servers = match tls.is_some() && !own.is_empty() {
+        let servers = match tls.is_some() && !own_server.is_empty() {
             // The plain port of the own server works even with an expired certificate.
             true => vec![
                 config.zookeeper_plain(config.this_node()).to_string(),
-                connect(if others.is_empty() { own } else { others }),
+                connect(if others.is_empty() { own_server } else { others }),
             ],
-            false => [own, others].into_iter().filter(|servers| !servers.is_empty()).map(connect).collect(),
+            false => [own_server, others].into_iter().filter(|servers| !servers.is_empty()).map(connect).collect(),
         };
         let broker = config.nodes_with(Role::Kafka).min_by_key(|node| node.name != *here);
         let acls = broker.and_then(|node| node.properties.iter().find(|property| property.key == "zookeeper.set.acl"));
@@ -233,7 +233,7 @@ impl ZooKeeperSession {
     /// Closes the session, which deletes its ephemeral znodes. Waits until a server confirms this, but not longer than the session would last without a
     /// server: after a migration there is none any more.
     pub async fn close(&self) {
-        let Some(Kept { client, .. }) = self.client.lock().await.take() else { return };
+        let Some(OpenSession { client, .. }) = self.client.lock().await.take() else { return };
         let mut state = client.state_watcher();
         drop(client);
         // `changed` returns only new states. The session may have expired before, and then there is none.
@@ -248,10 +248,10 @@ impl ZooKeeperSession {
         F: Future<Output = Result<T, StoreError>>,
     {
         let answer = timeout(limit, async {
-            let (client, kept) = self.connected().await?;
+            let (client, is_reused) = self.connected().await?;
             match steps(client).await {
                 // The session ended after the previous request, so try once more on a new one.
-                Err(StoreError::SessionClosed(_)) if kept => {
+                Err(StoreError::SessionClosed(_)) if is_reused => {
                     let again = async { steps(self.connected().await?.0).await };
                     match again.await {
                         // The first try may have written something, and the second try may be refused for that reason.
@@ -272,20 +272,21 @@ impl ZooKeeperSession {
 
     /// The client, and whether it existed before this call.
     async fn connected(&self) -> Result<(Client, bool), StoreError> {
-        let mut kept = self.client.lock().await;
-        if let Some(Kept { client, lost }) = kept.as_mut() {
+        let mut session = self.client.lock().await;
+        if let Some(OpenSession { client, disconnected_since }) = session.as_mut() {
             let state = client.state();
             if state == SessionState::SyncConnected {
-                *lost = None;
+                *disconnected_since = None;
                 return Ok((client.clone(), true));
             }
             // Send no requests while the crate reconnects, so that they do not accumulate.
-            let patient = self.servers.len() == 1 || lost.get_or_insert_with(Instant::now).elapsed() < OWN_PATIENCE;
-            if patient && !state.is_terminated() {
+            let keeps_waiting = self.servers.len() == 1
+                || disconnected_since.get_or_insert_with(Instant::now).elapsed() < OWN_SERVER_LIMIT;
+            if keeps_waiting && !state.is_terminated() {
                 return Err(StoreError::NotSent("no connection to a ZooKeeper server at present".into()));
             }
         }
-        *kept = None;
+        *session = None;
         let (mut refusal, login) = (String::new(), self.login().await);
         self.logged_in.store(login.is_some(), Ordering::Relaxed);
         for (servers, route) in self.servers.iter().zip(self.routes().await?) {
@@ -302,7 +303,10 @@ impl ZooKeeperSession {
                     if self.protects() {
                         protect(&client).await;
                     }
-                    return Ok((kept.insert(Kept { client, lost: None }).client.clone(), false));
+                    return Ok((
+                        session.insert(OpenSession { client, disconnected_since: None }).client.clone(),
+                        false,
+                    ));
                 }
                 Err(ClientError::NoHosts) => {
                     refusal = format!("none of the ZooKeeper servers {} accepts a session", self.servers().join(","));

@@ -1,6 +1,7 @@
-//! Connections to the secure client port of ZooKeeper, with the stores that the broker uses for it (`zookeeper.ssl.*`).
+//! Connections to the secure client port of ZooKeeper, with the key store and trust store that the broker uses for it (`zookeeper.ssl.*`).
 //!
-//! `zookeeper-client` opens its own sockets, and its TLS needs aws-lc, which does not link for glibc 2.17. So a session connects to a tunnel on the
+//! `zookeeper-client` opens its own sockets, and its TLS needs aws-lc, which does not link for glibc 2.17. So a session (`zookeeper`) connects to a tunnel on
+//! the
 //! loopback address, which adds TLS. A tunnel serves only this process, because it shows the broker's certificate.
 //!
 //! Effects: listens on the loopback address, and connects to ZooKeeper servers.
@@ -58,7 +59,7 @@ impl Connector {
     }
 }
 
-/// The sentences of [`AccessError`] are about brokers and their properties.
+/// Rewords the error for ZooKeeper, because the sentences of [`AccessError`] are about brokers and their properties.
 fn explained(error: &AccessError) -> String {
     let what = match error {
         AccessError::Expired => "has expired".to_owned(),
