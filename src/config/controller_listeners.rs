@@ -162,7 +162,7 @@ fn missing(config: &Config, role: Role, listener: &ControllerListener) -> Option
         if is_controller { ("controller", &node.member_properties) } else { ("broker", &node.properties) };
     let has = |keys: &[&str]| keys.iter().any(|key| listener.value(properties, key).is_some());
     let lacks = |what: &str, key: &str| {
-        let own = if is_controller { ", or in [controller.properties] if the controller has its own" } else { "" };
+        let own = if is_controller { ", or in [controller.properties] if it differs from the broker's" } else { "" };
         Some(format!("the {service} has no {what} for {listener}: set \"{key}\" in [kafka.properties]{own}"))
     };
     if listener.has_tls() && is_controller && !has(&["ssl.keystore.location", "ssl.keystore.key"]) {
@@ -177,7 +177,7 @@ fn missing(config: &Config, role: Role, listener: &ControllerListener) -> Option
     let mechanism = value(properties, CONTROLLER_MECHANISM).unwrap_or("PLAIN");
     if is_controller && mechanism.starts_with("SCRAM") {
         return Some(format!(
-            "controllers cannot log in to each other with {mechanism}, because they can read its users only after they have elected a leader: use PLAIN in \"{CONTROLLER_MECHANISM}\", or the protocol SSL with client certificates"
+            "controllers cannot log in to each other with {mechanism}, because they can read the SCRAM users only after they have elected a leader: use PLAIN in \"{CONTROLLER_MECHANISM}\", or the protocol SSL with client certificates"
         ));
     }
     if !MECHANISMS.contains(&mechanism) {

@@ -280,7 +280,7 @@ fn flatten<'a>(
         };
         let text = Spanned::new(value.span(), DeValue::String(text.into()));
         if flat.insert(Spanned::new(key.span(), name.clone().into()), text).is_some() {
-            return Err((key.span(), format!("the property \"{name}\" is set twice")));
+            return Err((key.span(), format!("the property \"{name}\" is set twice: remove one of the lines")));
         }
     }
     Ok(())

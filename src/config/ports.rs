@@ -48,7 +48,8 @@ pub(super) fn validate(files: &Files<'_>, config: &mut Config) -> Result<(), Con
             }
             // Ports from 1024 need no privilege, and the systemd unit does not grant any.
             if *number < 1024 {
-                let text = format!("{name} {number} is below 1024: only root can listen on such a port");
+                let text =
+                    format!("{name} {number} is below 1024: only root can listen on such a port; choose a higher one");
                 warnings.push(files.warning(&[&own], text));
             }
         }

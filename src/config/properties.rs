@@ -186,7 +186,7 @@ fn broker_listeners(
         }
         if !accepted {
             let what = format!(
-                "the property \"{property}\" and {key} set different values for the listener that connects the brokers: remove one of these settings"
+                "the property \"{property}\" and the key {key} set different values for the listener that connects the brokers: remove one of these settings"
             );
             return Err(refuse(property, &what));
         }
@@ -237,12 +237,14 @@ fn ignored(same_values: Option<&str>, advice: &'static str) -> Option<Reserved> 
 /// Properties that kafka-node decides for both controllers and brokers in a KRaft cluster.
 fn on_kraft(config: &Config, key: &str) -> Option<Reserved> {
     match key {
-        "controller.quorum.voters" => {
-            reserved([config.voters()], "kafka-node takes the voters from the [[node]]s with the role \"controller\"")
-        }
-        "controller.quorum.bootstrap.servers" => {
-            reserved([], "kafka-node takes the voters from the [[node]]s with the role \"controller\"")
-        }
+        "controller.quorum.voters" => reserved(
+            [config.voters()],
+            "remove this property, because kafka-node takes the voters from the [[node]]s with the role \"controller\"",
+        ),
+        "controller.quorum.bootstrap.servers" => reserved(
+            [],
+            "remove this property, because kafka-node takes the voters from the [[node]]s with the role \"controller\"",
+        ),
         "controller.listener.names" => {
             reserved([config.controller.listener_names()], "set [controller] listener instead")
         }
@@ -296,15 +298,17 @@ fn on_kafka(config: &Config, node: &Node, by_keys: &KeyListener, key: &str) -> O
         "advertised.host.name" => {
             reserved([by_keys.advertised.clone()], "set advertised, or the property \"advertised.listeners\" instead")
         }
-        "broker.id.generation.enable" => {
-            reserved(["false".to_owned()], "kafka-node takes the id of each broker from its [[node]]")
-        }
+        "broker.id.generation.enable" => reserved(
+            ["false".to_owned()],
+            "remove this property, because kafka-node takes the id of each broker from its [[node]]",
+        ),
         // Kafka's default.
-        "reserved.broker.max.id" => {
-            reserved(["1000".to_owned()], "kafka-node takes the id of each broker from its [[node]]")
-        }
+        "reserved.broker.max.id" => reserved(
+            ["1000".to_owned()],
+            "remove this property, because kafka-node takes the id of each broker from its [[node]]",
+        ),
         "process.roles" | "node.id" => {
-            reserved([], "this property is only for KRaft clusters, which have a [cluster] id")
+            reserved([], "remove this property, because it is only for KRaft clusters, which have a [cluster] id")
         }
         _ => None,
     }
@@ -340,9 +344,10 @@ fn on_zookeeper(config: &Config, node: &Node, key: &str, text: &str) -> Option<R
             "the value stays false, because kafka-node takes the ZooKeeper servers from the [[node]]s at each start; if you have changed the servers \
              with ZooKeeper's command reconfig, change the [[node]]s in the same way before the next start",
         ),
-        "dynamicConfigFile" => {
-            reserved([], "kafka-node takes the ZooKeeper servers from the [[node]]s with the role \"zookeeper\"")
-        }
+        "dynamicConfigFile" => reserved(
+            [],
+            "remove this property, because kafka-node takes the ZooKeeper servers from the [[node]]s with the role \"zookeeper\"",
+        ),
         "4lw.commands.whitelist" if text.split(',').any(|word| matches!(word.trim(), "srvr" | "*")) => None,
         "4lw.commands.whitelist" => reserved([], "kafka-node needs srvr for its health checks: add srvr to the list"),
         _ => {

@@ -242,8 +242,8 @@ fn this_node(
     };
     tried.iter().find_map(|name| named(name)).ok_or_else(|| {
         let why = match asked {
-            Some(_) => "the name in --node or KAFKA_NODE_NAME",
-            None => "this machine's host name (--node NAME or KAFKA_NODE_NAME selects another node)",
+            Some(_) => "which is the name in --node or KAFKA_NODE_NAME",
+            None => "which is this machine's host name (--node NAME or KAFKA_NODE_NAME selects another node)",
         };
         let known: Vec<&str> = nodes.iter().take(20).map(|node| node.name.as_str()).collect();
         let what =
@@ -282,8 +282,8 @@ fn times(files: &Files<'_>, config: &Config) -> Checked {
     let sum = stop.grace * 2 + gate + STOP_SLACK;
     if sum >= UNIT_STOP_TIMEOUT {
         let what = format!(
-            "a stop could take {}: twice grace ({}), gate_limit ({}) and {} for ZooKeeper, expected less than {}, after which systemd \
-             kills the service (TimeoutStopSec)",
+            "a stop could take {}: twice grace ({}), gate_limit ({}) and {} for ZooKeeper; systemd kills the service after {} \
+             (TimeoutStopSec): lower grace or gate_limit in [stop]",
             Span(sum),
             Span(stop.grace),
             Span(gate),
@@ -374,7 +374,10 @@ fn directories(files: &Files<'_>, config: &mut Config) -> Checked {
         {
             if dir.starts_with(holder) {
                 let (data, holder) = (key_text(key), key_text(&holder_key));
-                let text = format!("{data} {} is in {holder}, whose files may be deleted at any time", dir.display());
+                let text = format!(
+                    "{data} {} is in {holder}, whose files may be deleted at any time: choose another directory",
+                    dir.display()
+                );
                 config.warnings.push(files.warning(&[key, &holder_key], text));
             }
         }
@@ -398,7 +401,7 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
         warn(&[], text.to_owned());
     } else if members > 0 && members.is_multiple_of(2) {
         let text = format!(
-            "the quorum has {members} members, an even number: it survives the loss of {} of them, the same as a quorum of {}",
+            "the quorum has {members} members, an even number: it survives the loss of {} of them, the same as a quorum of {}; use an odd number",
             members / 2 - 1,
             members - 1
         );

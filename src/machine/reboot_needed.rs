@@ -100,7 +100,7 @@ fn needs_restarting(output: &str) -> Option<Option<String>> {
         let packages: Vec<&str> = packages.map(str::trim).collect();
         return Some(Some(match packages.is_empty() {
             true => "needs-restarting -r recommends a reboot".to_owned(),
-            false => format!("needs-restarting -r names {}", named(&packages)),
+            false => format!("needs-restarting -r recommends a reboot, because of {}", named(&packages)),
         }));
     }
     let not = ["Reboot is probably not necessary", "Reboot should not be necessary"];
@@ -246,11 +246,14 @@ mod tests {
         let old = "Core libraries or services have been updated:\n  kernel -> 3.10.0-1160.119.1.el7\n  glibc -> 2.17-326.el7_9\n\n\
                    Reboot is required to ensure that your system benefits from these updates.\n\nMore information:\nhttps://example\n";
         machine.says = Some(Ok(old));
-        assert_eq!(machine.look().reasons, ["needs-restarting -r names kernel, glibc"]);
+        assert_eq!(machine.look().reasons, ["needs-restarting -r recommends a reboot, because of kernel, glibc"]);
         let new = "Core libraries or services have been updated since boot-up:\n  * a\n  * b\n  * c\n  * d\n  * e\n  * f\n  * g\n  * h\n  * i\n  * j\n  * k\n\n\
                    Reboot is required to fully utilize these updates.\nMore information: https://example\n";
         machine.says = Some(Ok(new));
-        assert_eq!(machine.look().reasons, ["needs-restarting -r names a, b, c, d, e, f, g, h, i, j and 1 more"]);
+        assert_eq!(
+            machine.look().reasons,
+            ["needs-restarting -r recommends a reboot, because of a, b, c, d, e, f, g, h, i, j and 1 more"]
+        );
         for says in
             [Ok("Traceback (most recent call last):\nRepoError\n"), Ok(""), Err("needs-restarting does not end")]
         {

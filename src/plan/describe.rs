@@ -80,7 +80,7 @@ fn is_chosen(node: &Node, listener: &Listener) -> bool {
 /// Why kafka-node itself connects to this listener, and how.
 fn reason(listener: &Listener, config: &Config) -> String {
     if listener.is_loopback {
-        return "which it adds because it does not support the brokers' SASL mechanism; PLAIN with a login made at each start".to_owned();
+        return "which kafka-node adds because it does not support the brokers' SASL mechanism; SASL/PLAIN with a new login at each start".to_owned();
     }
     let client = &config.kafka.client;
     let why = match (&client.listener, listener.between_brokers) {

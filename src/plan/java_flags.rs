@@ -169,7 +169,7 @@ fn gc_log(inputs: &JvmInputs, directory: &Path) -> Vec<Reasoned> {
         let why = "GC log of the last days, 100 MB at most";
         return vec![reasoned(&text, why)];
     }
-    let rotation = "keeps 100 MB at most; a restart overwrites the log of the last run";
+    let rotation = "keeps 100 MB of GC log at most; a restart overwrites the GC log of the previous JVM";
     vec![
         reasoned(&format!("-Xloggc:{}", path.display()), "GC log, with the options of Java 8"),
         reasoned("-XX:+PrintGCDetails", "as in kafka-run-class.sh"),

@@ -43,7 +43,7 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
     let id_key = if node.id == node.broker.0 { "[[node]] id" } else { "[[node]] broker_id" };
     file.own(if kraft { "node.id" } else { "broker.id" }, node.broker.to_string(), id_key);
     if node.broker.0 > HIGHEST_PLAIN_ID && !kraft {
-        let why = "Kafka reserves ids above reserved.broker.max.id (1000) for generated ids, unless it generates none";
+        let why = "Kafka accepts a broker.id above reserved.broker.max.id (1000) only if it does not generate ids";
         file.own("broker.id.generation.enable", "false", why);
     }
     let listeners = |place: fn(&Listener) -> &Endpoint| {
@@ -102,7 +102,7 @@ fn without_zookeeper(file: &mut Properties, config: &Config) {
     let why = "instead of the default 2000: if the active controller's machine fails, each broker must find the new active controller within \
                broker.session.timeout.ms (5000), or it is fenced";
     // Before Kafka 4.1 the limit was half of the session timeout (`BrokerServer.scala`).
-    let limit = "since Kafka 4.1 it also limits the time for a registration: increase it if a controller's disk needs longer to sync";
+    let limit = "since Kafka 4.1 this setting also limits the time for a broker's registration: increase it if a controller's disk needs longer to sync";
     file.set_default("broker.heartbeat.interval.ms", "500", format!("{why}; {limit}"));
     file.set_default("controller.quorum.request.timeout.ms", "1000", why);
     let why = "instead of the default 30000: if a controller's machine fails, partition leaders wait this long for its response, and writes wait \

@@ -32,7 +32,7 @@ pub(super) fn properties(role: Role, copies: Option<&Path>) -> Properties {
     file.own("log4j.appender.stdout", "org.apache.log4j.ConsoleAppender", appender);
     let encoding = "without LANG the JVM may use ASCII, and print ? for other characters";
     file.own("log4j.appender.stdout.encoding", "UTF-8", encoding);
-    let layout = "unlike PatternLayout it has a field for the stack trace";
+    let layout = "unlike PatternLayout, this layout has a field for the stack trace";
     file.own("log4j.appender.stdout.layout", "org.apache.log4j.EnhancedPatternLayout", layout);
     let marks = "level, time, logger, thread, message and stack trace, separated by control characters, which messages do not contain";
     file.own("log4j.appender.stdout.layout.ConversionPattern", PATTERN, marks);
@@ -125,7 +125,7 @@ fn quiet_probes(file: &mut Properties) {
     file.own(
         "log4j.logger.org.apache.zookeeper.server.NettyServerCnxn",
         "WARN",
-        "the same, if serverCnxnFactory is Netty",
+        "as for NIOServerCnxn; ZooKeeper uses this logger if serverCnxnFactory is Netty",
     );
 }
 

@@ -52,7 +52,7 @@ pub fn make(mut config: Config, facts: HostFacts) -> Plan {
         let length = service.argv_length();
         if length >= ARGV_LIMIT {
             let text = format!(
-                "the command line of {} has {length} bytes, but kernels before 4.2 show only {ARGV_LIMIT}: jps may not find {}",
+                "the command line of {} has {length} bytes, but kernels before 4.2 show only {ARGV_LIMIT}: jps may not find {}; shorten jvm_options or class_path",
                 service.role, service.main_class
             );
             warnings.push(ConfigWarning::of_all(text));

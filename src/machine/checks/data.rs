@@ -210,7 +210,7 @@ fn defect(defect: Defect, files: &[PathBuf], seen: &DirectoryFacts, user: &str) 
                 "ZooKeeper does not start, because a full disk or a power failure left an empty transaction log: {first}"
             ),
             format!(
-                "free space on the disk, then move the empty file away: mkdir -p {path}/empty && mv {names} {path}/empty/"
+                "free up space on the disk, then move the empty file away: mkdir -p {path}/empty && mv {names} {path}/empty/"
             ),
         ),
         Defect::LostSnapshot => (
@@ -234,12 +234,14 @@ fn defect(defect: Defect, files: &[PathBuf], seen: &DirectoryFacts, user: &str) 
         Defect::DamagedCheckpoint => (
             "directory-checkpoint-damaged",
             format!("Kafka cannot use {key} {path}, because a power failure erased a checkpoint file: {first}"),
-            format!("rm {names}: Kafka creates it again"),
+            format!("rm {names}: Kafka creates its checkpoint files again"),
         ),
         Defect::NotAPartition => (
             "directory-stray",
             format!("Kafka does not start, because {key} contains a directory that is not a partition: {first}"),
-            format!("move it out of {path}: {names} (delete an empty lost+found with rmdir; fsck creates it again)"),
+            format!(
+                "move these directories out of {path}: {names} (delete an empty lost+found with rmdir; fsck creates it again)"
+            ),
         ),
         Defect::LostMetadata => (
             "controller-data-gone",
@@ -276,7 +278,7 @@ fn free_space(role: Role, seen: &DirectoryFacts, found: &mut Findings) {
     let (disk, free) = (format!("the disk of {} {}", seen.key, seen.path.display()), size(space.free));
     if space.free < needs {
         let text = format!("{disk} has {free} of free space, but {role} needs {} to start", size(needs));
-        found.add(Refuse, "disk-full", text, "free space on the disk; kafka-node deletes nothing");
+        found.add(Refuse, "disk-full", text, "free up space on the disk; kafka-node deletes nothing");
     } else if let Some(files) = space.free_files.filter(|files| *files < FEW_FILES) {
         found.add(
             Warn,

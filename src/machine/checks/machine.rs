@@ -75,7 +75,9 @@ pub(super) fn service_warnings(plan: &Plan, seen: &Survey, found: &mut Findings)
             let text = format!(
                 "[paths] state_dir {place} has {free} of free space, but a heap dump of {role} needs up to {heap}"
             );
-            let remedy = format!("free space there, or add -XX:-HeapDumpOnOutOfMemoryError to [{role}] jvm_options");
+            let remedy = format!(
+                "free up space in that directory, or add -XX:-HeapDumpOnOutOfMemoryError to [{role}] jvm_options"
+            );
             warn(role, "heap-dump-space", text, remedy);
         }
         let Some((_, reason)) = seen.logging.iter().find(|(of, _)| *of == role) else { continue };
@@ -148,7 +150,7 @@ fn kernel(plan: &Plan, seen: &Survey, found: &mut Findings) {
                 "{name} is {value}, which limits the threads of the whole machine: at the limit, a JVM cannot create a thread that it needs, and \
                  keeps running without it"
             );
-            found.add(Warn, "kernel-threads", text, "set it to 32768 or more in /etc/sysctl.d");
+            found.add(Warn, "kernel-threads", text, format!("set {name} = 32768 or more in /etc/sysctl.d"));
         }
     }
     if plan.config.this_node().roles.kafka {
@@ -222,14 +224,14 @@ pub(super) fn versions(plan: &Plan, found: &mut Findings) {
         Some((3, 9) | (4, _)) if plan.config.cluster_id.is_some() => return,
         Some(_) if plan.config.cluster_id.is_some() => {
             let text = format!("kafka-node was not tested with Kafka {kafka} without ZooKeeper, only with 3.9 and 4");
-            return found.add(Warn, "kafka-untried", text, "install one of these: kafka-node setup --kafka FILE");
+            return found.add(Warn, "kafka-untried", text, "install a tested release: kafka-node setup --kafka FILE");
         }
         Some((2, 6..=8)) => (3, 5),
         Some((3, 0..=5)) => (3, 6),
         Some((3, 6..=9)) => (3, 8),
         Some(_) | None => {
             let text = format!("kafka-node was not tested with Kafka {kafka}, only with 2.6 to 3.9");
-            return found.add(Warn, "kafka-untried", text, "install one of these: kafka-node setup --kafka FILE");
+            return found.add(Warn, "kafka-untried", text, "install a tested release: kafka-node setup --kafka FILE");
         }
     };
     if let Some(zookeeper) = install.zookeeper.as_ref().filter(|_| plan.config.zookeeper.home.is_none())

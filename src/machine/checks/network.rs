@@ -60,7 +60,7 @@ fn own_address(host: &str, address: &OwnAddress, found: &mut Findings) {
         OwnAddress::Unresolved(reason) => (
             "address-unresolved",
             format!("the node's own address {host} does not resolve: {reason}"),
-            "add it to /etc/hosts or DNS, or set address of this [[node]] to an IP address",
+            "add the host name to /etc/hosts or DNS, or set address of this [[node]] to an IP address",
         ),
     };
     let reason = WaitReason::OwnAddress { address: host.to_owned() };
@@ -147,9 +147,9 @@ fn own_name(plan: &Plan, key: &str, host: &str, addresses: &Fact<Vec<IpAddr>>, f
         Err(_) if key == "address" && plan.config.this_node().roles.member() => return,
         Err(reason) => {
             let text = format!(
-                "{key} {host} of this node does not resolve on this machine: {reason}; the broker connects to itself by this name"
+                "this node's host {host} (key {key}) does not resolve on this machine: {reason}; the broker connects to itself by this name"
             );
-            return found.add(Warn, "own-name-unresolved", text, "add it to /etc/hosts or DNS");
+            return found.add(Warn, "own-name-unresolved", text, "add the host name to /etc/hosts or DNS");
         }
     };
     if plan.config.nodes.len() == 1 {
@@ -159,16 +159,17 @@ fn own_name(plan: &Plan, key: &str, host: &str, addresses: &Fact<Vec<IpAddr>>, f
     let Some(loopback) = on_loopback.clone().find(|address| address.is_ipv4()).or(on_loopback.next()) else { return };
     let literal = |host: &str| host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
     if !literal(host) {
-        let text =
-            format!("{key} {host} of this node resolves to {loopback} on this machine: other nodes cannot connect");
+        let text = format!(
+            "this node's host {host} (key {key}) resolves to {loopback} on this machine: other nodes cannot connect"
+        );
         let remedy = format!(
             "in /etc/hosts, remove {host} from the lines of 127.0.0.1, 127.0.1.1 and ::1, and add it with the address that other nodes use"
         );
         found.add(Warn, "own-name-loopback", text, remedy);
     } else if !plan.config.nodes.iter().all(|node| literal(&node.address)) {
         // If the whole cluster uses the loopback interface, this is intended.
-        let text = format!("{key} {host} of this node is a loopback address: other nodes cannot connect");
-        found.add(Warn, "own-name-loopback", text, "set it to the address that other nodes use");
+        let text = format!("this node's host {host} (key {key}) is a loopback address: other nodes cannot connect");
+        found.add(Warn, "own-name-loopback", text, "set that key to the address that other nodes use");
     }
 }
 
@@ -186,7 +187,7 @@ fn peer(config: &Config, ports: &[PeerPort], found: &mut Findings) {
     problems.dedup();
     let Some(peer) = ports.first().filter(|_| !problems.is_empty()) else { return };
     let remedy = if ports.iter().any(|peer| matches!(peer.state, PortState::Unresolved(_))) {
-        "add it to /etc/hosts or DNS"
+        "add the host name to /etc/hosts or DNS"
     } else if ports.iter().any(|peer| matches!(peer.state, PortState::Silent(_))) {
         "ignore this while that node is down; otherwise check the firewalls of both nodes and the network between them"
     } else {

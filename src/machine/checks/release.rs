@@ -75,7 +75,7 @@ fn next_step(run: &LastRun, own: &Protocol) -> Option<Finding> {
     let LastRun { release, protocol } = run;
     let text = format!("the cluster uses inter-broker protocol {protocol}, but Kafka {release} supports {own}");
     let remedy = format!(
-        "kafka-node upgrade --to {release} raises it; after that, Kafka does not support a return to the old release"
+        "kafka-node upgrade --to {release} raises the protocol version; after that, Kafka does not support a return to the old release"
     );
     Some(Finding::new(Advise, "protocol-old", text, remedy))
 }
@@ -93,7 +93,7 @@ pub fn judge_features(plan: &Plan, cluster: &BTreeMap<String, i16>) -> Option<Fi
     let text = format!(
         "the cluster does not use all features of Kafka {release}, and rejects clients that need them: {lower}"
     );
-    let remedy = format!("kafka-node upgrade --to {release} raises them; Kafka cannot lower them again");
+    let remedy = format!("kafka-node upgrade --to {release} raises the feature levels; Kafka cannot lower them again");
     Some(Finding::new(Advise, "features-old", text, remedy))
 }
 

@@ -16,7 +16,7 @@ const ZOOKEEPER_STOP: Duration = Duration::from_secs(30);
 /// Settings that may break a guarantee: their names, the code of the finding, and what systemd's default breaks.
 const SETTINGS: [(&[&str], &str, Option<&str>); 14] = [
     (&["KillMode"], "unit-kill-mode", Some("a stop sends SIGTERM to both JVMs at the same time")),
-    (&["Restart"], "unit-restart", Some("systemd does not restart a crashed supervisor")),
+    (&["Restart"], "unit-restart", Some("systemd does not restart kafka-node after a crash")),
     (&["TimeoutStopSec", "TimeoutSec"], "unit-stop-timeout", None),
     (&["TimeoutStartSec", "TimeoutSec"], "unit-start-timeout", None),
     (&["WatchdogSec"], "unit-watchdog", None),
@@ -65,13 +65,13 @@ fn broken(plan: &Plan, code: &str, value: &str) -> Option<String> {
     let effect = match code {
         "unit-kill-mode" => match value {
             "process" => return None,
-            "mixed" => "when the supervisor exits, systemd kills both JVMs: an unclean shutdown",
+            "mixed" => "when kafka-node exits, systemd kills both JVMs: an unclean shutdown",
             "none" => "systemd never kills JVMs that are still running after a stop",
             // any: control-group, and every value that systemd treats as control-group
             _ => "a stop sends SIGTERM to both JVMs at the same time, and ZooKeeper stops before the broker",
         },
         "unit-restart" if !["always", "on-failure"].contains(&value) => {
-            "systemd does not restart a crashed supervisor, and the JVMs run without one"
+            "systemd does not restart kafka-node after a crash, and the JVMs run unsupervised"
         }
         "unit-stop-timeout" if span == Some(Duration::MAX) => {
             "if the value is \"infinity\", systemd 219 kills both JVMs as soon as a stop begins; for no time limit, write 0 instead"
@@ -84,7 +84,7 @@ fn broken(plan: &Plan, code: &str, value: &str) -> Option<String> {
             "a node may wait hours for a quorum, but systemd aborts the start after this time"
         }
         "unit-watchdog" if value.is_empty() || span == Some(Duration::ZERO) => {
-            "systemd does not restart a supervisor that hangs"
+            "systemd does not restart kafka-node if it hangs"
         }
         "unit-user" if ["", "root", "0"].contains(&value) => {
             "both JVMs run as root, and their files belong to root: the service can then no longer start as the user kafka"
@@ -93,14 +93,14 @@ fn broken(plan: &Plan, code: &str, value: &str) -> Option<String> {
             "systemd reports the service as started before the node is ready, and the watchdog has no effect"
         }
         "unit-notify-access" if value == "none" => {
-            "systemd is not notified that the node is ready and that the supervisor is alive"
+            "systemd is not notified that the node is ready and that kafka-node is alive"
         }
         "unit-private-tmp" if is_yes(value) || value == "disconnected" => {
-            "jps and jstat do not see the JVMs, and a restarted supervisor cannot read the counters of running JVMs"
+            "jps and jstat do not see the JVMs, and a restarted kafka-node cannot read the performance counters of running JVMs"
         }
         "unit-memory" => {
             let (limit, needs) = (memory(value, plan.facts.memory)?, jvm_memory(&plan.memory));
-            let take = format!("the JVMs need {}", size(needs));
+            let take = format!("this limit is too low: the JVMs need {}", size(needs));
             return (limit < needs).then(|| take + ", and the page cache counts towards the limit too");
         }
         "unit-oom-policy" if value != "continue" => {
