@@ -42,7 +42,7 @@ impl ControllerListener {
 
     /// The listener with this name in a `listener.security.protocol.map`.
     pub fn in_map(map: &str, name: &str) -> Option<ControllerListener> {
-        map.split(',').filter_map(ControllerListener::parse).find(|it| it.name.eq_ignore_ascii_case(name))
+        map.split(',').filter_map(ControllerListener::parse).find(|listener| listener.name.eq_ignore_ascii_case(name))
     }
 
     pub fn has_tls(&self) -> bool {
@@ -83,8 +83,9 @@ impl ControllerConfig {
     /// Whether brokers have a user name on every listener of a controller with these properties.
     pub(super) fn authenticates(&self, properties: &[Property]) -> bool {
         self.listeners().all(|(listener, _)| {
-            let asks = listener.value(properties, "ssl.client.auth").is_some_and(|it| !it.eq_ignore_ascii_case("none"));
-            listener.has_sasl() || listener.has_tls() && asks
+            let requests_certificate =
+                listener.value(properties, "ssl.client.auth").is_some_and(|auth| !auth.eq_ignore_ascii_case("none"));
+            listener.has_sasl() || listener.has_tls() && requests_certificate
         })
     }
 }
@@ -100,9 +101,9 @@ fn has_jaas_file(config: &Config, role: Role) -> bool {
 /// Whether a controller gets the broker's property `key` for its listeners. A controller with a key store of its own gets no setting for TLS, and one with
 /// a login of its own none for SASL: a type or password of the broker's store would not fit the controller's.
 pub(super) fn is_inherited(config: &Config, key: &str) -> bool {
-    let has_own = |part: &str| config.controller.properties.iter().any(|property| property.key.contains(part));
-    let takes_tls = !has_own("ssl.keystore.location") && !has_own("ssl.keystore.key");
-    let takes_sasl = !has_own("sasl.jaas.config") && !has_jaas_file(config, Role::Controller);
+    let controller_sets = |part: &str| config.controller.properties.iter().any(|property| property.key.contains(part));
+    let takes_tls = !controller_sets("ssl.keystore.location") && !controller_sets("ssl.keystore.key");
+    let takes_sasl = !controller_sets("sasl.jaas.config") && !has_jaas_file(config, Role::Controller);
     config.controller.listeners().any(|(listener, _)| {
         let (tls, sasl) = (takes_tls && listener.has_tls(), takes_sasl && listener.has_sasl());
         match key.strip_prefix(&listener.key("")) {
@@ -146,10 +147,10 @@ pub(super) fn validate(files: &Files<'_>, config: &Config) -> Result<(), ConfigE
 /// How the broker's own listeners contradict a listener of the controllers.
 fn conflict(node: &Node, listener: &ControllerListener) -> Option<String> {
     let name = &listener.name;
-    if node.listeners.iter().any(|own| own.name == *name) {
+    if node.listeners.iter().any(|of_broker| of_broker.name == *name) {
         return Some(format!("brokers and controllers both have a listener {name}: rename one of them"));
     }
-    let mapped = ControllerListener::in_map(value(&node.properties, MAP)?, name).filter(|it| it != listener)?;
+    let mapped = ControllerListener::in_map(value(&node.properties, MAP)?, name).filter(|mapped| mapped != listener)?;
     Some(format!(
         "the broker's property \"{MAP}\" has {mapped}: write {listener} there, or remove the entry for {name}"
     ))
@@ -162,8 +163,9 @@ fn missing(config: &Config, role: Role, listener: &ControllerListener) -> Option
         if is_controller { ("controller", &node.member_properties) } else { ("broker", &node.properties) };
     let has = |keys: &[&str]| keys.iter().any(|key| listener.value(properties, key).is_some());
     let lacks = |what: &str, key: &str| {
-        let own = if is_controller { ", or in [controller.properties] if it differs from the broker's" } else { "" };
-        Some(format!("the {service} has no {what} for {listener}: set \"{key}\" in [kafka.properties]{own}"))
+        let alternative =
+            if is_controller { ", or in [controller.properties] if it differs from the broker's" } else { "" };
+        Some(format!("the {service} has no {what} for {listener}: set \"{key}\" in [kafka.properties]{alternative}"))
     };
     if listener.has_tls() && is_controller && !has(&["ssl.keystore.location", "ssl.keystore.key"]) {
         return lacks("key store", "ssl.keystore.location");

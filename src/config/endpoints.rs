@@ -38,9 +38,9 @@ impl Endpoint {
         let (host, port) = text.rsplit_once(':')?;
         let port = port.parse().ok()?;
         let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
-        let sound = bare.chars().all(|c| c.is_ascii_alphanumeric() || "-%._:".contains(c));
+        let is_valid = bare.chars().all(|c| c.is_ascii_alphanumeric() || "-%._:".contains(c));
         let host = bare.parse::<Ipv6Addr>().map_or_else(|_| bare.to_owned(), |address| format!("[{address}]"));
-        (sound && port > 0).then_some(Endpoint { host, port })
+        (is_valid && port > 0).then_some(Endpoint { host, port })
     }
 }
 
@@ -79,7 +79,9 @@ impl Node {
 
     /// The listeners that other nodes connect to. Listeners for clients only are left out, because this network may not reach them.
     pub fn listeners_for_nodes(&self) -> impl Iterator<Item = &Listener> {
-        self.listeners.iter().filter(|it| it.between_brokers || (it.for_kafka_node && !it.is_loopback))
+        self.listeners
+            .iter()
+            .filter(|listener| listener.between_brokers || (listener.for_kafka_node && !listener.is_loopback))
     }
 
     /// The listener that kafka-node itself connects to. `None` if the node has no broker.
@@ -107,7 +109,7 @@ pub(super) fn listeners(
     let mut invalid: Vec<InvalidProperty> = Vec::new();
     let mut endpoints = |key| {
         let each = value(key)?.split(',').map(str::trim).filter(|listener| !listener.is_empty());
-        let all: Vec<_> = each.map(named).collect();
+        let all: Vec<_> = each.map(parse_listener).collect();
         if all.is_empty() || all.contains(&None) {
             let what =
                 "this is not a list of listeners: write it like \"INTERNAL://0.0.0.0:9092,EXTERNAL://0.0.0.0:9094\"";
@@ -134,11 +136,11 @@ pub(super) fn listeners(
             invalid.push(("listeners", what));
         }
         let protocol = mapped.or_else(|| protocol(MAP, &name)).unwrap_or_default();
-        let own =
+        let for_clients =
             advertised_endpoints.iter().find(|(listener, _)| *listener == name).map(|(_, endpoint)| endpoint.clone());
-        let mut own = own.unwrap_or_else(|| Endpoint { host: ANY.to_owned(), port: bind.port });
-        if own.host == ANY {
-            own.host = advertised.to_owned();
+        let mut for_clients = for_clients.unwrap_or_else(|| Endpoint { host: ANY.to_owned(), port: bind.port });
+        if for_clients.host == ANY {
+            for_clients.host = advertised.to_owned();
         }
         let between_brokers = name == inter_broker;
         listeners.push(Listener {
@@ -148,7 +150,7 @@ pub(super) fn listeners(
             name,
             protocol,
             bind,
-            advertised: own,
+            advertised: for_clients,
         });
     }
     let is_advertised = |listener: &Listener| {
@@ -161,7 +163,7 @@ pub(super) fn listeners(
         invalid.push((if advertised_endpoints.is_empty() { "listeners" } else { "advertised.listeners" }, what));
     }
     let mechanism = value("sasl.mechanism.inter.broker.protocol").unwrap_or("GSSAPI").trim().to_ascii_uppercase();
-    let loopback = loopback.filter(|own| listeners.iter().all(|it| it.name != own.name));
+    let loopback = loopback.filter(|added| listeners.iter().all(|listener| listener.name != added.name));
     match for_kafka_node(&listeners, client, &mechanism) {
         Ok(index) => listeners[index].for_kafka_node = true,
         Err(("sasl.mechanism.inter.broker.protocol", _)) if loopback.is_some() => listeners.extend(loopback),
@@ -180,13 +182,15 @@ pub(super) const CLIENT_LISTENER: &str = "client.listener";
 fn for_kafka_node(listeners: &[Listener], client: &KafkaClient, mechanism: &str) -> Result<usize, InvalidProperty> {
     let each = || listeners.iter().enumerate();
     let chosen = match &client.listener {
-        Some(name) => each().find(|(_, it)| it.name.eq_ignore_ascii_case(name)).ok_or_else(|| {
+        Some(name) => each().find(|(_, listener)| listener.name.eq_ignore_ascii_case(name)).ok_or_else(|| {
             let names: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
             (CLIENT_LISTENER, format!("brokers have no listener {name}, expected one of {}", names.join(", ")))
         })?,
         None => {
-            let plain = each().filter(|(_, it)| it.protocol == "PLAINTEXT").min_by_key(|(_, it)| !it.between_brokers);
-            let chosen = plain.or_else(|| each().find(|(_, it)| it.between_brokers));
+            let plain = each()
+                .filter(|(_, listener)| listener.protocol == "PLAINTEXT")
+                .min_by_key(|(_, listener)| !listener.between_brokers);
+            let chosen = plain.or_else(|| each().find(|(_, listener)| listener.between_brokers));
             chosen.ok_or_else(|| {
                 ("listeners", "brokers have no listener to connect to each other: add one to \"listeners\"".to_owned())
             })?
@@ -212,7 +216,8 @@ pub(super) fn has_plaintext_at(port: u16, properties: &[Property]) -> bool {
         let place = listener.trim().strip_prefix("PLAINTEXT://").and_then(|place| place.rsplit_once(':'));
         place.is_some_and(|(_, port_text)| port_text.parse() == Ok(port))
     };
-    let mut lists = properties.iter().filter(|it| ["listeners", "advertised.listeners"].contains(&it.key.as_str()));
+    let mut lists =
+        properties.iter().filter(|property| ["listeners", "advertised.listeners"].contains(&property.key.as_str()));
     lists.all(|list| list.value.split(',').any(plain))
 }
 
@@ -220,7 +225,7 @@ pub(super) fn has_plaintext_at(port: u16, properties: &[Property]) -> bool {
 const ANY: &str = "0.0.0.0";
 
 /// `NAME://host:port`. Only Kafka knows a host that a config provider supplies, such as `${env:HOST}`: it is read like an empty one.
-fn named(listener: &str) -> Option<(String, Endpoint)> {
+fn parse_listener(listener: &str) -> Option<(String, Endpoint)> {
     let (name, place) = listener.split_once("://")?;
     let place = place.strip_prefix("${").and_then(|rest| Some(rest.split_once('}')?.1)).unwrap_or(place);
     let mut at = Endpoint::parse(place)?;
@@ -255,10 +260,10 @@ impl Ensemble {
     /// Parses a connect string: empty, `/chroot`, or `host:port,host:port/chroot`. Without servers it stands for the ensemble of the `[[node]]`s.
     pub(super) fn parse(text: &str) -> Option<Ensemble> {
         let (hosts, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));
-        let sound = |part: &str| {
+        let is_valid = |part: &str| {
             !["", ".", ".."].contains(&part) && part.chars().all(|c| c.is_ascii_graphic() && !",:=".contains(c))
         };
-        if !chroot.is_empty() && !chroot.split('/').skip(1).all(sound) {
+        if !chroot.is_empty() && !chroot.split('/').skip(1).all(is_valid) {
             return None;
         }
         let server = |host: &str| {

@@ -32,7 +32,7 @@ impl ConfigError {
     fn at(name: &str, shown: &str, span: Range<usize>, what: &str) -> ConfigError {
         let boundary = |at: usize| (0..=at.min(shown.len())).rev().find(|at| shown.is_char_boundary(*at)).unwrap_or(0);
         let (before, rest) = shown.split_at(boundary(span.start));
-        let meant = &rest[..boundary(span.end).saturating_sub(before.len())];
+        let marked = &rest[..boundary(span.end).saturating_sub(before.len())];
         let line_start = before.rfind('\n').map_or(0, |end| end + 1);
         let (number, column) = (before.matches('\n').count() + 1, before[line_start..].chars().count());
         let line = shown[line_start..].lines().next().unwrap_or("");
@@ -46,7 +46,7 @@ impl ConfigError {
             (None, None) => (line.as_str(), ""),
         };
         let indent = (column - cut).min(line.chars().count());
-        let width = meant.lines().next().unwrap_or("").chars().count().min(line.chars().count() - indent).max(1);
+        let width = marked.lines().next().unwrap_or("").chars().count().min(line.chars().count() - indent).max(1);
         let (line, what) = (printable(line), printable(&what.chars().take(1_000).collect::<String>()));
         let gutter = number.to_string().len();
         ConfigError(format!(
@@ -288,7 +288,7 @@ fn flatten<'a>(
 
 /// Overwrites every secret value with NUL. A value is a secret if its key or its own text says so.
 fn hide_secrets(shown: &mut [u8], path: &str, value: &Spanned<DeValue<'_>>) {
-    let tells = match value.get_ref() {
+    let must_hide = match value.get_ref() {
         DeValue::Table(table) => {
             return table
                 .iter()
@@ -298,7 +298,7 @@ fn hide_secrets(shown: &mut [u8], path: &str, value: &Spanned<DeValue<'_>>) {
         DeValue::String(text) => is_secret(path) || is_secret(text) || contains_secret(text),
         _ => is_secret(path),
     };
-    if tells && let Some(bytes) = shown.get_mut(value.span()) {
+    if must_hide && let Some(bytes) = shown.get_mut(value.span()) {
         bytes.iter_mut().filter(|byte| **byte != b'\n').for_each(|byte| *byte = 0);
     }
 }
@@ -308,7 +308,7 @@ fn hide_secrets(shown: &mut [u8], path: &str, value: &Spanned<DeValue<'_>>) {
 fn hidden_by_words(text: &str) -> String {
     let mut hides = false;
     let line = |line: &str| {
-        hides &= !(line.starts_with('[') && DEFAULT_FILE.lines().any(|known| known == line.trim_end()));
+        hides &= !(line.starts_with('[') && DEFAULT_FILE.lines().any(|default_line| default_line == line.trim_end()));
         hides |= is_secret(line);
         if hides { line.bytes().map(|byte| if byte == b'\n' { '\n' } else { '\0' }).collect() } else { line.to_owned() }
     };

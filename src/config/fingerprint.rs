@@ -44,12 +44,12 @@ pub(super) fn fingerprint(defaults: &File<'_>, files: &[File<'_>]) -> Result<Str
     names.sort_by(|a, b| b.len().cmp(&a.len()).then_with(|| a.cmp(b)));
     let defaults = keys(&defaults.written()?);
     let text = written.iter().filter_map(|(key, value)| {
-        let own = |value: &str| match value.starts_with('/') || key == "http.listen" {
-            true => put_back(&put_back(&value.replace("{node}", NODE), &names), &addresses),
+        let normalized = |value: &str| match value.starts_with('/') || key == "http.listen" {
+            true => without_node_names(&without_node_names(&value.replace("{node}", NODE), &names), &addresses),
             false => value.to_owned(),
         };
-        let value = own(value);
-        let is_default = defaults.get(key).is_some_and(|default| own(default) == value);
+        let value = normalized(value);
+        let is_default = defaults.get(key).is_some_and(|default| normalized(default) == value);
         (!is_default).then(|| format!("{key}={value}\n"))
     });
     let text: String = text.collect();
@@ -99,7 +99,7 @@ fn scalar(value: &Value) -> String {
 
 /// Replaces the name of every node with the same mark. All nodes replace all names, so two cases make no difference: a name that was `{node}` in the
 /// file, and a name that is part of another word, such as `kafka` in `/opt/kafka` if a node is called `kafka`.
-fn put_back(text: &str, names: &[String]) -> String {
+fn without_node_names(text: &str, names: &[String]) -> String {
     names.iter().fold(text.to_owned(), |text, name| text.replace(name, NODE))
 }
 

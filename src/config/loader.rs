@@ -61,7 +61,7 @@ fn secret(name: &str) -> Content {
             if !running.exists() && stored.exists() { stored } else { running }
         }
     };
-    let content = fs::metadata(&path).and_then(|seen| match seen.is_file() && seen.len() <= LARGEST_FILE as u64 {
+    let content = fs::metadata(&path).and_then(|meta| match meta.is_file() && meta.len() <= LARGEST_FILE as u64 {
         true => fs::read(&path),
         false => Err(io::Error::other("this is not a regular file of at most a megabyte")),
     });

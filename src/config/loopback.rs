@@ -19,7 +19,11 @@ pub const PLANNED_USER: &str = "(user made at each start)";
 const WHY: &str = "for kafka-node's own listener on the loopback address (docs/secrets.md)";
 
 fn value<'a>(properties: &'a [Property], key: &str) -> Option<&'a str> {
-    properties.iter().find(|it| it.key == key).map(|it| it.value.trim()).filter(|value| !value.is_empty())
+    properties
+        .iter()
+        .find(|property| property.key == key)
+        .map(|property| property.value.trim())
+        .filter(|value| !value.is_empty())
 }
 
 /// The listener that the broker of `node` gets if kafka-node can log in to no other one.
@@ -66,8 +70,8 @@ pub(super) fn add_properties(node: &mut Node) {
         added.push(("super.users", format!("{}User:{PLANNED_USER}", others.unwrap_or_default())));
     }
     for (key, value) in added {
-        let written = properties.iter().position(|it| it.key == key).map(|at| properties.remove(at));
-        let place = written.map_or_else(|| WHY.to_owned(), |it| format!("{}; extended {WHY}", it.place));
+        let written = properties.iter().position(|property| property.key == key).map(|at| properties.remove(at));
+        let place = written.map_or_else(|| WHY.to_owned(), |property| format!("{}; extended {WHY}", property.place));
         properties.push(Property { key: key.to_owned(), value, place });
     }
     properties.sort_by(|one, other| one.key.cmp(&other.key));

@@ -37,7 +37,8 @@ pub fn rewritten(name: &str, text: &str, cluster: &str) -> Option<String> {
         if code.starts_with('[') && code.ends_with(']') {
             table = code.trim_matches(['[', ']']).trim().to_owned();
         }
-        let is = |wanted: &str, key: &str| table == wanted && code.split('=').next().is_some_and(|it| it.trim() == key);
+        let is =
+            |wanted: &str, key: &str| table == wanted && code.split('=').next().is_some_and(|left| left.trim() == key);
         if table == "cluster" && code.starts_with('[') {
             lines.extend([line.to_owned(), id.clone()]);
             has_id = true;
@@ -96,17 +97,17 @@ impl Config {
 
     /// The configuration with ZooKeeper, if the cluster still has ZooKeeper.
     pub fn with_zookeeper(&self) -> Option<&Config> {
-        [Some(self), self.migration.as_ref().map(|it| &*it.other)]
+        [Some(self), self.migration.as_ref().map(|migrating| &*migrating.other)]
             .into_iter()
             .flatten()
-            .find(|it| it.cluster_id.is_none())
+            .find(|config| config.cluster_id.is_none())
     }
 
     /// The configuration with controllers, if the cluster has them or will have them.
     pub fn with_controllers(&self) -> Option<&Config> {
-        [Some(self), self.migration.as_ref().map(|it| &*it.other)]
+        [Some(self), self.migration.as_ref().map(|migrating| &*migrating.other)]
             .into_iter()
             .flatten()
-            .find(|it| it.cluster_id.is_some())
+            .find(|config| config.cluster_id.is_some())
     }
 }

@@ -46,18 +46,22 @@ fn quoted(text: &str) -> String {
     format!("{:?}", text.chars().take(60).collect::<String>())
 }
 
-fn text<'de, D: Deserializer<'de>>(from: D, expected: &str, sound: impl Fn(&str) -> bool) -> Result<String, D::Error> {
-    read(from, expected, |value| value.as_str().filter(|text| sound(text)).map(str::to_owned))
+fn text<'de, D: Deserializer<'de>>(
+    from: D,
+    expected: &str,
+    is_valid: impl Fn(&str) -> bool,
+) -> Result<String, D::Error> {
+    read(from, expected, |value| value.as_str().filter(|text| is_valid(text)).map(str::to_owned))
 }
 
 /// Parses a list of at least one text. The error message names the first invalid text.
 fn texts<'de, D: Deserializer<'de>>(
     from: D,
     expected: &str,
-    sound: impl Fn(&str) -> bool,
+    is_valid: impl Fn(&str) -> bool,
 ) -> Result<Vec<String>, D::Error> {
     let texts = read(from, expected, |value| strings(value).filter(|texts| !texts.is_empty()))?;
-    match texts.iter().find(|text| !sound(text)) {
+    match texts.iter().find(|text| !is_valid(text)) {
         Some(text) => Err(D::Error::custom(format!("found {}, expected {expected}", quoted(text)))),
         None => Ok(texts),
     }
@@ -81,8 +85,8 @@ pub(super) fn label<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Err
 /// An id as `kafka-storage.sh random-uuid` creates it: 128 bits in base64url. `None` for "".
 pub(super) fn cluster_id<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
     let expected = "\"\" (a cluster with ZooKeeper), or 22 letters, digits, - and _ such as \"MkU3OEVBNTcwNTJENDM2Qg\"";
-    let sound = |text: &str| text.len() == 22 && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
-    let id = text(from, expected, |text| text.is_empty() || sound(text))?;
+    let is_valid = |text: &str| text.len() == 22 && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    let id = text(from, expected, |text| text.is_empty() || is_valid(text))?;
     Ok(Some(id).filter(|id| !id.is_empty()))
 }
 
@@ -130,17 +134,17 @@ pub(super) fn path<'de, D: Deserializer<'de>>(from: D) -> Result<PathBuf, D::Err
 }
 
 pub(super) fn paths<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<PathBuf>, D::Error> {
-    let sound = |text: &str| is_path(text) && !text.contains(',');
-    let paths = texts(from, "a list of absolute paths such as [\"/data/kafka\"]", sound)?;
+    let is_valid = |text: &str| is_path(text) && !text.contains(',');
+    let paths = texts(from, "a list of absolute paths such as [\"/data/kafka\"]", is_valid)?;
     Ok(paths.into_iter().map(PathBuf::from).collect())
 }
 
 /// Class path entries as Java accepts them: a jar, a directory, or all jars of a directory. A colon is refused, because it would split the entry in
 /// two.
 pub(super) fn class_path<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<PathBuf>, D::Error> {
-    let sound = |text: &String| is_path(text) && !text.contains(':');
+    let is_valid = |text: &String| is_path(text) && !text.contains(':');
     read(from, "a list of absolute paths such as [\"/opt/agent.jar\", \"/opt/plugins/*\"]", |value| {
-        let entries = strings(value).filter(|entries| entries.iter().all(sound))?;
+        let entries = strings(value).filter(|entries| entries.iter().all(is_valid))?;
         Some(entries.into_iter().map(PathBuf::from).collect())
     })
 }
@@ -155,8 +159,9 @@ pub(super) fn auto_path<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Pat
 
 /// `None` for "auto".
 pub(super) fn listener<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
-    let sound = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c));
-    let name = text(from, "\"auto\", or the name of a listener such as \"INTERNAL\"", sound)?;
+    let is_valid =
+        |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c));
+    let name = text(from, "\"auto\", or the name of a listener such as \"INTERNAL\"", is_valid)?;
     Ok(Some(name).filter(|name| name != "auto"))
 }
 
@@ -314,22 +319,22 @@ pub fn window_times(text: &str) -> Result<Option<WindowTimes>, &'static str> {
         Some((days, times)) => (Some(days), times),
         None => (None, text),
     };
-    let mut seen: Vec<&'static str> = Vec::new();
+    let mut named_days: Vec<&'static str> = Vec::new();
     if let Some(days) = days {
         for name in days.split(',') {
             let Some(day) = DAYS.into_iter().find(|day| *day == name) else {
                 return Err("contains a day other than Mon, Tue, Wed, Thu, Fri, Sat, Sun");
             };
-            if seen.contains(&day) {
+            if named_days.contains(&day) {
                 return Err("contains a day twice");
             }
-            seen.push(day);
+            named_days.push(day);
         }
     }
     let (from, to) = times.split_once('-').ok_or("has no times")?;
     match (time_of_day(from), time_of_day(to)) {
         (Some(from), Some(to)) if from != to => {
-            let days = if seen.is_empty() { DAYS.to_vec() } else { seen };
+            let days = if named_days.is_empty() { DAYS.to_vec() } else { named_days };
             Ok(Some(WindowTimes { days, from, to }))
         }
         (Some(_), Some(_)) => Err("starts and ends at the same time"),

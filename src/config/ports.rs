@@ -24,17 +24,19 @@ impl Port {
 /// Checks that no port of a node is used twice. If the status page uses the port of another service, the page is turned off.
 pub(super) fn validate(files: &Files<'_>, config: &mut Config) -> Result<(), ConfigError> {
     let mut warnings = Vec::new();
-    let mut page = true;
+    let mut keeps_page = true;
     for (index, node) in config.nodes.iter().enumerate() {
         let ports = ports_of(files, config, index, node);
         for (at, port) in ports.iter().enumerate() {
             let Port { name, number, .. } = port;
-            let (own, is_page) = (port.path(), port.path[0] == "http");
+            let (key_path, is_page) = (port.path(), port.path[0] == "http");
             if let Some(first) = ports.iter().take(at).find(|other| other.number == *number) {
-                let (other, both) = (first.path(), format!("{} and {name} both use port {number}", first.name));
-                let what = match (port.firm && first.firm && own != other, is_page) {
+                let (other_path, both) = (first.path(), format!("{} and {name} both use port {number}", first.name));
+                let what = match (port.firm && first.firm && key_path != other_path, is_page) {
                     (true, _) => {
-                        return Err(files.refuse(&[&own, &other], &format!("{both}, expected different ports")));
+                        return Err(
+                            files.refuse(&[&key_path, &other_path], &format!("{both}, expected different ports"))
+                        );
                     }
                     (false, true) => "the status page and the metrics are off until [http] listen has another port",
                     (false, false) => {
@@ -42,19 +44,19 @@ pub(super) fn validate(files: &Files<'_>, config: &mut Config) -> Result<(), Con
                     }
                 };
                 if index == config.this {
-                    page &= !is_page;
-                    warnings.push(files.warning(&[&own, &other], format!("{both}: {what}")));
+                    keeps_page &= !is_page;
+                    warnings.push(files.warning(&[&key_path, &other_path], format!("{both}: {what}")));
                 }
             }
             // Ports from 1024 need no privilege, and the systemd unit does not grant any.
             if *number < 1024 {
                 let text =
                     format!("{name} {number} is below 1024: only root can listen on such a port; choose a higher one");
-                warnings.push(files.warning(&[&own], text));
+                warnings.push(files.warning(&[&key_path], text));
             }
         }
     }
-    if !page {
+    if !keeps_page {
         config.http.listen.clear();
     }
     config.warnings.extend(warnings);
@@ -84,11 +86,11 @@ fn ports_of(files: &Files<'_>, config: &Config, index: usize, node: &Node) -> Ve
         let each = ["port", "second_port"].into_iter().zip(config.controller.listeners());
         ports.extend(each.map(|(name, (_, port))| key(["controller", name], port)));
     }
-    let own = ["node", &index, "properties", "listeners"];
+    let node_key = ["node", &index, "properties", "listeners"];
     let written =
-        [&own[..], &["kafka", "properties", "listeners"]].into_iter().find(|path| !files.line(path).is_empty());
+        [&node_key[..], &["kafka", "properties", "listeners"]].into_iter().find(|path| !files.line(path).is_empty());
     // The first release only checked [kafka] port, not the broker's other listeners.
-    let seen = config.cluster_id.is_some() || !has_plaintext_at(config.kafka.port, &node.properties);
+    let checks_all_listeners = config.cluster_id.is_some() || !has_plaintext_at(config.kafka.port, &node.properties);
     let path: Vec<String> = written.unwrap_or(&["kafka", "port"]).iter().map(|step| (*step).to_owned()).collect();
     ports.extend(node.listeners.iter().map(|listener| Port {
         name: node.port_key(listener),
@@ -98,7 +100,7 @@ fn ports_of(files: &Files<'_>, config: &Config, index: usize, node: &Node) -> Ve
             path.clone()
         },
         number: listener.bind.port,
-        firm: seen || listener.bind.port == config.kafka.port,
+        firm: checks_all_listeners || listener.bind.port == config.kafka.port,
     }));
     ports.extend(tcp_port(&config.http.listen).map(|port| key(["http", "listen"], port)));
     ports

@@ -19,16 +19,16 @@ use super::zookeeper_ports::is_loopback;
 
 /// Sets the properties and listeners of each node; `written` are the `[[node]]`s as the files have them.
 pub(super) fn each_node(files: &Files<'_>, config: &mut Config, written: &[NodeTable]) -> Result<(), ConfigError> {
-    for (index, own) in written.iter().enumerate() {
+    for (index, table) in written.iter().enumerate() {
         let mut node = config.nodes[index].clone();
-        let by_keys = KeyListener::of(config, &node, own);
+        let by_keys = KeyListener::of(config, &node, table);
         if node.roles.member() {
             node.member_properties =
-                service_properties(files, config, (index, &node), config.quorum(), &own.properties, &by_keys)?;
+                service_properties(files, config, (index, &node), config.quorum(), &table.properties, &by_keys)?;
         }
         if node.roles.kafka {
             node.properties =
-                service_properties(files, config, (index, &node), Role::Kafka, &own.properties, &by_keys)?;
+                service_properties(files, config, (index, &node), Role::Kafka, &table.properties, &by_keys)?;
             node.listeners = broker_listeners(files, config, (index, &node), &by_keys)?;
             loopback::add_properties(&mut node);
         }
@@ -41,10 +41,10 @@ pub(super) fn each_node(files: &Files<'_>, config: &mut Config, written: &[NodeT
 /// So if another broker seems to advertise this broker's address, `advertised.listeners` in this file applies to this machine only, and the other
 /// machine has a file of its own. The best guess is then the host in the other node's `advertised` key.
 pub(super) fn correct_other_brokers(config: &mut Config, written: &[NodeTable]) {
-    let own = config.this_node().listeners.clone();
+    let local_listeners = config.this_node().listeners.clone();
     for (index, table) in written.iter().enumerate().filter(|(index, _)| *index != config.this) {
         let host = KeyListener::of(config, &config.nodes[index], table).advertised;
-        let same = |place: &Endpoint| own.iter().any(|listener| listener.advertised == *place);
+        let same = |place: &Endpoint| local_listeners.iter().any(|listener| listener.advertised == *place);
         for listener in config.nodes[index].listeners.iter_mut().filter(|listener| same(&listener.advertised)) {
             listener.advertised.host.clone_from(&host);
         }
@@ -58,8 +58,8 @@ struct KeyListener {
 }
 
 impl KeyListener {
-    fn of(config: &Config, node: &Node, own: &NodeTable) -> KeyListener {
-        let host = |own: &Option<String>, common: &Option<String>| match own
+    fn of(config: &Config, node: &Node, table: &NodeTable) -> KeyListener {
+        let host = |of_node: &Option<String>, common: &Option<String>| match of_node
             .as_ref()
             .or(common.as_ref())
             .map(String::as_str)
@@ -69,8 +69,8 @@ impl KeyListener {
             Some(host) => host.to_owned(),
         };
         let kafka = &config.kafka;
-        let bind = Endpoint { host: host(&own.bind, &kafka.bind), port: kafka.port };
-        KeyListener { bind, advertised: host(&own.advertised, &kafka.advertised) }
+        let bind = Endpoint { host: host(&table.bind, &kafka.bind), port: kafka.port };
+        KeyListener { bind, advertised: host(&table.advertised, &kafka.advertised) }
     }
 }
 
@@ -80,7 +80,7 @@ fn service_properties(
     config: &mut Config,
     (index, node): (usize, &Node),
     role: Role,
-    own: &[Property],
+    of_node: &[Property],
     by_keys: &KeyListener,
 ) -> Result<Vec<Property>, ConfigError> {
     let (common, id) = match role {
@@ -92,16 +92,17 @@ fn service_properties(
     let index = index.to_string();
     let of_brokers = &config.kafka.properties;
     let inherits = |key: &str| role == Role::Controller && is_inherited(config, key);
-    let shared =
-        of_brokers.iter().filter(|it| inherits(&it.key) || role == Role::Controller && is_shared(&it.key, of_brokers));
+    let shared = of_brokers
+        .iter()
+        .filter(|property| inherits(&property.key) || role == Role::Controller && is_shared(&property.key, of_brokers));
     let shared = shared.map(|property| (vec!["kafka", "properties", &property.key], property));
     let common = common.iter().map(|property| (vec![role.as_str(), "properties", &property.key], property));
-    let own = own.iter().map(|property| (vec!["node", &index, "properties", &property.key], property));
-    let inherited = own.clone().filter(|(_, property)| inherits(&property.key));
-    let (shared, own) = (shared.chain(inherited), own.filter(|_| role == Role::Kafka));
+    let of_node = of_node.iter().map(|property| (vec!["node", &index, "properties", &property.key], property));
+    let inherited = of_node.clone().filter(|(_, property)| inherits(&property.key));
+    let (shared, of_node) = (shared.chain(inherited), of_node.filter(|_| role == Role::Kafka));
     // If a key occurs twice, the later value wins.
     let all: BTreeMap<&str, _> =
-        shared.chain(common).chain(own).map(|(path, property)| (property.key.as_str(), (path, property))).collect();
+        shared.chain(common).chain(of_node).map(|(path, property)| (property.key.as_str(), (path, property))).collect();
     let (mut passed, mut warnings) = (Vec::new(), Vec::new());
     for (key, (path, property)) in all {
         let value = with_node_values(property, node, &id);
@@ -133,7 +134,7 @@ fn service_properties(
         }
     }
     let is_open = role == Role::Controller && !config.controller.authenticates(&passed);
-    if is_open && !config.controller.properties.iter().any(|it| it.key == "super.users") {
+    if is_open && !config.controller.properties.iter().any(|property| property.key == "super.users") {
         authorize_brokers(&mut passed);
     }
     config.warnings.extend(warnings);
@@ -156,7 +157,7 @@ fn broker_listeners(
         let paths = [key, "listener.security.protocol.map"].map(|key| ["kafka", "properties", key]);
         files.refuse(&[&["node", &index, "properties", key], &paths[0], &paths[1], &["node", &index]], what)
     };
-    let accepted = has_plaintext_at(by_keys.bind.port, &node.properties);
+    let first_release_accepted = has_plaintext_at(by_keys.bind.port, &node.properties);
     let listeners = listeners(
         &node.properties,
         &by_keys.bind,
@@ -167,24 +168,26 @@ fn broker_listeners(
     let (listeners, wrong) = listeners.map_err(|(key, what)| refuse(key, &what))?;
     let mut warnings = Vec::new();
     for (key, what) in wrong {
-        if !accepted {
+        if !first_release_accepted {
             return Err(refuse(key, &what));
         }
         let paths: [&[&str]; 2] = [&["node", &index, "properties", key], &["kafka", "properties", key]];
         warnings.push(files.warning(&paths, format!("Kafka does not start with these listeners: {what}")));
     }
-    let is_meant = |it: &&Listener| if accepted { it.name == "PLAINTEXT" } else { it.between_brokers };
-    let Some(meant) = listeners.iter().find(is_meant) else { return Ok(listeners) };
+    let is_described_by_keys = |listener: &&Listener| {
+        if first_release_accepted { listener.name == "PLAINTEXT" } else { listener.between_brokers }
+    };
+    let Some(described) = listeners.iter().find(is_described_by_keys) else { return Ok(listeners) };
     for (property, key, same) in [
-        ("listeners", "port", meant.bind.port == by_keys.bind.port),
-        ("listeners", "bind", meant.bind.host == by_keys.bind.host),
-        ("advertised.listeners", "advertised", meant.advertised.host == by_keys.advertised),
+        ("listeners", "port", described.bind.port == by_keys.bind.port),
+        ("listeners", "bind", described.bind.host == by_keys.bind.host),
+        ("advertised.listeners", "advertised", described.advertised.host == by_keys.advertised),
     ] {
         let keys: [&[&str]; 2] = [&["node", &index, key], &["kafka", key]];
         if same || !node.passes(property) || keys.iter().all(|path| files.line(path).is_empty()) {
             continue;
         }
-        if !accepted {
+        if !first_release_accepted {
             let what = format!(
                 "the property \"{property}\" and the key {key} set different values for the listener that connects the brokers: remove one of these settings"
             );
@@ -269,13 +272,13 @@ fn on_controller(config: &Config, node: &Node, key: &str) -> Option<Reserved> {
 
 fn on_kafka(config: &Config, node: &Node, by_keys: &KeyListener, key: &str) -> Option<Reserved> {
     if config.cluster_id.is_some() {
-        let own = match key {
+        let of_kraft = match key {
             "process.roles" => reserved(["broker".to_owned()], "set the roles of the [[node]] instead"),
             "node.id" => reserved([node.broker.to_string()], "set the id or broker_id of the [[node]] instead"),
             _ => on_kraft(config, key),
         };
-        if own.is_some() {
-            return own;
+        if of_kraft.is_some() {
+            return of_kraft;
         }
     }
     match key {

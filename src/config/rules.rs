@@ -24,11 +24,11 @@ type Checked = Result<(), ConfigError>;
 pub(super) fn validate(
     files: &Files<'_>,
     mut tables: Tables,
-    asked: Option<&str>,
+    requested: Option<&str>,
     host_names: &[String],
 ) -> Result<Config, ConfigError> {
     let nodes = nodes(files, &tables)?;
-    let this = this_node(files, &nodes, asked, host_names)?;
+    let this = this_node(files, &nodes, requested, host_names)?;
     let mut config = Config {
         cluster: tables.cluster.name,
         cluster_id: tables.cluster.id,
@@ -78,7 +78,7 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
         let what = "[cluster] id is only for KRaft clusters, but [zookeeper] connect is set too: remove the one that does not apply to this cluster";
         return Err(files.refuse(&[&["zookeeper", "connect"]], what));
     }
-    let mut seen = BTreeSet::new();
+    let mut taken = BTreeSet::new();
     let mut nodes = Vec::new();
     for (index, node) in tables.node.iter().enumerate() {
         let index = index.to_string();
@@ -94,7 +94,7 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
         let broker = node.broker_id.unwrap_or(id);
         let controller = node.controller_id.unwrap_or(CONTROLLERS.saturating_add(id));
         let address = node.address.as_ref().unwrap_or(name);
-        let own = [
+        let unique_values = [
             ("nodes", "name", Some(name.to_lowercase())),
             ("nodes", "id", (my_id.is_some() || roles.controller).then(|| id.to_string())),
             (
@@ -106,11 +106,11 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
             // All nodes use the same ports, so they need different addresses.
             ("nodes", "address", Some(address.to_lowercase())),
         ];
-        for (whose, key, value) in own {
+        for (whose, key, value) in unique_values {
             let Some(value) = value else { continue };
             let word = key.rsplit('_').next().unwrap_or(key);
             let what = format!("two {whose} have the {word} {value}, expected a different {word} for each");
-            if !seen.insert((whose, word, value)) {
+            if !taken.insert((whose, word, value)) {
                 return Err(refuse(key, &what));
             }
         }
@@ -183,7 +183,7 @@ fn roles(node: &NodeTable, id: i32, is_external: bool, kraft: bool) -> Result<Ro
         );
     }
     let of_broker = [("broker_id", node.broker_id.is_some()), ("properties", !node.properties.is_empty())];
-    match of_broker.into_iter().find(|(_, is_said)| *is_said && !roles.kafka) {
+    match of_broker.into_iter().find(|(_, is_set)| *is_set && !roles.kafka) {
         Some((key, _)) => refuse(
             key,
             &format!(
@@ -232,22 +232,22 @@ fn ensemble(files: &Files<'_>, config: &mut Config) -> Checked {
 fn this_node(
     files: &Files<'_>,
     nodes: &[Node],
-    asked: Option<&str>,
+    requested: Option<&str>,
     host_names: &[String],
 ) -> Result<usize, ConfigError> {
-    let tried: Vec<&str> = asked.map_or_else(|| host_names.iter().map(String::as_str).collect(), |name| vec![name]);
+    let tried: Vec<&str> = requested.map_or_else(|| host_names.iter().map(String::as_str).collect(), |name| vec![name]);
     let named = |name: &str| {
         let exact = nodes.iter().position(|node| node.name.as_str() == name);
         exact.or_else(|| nodes.iter().position(|node| node.name.as_str().eq_ignore_ascii_case(name)))
     };
     tried.iter().find_map(|name| named(name)).ok_or_else(|| {
-        let why = match asked {
+        let why = match requested {
             Some(_) => "which is the name in --node or KAFKA_NODE_NAME",
             None => "which is this machine's host name (--node NAME or KAFKA_NODE_NAME selects another node)",
         };
-        let known: Vec<&str> = nodes.iter().take(20).map(|node| node.name.as_str()).collect();
+        let names: Vec<&str> = nodes.iter().take(20).map(|node| node.name.as_str()).collect();
         let what =
-            format!("no [[node]] is named \"{}\", {why}, expected one of {}", tried.join("\" or \""), known.join(", "));
+            format!("no [[node]] is named \"{}\", {why}, expected one of {}", tried.join("\" or \""), names.join(", "));
         files.refuse(&[&["node", "0"]], &what)
     })
 }
@@ -433,7 +433,9 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
     ] {
         // kafka-node sets these properties after the operator's options.
         let is_set = |option: &&JvmOption| {
-            ["-Dlog4j.configuration=", "-Dlog4j2.configurationFile="].iter().any(|own| option.text.starts_with(own))
+            ["-Dlog4j.configuration=", "-Dlog4j2.configurationFile="]
+                .iter()
+                .any(|prefix| option.text.starts_with(prefix))
         };
         if let Some(option) = options.iter().find(is_set) {
             let text =
@@ -442,7 +444,7 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
         }
     }
     let listen = &config.http.listen;
-    let local = ["127.", "localhost:", "[::1]:", "unix:"].iter().any(|own| listen.starts_with(own));
+    let local = ["127.", "localhost:", "[::1]:", "unix:"].iter().any(|prefix| listen.starts_with(prefix));
     if !(listen.is_empty() || local || config.http.expose) {
         let text = format!(
             "other machines can read the status page at [http] listen {listen} without a password: set expose = true if this is intended"

@@ -182,11 +182,11 @@ impl FoundSecrets {
         while let Some((before, after)) = rest.split_once('=') {
             let name =
                 before.trim_end().rsplit(|c: char| c.is_whitespace() || ",;{\"'=".contains(c)).next().unwrap_or("");
-            let (value, behind) = one_value(after);
+            let (value, remainder) = one_value(after);
             if is_secret(name) || name.starts_with(USER) {
                 self.add(value);
             }
-            rest = behind;
+            rest = remainder;
         }
     }
 

@@ -8,7 +8,7 @@ use super::endpoints::Endpoint;
 use super::valid::{Config, Node, Property};
 
 fn value<'a>(properties: &'a [Property], key: &str) -> Option<&'a str> {
-    properties.iter().find(|it| it.key == key).map(|it| it.value.trim())
+    properties.iter().find(|property| property.key == key).map(|property| property.value.trim())
 }
 
 pub(super) fn is_loopback(address: &str) -> bool {
@@ -19,9 +19,9 @@ impl Config {
     /// The secure client port, if the brokers and kafka-node connect to it. With `client.portUnification` the brokers use TLS on the plain port.
     pub fn zookeeper_tls_port(&self) -> Option<u16> {
         let zookeeper = &self.zookeeper;
-        let is_on = |properties, key| value(properties, key).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        let is_on = |properties, key| value(properties, key).is_some_and(|text| text.eq_ignore_ascii_case("true"));
         let is_unified = is_on(&zookeeper.properties, "client.portUnification")
-            || zookeeper.jvm_options.iter().any(|it| it.text == "-Dzookeeper.client.portUnification=true");
+            || zookeeper.jvm_options.iter().any(|option| option.text == "-Dzookeeper.client.portUnification=true");
         let is_used =
             is_on(&self.kafka.properties, "zookeeper.ssl.client.enable") && !is_unified && !self.ensemble.is_external;
         value(&zookeeper.properties, "secureClientPort").filter(|_| is_used)?.parse().ok()

@@ -31,7 +31,7 @@ pub(super) fn limits(root: &HostRoot) -> Limits {
     let mounts = mounts(root).unwrap_or_default();
     let mut limits = Limits::default();
     for membership in &memberships {
-        let Some(mount) = mounts.iter().find(|mount| carries(mount, membership)) else { continue };
+        let Some(mount) = mounts.iter().find(|mount| is_mount_of(mount, membership)) else { continue };
         for directory in directories(mount, &membership.path) {
             let directory = root.at(directory);
             let read = |name: &str| fs::read_to_string(directory.join(name)).ok();
@@ -59,7 +59,7 @@ pub(crate) fn memory_directory(root: &HostRoot, pid: i32) -> Option<PathBuf> {
     let version_2 = |membership: &&Membership| membership.controllers.is_empty();
     let candidates = [memberships.iter().find(memory), memberships.iter().find(version_2)];
     candidates.into_iter().flatten().find_map(|membership| {
-        let mount = mounts.iter().find(|mount| carries(mount, membership))?;
+        let mount = mounts.iter().find(|mount| is_mount_of(mount, membership))?;
         Some(root.at(directories(mount, &membership.path).into_iter().next()?))
     })
 }
@@ -99,7 +99,7 @@ fn memberships(bytes: &[u8]) -> Vec<Membership> {
     parts.collect()
 }
 
-fn carries(mount: &Mount, membership: &Membership) -> bool {
+fn is_mount_of(mount: &Mount, membership: &Membership) -> bool {
     match membership.controllers.first() {
         None => mount.kind == "cgroup2",
         Some(controller) => mount.kind == "cgroup" && mount.options.contains(controller),

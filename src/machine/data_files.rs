@@ -60,8 +60,8 @@ pub(super) fn opened_files(path: &Path, role: Role) -> impl Iterator<Item = Data
         };
         let within = if is_directory { entries(&path).unwrap_or_default() } else { Vec::new() };
         let within = within.into_iter().map(|path| (is_written_within(name(&path)), path));
-        let own = (if is_directory { Some(true) } else { is_written(name(&path)) }, path);
-        [own].into_iter().chain(within)
+        let entry = (if is_directory { Some(true) } else { is_written(name(&path)) }, path);
+        [entry].into_iter().chain(within)
     });
     let files = files.filter_map(|(is_written, path)| Some(DataFile { path, is_written: is_written? }));
     let deadline = Instant::now() + TIME_LIMIT;
@@ -121,14 +121,14 @@ pub(super) fn damaged_epochs(path: &Path) -> Vec<PathBuf> {
 /// directories (`Log.parseTopicPartitionName`, Kafka 2.6 to 4.4).
 pub(super) fn not_partitions(path: &Path) -> Vec<PathBuf> {
     let mut found = entries(path).unwrap_or_default();
-    found.retain(|path| !loads(name(path)) && path.is_dir());
+    found.retain(|path| !kafka_accepts(name(path)) && path.is_dir());
     found.sort();
     found.truncate(REPORTED);
     found
 }
 
 /// Whether Kafka treats a directory of this name as a partition, or ignores it.
-fn loads(name: &str) -> bool {
+fn kafka_accepts(name: &str) -> bool {
     const CHANGING: [&str; 3] = ["-delete", "-future", "-stray"];
     // `topic-0.UNIQUEID-delete`: a partition that is being deleted or moved.
     let whole = match CHANGING.iter().any(|end| name.ends_with(end)) {
@@ -167,14 +167,14 @@ impl ZooKeeperFiles {
     pub(super) fn lost_snapshot(&self) -> Option<PathBuf> {
         let (first_log, _) = self.logs.first()?;
         let (last, path) = self.snapshots.iter().rfind(|(last, _)| last < first_log && *last > 0)?;
-        let covered = self.snapshots.iter().any(|(number, path)| number >= last && is_whole(path));
+        let covered = self.snapshots.iter().any(|(number, path)| number >= last && is_complete(path));
         (!covered).then(|| path.clone())
     }
 
     /// Transaction logs without a header that ZooKeeper would open. ZooKeeper exits when it opens one (`FileTxnIterator`; 3.9.3 deletes the last
     /// one itself). It opens the last log that begins before the end of its snapshot, and all later logs.
     pub(super) fn unreadable_logs(&self) -> Vec<PathBuf> {
-        let snapshot = self.snapshots.iter().rfind(|(_, path)| is_whole(path)).map_or(0, |(last, _)| *last);
+        let snapshot = self.snapshots.iter().rfind(|(_, path)| is_complete(path)).map_or(0, |(last, _)| *last);
         let first = self.logs.iter().rfind(|(first, _)| *first <= snapshot).map_or(0, |(first, _)| *first);
         let opened = self.logs.iter().filter(|(number, _)| *number >= first).map(|(_, path)| path);
         opened.filter(|path| has_no_header(path)).take(REPORTED).cloned().collect()
@@ -189,7 +189,7 @@ fn zxid(name: &str, kind: &str) -> Option<u64> {
 
 /// Whether ZooKeeper would load this snapshot (`SnapStream.isValidSnapshot`). An unreadable snapshot counts as complete, because no defect is
 /// known.
-fn is_whole(path: &Path) -> bool {
+fn is_complete(path: &Path) -> bool {
     let read = |from: SeekFrom, length: usize| {
         let mut file = File::open(path)?;
         file.seek(from)?;

@@ -90,7 +90,9 @@ fn sources(active_zones: &str) -> Vec<(String, String)> {
     for line in active_zones.lines() {
         if !line.starts_with(char::is_whitespace) {
             name = line.split_whitespace().next().unwrap_or_default();
-        } else if let Some(sources) = line.trim().strip_prefix("sources:").map(str::trim).filter(|it| !it.is_empty()) {
+        } else if let Some(sources) =
+            line.trim().strip_prefix("sources:").map(str::trim).filter(|list| !list.is_empty())
+        {
             zones.push((name.to_owned(), sources.to_owned()));
         }
     }
@@ -112,14 +114,17 @@ fn contains(source: &str, address: IpAddr) -> bool {
 /// What a zone allows, with the ports of its services that are not in `USUAL`.
 fn rules_of(programs: &mut dyn Programs, zone: &str, permanent: bool) -> Result<Vec<String>, String> {
     let of = format!("--zone={zone}");
-    let asks = ["firewall-cmd", "--permanent", &of, "--list-all"];
-    let output =
-        if permanent { programs.stdout_of(&asks)? } else { programs.stdout_of(&[asks[0], asks[2], asks[3]])? };
+    let command = ["firewall-cmd", "--permanent", &of, "--list-all"];
+    let output = if permanent {
+        programs.stdout_of(&command)?
+    } else {
+        programs.stdout_of(&[command[0], command[2], command[3]])?
+    };
     let mut rules = rules(&output);
     let is_service = |rule: &&String| rule.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-    let known = USUAL.into_iter().chain(["kafka", "zookeeper", "tcp"]).collect::<Vec<_>>();
+    let skipped = USUAL.into_iter().chain(["kafka", "zookeeper", "tcp"]).collect::<Vec<_>>();
     let unusual: Vec<String> =
-        rules.iter().filter(is_service).filter(|it| !known.contains(&it.as_str())).cloned().collect();
+        rules.iter().filter(is_service).filter(|rule| !skipped.contains(&rule.as_str())).cloned().collect();
     rules.extend(unusual.iter().flat_map(|service| ports(programs, service).unwrap_or_default()));
     Ok(rules)
 }

@@ -43,20 +43,20 @@ pub fn remove(config: &Config, cluster: &str) -> io::Result<()> {
         }
     }
     // meta.properties goes last, so that an interrupted removal is repeated.
-    absent(fs::remove_file(data.join(FEATURES)))?;
-    absent(fs::remove_dir_all(data.join(METADATA_LOG)))?;
-    absent(fs::remove_file(&copy))?;
-    absent(fs::remove_file(data.join(META)))?;
+    ignore_not_found(fs::remove_file(data.join(FEATURES)))?;
+    ignore_not_found(fs::remove_dir_all(data.join(METADATA_LOG)))?;
+    ignore_not_found(fs::remove_file(&copy))?;
+    ignore_not_found(fs::remove_file(data.join(META)))?;
     // After a power failure the old metadata must not be there again. With only the copy, the controller would count as one that has lost its disk.
-    absent(sync(&directory))?;
-    absent(sync(data))
+    ignore_not_found(sync(&directory))?;
+    ignore_not_found(sync(data))
 }
 
 fn sync(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-fn absent(removed: io::Result<()>) -> io::Result<()> {
+fn ignore_not_found(removed: io::Result<()>) -> io::Result<()> {
     match removed {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed,

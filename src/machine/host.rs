@@ -34,8 +34,8 @@ pub struct HostRoot {
 
 impl HostRoot {
     pub fn machine() -> HostRoot {
-        let known = ["JAVA_HOME", "PATH", "LANG", "LC_ALL", "TZ"];
-        let environment = known.into_iter().filter_map(|key| Some((key.to_string(), std::env::var(key).ok()?)));
+        let names = ["JAVA_HOME", "PATH", "LANG", "LC_ALL", "TZ"];
+        let environment = names.into_iter().filter_map(|key| Some((key.to_string(), std::env::var(key).ok()?)));
         HostRoot { root: PathBuf::from("/"), environment: environment.collect() }
     }
 
@@ -189,10 +189,11 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     if let Some(version) = &kafka {
         suits(config, version).map_err(|reason| refuse(format!("contains Kafka {version}, which {reason}")))?;
     }
-    let own = config.zookeeper.home.as_deref();
-    let key = if own.is_some() { "[zookeeper] home" } else { "[kafka] home" };
-    let refuse = |reason: String| HostError::Home(key, format!("{} {reason}", own.unwrap_or(home).display()));
-    let (zookeeper_jars, names) = own.map_or(Ok((Vec::new(), names)), jars_of).map_err(refuse)?;
+    let zookeeper_home = config.zookeeper.home.as_deref();
+    let key = if zookeeper_home.is_some() { "[zookeeper] home" } else { "[kafka] home" };
+    let refuse =
+        |reason: String| HostError::Home(key, format!("{} {reason}", zookeeper_home.unwrap_or(home).display()));
+    let (zookeeper_jars, names) = zookeeper_home.map_or(Ok((Vec::new(), names)), jars_of).map_err(refuse)?;
     let zookeeper = one_version(&names, zookeeper_jar).map_err(refuse)?;
     if roles.zookeeper && zookeeper.is_none() {
         return Err(refuse(format!(

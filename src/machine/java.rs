@@ -44,14 +44,14 @@ pub fn find(config: &Config, root: &HostRoot, kafka: Option<&str>) -> Result<Jav
 
 fn named(home: &Path, sasl_fails: Option<u32>, kafka: Option<&str>) -> Result<Java, String> {
     let refuse = |reason: String| format!("[java] home {}: {reason}", home.display());
-    let point = "set it to a directory that contains bin/java, or to \"auto\"";
+    let remedy = "set it to a directory that contains bin/java, or to \"auto\"";
     if !home.is_dir() {
-        return Err(refuse(format!("is not a directory: {point}")));
+        return Err(refuse(format!("is not a directory: {remedy}")));
     }
     if !home.join("bin/java").is_file() {
-        return Err(refuse(format!("has no bin/java: {point}")));
+        return Err(refuse(format!("has no bin/java: {remedy}")));
     }
-    let version = version(home).map_err(|reason| refuse(format!("{reason}: {point}")))?;
+    let version = version(home).map_err(|reason| refuse(format!("{reason}: {remedy}")))?;
     let major = feature(&version).unwrap_or(0);
     match java_flags::judge_java_for(kafka, major, sasl_fails) {
         JavaSupport::Refused(reason) => Err(refuse(reason)),
@@ -68,7 +68,7 @@ fn best(candidates: Vec<Candidate>, sasl_fails: Option<u32>, kafka: Option<&str>
     if candidates.is_empty() {
         return Err(format!("no Java found in JAVA_HOME, {JVM_DIRECTORY} or PATH: {install}"));
     }
-    let known = java_flags::best_known(kafka);
+    let best_tested = java_flags::best_known(kafka);
     let mut best: Option<(_, Java)> = None;
     let mut unsuited = Vec::new();
     for candidate in &candidates {
@@ -80,7 +80,7 @@ fn best(candidates: Vec<Candidate>, sasl_fails: Option<u32>, kafka: Option<&str>
             }
         };
         let major = feature(&version).unwrap_or(0);
-        let untried = match java_flags::judge_java_for(kafka, major, sasl_fails) {
+        let is_untested = match java_flags::judge_java_for(kafka, major, sasl_fails) {
             JavaSupport::Good => false,
             JavaSupport::Untested(_) => true,
             JavaSupport::Refused(reason) => {
@@ -88,13 +88,21 @@ fn best(candidates: Vec<Candidate>, sasl_fails: Option<u32>, kafka: Option<&str>
                 continue;
             }
         };
-        let is_said = candidate.found == "JAVA_HOME";
-        let rank = (!is_said, untried, major == 8 && known != 8, major.abs_diff(known), Reverse(numbers(&version)));
+        let is_java_home = candidate.found == "JAVA_HOME";
+        let rank = (
+            !is_java_home,
+            is_untested,
+            major == 8 && best_tested != 8,
+            major.abs_diff(best_tested),
+            Reverse(numbers(&version)),
+        );
         if best.as_ref().is_none_or(|(first, _)| rank < *first) {
             let home = stable_name(candidate, &candidates, major);
-            let why = match (is_said, kafka) {
+            let why = match (is_java_home, kafka) {
                 (true, _) => "JAVA_HOME".to_owned(),
-                (false, Some(kafka)) => format!("{}; Kafka {kafka} is best tested with Java {known}", candidate.found),
+                (false, Some(kafka)) => {
+                    format!("{}; Kafka {kafka} is best tested with Java {best_tested}", candidate.found)
+                }
                 (false, None) => candidate.found.to_owned(),
             };
             best = Some((rank, Java { home, version, major, found: why }));
@@ -123,8 +131,8 @@ fn candidates(root: &HostRoot) -> Vec<Candidate> {
         let home = java.ok().and_then(|java| java.parent()?.parent().map(Path::to_path_buf));
         homes.extend(home.map(|home| (home, "PATH")));
     }
-    let known = homes.into_iter().filter(|(home, _)| home.join("bin/java").is_file());
-    known.filter_map(|(home, found)| Some(Candidate { real: fs::canonicalize(&home).ok()?, home, found })).collect()
+    let with_java = homes.into_iter().filter(|(home, _)| home.join("bin/java").is_file());
+    with_java.filter_map(|(home, found)| Some(Candidate { real: fs::canonicalize(&home).ok()?, home, found })).collect()
 }
 
 /// A path of the candidate that stays valid after an update. Distributions name the real directory after the full version

@@ -151,10 +151,10 @@ fn quoted(output: &str) -> Option<String> {
         "Error: A fatal exception has occurred. Program will exit.",
     ];
     // If a JVM prints its flags and then fails, the flags do not explain the failure.
-    let says = |line: &&str| {
+    let explains = |line: &&str| {
         !line.trim().is_empty() && !padding.contains(line) && !line.starts_with("    ") && !line.starts_with('[')
     };
-    let lines: Vec<&str> = output.lines().filter(says).take(QUOTED).map(str::trim).collect();
+    let lines: Vec<&str> = output.lines().filter(explains).take(QUOTED).map(str::trim).collect();
     (!lines.is_empty()).then(|| lines.join(" / "))
 }
 

@@ -48,14 +48,15 @@ pub fn read_release(text: &[u8]) -> Option<Release> {
     let phase = value(PHASE).and_then(|text| MigrationPhase::ALL.into_iter().find(|phase| phase.as_str() == text));
     let migration =
         phase.zip(value(CLUSTER)).map(|(phase, cluster)| Migration { phase, cluster, bridge: value(BRIDGE) });
-    Some(Release { kafka: value("kafka").filter(|it| !it.is_empty())?, protocol: value(KEY), migration })
+    Some(Release { kafka: value("kafka").filter(|version| !version.is_empty())?, protocol: value(KEY), migration })
 }
 
 /// Loads the configuration of this node as it is in its phase of the migration from ZooKeeper to KRaft.
 pub fn load_in_phase(source: &Source) -> Result<Config, ConfigError> {
     let config = config::load(source)?;
     let migration = chosen_release(&config).and_then(|release| release.migration);
-    if migration.as_ref().is_some_and(|it| it.phase < MigrationPhase::Done) && config.cluster_id.is_some() {
+    if migration.as_ref().is_some_and(|migration| migration.phase < MigrationPhase::Done) && config.cluster_id.is_some()
+    {
         return Err(ConfigError::new(
             "the cluster has not finished its migration from ZooKeeper, so the configuration must stay as it was before: remove [cluster] id",
         ));
@@ -73,7 +74,10 @@ pub fn release_text(release: &Release) -> String {
     let head =
         "# The release that kafka-node upgrade has chosen for this node. kafka-node setup --use VERSION replaces it.";
     let protocol = release.protocol.as_ref().map(|protocol| format!("{KEY}={protocol}\n"));
-    let migration = release.migration.as_ref().map(|it| format!("{PHASE}={}\n{CLUSTER}={}\n", it.phase, it.cluster));
+    let migration = release
+        .migration
+        .as_ref()
+        .map(|migration| format!("{PHASE}={}\n{CLUSTER}={}\n", migration.phase, migration.cluster));
     let bridge = release.bridge().map(|bridge| format!("{BRIDGE}={bridge}\n"));
     let optional: String = [protocol, migration, bridge].into_iter().flatten().collect();
     format!("{head}\nkafka={}\n{optional}", release.kafka)

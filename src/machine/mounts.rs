@@ -17,7 +17,7 @@ pub(super) fn mounts(root: &HostRoot) -> Fact<Vec<Mount>> {
 }
 
 /// Mount points in `/etc/fstab` that are not mounted.
-fn awaited(root: &HostRoot) -> Vec<PathBuf> {
+fn not_mounted(root: &HostRoot) -> Vec<PathBuf> {
     let mut points = fs::read(root.at("/etc/fstab")).map(|bytes| fstab(&bytes)).unwrap_or_default();
     let mounts = mounts(root).unwrap_or_default();
     points.retain(|point| !mounts.iter().any(|mount| mount.point == *point));
@@ -26,11 +26,11 @@ fn awaited(root: &HostRoot) -> Vec<PathBuf> {
 
 /// The mount point of a data directory if it is not mounted, according to `/etc/fstab` or to the file `remembered`, which contains the mount points
 /// of earlier starts. The latter count only while the directory is empty, because an operator may have moved the data.
-pub(super) fn missing(root: &HostRoot, path: &Path, remembered: &Path, empty: bool) -> Option<String> {
-    let mut points = awaited(root);
+pub(super) fn missing(root: &HostRoot, path: &Path, record: &Path, empty: bool) -> Option<String> {
+    let mut points = not_mounted(root);
     if empty {
         let mounts = mounts(root).unwrap_or_default();
-        let before = fs::read_to_string(remembered).unwrap_or_default();
+        let before = fs::read_to_string(record).unwrap_or_default();
         let before = before.lines().map(PathBuf::from).filter(|point| point.is_absolute());
         points.extend(before.filter(|point| !mounts.iter().any(|mount| mount.point == *point)));
     }
@@ -61,13 +61,13 @@ fn resolved(path: &Path) -> PathBuf {
 }
 
 /// The first of the mount points `awaited` that is `path` or a directory above it.
-fn above(awaited: &[PathBuf], path: &Path) -> Option<String> {
-    awaited.iter().find(|point| path.starts_with(point)).map(|point| point.display().to_string())
+fn above(not_mounted: &[PathBuf], path: &Path) -> Option<String> {
+    not_mounted.iter().find(|point| path.starts_with(point)).map(|point| point.display().to_string())
 }
 
 /// The mount point of `/etc/fstab`, at `path` or above it, that is not mounted.
 pub fn unmounted(root: &HostRoot, path: &Path) -> Option<String> {
-    above(&awaited(root), path)
+    above(&not_mounted(root), path)
 }
 
 fn mount_info(bytes: &[u8]) -> Vec<Mount> {
@@ -75,14 +75,14 @@ fn mount_info(bytes: &[u8]) -> Vec<Mount> {
     let mount = |line: &str| {
         let (left, right) = line.split_once(" - ")?;
         let mut left = left.split(' ').skip(2);
-        let (device, root, point, own) = (left.next()?, left.next()?, left.next()?, left.next()?);
+        let (device, root, point, of_mount) = (left.next()?, left.next()?, left.next()?, left.next()?);
         let mut right = right.split(' ');
         let (kind, _source, of_system) = (right.next()?, right.next()?, right.next().unwrap_or_default());
         Some(Mount {
             point: unescape(point),
             root: unescape(root),
             kind: kind.into(),
-            options: own.split(',').chain(of_system.split(',')).map(str::to_owned).collect(),
+            options: of_mount.split(',').chain(of_system.split(',')).map(str::to_owned).collect(),
             device: device.into(),
         })
     };
@@ -95,9 +95,10 @@ fn fstab(bytes: &[u8]) -> Vec<PathBuf> {
     let point = |line: &str| {
         let mut fields = line.split_whitespace();
         let (_device, point, kind) = (fields.next()?, fields.next()?, fields.next()?);
-        let comes = kind != "swap" && !fields.next().unwrap_or_default().split(',').any(|option| option == "noauto");
+        let mounts_at_boot =
+            kind != "swap" && !fields.next().unwrap_or_default().split(',').any(|option| option == "noauto");
         let point = unescape(point);
-        (comes && point.is_absolute() && point != Path::new("/")).then_some(point)
+        (mounts_at_boot && point.is_absolute() && point != Path::new("/")).then_some(point)
     };
     text.lines().map(str::trim).filter(|line| !line.starts_with('#')).filter_map(point).collect()
 }

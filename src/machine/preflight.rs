@@ -113,8 +113,8 @@ fn begin_directories(
         .into_iter()
         .filter(|(_, path)| wanted(path))
         .map(|(key, path)| {
-            let (root, config, own) = (root.clone(), config.clone(), path.clone());
-            (key, path, spawn(move || directory(&root, &config, role, key, own)))
+            let (root, config, thread_path) = (root.clone(), config.clone(), path.clone());
+            (key, path, spawn(move || directory(&root, &config, role, key, thread_path)))
         })
         .collect();
     move |deadline| {
@@ -164,47 +164,47 @@ fn directory(root: &HostRoot, config: &Config, role: Role, key: &'static str, pa
     let state = state(&path);
     let usable = state == DirectoryState::Usable;
     let identity = if usable { content(&path.join(identity_file(role))) } else { Ok(None) };
-    let memory = config.paths.state_dir.join(role.as_str());
-    let mut seen = DirectoryFacts {
+    let service_dir = config.paths.state_dir.join(role.as_str());
+    let mut facts = DirectoryFacts {
         real: fs::canonicalize(&path).ok(),
-        unmounted: mounts::missing(root, &path, &memory.join(MOUNTS), identity == Ok(None)),
+        unmounted: mounts::missing(root, &path, &service_dir.join(MOUNTS), identity == Ok(None)),
         mount: mounts::point(root, &path),
         ..DirectoryFacts::new(key, path.clone(), state)
     };
     if !usable {
-        return seen;
+        return facts;
     }
-    seen.space = space(&path);
-    seen.defects = file_defects(&path, role);
+    facts.space = space(&path);
+    facts.defects = file_defects(&path, role);
     // Without data, this is a new node or a new cluster.
     if matches!(identity, Ok(Some(_))) {
-        seen.defects.push((Defect::ChangedVoters, changed_voters(config, role).into_iter().collect()));
+        facts.defects.push((Defect::ChangedVoters, changed_voters(config, role).into_iter().collect()));
     }
     match role {
         Role::ZooKeeper => {
             let logs = data_log_dir(config).map_or(path.clone(), |(_, path)| path);
             let files = ZooKeeperFiles::read(&path, &logs);
-            seen.defects.push((Defect::EmptyLog, files.unreadable_logs()));
-            seen.defects.push((Defect::LostSnapshot, files.lost_snapshot().into_iter().collect()));
+            facts.defects.push((Defect::EmptyLog, files.unreadable_logs()));
+            facts.defects.push((Defect::LostSnapshot, files.lost_snapshot().into_iter().collect()));
             // A single server does not read its epoch.
             if config.ensemble.servers.len() > 1 {
-                seen.defects.push((Defect::DamagedEpoch, damaged_epochs(&path)));
+                facts.defects.push((Defect::DamagedEpoch, damaged_epochs(&path)));
             }
         }
         Role::Controller => {
-            let (remembered, log) = (memory.join(identity_file(role)), path.join("__cluster_metadata-0"));
+            let (identity_copy, log) = (service_dir.join(identity_file(role)), path.join("__cluster_metadata-0"));
             let is_lost = match &identity {
                 Ok(Some(bytes)) => is_blank(bytes) && !log.exists(),
                 Ok(None) => true,
                 Err(_) => false,
             };
-            if is_lost && remembered.exists() {
-                seen.defects.push((Defect::LostMetadata, vec![remembered]));
+            if is_lost && identity_copy.exists() {
+                facts.defects.push((Defect::LostMetadata, vec![identity_copy]));
             }
         }
-        Role::Kafka => seen.defects.push((Defect::NotAPartition, not_partitions(&path))),
+        Role::Kafka => facts.defects.push((Defect::NotAPartition, not_partitions(&path))),
     }
-    DirectoryFacts { identity, ..seen }
+    DirectoryFacts { identity, ..facts }
 }
 
 fn state(path: &Path) -> DirectoryState {
@@ -243,9 +243,9 @@ fn content(path: &Path) -> Fact<Option<Vec<u8>>> {
 }
 
 pub(super) fn space(path: &Path) -> Option<Space> {
-    let seen = statvfs(path).ok()?;
-    let bytes = |blocks: u64| blocks.saturating_mul(seen.fragment_size());
+    let stats = statvfs(path).ok()?;
+    let bytes = |blocks: u64| blocks.saturating_mul(stats.fragment_size());
     // btrfs and some other file systems do not count files.
-    let free_files = (seen.files() > 0).then(|| seen.files_available());
-    Some(Space { free: bytes(seen.blocks_available()), total: bytes(seen.blocks()), free_files })
+    let free_files = (stats.files() > 0).then(|| stats.files_available());
+    Some(Space { free: bytes(stats.blocks_available()), total: bytes(stats.blocks()), free_files })
 }

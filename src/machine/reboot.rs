@@ -23,7 +23,7 @@ const WALL_LIMIT: Duration = Duration::from_secs(5);
 /// systemd starts this target for every reboot, power-off, halt and kexec, and for nothing else.
 const SHUTDOWN: &str = "shutdown.target";
 /// The final targets of a shutdown that is not a reboot.
-const FOR_GOOD: [&str; 2] = ["poweroff.target", "halt.target"];
+const POWER_OFF_TARGETS: [&str; 2] = ["poweroff.target", "halt.target"];
 
 /// Asks systemd whether the whole machine is about to reboot or power off; the stop of the unit does not show this. Blocks for 4 s at most.
 ///
@@ -69,7 +69,7 @@ fn queued(programs: &mut dyn Programs) -> Result<String, String> {
 /// Whether the machine goes down and does not start again automatically. If no job says so, a reboot is assumed, and the cluster waits for the
 /// node.
 fn powers_off(jobs: &str) -> bool {
-    FOR_GOOD.iter().any(|target| starts(jobs, target))
+    POWER_OFF_TARGETS.iter().any(|target| starts(jobs, target))
 }
 
 /// Whether a job starts `target`, as in `  812 shutdown.target  start waiting`. A stop job for the target does not shut down the machine.
@@ -88,9 +88,9 @@ pub fn wanted(state_dir: &Path) -> PathBuf {
 /// Writes the order to reboot this machine; `reason` is shown to operators.
 pub fn order(state_dir: &Path, reason: &str) -> io::Result<()> {
     // The file must be complete when it appears, because it is read at once.
-    let beside = state_dir.join(format!("{WANTED}.new"));
-    fs::write(&beside, format!("{}\n", reason.replace('\n', " ")))?;
-    fs::rename(beside, wanted(state_dir))
+    let temporary = state_dir.join(format!("{WANTED}.new"));
+    fs::write(&temporary, format!("{}\n", reason.replace('\n', " ")))?;
+    fs::rename(temporary, wanted(state_dir))
 }
 
 /// Tells systemd to reboot, and does not wait: with systemd 219, root's `systemctl` without `--no-block` waits until the shutdown kills it. The
@@ -128,11 +128,11 @@ pub fn local_time(programs: &mut dyn Programs) -> Result<(u32, u32), String> {
 /// Writes `text` to the terminals of all logged-in users who accept messages. The text goes to stdin, because `wall` of util-linux 2.23 takes an
 /// argument for a file name. Blocks for 5 s at most. Success does not mean that a user has read the message.
 pub fn wall(text: &str) -> Result<(), String> {
-    let within = SystemPrograms(WALL_LIMIT);
-    if !within.has("wall") {
+    let programs = SystemPrograms(WALL_LIMIT);
+    if !programs.has("wall") {
         return Err("wall is not installed".to_owned());
     }
-    let answer = within.feed(&["wall"], &format!("{}\n", text.trim_end()))?;
+    let answer = programs.feed(&["wall"], &format!("{}\n", text.trim_end()))?;
     if answer.is_ok() { Ok(()) } else { Err(format!("wall: {}", answer.summary())) }
 }
 

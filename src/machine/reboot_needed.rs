@@ -103,8 +103,8 @@ fn needs_restarting(output: &str) -> Option<Option<String>> {
             false => format!("needs-restarting -r recommends a reboot, because of {}", named(&packages)),
         }));
     }
-    let not = ["Reboot is probably not necessary", "Reboot should not be necessary"];
-    lines().any(|line| not.iter().any(|prefix| line.starts_with(prefix))).then_some(None)
+    let no_reboot_lines = ["Reboot is probably not necessary", "Reboot should not be necessary"];
+    lines().any(|line| no_reboot_lines.iter().any(|prefix| line.starts_with(prefix))).then_some(None)
 }
 
 /// The newest kernel that was installed since the boot, if it is newer than the running kernel and of the same kind.
@@ -113,7 +113,8 @@ fn newer_kernel(root: &HostRoot) -> Option<String> {
     let running = running.trim();
     let booted = boot_time(&root.at("/proc"))?;
     // depmod writes this file at the end of an installation. The directory that a removed kernel leaves behind does not contain it.
-    let installed = |entry: &fs::DirEntry| fs::metadata(entry.path().join("modules.dep")).and_then(|it| it.modified());
+    let installed =
+        |entry: &fs::DirEntry| fs::metadata(entry.path().join("modules.dep")).and_then(|meta| meta.modified());
     let entries = fs::read_dir(root.at("/lib/modules")).ok()?.flatten();
     let since = entries.filter(|entry| installed(entry).is_ok_and(|installed| installed > booted));
     let names = since.map(|entry| entry.file_name().to_string_lossy().into_owned());

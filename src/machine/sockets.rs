@@ -37,9 +37,9 @@ pub fn is_connection_of(pid: i32, from: SocketAddr) -> bool {
     let process = Path::new("/proc").join(pid.to_string());
     let tables = ["net/tcp", "net/tcp6"].into_iter().filter_map(|table| fs::read(process.join(table)).ok());
     let mut sockets = tables.flat_map(|bytes| sockets(&bytes, CONNECTED));
-    let is_it =
+    let is_source =
         |address: &SocketAddr| address.port() == from.port() && address.ip().to_canonical() == from.ip().to_canonical();
-    sockets.any(|(address, inode)| is_it(&address) && has_socket(&process, inode))
+    sockets.any(|(address, inode)| is_source(&address) && has_socket(&process, inode))
 }
 
 /// Whether this process has the IPv4 connection between these local addresses. Both ends count, because connections of several processes can have the

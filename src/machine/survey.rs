@@ -104,7 +104,7 @@ pub fn examine(access: &HostAccess, config: &Config, deadline: Instant) -> Surve
     };
     let swap = memory("SwapTotal");
     let huge_pages = "/sys/kernel/mm/transparent_hugepage/enabled";
-    let services = services.into_iter().map(|(role, seen)| (role, seen(deadline))).collect();
+    let services = services.into_iter().map(|(role, wait_for_facts)| (role, wait_for_facts(deadline))).collect();
     let (disks, logging, state_space) = disks.wait(deadline).unwrap_or_default();
     Survey {
         services,
@@ -135,7 +135,7 @@ pub fn examine(access: &HostAccess, config: &Config, deadline: Instant) -> Surve
                 (key, host, addresses.wait(deadline).unwrap_or_else(|| Err(late("the name service"))))
             })
             .collect(),
-        peers: peers.into_iter().flat_map(|(ports, dialled)| dialled.wait(deadline).unwrap_or(ports)).collect(),
+        peers: peers.into_iter().flat_map(|(ports, connected)| connected.wait(deadline).unwrap_or(ports)).collect(),
         clock_synchronized: clock.wait(deadline).unwrap_or_else(|| Err(late("timedatectl"))),
         firewall: firewall.wait(deadline).unwrap_or_else(|| Err(late("firewalld"))),
         topics: None,
@@ -165,13 +165,13 @@ pub fn unit(root: &HostRoot) -> Vec<(String, Fact<String>)> {
     let unit = units.filter_map(|path| read(root, &path).ok().map(|text| (path, text))).next();
     // A masked unit is a link to /dev/null.
     let Some((path, text)) = unit.filter(|(_, text)| !text.trim().is_empty()) else { return Vec::new() };
-    let mut seen = vec![(path, Ok(text))];
+    let mut files = vec![(path, Ok(text))];
     let mut drop_ins: BTreeMap<String, String> = BTreeMap::new();
     // Directories with the highest precedence come last, so that their drop-ins replace others of the same name.
     for folder in UNITS.iter().rev().flat_map(|directory| DROP_INS.map(|folder| format!("{directory}/{folder}"))) {
         match fs::read_dir(root.at(&folder)) {
             Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => seen.push((folder.clone(), Err(format!("{folder}: {error}")))),
+            Err(error) => files.push((folder.clone(), Err(format!("{folder}: {error}")))),
             Ok(entries) => {
                 let names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
                 let names = names.filter(|name| name.ends_with(".conf"));
@@ -179,8 +179,8 @@ pub fn unit(root: &HostRoot) -> Vec<(String, Fact<String>)> {
             }
         }
     }
-    seen.extend(drop_ins.into_values().map(|path| (path.clone(), read(root, &path))));
-    seen
+    files.extend(drop_ins.into_values().map(|path| (path.clone(), read(root, &path))));
+    files
 }
 
 /// Paths that kafka-node.service makes unusable for a node with this configuration, on the machine below `root`.
@@ -217,17 +217,17 @@ pub fn logging(config: &Config, role: Role) -> Option<String> {
         return fs::File::open(path).err().map(|error| error.to_string());
     }
     let path = config.log.files.then_some(&config.paths.log_dir)?;
-    let there = path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(path);
-    access(there, AccessFlags::W_OK).err().map(|error| error.desc().to_owned())
+    let existing = path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(path);
+    access(existing, AccessFlags::W_OK).err().map(|error| error.desc().to_owned())
 }
 
 /// Each data directory of this node, and ZooKeeper's transaction log directory if that is separate.
 fn disks(root: &HostRoot, config: &Config) -> Vec<DiskFacts> {
-    let (mounts, has) = (mounts(root), config.this_node().roles);
-    let roles = Role::ALL.into_iter().filter(|role| has.has(*role));
+    let (mounts, node_roles) = (mounts(root), config.this_node().roles);
+    let roles = Role::ALL.into_iter().filter(|role| node_roles.has(*role));
     let places = roles.flat_map(|role| data_directories(config, role).into_iter().map(move |place| (role, place)));
     let name = |uid: u32| User::from_uid(Uid::from_raw(uid)).ok().flatten().map_or(uid.to_string(), |user| user.name);
-    let sighting = |(role, (key, path)): (Role, (&'static str, PathBuf))| {
+    let disk_facts = |(role, (key, path)): (Role, (&'static str, PathBuf))| {
         let owner = fs::metadata(&path).ok().map(|meta| meta.uid());
         // Root can open every file, so only owner and mode show which files the service cannot open.
         let stranger = opened_files(&path, role).find_map(|file| {
@@ -243,8 +243,8 @@ fn disks(root: &HostRoot, config: &Config) -> Vec<DiskFacts> {
             path,
         }
     };
-    let log = data_log_dir(config).filter(|_| has.zookeeper).map(|place| (Role::ZooKeeper, place));
-    places.chain(log).map(sighting).collect()
+    let log = data_log_dir(config).filter(|_| node_roles.zookeeper).map(|place| (Role::ZooKeeper, place));
+    places.chain(log).map(disk_facts).collect()
 }
 
 /// Counts the log segments in all log directories. If a directory cannot be opened, the result is an error, not a smaller number.
@@ -262,12 +262,14 @@ fn peer_ports(config: &Config, node: &Node) -> Vec<PeerPort> {
     let zookeeper = &config.zookeeper;
     let mut ports = Vec::new();
     if node.roles.zookeeper {
-        let own = [config.zookeeper_network_port(), zookeeper.peer_port, zookeeper.election_port];
-        ports.extend(own.map(|number| peer_port(&node.name, &Endpoint { host: node.address.clone(), port: number })));
+        let of_member = [config.zookeeper_network_port(), zookeeper.peer_port, zookeeper.election_port];
+        ports.extend(
+            of_member.map(|number| peer_port(&node.name, &Endpoint { host: node.address.clone(), port: number })),
+        );
     }
     if node.roles.controller {
-        let own = config.controller.listeners().map(|(_, port)| Endpoint { host: node.address.clone(), port });
-        ports.extend(own.map(|at| peer_port(&node.name, &at)));
+        let of_member = config.controller.listeners().map(|(_, port)| Endpoint { host: node.address.clone(), port });
+        ports.extend(of_member.map(|at| peer_port(&node.name, &at)));
     }
     ports.extend(node.listeners_for_nodes().map(|listener| peer_port(&node.name, &listener.advertised)));
     ports

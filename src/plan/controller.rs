@@ -25,25 +25,26 @@ pub(super) fn properties(config: &Config, zookeeper: Option<&Config>) -> Propert
         "controller",
         "from [[node]] roles; the controller has a JVM of its own, so it keeps voting if the broker crashes",
     );
-    let says = match node.controller - node.id {
+    let id_reason = match node.controller - node.id {
         CONTROLLERS => "1000 plus [[node]] id, because a controller and a broker cannot have the same node.id",
         _ => "[[node]] controller_id",
     };
-    file.own("node.id", node.controller.to_string(), says);
+    file.own("node.id", node.controller.to_string(), id_reason);
     quorum(&mut file, config, if zookeeper.is_some() { protocols(node) } else { "" });
-    let listens = "this node's address with [controller] port; only brokers and other controllers connect here";
-    let listeners = config.controller.listeners().map(|(it, port)| format!("{}://{}:{port}", it.name, node.address));
-    file.own("listeners", listeners.collect::<Vec<_>>().join(","), listens);
+    let listener_reason = "this node's address with [controller] port; only brokers and other controllers connect here";
+    let listeners =
+        config.controller.listeners().map(|(listener, port)| format!("{}://{}:{port}", listener.name, node.address));
+    file.own("listeners", listeners.collect::<Vec<_>>().join(","), listener_reason);
     if config.controller.has_sasl() {
         file.set_default("sasl.enabled.mechanisms", "PLAIN", "the mechanism of brokers and other controllers");
     }
     file.own("log.dirs", config.controller.data_dir.display().to_string(), "[controller] data_dir");
-    let topics = format!(
+    let replication_reason = format!(
         "min(3, {brokers} brokers), for topics created without a replication factor: the controller applies this default"
     );
-    file.set_default("default.replication.factor", brokers.clamp(1, 3).to_string(), topics);
-    let silent = "instead of the default 9000: the partitions of a failed machine get new leaders only after this timeout, and Kafka 4 lets a restarted broker register only after it";
-    file.set_default("broker.session.timeout.ms", "5000", silent);
+    file.set_default("default.replication.factor", brokers.clamp(1, 3).to_string(), replication_reason);
+    let timeout_reason = "instead of the default 9000: the partitions of a failed machine get new leaders only after this timeout, and Kafka 4 lets a restarted broker register only after it";
+    file.set_default("broker.session.timeout.ms", "5000", timeout_reason);
     if let Some(zookeeper) = zookeeper {
         migration(&mut file);
         let why = "the controllers copy the metadata from this ZooKeeper ensemble, and write each change back to it until the migration ends";
@@ -79,8 +80,10 @@ pub(super) fn quorum(file: &mut Properties, config: &Config, protocols: &str) {
     );
     file.own("controller.listener.names", config.controller.listener_names(), "name of the controllers' listener");
     let protocols = if protocols.is_empty() { PROTOCOLS } else { protocols };
-    let unmapped =
-        config.controller.listeners().filter(|(it, _)| ControllerListener::in_map(protocols, &it.name).is_none());
+    let unmapped = config
+        .controller
+        .listeners()
+        .filter(|(listener, _)| ControllerListener::in_map(protocols, &listener.name).is_none());
     let map = unmapped.fold(protocols.to_owned(), |map, (listener, _)| format!("{map},{listener}"));
     if config.controller.has_sasl() {
         let why = "instead of the default GSSAPI; SCRAM works only after the controllers have elected a leader";

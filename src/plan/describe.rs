@@ -43,7 +43,9 @@ fn head(text: &mut String, plan: &Plan) {
     match &plan.config.zookeeper.home {
         _ if plan.config.cluster_id.is_some() => line(text, &format!("kafka     {kafka} in {home}")),
         None => line(text, &format!("kafka     {kafka}, zookeeper {zookeeper} in {home}")),
-        Some(own) => line(text, &format!("kafka     {kafka} in {home}, zookeeper {zookeeper} in {}", own.display())),
+        Some(zookeeper_home) => {
+            line(text, &format!("kafka     {kafka} in {home}, zookeeper {zookeeper} in {}", zookeeper_home.display()))
+        }
     }
     if let Some(bridge) = &install.bridge {
         line(
@@ -100,7 +102,9 @@ fn one_service(text: &mut String, service: &ServiceSpec, config: &Config) {
     let node = config.this_node();
     line(text, &format!("service {}", service.role));
     line(text, &format!("  probed at {}, working directory {}", service.probe_address, service.directory.display()));
-    if let Some(listener) = node.client_listener().filter(|it| service.role == Role::Kafka && is_chosen(node, it)) {
+    if let Some(listener) =
+        node.client_listener().filter(|listener| service.role == Role::Kafka && is_chosen(node, listener))
+    {
         line(text, &format!("  kafka-node connects to the listener {}, {}", listener.name, reason(listener, config)));
     }
     line(text, &format!("\n  command line ({} bytes, limit {ARGV_LIMIT})", service.argv_length()));

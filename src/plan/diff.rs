@@ -103,9 +103,10 @@ fn arguments(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
     let mut wanted: Vec<&str> =
         [program.as_str()].into_iter().chain(spec.args.iter().map(|arg| arg.text.as_str())).collect();
     // kafka-node adds the options for class data sharing at each start; they are not part of the configuration.
-    let classes =
-        |arg: &&str| ["-XX:SharedArchiveFile=", "-XX:DumpLoadedClassList="].iter().any(|own| arg.starts_with(own));
-    let mut present: Vec<&str> = started.argv.iter().map(String::as_str).filter(|arg| !classes(arg)).collect();
+    let is_class_sharing = |arg: &&str| {
+        ["-XX:SharedArchiveFile=", "-XX:DumpLoadedClassList="].iter().any(|prefix| arg.starts_with(prefix))
+    };
+    let mut present: Vec<&str> = started.argv.iter().map(String::as_str).filter(|arg| !is_class_sharing(arg)).collect();
     if started.cut {
         // The last argument may be cut in the middle, and the arguments after it are unknown.
         present.pop();

@@ -50,7 +50,7 @@ const METADATA_OF_3_9: i16 = 21;
 
 /// The features of `cluster` that are newer than this release has them, each as `name level`.
 pub fn newer_than(cluster: &BTreeMap<String, i16>, version: &str) -> Vec<String> {
-    let supported = |name: &str| match of_release(version).find(|(own, _)| *own == name) {
+    let supported = |name: &str| match of_release(version).find(|(feature, _)| *feature == name) {
         Some((_, level)) => level,
         None if name == NAMES[0] => METADATA_OF_3_9,
         None => 0,

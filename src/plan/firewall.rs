@@ -51,8 +51,12 @@ fn listed(ports: &[u16]) -> String {
 fn needed(config: &Config) -> Vec<(&'static str, u16)> {
     let (roles, zookeeper) = (config.this_node().roles, &config.zookeeper);
     let ports = [config.zookeeper_network_port(), zookeeper.peer_port, zookeeper.election_port];
-    let kafka =
-        config.this_node().listeners.iter().filter(|it| !it.is_loopback).map(|listener| ("kafka", listener.bind.port));
+    let kafka = config
+        .this_node()
+        .listeners
+        .iter()
+        .filter(|listener| !listener.is_loopback)
+        .map(|listener| ("kafka", listener.bind.port));
     let controller = config.controller.listeners().filter(|_| roles.controller).map(|(_, port)| ("kafka", port));
     kafka
         .chain(controller)
@@ -65,12 +69,12 @@ impl Zone {
     /// reload of firewalld is enough.
     pub fn closed(&self, config: &Config) -> Option<(String, Vec<String>)> {
         let missing = self.missing(&self.permanent, config);
-        let has = match (missing.is_empty(), self.missing(&self.present, config).is_empty()) {
+        let problem = match (missing.is_empty(), self.missing(&self.present, config).is_empty()) {
             (true, true) => return None,
             (true, false) => "has rules for some ports of this node that take effect only after firewall-cmd --reload",
             (false, _) => "blocks some ports of this node",
         };
-        Some((format!("zone {} {has}", self.name), missing))
+        Some((format!("zone {} {problem}", self.name), missing))
     }
 
     /// The ports that are open only to some addresses, in words; `None` if there are none.
@@ -131,13 +135,13 @@ impl Zone {
     fn access_by_rich_rule(&self, rule: &str, port: u16) -> Access {
         let value = |element: &str| rule.split_once(&format!(" {element}=\""))?.1.split('"').next();
         let others = ["icmp-", "masquerade", "forward-port", "source-port"];
-        let names_it = match (value("service name"), value("port port"), value("protocol value")) {
+        let covers_port = match (value("service name"), value("port port"), value("protocol value")) {
             (Some(service), ..) => self.has_port(service, port),
             (_, Some(ports), _) => contains_port(&format!("{ports}/{}", value("protocol").unwrap_or_default()), port),
             (.., Some(protocol)) => protocol == "tcp",
             (None, None, None) => !others.iter().any(|other| rule.contains(other)),
         };
-        match (names_it && rule.split_whitespace().any(|word| word == "accept"), rule.contains(" source ")) {
+        match (covers_port && rule.split_whitespace().any(|word| word == "accept"), rule.contains(" source ")) {
             (false, _) => Access::Closed,
             (true, true) => Access::Restricted,
             (true, false) => Access::Open,

@@ -56,7 +56,7 @@ pub(super) fn proof(inputs: &JvmInputs, scratch: &Path) -> Vec<String> {
 }
 
 fn is_provable(option: &str) -> bool {
-    let acts = [
+    let with_side_effects = [
         "-javaagent",
         "-agentlib",
         "-agentpath",
@@ -69,7 +69,7 @@ fn is_provable(option: &str) -> bool {
     // These options would rotate a log file, dump an archive or touch all memory, although the JVM only validates its options.
     let writes = ["-Xloggc:", "-XX:ArchiveClassesAtExit", "-XX:+AlwaysPreTouch", "-XX:AOTCacheOutput"];
     let logs = option.starts_with("-Xlog") && option.contains("file=");
-    !logs && !acts.iter().chain(&writes).any(|prefix| option.starts_with(prefix))
+    !logs && !with_side_effects.iter().chain(&writes).any(|prefix| option.starts_with(prefix))
 }
 
 fn heap(inputs: &JvmInputs) -> Vec<Reasoned> {

@@ -51,11 +51,15 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
         each.collect::<Vec<_>>().join(",")
     };
     if !node.passes("listeners") {
-        file.set_default("listeners", listeners(|it| &it.bind), "bind of the [[node]] or [kafka], and [kafka] port");
+        file.set_default(
+            "listeners",
+            listeners(|listener| &listener.bind),
+            "bind of the [[node]] or [kafka], and [kafka] port",
+        );
     }
     if !node.passes("advertised.listeners") {
         let why = "the address that clients and other brokers connect to: the node's name, unless the key advertised sets another";
-        file.set_default("advertised.listeners", listeners(|it| &it.advertised), why);
+        file.set_default("advertised.listeners", listeners(|listener| &listener.advertised), why);
     }
     if !kraft {
         let why = if config.ensemble.is_external {
@@ -80,7 +84,9 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
     file.set_default("replica.fetch.backoff.ms", FETCH_BACKOFF_MS.to_string(), why);
     let why = "instead of the default 500: after a failover, followers fetch from the new leader only when their current fetch request has ended, so a shorter wait lets writes continue sooner";
     file.set_default("replica.fetch.wait.max.ms", FETCH_WAIT_MS.to_string(), why);
-    if let Some((protocol, why)) = install.kafka.as_deref().filter(|_| !kraft).and_then(|it| protocol(it, install)) {
+    if let Some((protocol, why)) =
+        install.kafka.as_deref().filter(|_| !kraft).and_then(|release| protocol(release, install))
+    {
         file.set_default(protocol::KEY, protocol, why);
     }
     for property in &node.properties {
@@ -137,21 +143,21 @@ fn replication(file: &mut Properties, config: &Config, has_share_groups: bool) {
 
 /// The inter-broker protocol and its reason; `None` if it is the release's default.
 fn protocol(release: &str, install: &KafkaInstall) -> Option<(String, String)> {
-    let own = Protocol::read(release)?;
+    let of_release = Protocol::read(release)?;
     if let Some(chosen) = install.chosen.as_ref().and_then(|chosen| chosen.protocol.clone()) {
         return Some((
             chosen,
             "the command kafka-node upgrade has set this protocol version for this node (docs/upgrades.md)".to_owned(),
         ));
     }
-    let used = install.protocol.for_release(release).filter(|used| *used != own)?;
-    let why = if own.to_string() == "2.6" {
+    let used = install.protocol.for_release(release).filter(|used| *used != of_release)?;
+    let why = if of_release.to_string() == "2.6" {
         "with the default 2.6 a broker keeps replicating while it shuts down, and can block writes to its partitions for \
          replica.lag.time.max.ms"
             .to_owned()
     } else {
         format!(
-            "the protocol that this cluster uses; brokers of an older release do not understand {own}, the default of this release (docs/upgrades.md)"
+            "the protocol that this cluster uses; brokers of an older release do not understand {of_release}, the default of this release (docs/upgrades.md)"
         )
     };
     Some((used.to_string(), why))

@@ -16,15 +16,15 @@ use super::properties::Properties;
 const STOCK: &str = "[%d] %p %m (%c)%n";
 
 /// The log4j 1.2 file for `role`. If `copies` is given, the service also writes a log file in the stock layout to that directory.
-pub(super) fn properties(role: Role, copies: Option<&Path>) -> Properties {
+pub(super) fn properties(role: Role, log_dir: Option<&Path>) -> Properties {
     let mut file = Properties::default();
-    let root = if copies.is_some() { "INFO, stdout, file" } else { "INFO, stdout" };
+    let root = if log_dir.is_some() { "INFO, stdout, file" } else { "INFO, stdout" };
     file.own(
         "log4j.rootLogger",
         root,
         "the same level as in Kafka's own logging configuration; records go to standard output, which kafka-node reads",
     );
-    let appender = if copies.is_some() {
+    let appender = if log_dir.is_some() {
         "kafka-node sends these records to the journal"
     } else {
         "the only appender, so that each record is logged once"
@@ -36,7 +36,7 @@ pub(super) fn properties(role: Role, copies: Option<&Path>) -> Properties {
     file.own("log4j.appender.stdout.layout", "org.apache.log4j.EnhancedPatternLayout", layout);
     let marks = "level, time, logger, thread, message and stack trace, separated by control characters, which messages do not contain";
     file.own("log4j.appender.stdout.layout.ConversionPattern", PATTERN, marks);
-    if let Some(directory) = copies {
+    if let Some(directory) = log_dir {
         stock_file(&mut file, role, directory);
     }
     match role {
@@ -72,7 +72,7 @@ fn stock_name(role: Role, directory: &Path) -> String {
 }
 
 /// The log4j2 file for Kafka 4. Only two of the stock log levels are set: all other loggers are at INFO in the stock file too.
-pub(super) fn log4j2(role: Role, copies: Option<&Path>) -> Properties {
+pub(super) fn log4j2(role: Role, log_dir: Option<&Path>) -> Properties {
     let mut file = Properties::default();
     let hook = "otherwise log4j2 stops logging at SIGTERM, and the messages of the shutdown are lost";
     file.own("shutdownHook", "disable", hook);
@@ -92,7 +92,7 @@ pub(super) fn log4j2(role: Role, copies: Option<&Path>) -> Properties {
         file.own(&format!("logger.{number}.name"), logger, "as in Kafka's own file; DEBUG and TRACE log each request");
         file.own(&format!("logger.{number}.level"), "WARN", "as in Kafka's own file");
     }
-    let Some(directory) = copies else { return file };
+    let Some(directory) = log_dir else { return file };
     let path = stock_name(role, directory);
     for (key, value, why) in [
         ("type", "RollingFile", "[log] files"),
@@ -157,8 +157,8 @@ fn broker_levels(file: &mut Properties) {
 
 /// The logback 1.2 file for ZooKeeper's own releases from 3.8 on. It is XML 1.1, because XML 1.0 does not allow the control characters. `\_` prints
 /// nothing, but prevents logback from trimming the first mark.
-pub(super) fn logback(copies: Option<&Path>) -> String {
-    let stock = copies.map(|directory| {
+pub(super) fn logback(log_dir: Option<&Path>) -> String {
+    let stock = log_dir.map(|directory| {
         let file = directory.join("zookeeper.log").display().to_string();
         let file = file.replace('&', "&amp;").replace('<', "&lt;");
         LOGBACK_FILE.replace("FILE", &file)

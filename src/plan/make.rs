@@ -38,7 +38,8 @@ pub fn make(mut config: Config, facts: HostFacts) -> Plan {
     warnings.extend(memory_warnings);
     warnings.extend(java_warnings(&config, &facts));
 
-    let zookeeper = config.with_zookeeper().filter(|_| config.phase().is_some_and(|it| it < MigrationPhase::Finalized));
+    let zookeeper =
+        config.with_zookeeper().filter(|_| config.phase().is_some_and(|phase| phase < MigrationPhase::Finalized));
     let services = Role::ALL.into_iter().filter_map(|role| {
         if config.this_node().roles.has(role) {
             return Some(service(role, &config, zookeeper, &facts, &budget));
@@ -88,16 +89,16 @@ fn service(
     let facts = &HostFacts { kafka: bridge.unwrap_or(&facts.kafka).clone(), ..facts.clone() };
     let directory = config.paths.state_dir.join(role.as_str());
     let runtime_dir = &config.paths.runtime_dir;
-    let copies = config.log.files.then_some(config.paths.log_dir.as_path());
+    let log_dir = config.log.files.then_some(config.paths.log_dir.as_path());
     let (option, rendered) = if role == Role::ZooKeeper && logs_by_logback(config, facts) {
-        let text = log4j::logback(copies);
+        let text = log4j::logback(log_dir);
         ("logback.configurationFile", RenderedFile { path: runtime_dir.join("zookeeper-logback.xml"), text })
     } else if role != Role::ZooKeeper && facts.kafka.kafka.as_deref().and_then(line_of) >= Some((4, 0)) {
         // log4j2 recognizes the format of the file by the end of its name.
         let path = runtime_dir.join(format!("{role}-log4j2.properties"));
-        ("log4j2.configurationFile", RenderedFile { path, text: log4j::log4j2(role, copies).render(HEAD) })
+        ("log4j2.configurationFile", RenderedFile { path, text: log4j::log4j2(role, log_dir).render(HEAD) })
     } else {
-        let text = log4j::properties(role, copies).render(HEAD);
+        let text = log4j::properties(role, log_dir).render(HEAD);
         ("log4j.configuration", RenderedFile { path: runtime_dir.join(format!("{role}-log4j.properties")), text })
     };
     let logging = match config.log4j(role) {
@@ -260,11 +261,11 @@ fn file_url(path: &Path) -> String {
 
 /// The variables that every JVM has, overridden by the operator's.
 fn environment(facts: &HostFacts, directory: &Path, variables: &[Property]) -> Vec<(String, String)> {
-    let ours = [("PATH", "/usr/sbin:/usr/bin:/sbin:/bin".to_owned()), ("HOME", directory.display().to_string())];
-    let known = facts.environment.iter().filter(|(key, _)| ENVIRONMENT.contains(&key.as_str())).cloned();
-    let theirs = variables.iter().map(|variable| (variable.key.clone(), variable.value.clone()));
+    let defaults = [("PATH", "/usr/sbin:/usr/bin:/sbin:/bin".to_owned()), ("HOME", directory.display().to_string())];
+    let inherited = facts.environment.iter().filter(|(key, _)| ENVIRONMENT.contains(&key.as_str())).cloned();
+    let configured = variables.iter().map(|variable| (variable.key.clone(), variable.value.clone()));
     // If a name occurs twice, the later value wins.
-    let all = ours.map(|(key, value)| (key.to_owned(), value)).into_iter().chain(known).chain(theirs);
+    let all = defaults.map(|(key, value)| (key.to_owned(), value)).into_iter().chain(inherited).chain(configured);
     all.collect::<BTreeMap<_, _>>().into_iter().collect()
 }
 

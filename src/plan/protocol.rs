@@ -24,8 +24,9 @@ pub struct Protocol(Vec<u32>);
 impl Protocol {
     /// Reads a protocol (`2.5`, `3.6-IV2`) or the version of a release (`3.9.1`).
     pub fn read(text: &str) -> Option<Protocol> {
-        let numbers: Option<Vec<u32>> = text.trim().split('-').next()?.split('.').map(|it| it.parse().ok()).collect();
-        let mut numbers = numbers.filter(|it| it.len() >= 2)?;
+        let numbers: Option<Vec<u32>> =
+            text.trim().split('-').next()?.split('.').map(|part| part.parse().ok()).collect();
+        let mut numbers = numbers.filter(|numbers| numbers.len() >= 2)?;
         // Before 1.0 the name of a release had three numbers, such as 0.11.0.
         numbers.truncate(if numbers.first() == Some(&0) { 3 } else { 2 });
         Some(Protocol(numbers))
@@ -85,16 +86,17 @@ const NEWEST_BY_REQUESTS: [((i16, i16), [u32; 2]); 9] = [
 
 /// The newest protocol of a broker that runs `release`, as far as its requests tell.
 pub fn seen_as(release: &str) -> Option<Protocol> {
-    let own = Protocol::read(release)?;
-    let known = NEWEST_BY_REQUESTS.iter().map(|(_, line)| Protocol(line.to_vec())).filter(|known| *known <= own);
-    known.max()
+    let of_release = Protocol::read(release)?;
+    let listed =
+        NEWEST_BY_REQUESTS.iter().map(|(_, line)| Protocol(line.to_vec())).filter(|listed| *listed <= of_release);
+    listed.max()
 }
 
 impl BrokerProtocol {
     /// A broker that supports Fetch and LeaderAndIsr up to these versions. `used` is the protocol that it uses, if it told.
     pub fn new(fetch: i16, leader_and_isr: i16, used: Option<Protocol>) -> BrokerProtocol {
-        let known = NEWEST_BY_REQUESTS.iter().rev().find(|((one, other), _)| *one <= fetch && *other <= leader_and_isr);
-        let newest = known.map_or_else(BrokerProtocol::oldest, |(_, line)| Protocol(line.to_vec()));
+        let entry = NEWEST_BY_REQUESTS.iter().rev().find(|((one, other), _)| *one <= fetch && *other <= leader_and_isr);
+        let newest = entry.map_or_else(BrokerProtocol::oldest, |(_, line)| Protocol(line.to_vec()));
         BrokerProtocol { newest: used.clone().map_or(newest.clone(), |used| used.max(newest)), used }
     }
 
@@ -118,7 +120,7 @@ impl LastRun {
     /// Reads the text of [`LastRun::text`], or a `server.properties` that sets the protocol.
     pub fn read(text: &[u8]) -> Option<LastRun> {
         let lines = parse(text);
-        let value = |key: &str| lines.iter().rfind(|(its, _)| its == key).map(|(_, value)| value.as_str());
+        let value = |key: &str| lines.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.as_str());
         Some(LastRun { release: value("kafka").unwrap_or_default().to_owned(), protocol: Protocol::read(value(KEY)?)? })
     }
 
@@ -133,34 +135,34 @@ impl LastRun {
 impl ClusterProtocol {
     /// Whether this node's broker already ran with `release` and the protocol of that release. Then the other brokers very likely use it too.
     pub fn is_established(&self, release: &str) -> bool {
-        let own = Protocol::read(release).as_ref().map(avoid_2_6);
-        self.last.as_ref().is_some_and(|last| last.release == release && own.as_ref() == Some(&last.protocol))
+        let of_release = Protocol::read(release).as_ref().map(avoid_2_6);
+        self.last.as_ref().is_some_and(|last| last.release == release && of_release.as_ref() == Some(&last.protocol))
     }
 
     /// Adds the responses from the brokers of the other nodes; `None` for a broker that did not respond.
     pub fn with_answers(self, answers: &[(NodeName, Option<BrokerProtocol>)]) -> ClusterProtocol {
-        let others = answers.iter().filter_map(|(_, heard)| heard.clone()).collect();
-        ClusterProtocol { others, is_incomplete: answers.iter().any(|(_, heard)| heard.is_none()), ..self }
+        let others = answers.iter().filter_map(|(_, response)| response.clone()).collect();
+        ClusterProtocol { others, is_incomplete: answers.iter().any(|(_, response)| response.is_none()), ..self }
     }
 
     /// The oldest protocol that the other brokers use, if `release` does not support it.
     pub fn beyond(&self, release: &str) -> Option<&Protocol> {
-        let own = Protocol::read(release)?;
-        self.others.iter().filter_map(|other| other.used.as_ref()).min().filter(|used| **used > own)
+        let of_release = Protocol::read(release)?;
+        self.others.iter().filter_map(|other| other.used.as_ref()).min().filter(|used| **used > of_release)
     }
 
     /// The protocol for a broker that runs `release`.
     pub(crate) fn for_release(&self, release: &str) -> Option<Protocol> {
-        let own = Protocol::read(release)?;
+        let of_release = Protocol::read(release)?;
         let used: Vec<&Protocol> = self.others.iter().filter_map(|other| other.used.as_ref()).collect();
-        let agreed = used.first().filter(|first| used.iter().all(|it| it == *first)).copied();
+        let agreed = used.first().filter(|first| used.iter().all(|protocol| protocol == *first)).copied();
         let last = self.last.as_ref().map(|last| &last.protocol);
         // During a rolling change of the protocol the brokers differ: this broker then keeps its last protocol. It also does so if a broker did not
         // respond, because that broker may use another protocol.
         let joined = agreed.filter(|_| !self.is_incomplete || last.is_none());
         let wanted = joined.or(last).or_else(|| used.iter().min().copied());
         let understood = self.others.iter().map(|other| &other.newest).min();
-        [Some(&own), wanted, understood].into_iter().flatten().min().map(avoid_2_6)
+        [Some(&of_release), wanted, understood].into_iter().flatten().min().map(avoid_2_6)
     }
 }
 

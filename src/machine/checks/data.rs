@@ -55,15 +55,15 @@ pub fn data_log_dir(config: &Config) -> Option<(&'static str, PathBuf)> {
 pub const MOUNTS: &str = "mounts";
 
 /// Kafka's log directories that cannot be used, each with the finding that says why.
-pub fn failed_directories(plan: &Plan, seen: &[DirectoryFacts]) -> Vec<(PathBuf, Finding)> {
-    let failure = |seen: &DirectoryFacts| directory(plan, Role::Kafka, seen).0.into_iter().find(is_directory_failure);
-    seen.iter().filter_map(|seen| Some((seen.path.clone(), failure(seen)?))).collect()
+pub fn failed_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<(PathBuf, Finding)> {
+    let failure = |facts: &DirectoryFacts| directory(plan, Role::Kafka, facts).0.into_iter().find(is_directory_failure);
+    facts.iter().filter_map(|facts| Some((facts.path.clone(), failure(facts)?))).collect()
 }
 
 /// The reasons to report for log directories that are offline in the running broker; `seen` is their current state. A directory that has recovered
 /// stays offline until the broker restarts.
-pub fn offline_directories(plan: &Plan, seen: &[DirectoryFacts]) -> Vec<WaitReason> {
-    let failed = failed_directories(plan, seen);
+pub fn offline_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<WaitReason> {
+    let failed = failed_directories(plan, facts);
     let reason = |DirectoryFacts { key, path, .. }: &DirectoryFacts| {
         let (text, remedy) = match failed.iter().find(|(failed, _)| failed == path) {
             Some((_, finding)) => (finding.text.clone(), format!("{}; then {RESTART}", finding.remedy)),
@@ -77,7 +77,7 @@ pub fn offline_directories(plan: &Plan, seen: &[DirectoryFacts]) -> Vec<WaitReas
         };
         WaitReason::LogDirectory { text, remedy }
     };
-    seen.iter().map(reason).collect()
+    facts.iter().map(reason).collect()
 }
 
 /// Kafka brings a log directory back online only when the broker starts.
@@ -94,16 +94,17 @@ const MOUNT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// All findings about the directories that a start of `role` needs. Kafka runs without a failed log directory as long as it has another one
 /// (KIP-112, since 1.0), so such a failure does not delay the start.
-pub(super) fn directories(plan: &Plan, role: Role, sightings: &ServiceFacts, found: &mut Findings) {
-    let (seen, boots) = (&sightings.directories, sightings.uptime.is_some_and(|uptime| uptime < MOUNT_TIMEOUT));
-    let mut each: Vec<(&DirectoryFacts, Findings)> = seen.iter().map(|it| (it, directory(plan, role, it))).collect();
+pub(super) fn directories(plan: &Plan, role: Role, service: &ServiceFacts, found: &mut Findings) {
+    let (examined, is_booting) = (&service.directories, service.uptime.is_some_and(|uptime| uptime < MOUNT_TIMEOUT));
+    let mut each: Vec<(&DirectoryFacts, Findings)> =
+        examined.iter().map(|facts| (facts, directory(plan, role, facts))).collect();
     let fails = |findings: &Findings| findings.0.iter().any(is_directory_failure);
-    let runs = role == Role::Kafka && each.iter().any(|(_, findings)| !fails(findings));
-    if runs {
-        clusters(each.iter().filter(|(_, findings)| !fails(findings)).map(|(seen, _)| *seen), found);
+    let can_run = role == Role::Kafka && each.iter().any(|(_, findings)| !fails(findings));
+    if can_run {
+        clusters(each.iter().filter(|(_, findings)| !fails(findings)).map(|(facts, _)| *facts), found);
     }
-    let is_mounting = |finding: &Finding| boots && finding.code == UNMOUNTED_CODE;
-    let is_tolerable = |finding: &&mut Finding| runs && is_directory_failure(finding) && !is_mounting(finding);
+    let is_mounting = |finding: &Finding| is_booting && finding.code == UNMOUNTED_CODE;
+    let is_tolerable = |finding: &&mut Finding| can_run && is_directory_failure(finding) && !is_mounting(finding);
     for finding in each.iter_mut().flat_map(|(_, findings)| &mut findings.0).filter(is_tolerable) {
         finding.weight = Warn;
         finding.wait = None;
@@ -114,11 +115,11 @@ pub(super) fn directories(plan: &Plan, role: Role, sightings: &ServiceFacts, fou
 }
 
 /// All findings about one directory that a start needs.
-fn directory(plan: &Plan, role: Role, seen: &DirectoryFacts) -> Findings {
+fn directory(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
     let mut found = Findings::default();
-    let (key, path, user) = (seen.key, seen.path.display(), &plan.facts.user);
+    let (key, path, user) = (facts.key, facts.path.display(), &plan.facts.user);
     // A directory below an unmounted mount point does not contain the data: a service that started there would begin with empty data.
-    if let Some(mount) = &seen.unmounted {
+    if let Some(mount) = &facts.unmounted {
         let text = format!("{key} {path} is on {mount}, which is not mounted");
         let remembered = plan.config.paths.state_dir.join(role.as_str()).join(MOUNTS);
         let remedy = format!(
@@ -129,17 +130,17 @@ fn directory(plan: &Plan, role: Role, seen: &DirectoryFacts) -> Findings {
         found.0.push(Finding::new(Wait, UNMOUNTED_CODE, text, remedy).waits_for(reason));
         return found;
     }
-    let below = temporary(&seen.path).or_else(|| temporary(seen.real.as_deref()?));
+    let below = temporary(&facts.path).or_else(|| temporary(facts.real.as_deref()?));
     if let Some(below) = below.filter(|_| !plan.config.paths.allow_temporary) {
         let text = format!("{key} {path} is under {below}: the system deletes files there");
         let remedy = "choose another directory; for a trial, set [paths] allow_temporary = true";
         found.add(Refuse, TEMPORARY_CODE, text, remedy);
     }
-    let (code, what, remedy) = match &seen.state {
+    let (code, what, remedy) = match &facts.state {
         DirectoryState::Usable => {
-            found.0.extend(seen.defects.iter().filter_map(|(kind, files)| defect(*kind, files, seen, user)));
-            identity(plan, role, seen, &mut found);
-            free_space(role, seen, &mut found);
+            found.0.extend(facts.defects.iter().filter_map(|(kind, files)| defect(*kind, files, facts, user)));
+            identity(plan, role, facts, &mut found);
+            free_space(role, facts, &mut found);
             return found;
         }
         DirectoryState::Missing => {
@@ -190,14 +191,14 @@ fn temporary(path: &Path) -> Option<&'static str> {
 }
 
 /// The finding for one kind of defect in a data directory, if `files` has any.
-fn defect(defect: Defect, files: &[PathBuf], seen: &DirectoryFacts, user: &str) -> Option<Finding> {
+fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str) -> Option<Finding> {
     let first = files.first()?.display();
     let first = match files.len() {
         1 => first.to_string(),
         count => format!("{first} and {} more", count - 1),
     };
     let names = files.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(" ");
-    let (key, path) = (seen.key, seen.path.display());
+    let (key, path) = (facts.key, facts.path.display());
     let (code, text, remedy) = match defect {
         Defect::Denied => (
             "directory-foreign",
@@ -265,8 +266,8 @@ fn defect(defect: Defect, files: &[PathBuf], seen: &DirectoryFacts, user: &str) 
     Some(Finding::new(Refuse, code, text, remedy))
 }
 
-fn free_space(role: Role, seen: &DirectoryFacts, found: &mut Findings) {
-    let Some(space) = seen.space else { return };
+fn free_space(role: Role, facts: &DirectoryFacts, found: &mut Findings) {
+    let Some(space) = facts.space else { return };
     let needs = match role {
         // ZooKeeper allocates 64 MB for each new transaction log (`preAllocSize`), and exits if a write finds no free space.
         Role::ZooKeeper => 80 * MIB,
@@ -275,7 +276,7 @@ fn free_space(role: Role, seen: &DirectoryFacts, found: &mut Findings) {
         // Kafka allocates a 10 MB index for each active segment, and takes a log directory without free space offline.
         Role::Kafka => 64 * MIB,
     };
-    let (disk, free) = (format!("the disk of {} {}", seen.key, seen.path.display()), size(space.free));
+    let (disk, free) = (format!("the disk of {} {}", facts.key, facts.path.display()), size(space.free));
     if space.free < needs {
         let text = format!("{disk} has {free} of free space, but {role} needs {} to start", size(needs));
         found.add(Refuse, "disk-full", text, "free up space on the disk; kafka-node deletes nothing");
@@ -293,21 +294,21 @@ fn free_space(role: Role, seen: &DirectoryFacts, found: &mut Findings) {
 }
 
 /// Findings about the file systems and owners of the data directories, and about other paths in directories that are emptied automatically.
-pub(super) fn disks(plan: &Plan, seen: &Survey, found: &mut Findings) {
-    let user = service_user(&seen.unit).filter(|_| seen.as_root);
-    for disk in &seen.disks {
+pub(super) fn disks(plan: &Plan, survey: &Survey, found: &mut Findings) {
+    let user = service_user(&survey.unit).filter(|_| survey.as_root);
+    for disk in &survey.disks {
         let (key, path) = (disk.key, disk.path.display());
         if let Some(mount) = found.known(&format!("the file system of {path}"), &disk.mount) {
             let is_writable = |other: &DiskFacts| {
-                other.mount.as_ref().is_ok_and(|it| !it.options.iter().any(|option| option == "ro"))
+                other.mount.as_ref().is_ok_and(|mount| !mount.options.iter().any(|option| option == "ro"))
             };
             // Only `[kafka] log_dirs` has several directories, and Kafka runs as long as one of them works.
-            let has_other = seen.disks.iter().any(|other| other.key == key && is_writable(other));
+            let has_other = survey.disks.iter().any(|other| other.key == key && is_writable(other));
             file_system(plan, disk, mount, if has_other { Warn } else { Refuse }, found);
         }
-        let own = disk.owner.as_ref().map(|owner| (format!("{key} {path}"), owner));
+        let of_directory = disk.owner.as_ref().map(|owner| (format!("{key} {path}"), owner));
         let within = disk.stranger.as_ref().map(|(file, owner)| (file.display().to_string(), owner));
-        let foreign = |user| own.into_iter().chain(within).find(|(_, owner)| *owner != user);
+        let foreign = |user| of_directory.into_iter().chain(within).find(|(_, owner)| *owner != user);
         if let Some(user) = &user
             && let Some((what, owner)) = foreign(user)
         {
@@ -315,18 +316,18 @@ pub(super) fn disks(plan: &Plan, seen: &Survey, found: &mut Findings) {
             found.add(Warn, "directory-owner", text, format!("stop the service, then: chown -R {user} {path}"));
         }
     }
-    shared_disk(&seen.disks, found);
+    shared_disk(&survey.disks, found);
     let config = &plan.config;
     if config.paths.allow_temporary {
         return;
     }
     // Data directories in such places are already refused before a start.
-    let own = [
+    let other_paths = [
         Some(("[paths] state_dir", config.paths.state_dir.clone())),
         config.log.files.then(|| ("[paths] log_dir", config.paths.log_dir.clone())),
         data_log_dir(config),
     ];
-    for (key, path) in own.into_iter().flatten() {
+    for (key, path) in other_paths.into_iter().flatten() {
         if let Some(below) = temporary(&path) {
             let text = format!("{key} {} is under {below}: the system deletes files there", path.display());
             found.add(Warn, "path-temporary", text, "choose a directory under /var or on a disk of its own");
@@ -358,7 +359,7 @@ fn file_system(plan: &Plan, disk: &DiskFacts, mount: &Mount, if_read_only: super
         let text = format!("{at}, of type {kind}, which is rarely used for Kafka");
         found.add(Advise, "file-system-rare", text, "use xfs or ext4");
     }
-    let has = |option: &str| mount.options.iter().any(|known| known == option);
+    let has = |option: &str| mount.options.iter().any(|present| present == option);
     if has("ro") {
         let remedy = format!("find the cause (dmesg shows disk errors), then: mount -o remount,rw {point}");
         found.add(if_read_only, "mounted-read-only", format!("{at}, which is mounted read-only"), remedy);

@@ -16,9 +16,9 @@ pub fn identity_file(role: Role) -> &'static str {
 }
 
 /// Checks whether the data belongs to this node.
-pub(super) fn identity(plan: &Plan, role: Role, seen: &DirectoryFacts, found: &mut Findings) {
-    let file = seen.path.join(identity_file(role)).display().to_string();
-    let bytes = match &seen.identity {
+pub(super) fn identity(plan: &Plan, role: Role, facts: &DirectoryFacts, found: &mut Findings) {
+    let file = facts.path.join(identity_file(role)).display().to_string();
+    let bytes = match &facts.identity {
         Ok(None) => return,
         Ok(Some(bytes)) => bytes,
         Err(reason) => {
@@ -53,8 +53,9 @@ fn wrong_identity(plan: &Plan, role: Role, file: &str, bytes: &[u8]) -> Option<(
     let Some(found) = value("node.id").or(value("broker.id")) else { return Some(damaged()) };
     // A broker that migrated keeps its file.
     let chosen = plan.facts.kafka.chosen.as_ref().and_then(|chosen| chosen.migration.as_ref());
-    let migrated =
-        chosen.is_some_and(|it| it.phase >= MigrationPhase::Brokers && value("cluster.id") == Some(it.cluster.clone()));
+    let migrated = chosen.is_some_and(|migration| {
+        migration.phase >= MigrationPhase::Brokers && value("cluster.id") == Some(migration.cluster.clone())
+    });
     Some(match (is_kraft || migrated, cluster) {
         (true, None) => (
             "identity-kraft",
@@ -76,13 +77,13 @@ fn wrong_identity(plan: &Plan, role: Role, file: &str, bytes: &[u8]) -> Option<(
             );
             ("identity-broker", format!("{file} has {name}={found}, but [[node]] {} has {name}={id}", node.name), remedy)
         }
-        (true, Some(own)) => {
+        (true, Some(configured)) => {
             let found = value("cluster.id").unwrap_or_default();
             let remedy = format!(
                 "the data belongs to another cluster: set {key} to a directory of this cluster, or correct [cluster] id"
             );
-            let text = format!("{file} has cluster.id={found}, but [cluster] id is {own}");
-            return (found != *own).then_some(("identity-cluster", text, remedy));
+            let text = format!("{file} has cluster.id={found}, but [cluster] id is {configured}");
+            return (found != *configured).then_some(("identity-cluster", text, remedy));
         }
         // `BrokerMetadataCheckpoint.read` of Kafka 2.6 requires the version.
         (false, None) => return value("version").is_none().then(damaged),
@@ -118,13 +119,13 @@ fn value<'a>(properties: &'a [(String, String)], key: &str) -> Option<&'a str> {
 /// Finds log directories that belong to different clusters. The broker would refuse them with a stack trace, even if only one of them has no
 /// `cluster.id` (`KafkaServer.getBrokerMetadataAndOfflineDirs`, 2.6).
 pub(super) fn clusters<'a>(directories: impl Iterator<Item = &'a DirectoryFacts>, found: &mut Findings) {
-    let cluster = |seen: &'a DirectoryFacts| {
-        let meta = properties::parse(seen.identity.as_ref().ok()?.as_ref().filter(|bytes| !is_blank(bytes))?);
-        Some((seen.path.clone(), value(&meta, "cluster.id").unwrap_or("none").to_owned()))
+    let cluster = |facts: &'a DirectoryFacts| {
+        let meta = properties::parse(facts.identity.as_ref().ok()?.as_ref().filter(|bytes| !is_blank(bytes))?);
+        Some((facts.path.clone(), value(&meta, "cluster.id").unwrap_or("none").to_owned()))
     };
-    let known: Vec<_> = directories.filter_map(cluster).collect();
-    let Some((path, first)) = known.first() else { return };
-    if let Some((other, id)) = known.iter().find(|(_, id)| id != first) {
+    let cluster_ids: Vec<_> = directories.filter_map(cluster).collect();
+    let Some((path, first)) = cluster_ids.first() else { return };
+    if let Some((other, id)) = cluster_ids.iter().find(|(_, id)| id != first) {
         let (path, other) = (path.display(), other.display());
         let text = format!(
             "the log directories belong to different clusters: meta.properties has cluster.id={first} in {path}, but {id} in {other}"

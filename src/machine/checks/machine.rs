@@ -57,12 +57,12 @@ pub(super) fn heaps_and_paths(plan: &Plan, found: &mut Findings) {
 }
 
 /// Warnings about a service that can still run: a broker that serves clients but writes no log is better than no broker.
-pub(super) fn service_warnings(plan: &Plan, seen: &Survey, found: &mut Findings) {
+pub(super) fn service_warnings(plan: &Plan, survey: &Survey, found: &mut Findings) {
     let mut warn = |role, code, text, remedy: String| {
         found.0.push(Finding { role: Some(role), ..Finding::new(Warn, code, text, remedy) });
     };
     let (first, paths) = (plan.services.first().map(|service| service.role), &plan.config.paths);
-    if let (Some(role), Some(value)) = (first, seen.swappiness.filter(|value| *value > SWAPPINESS)) {
+    if let (Some(role), Some(value)) = (first, survey.swappiness.filter(|value| *value > SWAPPINESS)) {
         let text = format!(
             "vm.swappiness is {value}, and this machine has swap: a JVM stalls if the kernel swaps out its heap"
         );
@@ -70,7 +70,7 @@ pub(super) fn service_warnings(plan: &Plan, seen: &Survey, found: &mut Findings)
     }
     for role in plan.services.iter().map(|service| service.role) {
         let heap = plan.memory.heap(role).bytes;
-        if let Some(free) = seen.state_space.filter(|free| *free < heap.saturating_add(STATE_SPARE)) {
+        if let Some(free) = survey.state_space.filter(|free| *free < heap.saturating_add(STATE_SPARE)) {
             let (place, free, heap) = (paths.state_dir.display(), size(free), size(heap));
             let text = format!(
                 "[paths] state_dir {place} has {free} of free space, but a heap dump of {role} needs up to {heap}"
@@ -80,7 +80,7 @@ pub(super) fn service_warnings(plan: &Plan, seen: &Survey, found: &mut Findings)
             );
             warn(role, "heap-dump-space", text, remedy);
         }
-        let Some((_, reason)) = seen.logging.iter().find(|(of, _)| *of == role) else { continue };
+        let Some((_, reason)) = survey.logging.iter().find(|(of, _)| *of == role) else { continue };
         if let Some(path) = plan.config.log4j(role) {
             let text = format!(
                 "cannot read [{role}] log4j {} ({reason}): {role} would log only errors of log4j itself",
@@ -97,11 +97,11 @@ pub(super) fn service_warnings(plan: &Plan, seen: &Survey, found: &mut Findings)
 }
 
 /// Findings about available memory, kernel settings, limits and the clock.
-pub(super) fn judge(plan: &Plan, seen: &Survey, unit: Option<&UnitSettings>, found: &mut Findings) {
+pub(super) fn judge(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, found: &mut Findings) {
     let needs = jvm_memory(&plan.memory);
     // If the node is running, its own JVMs already use their memory.
-    if let Some(available) = found.known("the available memory", &seen.available_memory)
-        && !seen.running
+    if let Some(available) = found.known("the available memory", &survey.available_memory)
+        && !survey.running
         && *available < needs
     {
         let (available, needs) = (size(*available), size(needs));
@@ -110,7 +110,7 @@ pub(super) fn judge(plan: &Plan, seen: &Survey, unit: Option<&UnitSettings>, fou
         let remedy = "find these programs (ps aux --sort=-rss), or lower heap in [zookeeper] or [kafka]";
         found.add(Warn, "memory-busy", text, remedy);
     }
-    if let Some(used) = found.known("the swap in use", &seen.swap_used)
+    if let Some(used) = found.known("the swap in use", &survey.swap_used)
         && *used > SWAP_USED
     {
         let text =
@@ -118,10 +118,10 @@ pub(super) fn judge(plan: &Plan, seen: &Survey, unit: Option<&UnitSettings>, fou
         let remedy = "find the programs that need memory, lower the heaps, or add memory; then swapoff -a && swapon -a";
         found.add(Advise, "swap-used", text, remedy);
     }
-    temporary_files(plan, seen, found);
-    kernel(plan, seen, found);
-    limits(plan, seen, unit, found);
-    if found.known("whether the clock is synchronized", &seen.clock_synchronized) == Some(&false) {
+    temporary_files(plan, survey, found);
+    kernel(plan, survey, found);
+    limits(plan, survey, unit, found);
+    if found.known("whether the clock is synchronized", &survey.clock_synchronized) == Some(&false) {
         let text = "the clock is not synchronized (NTP): log retention and the times in all logs depend on it";
         let remedy = "systemctl enable --now chronyd (or systemd-timesyncd); timedatectl shows the result";
         found.add(Warn, "clock-adrift", text, remedy);
@@ -130,9 +130,10 @@ pub(super) fn judge(plan: &Plan, seen: &Survey, unit: Option<&UnitSettings>, fou
 
 /// A JVM writes its performance counters to a mapped file in `/tmp`, at safepoints too. While the kernel writes that file to a busy disk, all
 /// threads of the JVM wait.
-fn temporary_files(plan: &Plan, seen: &Survey, found: &mut Findings) {
+fn temporary_files(plan: &Plan, survey: &Survey, found: &mut Findings) {
     let writes = |service: &ServiceSpec| !service.args.iter().any(|arg| NO_COUNTERS.contains(&arg.text.as_str()));
-    let Some(kind) = seen.tmp_kind.as_ref().filter(|kind| *kind != "tmpfs" && plan.services.iter().any(writes)) else {
+    let Some(kind) = survey.tmp_kind.as_ref().filter(|kind| *kind != "tmpfs" && plan.services.iter().any(writes))
+    else {
         return;
     };
     let text = format!(
@@ -142,8 +143,8 @@ fn temporary_files(plan: &Plan, seen: &Survey, found: &mut Findings) {
     found.add(Advise, "tmp-on-disk", text, "keep /tmp in memory from the next boot on: systemctl enable tmp.mount");
 }
 
-fn kernel(plan: &Plan, seen: &Survey, found: &mut Findings) {
-    let low = [("kernel.pid_max", &seen.pid_max, PIDS), ("kernel.threads-max", &seen.threads_max, PIDS / 2)];
+fn kernel(plan: &Plan, survey: &Survey, found: &mut Findings) {
+    let low = [("kernel.pid_max", &survey.pid_max, PIDS), ("kernel.threads-max", &survey.threads_max, PIDS / 2)];
     for (name, value, wanted) in low {
         if let Some(value) = found.known(name, value).filter(|value| **value < wanted) {
             let text = format!(
@@ -154,10 +155,10 @@ fn kernel(plan: &Plan, seen: &Survey, found: &mut Findings) {
         }
     }
     if plan.config.this_node().roles.kafka {
-        let segments = found.known("the number of log segments", &seen.segments).copied().unwrap_or(0);
+        let segments = found.known("the number of log segments", &survey.segments).copied().unwrap_or(0);
         let remedy = "set vm.max_map_count = 262144 or more in /etc/sysctl.d (the package does)";
         // A broker maps two indexes for each segment.
-        match found.known("vm.max_map_count", &seen.max_map_count).copied() {
+        match found.known("vm.max_map_count", &survey.max_map_count).copied() {
             Some(maps) if maps < segments.saturating_mul(2).saturating_add(OTHER_MAPS) => {
                 let text = format!(
                     "vm.max_map_count is {maps}, but the broker needs two memory maps for each of its {segments} log segments: it would crash with \"Map failed\""
@@ -172,7 +173,7 @@ fn kernel(plan: &Plan, seen: &Survey, found: &mut Findings) {
             Some(_) | None => {}
         }
     }
-    let huge = found.known("the state of transparent huge pages", &seen.huge_pages);
+    let huge = found.known("the state of transparent huge pages", &survey.huge_pages);
     if huge.is_some_and(|huge| huge.contains("[always]")) {
         let text = "transparent huge pages are \"always\": JVMs start slower, and use more memory than their heap size";
         let remedy = "echo madvise > /sys/kernel/mm/transparent_hugepage/enabled; to keep it after a reboot, add transparent_hugepage=madvise to the kernel command line";
@@ -181,13 +182,13 @@ fn kernel(plan: &Plan, seen: &Survey, found: &mut Findings) {
 }
 
 /// Checks the limits of the unit, or those of this process if there is no unit.
-fn limits(plan: &Plan, seen: &Survey, unit: Option<&UnitSettings>, found: &mut Findings) {
+fn limits(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, found: &mut Findings) {
     let (whose, files, processes) = match unit {
         Some(unit) => ("kafka-node.service", unit.limit("LimitNOFILE"), unit.limit("LimitNPROC")),
-        None => ("this process", seen.own_limits.0, seen.own_limits.1),
+        None => ("this process", survey.own_limits.0, survey.own_limits.1),
     };
     if plan.config.this_node().roles.kafka {
-        let segments = seen.segments.clone().unwrap_or(0);
+        let segments = survey.segments.clone().unwrap_or(0);
         let wanted = segments.saturating_mul(3).saturating_add(OTHER_FILES).max(OPEN_FILES);
         let remedy = format!("set LimitNOFILE={} in the unit or a drop-in", wanted.max(MAPS));
         match files {
@@ -245,8 +246,8 @@ pub(super) fn versions(plan: &Plan, found: &mut Findings) {
 }
 
 /// Topics that lose data if one broker is lost. There are no findings if no broker responds, or if the cluster has only one broker.
-pub(super) fn topics(seen: &Survey, found: &mut Findings) {
-    let Some((topics, brokers)) = seen.topics.as_ref().filter(|(_, brokers)| *brokers > 1) else { return };
+pub(super) fn topics(survey: &Survey, found: &mut Findings) {
+    let Some((topics, brokers)) = survey.topics.as_ref().filter(|(_, brokers)| *brokers > 1) else { return };
     let (internal, others): (Vec<_>, Vec<_>) =
         topics.iter().filter(|topic| topic.replicas == 1).partition(|topic| topic.internal);
     if !internal.is_empty() {

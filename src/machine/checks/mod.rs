@@ -119,7 +119,7 @@ impl Findings {
 pub fn sorted(found: Vec<Finding>) -> Vec<Finding> {
     let mut findings: Vec<Finding> = Vec::new();
     for finding in found {
-        if !findings.iter().any(|known| known.code == finding.code && known.text == finding.text) {
+        if !findings.iter().any(|kept| kept.code == finding.code && kept.text == finding.text) {
             findings.push(finding);
         }
     }
@@ -128,14 +128,14 @@ pub fn sorted(found: Vec<Finding>) -> Vec<Finding> {
 }
 
 /// Everything that blocks a start of `role` or should be improved, the most severe first.
-pub fn judge(plan: &Plan, role: Role, seen: &ServiceFacts) -> Vec<Finding> {
+pub fn judge(plan: &Plan, role: Role, facts: &ServiceFacts) -> Vec<Finding> {
     let Some(service) = plan.service(role) else { return Vec::new() };
     let mut found = Findings::default();
     machine::heaps_and_paths(plan, &mut found);
-    data::directories(plan, role, seen, &mut found);
-    network::ports(plan.config_of(service.role), service, seen, &mut found);
+    data::directories(plan, role, facts, &mut found);
+    network::ports(plan.config_of(service.role), service, facts, &mut found);
     if role != Role::Kafka {
-        network::ensemble(&seen.unresolved, &mut found);
+        network::ensemble(&facts.unresolved, &mut found);
     }
     for finding in &mut found.0 {
         finding.role = Some(role);
@@ -149,7 +149,7 @@ pub fn judge(plan: &Plan, role: Role, seen: &ServiceFacts) -> Vec<Finding> {
 
 /// The same for a start of the whole node.
 pub fn judge_services(plan: &Plan, services: &[(Role, ServiceFacts)]) -> Vec<Finding> {
-    sorted(services.iter().flat_map(|(role, seen)| judge(plan, *role, seen)).collect())
+    sorted(services.iter().flat_map(|(role, facts)| judge(plan, *role, facts)).collect())
 }
 
 /// The result for the supervisor: clear, or the reasons to wait, each once and the most severe first.
@@ -174,28 +174,28 @@ pub fn waits_for_fix(finding: &Finding) -> bool {
 }
 
 /// All findings of `kafka-node check`, the most severe first.
-pub fn judge_survey(plan: &Plan, seen: &Survey) -> Vec<Finding> {
-    let unit = UnitSettings::read(&seen.unit);
-    let mut found = Findings(judge_services(plan, &seen.services));
-    machine::service_warnings(plan, seen, &mut found);
-    note_missing_permissions(plan, seen, &mut found.0);
-    machine::judge(plan, seen, unit.as_ref(), &mut found);
-    data::disks(plan, seen, &mut found);
-    network::judge(plan, seen, &mut found);
+pub fn judge_survey(plan: &Plan, survey: &Survey) -> Vec<Finding> {
+    let unit = UnitSettings::read(&survey.unit);
+    let mut found = Findings(judge_services(plan, &survey.services));
+    machine::service_warnings(plan, survey, &mut found);
+    note_missing_permissions(plan, survey, &mut found.0);
+    machine::judge(plan, survey, unit.as_ref(), &mut found);
+    data::disks(plan, survey, &mut found);
+    network::judge(plan, survey, &mut found);
     rights::judge(plan, &mut found);
-    unit::judge(plan, seen, unit.as_ref(), &mut found);
-    found.0.extend(forbidden_paths(&plan.config, &seen.unit, &seen.unit_facts));
-    machine::topics(seen, &mut found);
+    unit::judge(plan, survey, unit.as_ref(), &mut found);
+    found.0.extend(forbidden_paths(&plan.config, &survey.unit, &survey.unit_facts));
+    machine::topics(survey, &mut found);
     machine::versions(plan, &mut found);
     sorted(found.0)
 }
 
 /// If neither root nor the service's user runs the check, missing permissions say nothing about the service: such refusals become notes.
-fn note_missing_permissions(plan: &Plan, seen: &Survey, findings: &mut [Finding]) {
+fn note_missing_permissions(plan: &Plan, survey: &Survey, findings: &mut [Finding]) {
     const PERMISSION_CODES: [&str; 5] =
         ["directory-denied", "directory-foreign", "identity-unreadable", "log4j-unreadable", "log-dir-unwritable"];
     let user = &plan.facts.user;
-    let Some(service) = service_user(&seen.unit).filter(|service| service != user && !seen.as_root) else { return };
+    let Some(service) = service_user(&survey.unit).filter(|service| service != user && !survey.as_root) else { return };
     for finding in findings.iter_mut().filter(|finding| PERMISSION_CODES.contains(&finding.code)) {
         finding.weight = Weight::Note;
         finding.wait = None;

@@ -35,13 +35,13 @@ pub fn binds(config: &Config, role: Role) -> Vec<(String, Endpoint)> {
 }
 
 /// Whether the service can bind its address and ports.
-pub(super) fn ports(config: &Config, service: &ServiceSpec, seen: &ServiceFacts, found: &mut Findings) {
-    for (host, address) in &seen.own_addresses {
+pub(super) fn ports(config: &Config, service: &ServiceSpec, facts: &ServiceFacts, found: &mut Findings) {
+    for (host, address) in &facts.own_addresses {
         let ports = binds(config, service.role).into_iter().filter(|(_, at)| at.host == *host);
         let OwnAddress::Up(address) = address else { return own_address(host, address, found) };
         for (key, at) in ports {
-            let blocks = |it: &&Listener| it.port == at.port && conflicts(it.address, *address);
-            found.0.extend(seen.listeners.iter().find(blocks).map(|listener| port_in_use(service, &key, listener)));
+            let blocks = |listener: &&Listener| listener.port == at.port && conflicts(listener.address, *address);
+            found.0.extend(facts.listeners.iter().find(blocks).map(|listener| port_in_use(service, &key, listener)));
         }
     }
 }
@@ -100,11 +100,11 @@ fn shown(command: &[String]) -> String {
 /// process has disabled that, which is not visible from outside. Java's own wildcard is `::`.
 fn conflicts(one: IpAddr, other: IpAddr) -> bool {
     let (one, other) = (one.to_canonical(), other.to_canonical());
-    let takes = |wide: IpAddr, narrow: IpAddr| match wide {
+    let covers = |wide: IpAddr, narrow: IpAddr| match wide {
         IpAddr::V4(address) => address.is_unspecified() && (narrow.is_ipv4() || narrow.is_unspecified()),
         IpAddr::V6(address) => address.is_unspecified(),
     };
-    one == other || takes(one, other) || takes(other, one)
+    one == other || covers(one, other) || covers(other, one)
 }
 
 /// Host names of other quorum members that do not resolve. Only a quorum member waits for them: it resolves them when it starts, whereas a broker
@@ -121,14 +121,14 @@ pub(super) fn ensemble(unresolved: &[NodeName], found: &mut Findings) {
 }
 
 /// Findings about the node's own host names, the other nodes' ports, and the firewall.
-pub(super) fn judge(plan: &Plan, seen: &Survey, found: &mut Findings) {
-    for (key, host, addresses) in &seen.names {
+pub(super) fn judge(plan: &Plan, survey: &Survey, found: &mut Findings) {
+    for (key, host, addresses) in &survey.names {
         own_name(plan, key, host, addresses, found);
     }
-    for peers in seen.peers.chunk_by(|one, other| one.node == other.node) {
+    for peers in survey.peers.chunk_by(|one, other| one.node == other.node) {
         peer(&plan.config, peers, found);
     }
-    let Some(Some(zone)) = found.known("what firewalld allows", &seen.firewall) else { return };
+    let Some(Some(zone)) = found.known("what firewalld allows", &survey.firewall) else { return };
     if let Some((reason, _)) = zone.closed(&plan.config) {
         let text = format!("firewalld: {reason} ({})", firewall::reason(&plan.config));
         let remedy = "run kafka-node setup as root: it opens these ports in firewalld, now and after reboots";

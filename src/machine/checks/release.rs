@@ -14,7 +14,7 @@ use super::Weight::{Advise, Warn};
 /// not respond.
 pub fn judge_release(plan: &Plan, others: &[(NodeName, Option<BrokerProtocol>)]) -> Vec<Finding> {
     let Some(mut run) = planned(plan) else { return Vec::new() };
-    let Some(own) = Protocol::read(&run.release) else { return Vec::new() };
+    let Some(newest) = Protocol::read(&run.release) else { return Vec::new() };
     let cluster = plan.facts.kafka.protocol.clone().with_answers(others);
     if is_ours(&plan.config) {
         // The protocol that a start would select.
@@ -24,7 +24,7 @@ pub fn judge_release(plan: &Plan, others: &[(NodeName, Option<BrokerProtocol>)])
         cluster.beyond(&run.release).map(|newer| protocol_unknown(&run.release, newer)),
         too_new(&run, others),
         standstill(&run),
-        next_step(&run, &own),
+        next_step(&run, &newest),
     ];
     found.into_iter().flatten().collect()
 }
@@ -67,13 +67,13 @@ fn standstill(run: &LastRun) -> Option<Finding> {
 }
 
 /// The next step of an upgrade, if there is one.
-fn next_step(run: &LastRun, own: &Protocol) -> Option<Finding> {
+fn next_step(run: &LastRun, newest: &Protocol) -> Option<Finding> {
     // If the newer protocol triggers KAFKA-13972, the older one is the better choice.
-    if run.protocol >= *own || has_standstill(&run.release) {
+    if run.protocol >= *newest || has_standstill(&run.release) {
         return None;
     }
     let LastRun { release, protocol } = run;
-    let text = format!("the cluster uses inter-broker protocol {protocol}, but Kafka {release} supports {own}");
+    let text = format!("the cluster uses inter-broker protocol {protocol}, but Kafka {release} supports {newest}");
     let remedy = format!(
         "kafka-node upgrade --to {release} raises the protocol version; after that, Kafka does not support a return to the old release"
     );

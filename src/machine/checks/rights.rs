@@ -14,7 +14,13 @@ const JAAS_FILE: &str = "-Djava.security.auth.login.config=";
 
 pub(super) fn judge(plan: &Plan, found: &mut Findings) {
     let node = plan.config.this_node();
-    let property = |key| node.properties.iter().find(|it| it.key == key).map(|it| it.value.trim()).unwrap_or_default();
+    let property = |key| {
+        node.properties
+            .iter()
+            .find(|property| property.key == key)
+            .map(|property| property.value.trim())
+            .unwrap_or_default()
+    };
     let is_super_user = property("super.users").split(';').any(|user| user.trim() == "User:ANONYMOUS");
     let is_anonymous = node.client_listener().is_some_and(|listener| listener.protocol == "PLAINTEXT");
     if is_anonymous && !property("authorizer.class.name").is_empty() && !is_super_user {
@@ -23,7 +29,7 @@ pub(super) fn judge(plan: &Plan, found: &mut Findings) {
         found.add(Advise, "authorizer-rights", text, RIGHTS);
     }
     // The login of the broker is in this file.
-    let logs_in = plan.config.kafka.jvm_options.iter().any(|it| it.text.starts_with(JAAS_FILE));
+    let logs_in = plan.config.kafka.jvm_options.iter().any(|option| option.text.starts_with(JAAS_FILE));
     if let Some(key) = LOGIN.into_iter().find(|key| !logs_in && is_on(&plan.config, key)) {
         let text = format!(
             "{key} makes ZooKeeper reject clients without a login, but kafka-node has none: the node never becomes ready"
@@ -41,6 +47,7 @@ pub(super) fn judge(plan: &Plan, found: &mut Findings) {
 fn is_on(config: &Config, key: &str) -> bool {
     let node = config.this_node();
     let option = format!("-Dzookeeper.{key}=true");
-    let property = node.member_properties.iter().any(|it| it.key == key && it.value.trim() == "true");
-    node.roles.has(Role::ZooKeeper) && (property || config.zookeeper.jvm_options.iter().any(|it| it.text == option))
+    let property = node.member_properties.iter().any(|property| property.key == key && property.value.trim() == "true");
+    node.roles.has(Role::ZooKeeper)
+        && (property || config.zookeeper.jvm_options.iter().any(|given| given.text == option))
 }

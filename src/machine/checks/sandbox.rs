@@ -67,7 +67,7 @@ pub fn to_resolve(config: &Config, files: &[(String, Fact<String>)]) -> Vec<Path
 /// warnings.
 pub fn forbidden_paths(config: &Config, files: &[(String, Fact<String>)], facts: &UnitFacts) -> Vec<Finding> {
     let unit = UnitSettings::read(files);
-    let most = if unit.is_some() { Refuse } else { Warn };
+    let max_weight = if unit.is_some() { Refuse } else { Warn };
     let packaged = || UnitSettings::read(&[("kafka-node.service of the package".to_owned(), Ok(PACKAGED.to_owned()))]);
     let Some(unit) = unit.or_else(packaged) else { return Vec::new() };
     let real = |path: &Path| facts.links.get(path).cloned().unwrap_or_else(|| path.to_owned());
@@ -78,7 +78,7 @@ pub fn forbidden_paths(config: &Config, files: &[(String, Fact<String>)], facts:
     for used in used_paths(config) {
         let real = real(&used.path);
         if let Some(rule) = decisive(&rules, &real).filter(|rule| rule.forbids(&used, &real))
-            && !forbidden.iter().any(|known| known.used.key == used.key && known.real == real)
+            && !forbidden.iter().any(|listed| listed.used.key == used.key && listed.real == real)
         {
             forbidden.push(Forbidden { rule, used, real });
         }
@@ -88,8 +88,8 @@ pub fn forbidden_paths(config: &Config, files: &[(String, Fact<String>)], facts:
     let mut findings = Vec::new();
     while let Some(first) = forbidden.first() {
         let setting = first.rule.setting;
-        let (same, others) = forbidden.into_iter().partition(|it| std::ptr::eq(it.rule.setting, setting));
-        findings.push(finding(setting, same, read_write, most));
+        let (same, others) = forbidden.into_iter().partition(|path| std::ptr::eq(path.rule.setting, setting));
+        findings.push(finding(setting, same, read_write, max_weight));
         forbidden = others;
     }
     findings
@@ -136,7 +136,9 @@ fn rules(unit: &UnitSettings) -> Vec<Rule<'_>> {
             _ => {} // any: as above
         }
     }
-    if let Some(setting) = unit.last(&["PrivateTmp"]).filter(|it| is_yes(&it.value) || it.value == "disconnected") {
+    if let Some(setting) =
+        unit.last(&["PrivateTmp"]).filter(|setting| is_yes(&setting.value) || setting.value == "disconnected")
+    {
         add(setting, Replaced, &["/tmp", "/var/tmp"]);
     }
     for (keys, access) in [
@@ -187,7 +189,7 @@ impl Rule<'_> {
 }
 
 /// The finding for all paths that one setting blocks.
-fn finding(setting: &Setting, paths: Vec<Forbidden>, read_write: &str, most: Weight) -> Finding {
+fn finding(setting: &Setting, paths: Vec<Forbidden>, read_write: &str, max_weight: Weight) -> Finding {
     let Setting { key, value, place } = setting;
     let is_read_only = paths.iter().all(|path| path.rule.access == Access::ReadOnly);
     let shown = paths.iter().map(|Forbidden { used, real, .. }| match used.path == *real {
@@ -198,7 +200,8 @@ fn finding(setting: &Setting, paths: Vec<Forbidden>, read_write: &str, most: Wei
     let verb = if is_read_only { "write to" } else { "access" };
     let text = format!("{place}: {key}={value}: the service cannot {verb} {shown}");
 
-    let mut written: Vec<String> = paths.iter().filter(|it| it.used.written).map(|it| quoted(&it.real)).collect();
+    let mut written: Vec<String> =
+        paths.iter().filter(|path| path.used.written).map(|path| quoted(&path.real)).collect();
     written.sort_unstable();
     written.dedup();
     // If another setting names the same directory, ReadWritePaths= has no effect on it.
@@ -221,7 +224,7 @@ fn finding(setting: &Setting, paths: Vec<Forbidden>, read_write: &str, most: Wei
         None => format!("remove {key}= from {place}, then systemctl daemon-reload"),
     };
     let required = paths.iter().any(|path| path.used.required);
-    Finding::new(if required { most } else { Warn }, code, text, remedy)
+    Finding::new(if required { max_weight } else { Warn }, code, text, remedy)
 }
 
 /// Writes a path as systemd expects it in a list.

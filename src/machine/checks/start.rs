@@ -9,17 +9,21 @@ use super::{DirectoryFacts, MOUNTS, VOTERS, failed_directories, voters};
 
 /// Returns `spec` of `plan` without Kafka's unusable log directories, and with files that record the mount points and the voters of the quorum. A
 /// later start uses them to detect that a mount is missing, or that too many voters have changed.
-pub fn spec_for_start(plan: &Plan, mut spec: ServiceSpec, seen: &[DirectoryFacts]) -> ServiceSpec {
+pub fn spec_for_start(plan: &Plan, mut spec: ServiceSpec, directories: &[DirectoryFacts]) -> ServiceSpec {
     let root = Path::new("/");
-    let points = seen.iter().filter_map(|it| it.unmounted.as_ref().map(PathBuf::from).or(it.mount.clone()));
-    let mut points: Vec<String> = points.filter(|it| it != root).map(|it| format!("{}\n", it.display())).collect();
+    let points = directories
+        .iter()
+        .filter_map(|directory| directory.unmounted.as_ref().map(PathBuf::from).or(directory.mount.clone()));
+    let mut points: Vec<String> =
+        points.filter(|point| point != root).map(|point| format!("{}\n", point.display())).collect();
     points.dedup();
     if !points.is_empty() {
         spec.files.push(RenderedFile { path: spec.directory.join(MOUNTS), text: points.concat() });
     }
     match spec.role {
         Role::Kafka => {
-            let failed: Vec<PathBuf> = failed_directories(plan, seen).into_iter().map(|(path, _)| path).collect();
+            let failed: Vec<PathBuf> =
+                failed_directories(plan, directories).into_iter().map(|(path, _)| path).collect();
             without_directories(plan, spec, &failed)
         }
         Role::ZooKeeper | Role::Controller => {

@@ -32,8 +32,8 @@ const SETTINGS: [(&[&str], &str, Option<&str>); 14] = [
 ];
 
 /// All findings about the unit.
-pub(super) fn judge(plan: &Plan, seen: &Survey, unit: Option<&UnitSettings>, found: &mut Findings) {
-    for (_, text) in &seen.unit {
+pub(super) fn judge(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, found: &mut Findings) {
+    for (_, text) in &survey.unit {
         found.known("the content of a drop-in of the unit", text);
     }
     let Some(unit) = unit else {
@@ -100,8 +100,8 @@ fn broken(plan: &Plan, code: &str, value: &str) -> Option<String> {
         }
         "unit-memory" => {
             let (limit, needs) = (memory(value, plan.facts.memory)?, jvm_memory(&plan.memory));
-            let take = format!("this limit is too low: the JVMs need {}", size(needs));
-            return (limit < needs).then(|| take + ", and the page cache counts towards the limit too");
+            let too_low = format!("this limit is too low: the JVMs need {}", size(needs));
+            return (limit < needs).then(|| too_low + ", and the page cache counts towards the limit too");
         }
         "unit-oom-policy" if value != "continue" => {
             "if the kernel kills one JVM because memory is low, systemd stops the whole unit"
@@ -169,7 +169,7 @@ impl UnitSettings {
 
     /// Every word of a list, with the setting that contains it. An empty assignment clears the list.
     pub fn list(&self, keys: &[&str]) -> Vec<(&Setting, String)> {
-        let all: Vec<&Setting> = self.0.iter().filter(|it| keys.contains(&it.key.as_str())).collect();
+        let all: Vec<&Setting> = self.0.iter().filter(|setting| keys.contains(&setting.key.as_str())).collect();
         let since_emptied = all.rsplit(|setting| setting.value.is_empty()).next().unwrap_or_default();
         since_emptied
             .iter()
@@ -193,18 +193,18 @@ pub fn service_user(unit: &[(String, Fact<String>)]) -> Option<String> {
 /// The lines of a unit with their numbers: trimmed and without comments. A line that ends in a backslash is joined with the next one.
 pub fn unit_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines: Vec<(usize, String)> = Vec::new();
-    let mut open = false;
+    let mut continues = false;
     for (line, number) in text.lines().map(str::trim).zip(1..) {
         // A continued line may contain comment lines, which do not end it.
         if line.starts_with(['#', ';']) {
             continue;
         }
         let part = line.strip_suffix('\\');
-        match lines.last_mut().filter(|_| open) {
+        match lines.last_mut().filter(|_| continues) {
             Some((_, last)) => *last = format!("{last} {}", part.unwrap_or(line)),
             None => lines.push((number, part.unwrap_or(line).to_owned())),
         }
-        open = part.is_some();
+        continues = part.is_some();
     }
     lines
 }
@@ -221,7 +221,7 @@ fn is_no(value: &str) -> bool {
 /// Whether systemd accepts the value. It ignores any other one ("Failed to parse .., ignoring"), and an earlier setting stays in force: an empty
 /// `ProtectHome=` switches nothing off.
 fn is_accepted(key: &str, value: &str) -> bool {
-    let words: &[&str] = match key {
+    let special_values: &[&str] = match key {
         "ProtectHome" => &["read-only", "tmpfs"],
         "ProtectSystem" => &["full", "strict"],
         "PrivateTmp" => &["disconnected"],
@@ -230,7 +230,7 @@ fn is_accepted(key: &str, value: &str) -> bool {
         | "TimeoutStopSec" | "LimitNOFILE" | "LimitNPROC" => return !value.is_empty(),
         _ => return true, // any: an empty value restores the default
     };
-    is_yes(value) || is_no(value) || words.contains(&value)
+    is_yes(value) || is_no(value) || special_values.contains(&value)
 }
 
 /// The words of a list without their quotes, and with the directories that specifiers stand for.
