@@ -1,7 +1,8 @@
-//! The listeners of KRaft controllers: which settings for TLS and SASL a controller takes from the broker, and which combinations cannot work.
+//! The listeners of KRaft controllers: which settings for TLS and SASL a controller takes from the broker, and which combinations cannot work. `rules` and
+//! `properties` call it.
 //!
-//! Nodes connect to the first listener. The second one exists so that rolling restarts can change the security protocol: all controllers open it, then
-//! both change places, then the old one is closed.
+//! Nodes connect to the first listener. The second one exists so that rolling restarts can change the security protocol: all controllers open it, then the two
+//! listeners swap places, then the old one is closed.
 
 use std::fmt;
 
@@ -98,8 +99,8 @@ fn has_jaas_file(config: &Config, role: Role) -> bool {
     config.jvm(role).1.iter().any(|option| option.text.starts_with("-Djava.security.auth.login.config="))
 }
 
-/// Whether a controller gets the broker's property `key` for its listeners. A controller with a key store of its own gets no setting for TLS, and one with
-/// a login of its own none for SASL: a type or password of the broker's store would not fit the controller's.
+/// Whether a controller gets the broker's property `key` for its listeners. A controller with its own key store inherits no TLS setting, and a controller with
+/// its own login inherits no SASL setting: a type or password of the broker's store would not fit the controller's.
 pub(super) fn is_inherited(config: &Config, key: &str) -> bool {
     let controller_sets = |part: &str| config.controller.properties.iter().any(|property| property.key.contains(part));
     let takes_tls = !controller_sets("ssl.keystore.location") && !controller_sets("ssl.keystore.key");
@@ -132,7 +133,7 @@ pub(super) fn validate(files: &Files<'_>, config: &Config) -> Result<(), ConfigE
         let what = "both listeners of the controllers have the same name: rename one of them";
         return Err(files.refuse(&[&keys[1]], what));
     }
-    // The file may lack the properties of other nodes, which then have files of their own.
+    // Check only this node: other nodes may have their properties in files of their own.
     let node = config.this_node();
     for ((listener, _), key) in controller.listeners().zip(&keys) {
         let mut roles = [Role::Controller, Role::Kafka].into_iter().filter(|role| node.roles.has(*role));

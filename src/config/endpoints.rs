@@ -1,4 +1,5 @@
-//! Where servers listen and how clients reach them: the listeners of a broker, from Kafka's own properties, and the ZooKeeper ensemble.
+//! Where servers listen and how clients reach them: the listeners of a broker, from Kafka's own properties, and the ZooKeeper ensemble. `properties` and
+//! `rules` build both.
 
 use std::fmt;
 use std::net::Ipv6Addr;
@@ -96,8 +97,8 @@ pub(super) const MAP: &str = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PL
 /// The key of a property, and what is wrong with its value.
 pub(super) type InvalidProperty = (&'static str, String);
 
-/// The listeners of a broker with these properties, and the values that Kafka would refuse. If the properties do not set the listeners, the broker
-/// listens on `default`, and `advertised` is the host that others connect to.
+/// The listeners of a broker with these properties, and the values that Kafka would refuse. If the properties do not set the listeners, the broker listens on
+/// `default`, and `advertised` is the host that others connect to. `loopback` is added if kafka-node can log in to no other listener.
 pub(super) fn listeners(
     properties: &[Property],
     default: &Endpoint,
@@ -209,8 +210,8 @@ fn for_kafka_node(listeners: &[Listener], client: &KafkaClient, mechanism: &str)
     Ok(index)
 }
 
-/// Whether each list of listeners has PLAINTEXT at `port`. The first release checked nothing else, so later releases must accept such a configuration
-/// too.
+/// Whether each list of listeners has PLAINTEXT at `port`. The first release of kafka-node checked nothing else, so later releases must accept such a
+/// configuration too.
 pub(super) fn has_plaintext_at(port: u16, properties: &[Property]) -> bool {
     let plain = |listener: &str| {
         let place = listener.trim().strip_prefix("PLAINTEXT://").and_then(|place| place.rsplit_once(':'));

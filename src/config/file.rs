@@ -1,4 +1,4 @@
-//! One file of the configuration: its tables with their positions, merging it with other files, and error messages that show the line.
+//! One file of the configuration: its tables with their positions, merging it with other files, and error messages that show the line. `config::read` calls it.
 //!
 //! Error messages never show a line that may contain a secret.
 

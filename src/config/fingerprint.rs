@@ -1,4 +1,4 @@
-//! A short hash of the configuration files, by which nodes notice that their configurations differ.
+//! A short hash of the configuration files, by which nodes notice that their configurations differ. `config::read` computes it.
 //!
 //! The same files have the same fingerprint on every node and in every version of kafka-node. So the hash covers the keys as they are written in the
 //! files, not the values that a version derives from them: a key that a new version adds does not change the fingerprint of files without it. The

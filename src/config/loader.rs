@@ -1,4 +1,4 @@
-//! Finds and reads the configuration files. It does not validate them.
+//! Finds and reads the configuration files. Commands call [`load`], which passes the texts to `config::read` for validation.
 //!
 //! Effects: reads the configuration's files, the secrets that they name, and the environment; no other file of `config` uses `std::fs`.
 #![allow(
@@ -38,7 +38,7 @@ pub fn load_as(source: &Source, text: &str) -> Result<Config, ConfigError> {
     read(&files, source.node.as_deref(), &source.host_names).map(with_secrets)
 }
 
-/// As [`load`], for the KRaft cluster with this id that a migration makes of a cluster with ZooKeeper.
+/// As [`load`], but as if the cluster had already migrated from ZooKeeper to KRaft with the id `cluster`.
 pub fn load_without_zookeeper(source: &Source, cluster: &str) -> Result<Config, ConfigError> {
     read_without_zookeeper(&files(source)?, source.node.as_deref(), &source.host_names, cluster).map(with_secrets)
 }

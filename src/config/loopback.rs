@@ -1,7 +1,8 @@
-//! The listener that kafka-node adds for itself if the brokers use GSSAPI or OAUTHBEARER: on a loopback address, with SASL/PLAIN.
+//! The listener that kafka-node adds for itself if the brokers use GSSAPI or OAUTHBEARER: on a loopback address, with SASL/PLAIN. `properties` adds it to the
+//! broker's listeners.
 //!
-//! Through it kafka-node reaches only the broker of its own node, and reads the rest from ZooKeeper. So every node needs a broker. KRaft clusters
-//! cannot use it, because their shared documents are written to the leader of a partition, which may be on any node.
+//! Through it kafka-node reaches only the broker of its own node, and reads the rest from ZooKeeper. So every node needs a broker. KRaft clusters cannot use
+//! it, because their shared documents (maintenance lock, state of a rolling restart) are written to the leader of a partition, which may be on any node.
 //!
 //! Absent on purpose: the login, which changes with each start (`plan::login`).
 
@@ -13,7 +14,7 @@ use super::valid::{Config, Node, Property};
 const NAME: &str = "KAFKANODE";
 /// The property with the login.
 pub const LOGIN_KEY: &str = "listener.name.kafkanode.plain.sasl.jaas.config";
-/// Stand for the login and its user in the plan. The first is not valid JAAS, so no broker can start with it.
+/// Placeholders for the login and its user in the plan. The first is not valid JAAS, so no broker can start with it.
 pub const PLANNED_LOGIN: &str = "(login made at each start)";
 pub const PLANNED_USER: &str = "(user made at each start)";
 const WHY: &str = "for kafka-node's own listener on the loopback address (docs/secrets.md)";
@@ -26,7 +27,7 @@ fn value<'a>(properties: &'a [Property], key: &str) -> Option<&'a str> {
         .filter(|value| !value.is_empty())
 }
 
-/// The listener that the broker of `node` gets if kafka-node can log in to no other one.
+/// The listener that the broker of `node` gets if kafka-node cannot log in to any other listener.
 pub(super) fn offered(config: &Config, node: &Node) -> Option<Listener> {
     let has = |key| value(&node.properties, key);
     // GSSAPI is also Kafka's default. Without any sign of Kerberos, the operator has probably forgotten the mechanism.

@@ -1,5 +1,6 @@
 //! A cluster on its way from ZooKeeper to KRaft has two configurations at the same time. Both are read from the same files: one as the files say, with
 //! ZooKeeper, and one as if they already had a `[cluster] id`. So every rule of a KRaft cluster also applies to the controllers of a migration.
+//! `machine::last_broker` combines the two for the present phase; `setup` rewrites the file afterwards.
 
 use crate::model::{MigrationPhase, Role};
 
@@ -16,7 +17,7 @@ pub struct Migrating {
     pub other: Box<Config>,
 }
 
-/// Changes what the files say as the end of the migration will change them: the id of the cluster, and controllers in place of ZooKeeper servers.
+/// Changes the tables to their state after the migration: sets the id of the cluster, and replaces ZooKeeper servers with controllers.
 pub(super) fn without_zookeeper(tables: &mut Tables, cluster: &str) {
     tables.cluster.id = Some(cluster.to_owned());
     // The chroot in ZooKeeper has no meaning any more. An external ensemble stays, and is refused.
@@ -43,7 +44,7 @@ pub fn rewritten(name: &str, text: &str, cluster: &str) -> Option<String> {
             lines.extend([line.to_owned(), id.clone()]);
             has_id = true;
         } else if is("cluster", "id") {
-            // The new id is above.
+            // Drop the old id: the new one was added below the table header.
         } else if is("node", "roles") {
             lines.push(line.replace("\"zookeeper\"", "\"controller\""));
         } else if is("zookeeper", "connect") {
@@ -56,7 +57,7 @@ pub fn rewritten(name: &str, text: &str, cluster: &str) -> Option<String> {
         lines.extend([String::new(), "[cluster]".to_owned(), id]);
     }
     let new = lines.join("\n") + "\n";
-    // The new text must mean what the migration has made of the old one.
+    // Editing line by line misses unusual TOML, so parse the result and check it.
     let file = File::parse(name, &new).ok()?.written::<toml::Table>().ok()?;
     let cluster_id = file.get("cluster").and_then(|table| table.get("id")).and_then(|id| id.as_str());
     let nodes = file.get("node").and_then(|nodes| nodes.as_array()).into_iter().flatten();
@@ -89,7 +90,7 @@ impl Config {
         self.migration.as_ref().map(|migrating| migrating.phase)
     }
 
-    /// The configuration of the quorum member that this node runs besides the one that its broker uses.
+    /// During a migration a node runs both a ZooKeeper server and a controller. Returns the configuration of the one that the node's broker does not use.
     pub fn other_member(&self) -> Option<&Config> {
         let migrating = self.migration.as_ref().filter(|migrating| migrating.phase >= MigrationPhase::Copying)?;
         Some(&*migrating.other).filter(|other| other.this_node().roles.member())

@@ -68,7 +68,7 @@ pub fn read<T: AsRef<[u8]>>(
     read_as(files, node, host_names, None)
 }
 
-/// As [`read`], for the KRaft cluster with this id that a migration makes of a cluster with ZooKeeper.
+/// As [`read`], but as if the cluster had already migrated from ZooKeeper to KRaft with the id `cluster`.
 pub fn read_without_zookeeper<T: AsRef<[u8]>>(
     files: &[(String, T)],
     node: Option<&str>,

@@ -1,5 +1,5 @@
-//! Parses the values of the configuration file: ports, durations, sizes, hosts, paths and time windows. Every error message contains an example of a
-//! valid value.
+//! Parses the values of the configuration file: ports, durations, sizes, hosts, paths and time windows. Every error message contains an example of a valid
+//! value. The serde attributes in `valid` name these parsers.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;

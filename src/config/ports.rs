@@ -1,4 +1,4 @@
-//! Checks the ports of each node: no port is used twice, and none needs root.
+//! Checks the ports of each node: no port is used twice, and none needs root. `rules` calls it.
 
 use super::endpoints::has_plaintext_at;
 use super::file::{ConfigError, Files};
@@ -10,8 +10,8 @@ struct Port {
     name: String,
     path: Vec<String>,
     number: u16,
-    /// Two firm ports with the same number are an error, not a warning. A port is not firm if it is a default for the status page, or if the first
-    /// release did not check it.
+    /// Two firm ports with the same number are an error, not a warning. A port is not firm if it is a default for the status page, or if the first release of
+    /// kafka-node did not check it.
     firm: bool,
 }
 
@@ -89,7 +89,7 @@ fn ports_of(files: &Files<'_>, config: &Config, index: usize, node: &Node) -> Ve
     let node_key = ["node", &index, "properties", "listeners"];
     let written =
         [&node_key[..], &["kafka", "properties", "listeners"]].into_iter().find(|path| !files.line(path).is_empty());
-    // The first release only checked [kafka] port, not the broker's other listeners.
+    // The first release of kafka-node only checked [kafka] port, not the broker's other listeners.
     let checks_all_listeners = config.cluster_id.is_some() || !has_plaintext_at(config.kafka.port, &node.properties);
     let path: Vec<String> = written.unwrap_or(&["kafka", "port"]).iter().map(|step| (*step).to_owned()).collect();
     ports.extend(node.listeners.iter().map(|listener| Port {

@@ -1,8 +1,8 @@
-//! Determines the properties that the services of each node get: the operator's properties with `{name}`, `{address}` and `{id}` replaced, without
-//! those that kafka-node decides; and the listeners that result from them.
+//! Determines the properties that the services of each node get: the operator's properties with `{name}`, `{address}` and `{id}` replaced, without those that
+//! kafka-node decides; and the listeners that result from them. `rules` calls it.
 //!
-//! The file may exist on one machine only. So properties for all nodes are compared only with the settings of this node. A property that one release
-//! accepted must never be refused by a later release: a warning tells which value is used.
+//! The file may exist on one machine only. So properties for all nodes are compared only with the settings of this node. A property that one release of
+//! kafka-node accepted must never be refused by a later release: a warning tells which value is used.
 
 use std::collections::BTreeMap;
 
@@ -74,7 +74,7 @@ impl KeyListener {
     }
 }
 
-/// The properties for one service of a node: those of the node's broker (`own`) override the common ones. Properties that kafka-node decides are left out.
+/// The properties for one service of a node: those of the node's broker (`of_node`) override the common ones. Properties that kafka-node decides are left out.
 fn service_properties(
     files: &Files<'_>,
     config: &mut Config,
@@ -157,6 +157,7 @@ fn broker_listeners(
         let paths = [key, "listener.security.protocol.map"].map(|key| ["kafka", "properties", key]);
         files.refuse(&[&["node", &index, "properties", key], &paths[0], &paths[1], &["node", &index]], what)
     };
+    // A configuration that the first release of kafka-node accepted must stay valid, so its problems are only warnings.
     let first_release_accepted = has_plaintext_at(by_keys.bind.port, &node.properties);
     let listeners = listeners(
         &node.properties,

@@ -1,4 +1,5 @@
-//! Validates all files together: which node this machine is, which keys contradict each other, and which settings work but are not advisable.
+//! Validates all files together: which node this machine is, which keys contradict each other, and which settings work but are not advisable. `config::read`
+//! calls it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,14 +14,15 @@ use super::{controller_listeners, ports, properties};
 
 /// `TimeoutStopSec=` of `kafka-node.service`: less than the 30 minutes after which systemd forces a reboot.
 pub const UNIT_STOP_TIMEOUT: Duration = Duration::from_secs(28 * 60);
-/// Time that a stop needs in addition to Kafka's grace period and the gate: to stop ZooKeeper, and to wait after SIGKILL.
+/// Time that a stop needs in addition to Kafka's grace period and the gate (the wait until the stop is safe for the cluster): to stop ZooKeeper, and to wait
+/// after SIGKILL.
 const STOP_SLACK: Duration = Duration::from_secs(2 * 60);
 /// The longest `runtime_dir` in bytes. It contains the control socket, and the path of a Unix socket has at most 107 bytes.
 const LONGEST_RUNTIME_DIR: usize = 90;
 
 type Checked = Result<(), ConfigError>;
 
-/// Validates the merged configuration and returns it for one node: the node called `asked`, else the node with one of `host_names`.
+/// Validates the merged configuration and returns it for one node: the node called `requested`, else the node with one of `host_names`.
 pub(super) fn validate(
     files: &Files<'_>,
     mut tables: Tables,
@@ -228,7 +230,7 @@ fn ensemble(files: &Files<'_>, config: &mut Config) -> Checked {
     Err(files.refuse(&[&["node", "0", "roles"], &["node", "0"]], what))
 }
 
-/// The index of this machine's node: the node called `asked`, else the node with this machine's host name (full, then short).
+/// The index of this machine's node: the node called `requested`, else the node with this machine's host name (full, then short).
 fn this_node(
     files: &Files<'_>,
     nodes: &[Node],

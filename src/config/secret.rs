@@ -1,4 +1,5 @@
-//! Which keys and texts contain secrets, how they are printed, and the list of secret values that no log may show.
+//! Which keys and texts contain secrets, how they are printed, and the list of secret values that no log may show. Code that prints a property or a command
+//! line calls it.
 //!
 //! For text that kafka-node prints itself, the key tells whether the value is a secret. The output of a JVM can only be searched for the secret
 //! values.

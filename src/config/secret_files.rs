@@ -1,7 +1,8 @@
-//! Properties whose value is in a file: `{ file = "/path" }`, or `{ credential = "name" }` for a credential of systemd.
+//! Properties whose value is in a file: `{ file = "/path" }`, or `{ credential = "name" }` for a credential of systemd. `file` parses the reference, and
+//! `loader` fills in the value.
 //!
-//! A file that cannot be read is no error of the configuration: `status` must work for users who may not read secrets, and `setup` runs before the
-//! files exist. Such a property gets an unread value, and nothing is started with it ([`Config::require_secrets`]).
+//! A file that cannot be read is no error of the configuration: `status` must work for users who may not read secrets, and `setup` runs before the files exist.
+//! Such a property gets a marker as its value ([`unread`]), and no service starts with it ([`Config::require_secrets`]).
 //!
 //! Absent on purpose: reading the files (`loader`), and Kafka's config providers (`cluster::providers`).
 
@@ -14,7 +15,8 @@ use super::valid::{Config, Property};
 
 /// Begins a value that has not been read. No value of an operator can contain this character.
 const UNREAD: char = '\0';
-/// Part of the place of such a property. Places become comments in the rendered files, so a value is still hidden after its property was removed.
+/// Marks the `place` (`file:line`) of a property whose value is from a file. Places become comments in the rendered files, so a value is still hidden after its
+/// property was removed.
 pub const FROM_FILE: &str = "; secret from ";
 /// kafka-node needs these properties of every node to validate the configuration, and prints them in messages.
 const PUBLIC: [&str; 10] = [

@@ -1,5 +1,5 @@
-//! Which of `[kafka.properties]` the controllers get too. In a cluster without ZooKeeper the brokers forward requests about topics, permissions and
-//! quotas to the controllers, and each controller decides by its own properties.
+//! Which of `[kafka.properties]` the controllers get too. In a cluster without ZooKeeper the brokers forward requests about topics, permissions and quotas to
+//! the controllers, and each controller decides by its own properties. `properties` calls it.
 //!
 //! The lists are from Kafka 3.9.1 to 4.4.0.
 

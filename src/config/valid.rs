@@ -126,7 +126,7 @@ pub struct Node {
     /// The host that other nodes connect to; the node's name by default. An IPv6 address is in brackets.
     pub address: String,
     pub roles: Roles,
-    /// The number that people use for the node: `id`, or the broker's id if `id` is not set.
+    /// The number that people use for the node: `id`, or the broker's id if the node has no quorum member (ZooKeeper server or controller).
     pub id: i32,
     /// `id` if the node has a ZooKeeper server; else 0.
     pub my_id: MyId,
@@ -322,7 +322,7 @@ pub struct StopConfig {
     pub grace: Duration,
     #[serde(deserialize_with = "notation::word")]
     pub gate: Gate,
-    /// The longest time that a stop waits for the gate.
+    /// The longest time that a stop waits until it is safe for the cluster.
     #[serde(deserialize_with = "notation::span::<0, HOUR, _>")]
     pub gate_limit: Duration,
 }
@@ -398,7 +398,7 @@ pub struct Paths {
 /// A setting that works but is not advisable, with its place.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigWarning {
-    /// `file:line:column`; empty if the warning is about the whole configuration.
+    /// `file:line`; empty if the warning is about the whole configuration.
     pub place: String,
     /// One sentence: the problem, and why it matters.
     pub text: String,

@@ -1,4 +1,5 @@
-//! The client ports of the nodes' ZooKeeper servers: the plain one, and the one with TLS (`secureClientPort`).
+//! The client ports of the nodes' ZooKeeper servers: the plain one, and the one with TLS (`secureClientPort`). The checks of ports, the plan and the probes use
+//! them.
 //!
 //! They follow from the properties of ZooKeeper and Kafka, so that each step from plain connections to TLS is one change and one rolling restart.
 

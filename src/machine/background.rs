@@ -1,4 +1,5 @@
-//! Runs an operation that may hang (a name lookup, a disk access, a program) on its own thread, and waits for the result with a time limit.
+//! Runs an operation that may hang (a name lookup, a disk access, a program) on its own thread, and waits for the result with a time limit. `preflight`,
+//! `survey` and `programs` use it.
 //!
 //! Effects: starts a thread for each operation.
 

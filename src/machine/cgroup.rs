@@ -1,4 +1,5 @@
-//! The limits of memory and CPU that cgroups (version 1 and 2) set for a process.
+//! The limits of memory and CPU that cgroups (version 1 and 2) set for a process. `host` reads them for the plan; `jvm::exit_evidence` needs the directory of
+//! the memory cgroup.
 //!
 //! Effects: reads `/proc` and `/sys/fs/cgroup`.
 

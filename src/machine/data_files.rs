@@ -1,4 +1,5 @@
-//! Files in a data directory that prevent the service from starting: damage by a full disk or a power failure, and files of another user.
+//! Files in a data directory that prevent the service from starting: damage by a full disk or a power failure, and files of another user. `preflight` and
+//! `survey` call it.
 //!
 //! Effects: reads names, permissions and the content of small files.
 

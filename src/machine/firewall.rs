@@ -1,4 +1,5 @@
-//! What firewalld allows to reach this node: in the zone of the interface with the node's address, and from the other nodes' addresses.
+//! What firewalld allows to reach this node: in the zone of the interface with the node's address, and from the other nodes' addresses. `survey` and `setup`
+//! call it.
 //!
 //! Absent on purpose: judging whether that is enough (`plan::firewall`), and changing it (`setup`).
 

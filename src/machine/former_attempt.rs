@@ -1,5 +1,5 @@
-//! Removes the controller's data of a migration that was given up. Controllers of a new attempt must start on empty disks: with old data they delete
-//! topics that they do not know (`cluster::migration`).
+//! Removes the controller's data that an abandoned migration from ZooKeeper to KRaft left. `runtime::share` calls it before the next attempt copies the
+//! metadata. Controllers of a new attempt must start on empty disks: with old data they delete topics that they do not know (`cluster::migration`).
 //!
 //! Effects: deletes files of the controller.
 
@@ -20,8 +20,8 @@ const METADATA_LOG: &str = "__cluster_metadata-0";
 const META: &str = "meta.properties";
 const FEATURES: &str = "bootstrap.checkpoint";
 
-/// Removes the data of this node's controller if it belongs to `cluster`. No controller of this node may run. Data of another cluster stays, and
-/// prevents the start.
+/// Removes the data of this node's controller if it belongs to `cluster`. The caller must make sure that this node's controller is not running. Data of another
+/// cluster stays, and prevents the start.
 pub fn remove(config: &Config, cluster: &str) -> io::Result<()> {
     if !config.with_controllers().is_some_and(|config| config.this_node().roles.controller) {
         return Ok(());
@@ -42,12 +42,12 @@ pub fn remove(config: &Config, cluster: &str) -> io::Result<()> {
             return Ok(());
         }
     }
-    // meta.properties goes last, so that an interrupted removal is repeated.
+    // Remove meta.properties last, so that an interrupted removal is repeated.
     ignore_not_found(fs::remove_file(data.join(FEATURES)))?;
     ignore_not_found(fs::remove_dir_all(data.join(METADATA_LOG)))?;
     ignore_not_found(fs::remove_file(&copy))?;
     ignore_not_found(fs::remove_file(data.join(META)))?;
-    // After a power failure the old metadata must not be there again. With only the copy, the controller would count as one that has lost its disk.
+    // Sync, so that a power failure cannot bring the old metadata back. If only the copy in `state_dir` came back, `preflight` would report a lost disk.
     ignore_not_found(sync(&directory))?;
     ignore_not_found(sync(data))
 }

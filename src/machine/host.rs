@@ -1,4 +1,4 @@
-//! Facts about this machine: memory, cores, Java, installed releases, the current user.
+//! Facts about this machine: memory, cores, Java, installed releases, the current user. Commands call [`facts`] before they make a plan.
 //!
 //! Effects: reads `/proc`, `/sys` and the environment.
 
@@ -147,7 +147,7 @@ fn home_of(config: &Config, kafka: &str) -> PathBuf {
     Some(home.with_file_name(format!("kafka-{kafka}"))).filter(|path| path.is_dir()).unwrap_or_else(|| home.clone())
 }
 
-/// The release that this node can run on the way from ZooKeeper to KRaft: the present one, or the newest suitable one beside `[kafka] home`. Only 3.9
+/// The bridge release, which this node can run on the way from ZooKeeper to KRaft: the present one, or the newest suitable one beside `[kafka] home`. Only 3.9
 /// supports both and can migrate (the upgrade notes of 4.0).
 pub fn bridge_version(config: &Config) -> Option<String> {
     let is_bridge = |version: &String| line_of(version) == Some((3, 9));

@@ -1,5 +1,5 @@
-//! Selects the Java to run: `[java] home` if set, otherwise JAVA_HOME if it is suitable, otherwise the Java in /usr/lib/jvm or PATH that this Kafka
-//! release is best known to run with.
+//! Selects the Java to run: `[java] home` if set, otherwise JAVA_HOME if it is suitable, otherwise the Java in /usr/lib/jvm or PATH that this Kafka release is
+//! best tested with. `host` and `kafka-node check` call it.
 //!
 //! Effects: looks for Java installations, and runs them to get their version.
 
@@ -61,8 +61,8 @@ fn named(home: &Path, sasl_fails: Option<u32>, kafka: Option<&str>) -> Result<Ja
     }
 }
 
-/// Selects JAVA_HOME if it is suitable, otherwise the version nearest to the one that this Kafka is best known with. Untested versions come after all
-/// tested ones, and Java 8 comes last of the tested ones unless it is the best known. Among equals the newest wins, then the first one found.
+/// Selects JAVA_HOME if it is suitable, otherwise the version nearest to the one that this Kafka is best tested with. Untested versions come after all tested
+/// ones, and Java 8 comes last of the tested ones unless it is that version. Among equals the newest wins, then the first one found.
 fn best(candidates: Vec<Candidate>, sasl_fails: Option<u32>, kafka: Option<&str>) -> Result<Java, String> {
     let install = if kafka.and_then(major) >= Some(4) { INSTALL_17 } else { INSTALL };
     if candidates.is_empty() {

@@ -1,4 +1,5 @@
-//! Checks with the JVM itself whether it accepts the options of the plan: `java <options> -XX:+PrintFlagsFinal -version`.
+//! Checks with the JVM itself whether it accepts the options of the plan: `java <options> -XX:+PrintFlagsFinal -version`. `run`, `check` and
+//! `jvm::next_release` call it.
 //!
 //! The check runs once for each Java, version and set of options. A successful result is stored in `cache_dir`, so that later starts need no check.
 //!
@@ -136,8 +137,8 @@ pub(crate) fn jvm(program: &Path, directory: &Path) -> Command {
     command
 }
 
-/// Stored results keep the old selection: after a change here, change the names of their files too.
-/// Lines with JVM warnings: "OpenJDK 64-Bit Server VM warning: ..", "[0.001s][warning][gc] ..", "WARNING: ..".
+/// Lines with JVM warnings: "OpenJDK 64-Bit Server VM warning: ..", "[0.001s][warning][gc] ..", "WARNING: ..". Cached results keep the lines that were selected
+/// when they were stored: if you change this filter, change the names of the cache files too.
 fn warnings(output: &str) -> impl Iterator<Item = &str> {
     let warns =
         |line: &&str| line.contains(" VM warning: ") || line.contains("[warning]") || line.starts_with("WARNING: ");

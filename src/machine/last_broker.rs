@@ -1,5 +1,5 @@
-//! The release and the inter-broker protocol that this node's broker last ran with, and what an upgrade has chosen for this node: the release, and the
-//! phase of the migration from ZooKeeper to KRaft.
+//! The release and the inter-broker protocol that this node's broker last ran with, and what an upgrade has chosen for this node: the release, and the phase of
+//! the migration from ZooKeeper to KRaft. Both are files in `state_dir`, which `host` and the commands read through this module.
 //!
 //! Effects: reads `/proc`, and files that the broker and an earlier start wrote.
 

@@ -1,4 +1,4 @@
-//! What is mounted, and what should be mounted: `/proc/self/mountinfo` and `/etc/fstab`.
+//! What is mounted, and what should be mounted: `/proc/self/mountinfo` and `/etc/fstab`. `preflight`, `survey` and `cgroup` call it.
 //!
 //! Effects: reads both files.
 
@@ -24,8 +24,8 @@ fn not_mounted(root: &HostRoot) -> Vec<PathBuf> {
     points
 }
 
-/// The mount point of a data directory if it is not mounted, according to `/etc/fstab` or to the file `remembered`, which contains the mount points
-/// of earlier starts. The latter count only while the directory is empty, because an operator may have moved the data.
+/// The mount point of a data directory if it is not mounted, according to `/etc/fstab` or to the file `record`, which contains the mount points of earlier
+/// starts. The latter count only while the directory is empty, because an operator may have moved the data.
 pub(super) fn missing(root: &HostRoot, path: &Path, record: &Path, empty: bool) -> Option<String> {
     let mut points = not_mounted(root);
     if empty {
@@ -60,7 +60,7 @@ fn resolved(path: &Path) -> PathBuf {
     }
 }
 
-/// The first of the mount points `awaited` that is `path` or a directory above it.
+/// The first of the mount points `not_mounted` that is `path` or a directory above it.
 fn above(not_mounted: &[PathBuf], path: &Path) -> Option<String> {
     not_mounted.iter().find(|point| path.starts_with(point)).map(|point| point.display().to_string())
 }

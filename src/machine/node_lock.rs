@@ -1,5 +1,5 @@
-//! What a supervisor acquires before anything else: its directories and the lock of this node. The kernel releases the lock when the supervisor
-//! exits or crashes. This file also has the flag of an intended stop.
+//! What the supervisor (`kafka-node run`) acquires before anything else: its directories and the lock of this node. The kernel releases the lock when the
+//! supervisor exits or crashes. This module also owns the flag of an intended stop, an empty file in `state_dir`.
 //!
 //! After the supervisor has exited, the flag tells `kafka-node sweep` whether the JVMs that are still running should stop too: systemd 219 runs
 //! ExecStopPost= after a crash and after a stop alike, and does not say which it was.

@@ -1,4 +1,4 @@
-//! Examines the machine before a start. It only reads: it creates, changes and removes nothing.
+//! Examines the machine before a start, for `kafka-node run`; `checks` judges the facts. This module only reads: it creates, changes and removes nothing.
 //!
 //! The functions block for about two seconds at most: an operation that can hang (a name server, a file server) runs on its own thread, which is
 //! abandoned if it does not return.

@@ -1,5 +1,5 @@
-//! The shutdown of this machine: whether it is about to begin, the reboot order that the supervisor writes because it is not root, the reboot
-//! request to systemd, and a message to all logged-in users. The stop of the unit drains the node.
+//! Detects a shutdown of this machine, asks systemd for a reboot, and notifies logged-in users; `runtime` and `cli::reboot` call it. The supervisor is not
+//! root, so it only writes a reboot order: a file that activates `kafka-node-reboot.path`. The services stop when systemd stops the unit.
 //!
 //! Effects: runs systemd's programs, reboots the machine, and writes the reboot order to `state_dir`.
 

@@ -1,4 +1,4 @@
-//! Whether something on this machine takes effect only after a reboot, according to the package managers of all distributions.
+//! Whether something on this machine takes effect only after a reboot, according to the package managers of all distributions. `cli::reboot` calls it.
 //!
 //! A reboot removes every reason that is reported here, so that unattended reboots cannot repeat forever: a kernel counts only if it was installed
 //! since the last boot. Not checked: libraries that a JVM has open (`needs-restarting` examines the whole machine, as root).

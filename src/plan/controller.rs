@@ -1,5 +1,5 @@
-//! Renders `controller.properties`, each value with its reason; the properties that brokers and controllers share; and `meta.properties`, by which
-//! Kafka recognizes the cluster and node that a data directory belongs to.
+//! Renders `controller.properties`, each value with its reason; the properties that brokers and controllers share; and `meta.properties`, by which Kafka
+//! recognizes the cluster and node that a data directory belongs to. `make` and `kafka` call it.
 //!
 //! The three lines of `meta.properties` are enough to format a directory. A controller's directory also needs the features of the cluster. The only
 //! other thing that `kafka-storage.sh format` writes is the directory's id, and Kafka creates that at its first start.

@@ -1,4 +1,4 @@
-//! The plan as text, for an operator's review: every number with its reason, every file with its text, secrets masked.
+//! The plan as text, for an operator's review: every number with its reason, every file with its text, secrets masked. `kafka-node plan` prints it.
 
 use crate::config::{Config, FROM_FILE, HIDDEN, Listener, Node, masked};
 use crate::model::{Role, size};
@@ -74,7 +74,7 @@ fn memory(text: &mut String, plan: &Plan) {
     }
 }
 
-/// Whether the broker's listeners are more than kafka-node's default, so that the choice needs a reason.
+/// Whether the broker's listeners differ from kafka-node's default, so that the plan must explain which one kafka-node connects to.
 fn is_chosen(node: &Node, listener: &Listener) -> bool {
     node.passes("listeners") || listener.protocol != "PLAINTEXT"
 }

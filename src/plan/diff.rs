@@ -1,4 +1,5 @@
-//! Lists what a restart would change: compares the plan from the current configuration with what a JVM was started with.
+//! Lists what a restart would change: compares the plan from the current configuration with what a JVM was started with. `kafka-node plan --diff` and
+//! `takeover` call it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,6 +16,7 @@ use super::properties::parse;
 /// The name of a difference in the command line.
 pub const OPTION: &str = "command line";
 
+/// The command line and the files that a running JVM was started with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Started {
     /// Program and arguments from `/proc/PID/cmdline`. The last one may be incomplete (see `cut`).

@@ -1,4 +1,5 @@
-//! The features that a new cluster without ZooKeeper (KRaft) starts with.
+//! The features that a new cluster without ZooKeeper (KRaft) starts with. `jvm::files` writes them to a new controller's directory; `check` and `upgrade`
+//! compare a running cluster with them.
 //!
 //! Without `bootstrap.checkpoint` the first controller sets only `metadata.version` (`BootstrapMetadata.fromVersion`, 4.0.0 to 4.4.0), and brokers
 //! then refuse the consumer, share and Streams protocols of their own release. Every release reads the file, but only while the metadata log is
@@ -39,7 +40,7 @@ pub fn of_release(version: &str) -> impl Iterator<Item = (&'static str, i16)> {
     NAMES.into_iter().zip(levels.into_iter().flatten().copied()).filter(|(_, level)| *level > 0)
 }
 
-/// The features that are lower in `cluster` than a new cluster of this release has them, with the level of the release.
+/// The features whose level in `cluster` is below this release's default, each with that default.
 pub fn lower_than(cluster: &BTreeMap<String, i16>, version: &str) -> Vec<(&'static str, i16)> {
     let level = |name: &str| cluster.get(name).copied().unwrap_or_default();
     of_release(version).filter(|(name, of_release)| level(name) < *of_release).collect()
@@ -48,7 +49,7 @@ pub fn lower_than(cluster: &BTreeMap<String, i16>, version: &str) -> Vec<(&'stat
 /// The `metadata.version` of a cluster that was formatted with 3.9.
 const METADATA_OF_3_9: i16 = 21;
 
-/// The features of `cluster` that are newer than this release has them, each as `name level`.
+/// The features whose level in `cluster` is above this release's default, each as `name level`.
 pub fn newer_than(cluster: &BTreeMap<String, i16>, version: &str) -> Vec<String> {
     let supported = |name: &str| match of_release(version).find(|(feature, _)| *feature == name) {
         Some((_, level)) => level,

@@ -38,7 +38,7 @@ enum Access {
     Open,
 }
 
-/// Why the ports must be open: every port with its role.
+/// Why the ports must be open: a sentence that lists them.
 pub fn reason(config: &Config) -> String {
     let ports: Vec<u16> = needed(config).iter().map(|(_, port)| *port).collect();
     format!("clients and other nodes connect to TCP {}", listed(&ports))

@@ -1,4 +1,4 @@
-//! The options of each JVM, by Java version, each with its reason; and which Java versions can run both services.
+//! The options of each JVM, by Java version, each with its reason; and which Java versions can run both services. `make` and `machine::java` call it.
 //!
 //! The options are based on `bin/kafka-run-class.sh` of Kafka 2.6.0 (G1, 20 ms, 35 %, MaxInlineLevel=15, headless, a GC log). Absent on purpose, with
 //! the reasons in `docs/adr/0009-jvm-options.md`: `-server` (64-bit JVMs have no other mode), the JMX agent without authentication, DNS cache
@@ -46,8 +46,8 @@ pub(super) fn options(inputs: &JvmInputs) -> Vec<Reasoned> {
     options
 }
 
-/// The options that a JVM can validate without side effects. The GC log goes to `scratch`. Agents and system properties are left out: they may open
-/// ports, and every JVM accepts them anyway.
+/// The options for the trial run of the JVM (`machine::jvm_options`): those that it can validate without side effects. The GC log goes to `scratch`. Agents and
+/// system properties are left out: they may open ports, and every JVM accepts them anyway.
 pub(super) fn proof(inputs: &JvmInputs, scratch: &Path) -> Vec<String> {
     let ours =
         heap(inputs).into_iter().chain(collector(inputs)).chain(crash_options(inputs)).chain(gc_log(inputs, scratch));

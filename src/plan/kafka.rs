@@ -1,4 +1,4 @@
-//! Renders `server.properties`, each value with its reason.
+//! Renders `server.properties`, each value with its reason. `make` calls it.
 //!
 //! Contains what follows from the configuration, and the few defaults that differ from Kafka's own. Absent on purpose:
 //! `min.insync.replicas`, because a value above 1 would block all acks=all writes to topics with one replica; and every value of Kafka's stock file

@@ -1,5 +1,5 @@
-//! The logging configuration of each service: every record goes to standard output, once, with marks that let `logs` separate the records. log4j 1.2
-//! (1.2.16 and later) and reload4j read the same file; logback and log4j2 have their own.
+//! The logging configuration of each service: every record goes to standard output, once, with marks that let `logs` separate the records. log4j 1.2 (1.2.16
+//! and later) and reload4j read the same file; logback and log4j2 have their own. `make` calls it.
 //!
 //! Kafka's stock file sends every line to the console *and* to hourly files that are never deleted, and the controller's lines only to a file. With
 //! `[log] files` each service also writes one log file of limited size.
@@ -15,7 +15,7 @@ use super::properties::Properties;
 /// The layout of Kafka's stock log files.
 const STOCK: &str = "[%d] %p %m (%c)%n";
 
-/// The log4j 1.2 file for `role`. If `copies` is given, the service also writes a log file in the stock layout to that directory.
+/// The log4j 1.2 file for `role`. If `log_dir` is given, the service also writes a log file in the stock layout to that directory.
 pub(super) fn properties(role: Role, log_dir: Option<&Path>) -> Properties {
     let mut file = Properties::default();
     let root = if log_dir.is_some() { "INFO, stdout, file" } else { "INFO, stdout" };

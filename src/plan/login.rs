@@ -1,4 +1,5 @@
-//! The login for kafka-node's loopback listener, which changes with each start of the broker.
+//! The login for the listener that kafka-node adds for itself (`config::loopback`). The plan has a placeholder, which `jvm::files` replaces with a new login at
+//! each start of the broker.
 //!
 //! The login exists only in the broker's rendered properties. Commands and later supervisors read it there, so it always fits the running broker.
 

@@ -1,6 +1,6 @@
-//! Makes the plan, service by service, from the parts in this folder.
+//! Makes the plan, service by service, from the parts in this folder. Commands such as `run`, `plan` and `check` call [`make`].
 //!
-//! Every valid configuration results in a plan, so that `kafka-node plan` can print it. `machine::preflight` refuses a plan that cannot work.
+//! Every valid configuration results in a plan, so that `kafka-node plan` can print it. `machine::checks` refuses a plan that cannot work.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -44,7 +44,7 @@ pub fn make(mut config: Config, facts: HostFacts) -> Plan {
         if config.this_node().roles.has(role) {
             return Some(service(role, &config, zookeeper, &facts, &budget));
         }
-        // Its heap is not taken from that of the broker, which would otherwise change twice within a few days.
+        // A migration adds a second quorum member. Its heap has a separate budget; otherwise the broker's heap would change twice within a few days.
         let other = config.other_member().filter(|other| other.this_node().roles.has(role))?;
         Some(service(role, other, zookeeper, &facts, &memory::budget(other, &facts).0))
     });
@@ -85,6 +85,7 @@ fn service(
     facts: &HostFacts,
     budget: &MemoryBudget,
 ) -> ServiceSpec {
+    // During a migration, ZooKeeper and the controller may run another release than the broker: the bridge release.
     let bridge = facts.kafka.bridge.as_deref().filter(|_| role != Role::Kafka);
     let facts = &HostFacts { kafka: bridge.unwrap_or(&facts.kafka).clone(), ..facts.clone() };
     let directory = config.paths.state_dir.join(role.as_str());

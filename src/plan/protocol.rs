@@ -1,4 +1,5 @@
-//! The inter-broker protocol: which versions of its requests a broker sends to other brokers, in a cluster with ZooKeeper.
+//! The inter-broker protocol: which versions of its requests a broker sends to other brokers, in a cluster with ZooKeeper. `kafka` renders the version that
+//! this file chooses.
 //!
 //! Kafka takes the versions from `inter.broker.protocol.version` and does not negotiate them (`MetadataVersion.fetchRequestVersion`,
 //! `BrokerBlockingSender` with `discoverBrokerVersions=false`, 3.6.0). If an upgraded broker used the protocol of its new release, the old brokers
@@ -54,7 +55,7 @@ pub struct ClusterProtocol {
     pub is_incomplete: bool,
 }
 
-/// The release and protocol of one run of a broker.
+/// The release and protocol that a broker was started with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LastRun {
     /// The release of Kafka, e.g. `2.6.0`; empty if unknown.
@@ -67,7 +68,7 @@ pub struct LastRun {
 pub struct BrokerProtocol {
     /// The newest protocol that the broker supports.
     pub newest: Protocol,
-    /// The protocol that the broker uses; `None` if it did not tell.
+    /// The protocol that the broker uses; `None` if the broker did not report it.
     pub used: Option<Protocol>,
 }
 
@@ -84,7 +85,7 @@ const NEWEST_BY_REQUESTS: [((i16, i16), [u32; 2]); 9] = [
     ((17, 7), [3, 9]),
 ];
 
-/// The newest protocol of a broker that runs `release`, as far as its requests tell.
+/// The newest protocol of a broker that runs `release`, as other nodes derive it from the request versions that the broker supports.
 pub fn seen_as(release: &str) -> Option<Protocol> {
     let of_release = Protocol::read(release)?;
     let listed =
@@ -93,7 +94,7 @@ pub fn seen_as(release: &str) -> Option<Protocol> {
 }
 
 impl BrokerProtocol {
-    /// A broker that supports Fetch and LeaderAndIsr up to these versions. `used` is the protocol that it uses, if it told.
+    /// A broker that supports Fetch and LeaderAndIsr up to these versions. `used` is the protocol that it uses, if it reported one.
     pub fn new(fetch: i16, leader_and_isr: i16, used: Option<Protocol>) -> BrokerProtocol {
         let entry = NEWEST_BY_REQUESTS.iter().rev().find(|((one, other), _)| *one <= fetch && *other <= leader_and_isr);
         let newest = entry.map_or_else(BrokerProtocol::oldest, |(_, line)| Protocol(line.to_vec()));

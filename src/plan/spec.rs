@@ -1,4 +1,5 @@
-//! The plan as data: facts about the machine, the processes to start, their files, and the reason for each number.
+//! The plan as data: facts about the machine, the processes to start, their files, and the reason for each number. `machine::host` collects the facts, and
+//! `make` builds the rest.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -125,7 +126,7 @@ impl ServiceSpec {
 }
 
 impl Plan {
-    /// The configuration of the service with `role`. It differs only for the additional quorum member of a migration.
+    /// The configuration of the service with `role`. It differs from `config` only for the second quorum member that a node runs during a migration to KRaft.
     pub fn config_of(&self, role: Role) -> &Config {
         let other = self.config.other_member().filter(|_| !self.config.this_node().roles.has(role));
         other.unwrap_or(&self.config)
@@ -175,7 +176,7 @@ pub struct KafkaInstall {
     pub kafka: Option<String>,
     /// ZooKeeper's version, from the name of `zookeeper-3.5.8.jar`.
     pub zookeeper: Option<String>,
-    /// The directories with Kafka's jars; empty if nobody searched for them.
+    /// The directories with Kafka's jars; empty if they were not searched for.
     pub jars: Vec<PathBuf>,
     /// The directories with ZooKeeper's jars, if ZooKeeper has its own home directory.
     pub zookeeper_jars: Vec<PathBuf>,
@@ -185,7 +186,7 @@ pub struct KafkaInstall {
     pub home: Option<PathBuf>,
     /// The release that an upgrade has chosen for this node; `None` if the node runs what is in `[kafka] home`.
     pub chosen: Option<Release>,
-    /// What the controller and ZooKeeper run, if `chosen` has another release for them.
+    /// The release that the controller and ZooKeeper run during a migration to KRaft, if it differs from the broker's.
     pub bridge: Option<Box<KafkaInstall>>,
 }
 

@@ -1,4 +1,4 @@
-//! Renders `zookeeper.properties` and `myid`, each value with its reason.
+//! Renders `zookeeper.properties`, each value with its reason. `make` calls it.
 //!
 //! Contains only the values that differ from ZooKeeper's defaults, and the values that the probes and a limited use of the disk need.
 

@@ -1,5 +1,5 @@
-//! Findings about the data directories: whether they exist, are accessible, belong to this node and cluster, and have free space, and whether their
-//! disks are suitable. kafka-node never changes the data in them.
+//! Findings about the data directories: whether they exist, are accessible, belong to this node and cluster, and have free space, and whether their disks are
+//! suitable. kafka-node never changes the data in them. `checks::judge` and `judge_survey` call it.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use super::{
 /// A finding warns if less than 1/20 of the disk, or less than `LOW_BYTES`, is free.
 const LOW_PART: u64 = 20;
 const LOW_BYTES: u64 = 2048 * MIB;
-/// With fewer free inodes than this, a disk is as good as full.
+/// With fewer free inodes than this, a disk is almost full.
 const FEW_FILES: u64 = 1000;
 
 /// Directories that a reboot or a cleanup service empties.
@@ -60,8 +60,8 @@ pub fn failed_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<(PathBuf
     facts.iter().filter_map(|facts| Some((facts.path.clone(), failure(facts)?))).collect()
 }
 
-/// The reasons to report for log directories that are offline in the running broker; `seen` is their current state. A directory that has recovered
-/// stays offline until the broker restarts.
+/// The reasons to report for log directories that are offline in the running broker; `facts` is their current state. A directory that has recovered stays
+/// offline until the broker restarts.
 pub fn offline_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<WaitReason> {
     let failed = failed_directories(plan, facts);
     let reason = |DirectoryFacts { key, path, .. }: &DirectoryFacts| {

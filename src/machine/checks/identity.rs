@@ -1,4 +1,4 @@
-//! Findings about the node and the cluster to which a data directory belongs, according to `myid` and `meta.properties`.
+//! Findings about the node and the cluster to which a data directory belongs, according to `myid` and `meta.properties`. `data` calls it for each directory.
 
 use crate::config::Node;
 use crate::model::{MigrationPhase, Role};

@@ -1,4 +1,4 @@
-//! Findings about memory, the kernel, limits, the clock, heap dumps and logs, the versions in `libs/`, and topics.
+//! Findings about memory, the kernel, limits, the clock, heap dumps and logs, the versions in `libs/`, and topics. `checks::judge` and `judge_survey` call it.
 
 use crate::model::{MIB, size};
 use crate::plan::memory::jvm_memory;

@@ -1,9 +1,9 @@
 //! Compares the state of the machine with the plan, and returns findings: what blocks a start, and what could be better.
 //!
-//! A setting that can never work is refused. If a condition may still be met, the service waits for it (ADR 1). An unwise setting causes a warning,
-//! a possible improvement is advised, and an unknown fact is noted. A refusal is checked again too, because an operator can fix its cause.
-//! [`judge`] can hold back the start of a service; [`judge_survey`] is for `kafka-node check`. Absent on purpose: reading the machine (the other
-//! files of `machine`), and any other effect.
+//! A setting that can never work is refused. If a condition may still be met, the service waits for it (ADR 1). An unwise setting causes a warning, a possible
+//! improvement is advised, and an unknown fact is noted. The supervisor also repeats the check after a refusal, because an operator can fix its cause.
+//! [`judge`] can hold back the start of a service; [`judge_survey`] is for `kafka-node check`. Absent on purpose: reading the machine (the other files of
+//! `machine`), and any other effect.
 
 mod data;
 mod facts;
@@ -147,12 +147,12 @@ pub fn judge(plan: &Plan, role: Role, facts: &ServiceFacts) -> Vec<Finding> {
     sorted(found.0)
 }
 
-/// The same for a start of the whole node.
+/// The findings of [`judge`] for all services of the node.
 pub fn judge_services(plan: &Plan, services: &[(Role, ServiceFacts)]) -> Vec<Finding> {
     sorted(services.iter().flat_map(|(role, facts)| judge(plan, *role, facts)).collect())
 }
 
-/// The result for the supervisor: clear, or the reasons to wait, each once and the most severe first.
+/// The result for the supervisor: passed, or the reasons to wait, each once and the most severe first.
 pub fn outcome(findings: &[Finding]) -> PreflightOutcome {
     let mut reasons: Vec<WaitReason> = Vec::new();
     for reason in findings.iter().filter_map(|finding| finding.wait.as_ref()) {

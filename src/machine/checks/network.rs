@@ -1,4 +1,5 @@
-//! Findings about addresses, ports, host names, the other nodes and the firewall. If another node is down, this node is not at fault.
+//! Findings about addresses, ports, host names, the other nodes and the firewall. If another node is down, this node is not at fault. `checks::judge` and
+//! `judge_survey` call it.
 
 use std::net::IpAddr;
 

@@ -1,5 +1,5 @@
-//! Findings about the Kafka release: the inter-broker protocol of a cluster with ZooKeeper, a bug that blocks writes during a rolling restart, and
-//! the features of a cluster without ZooKeeper. Each finding names the next step of an upgrade.
+//! Findings about the Kafka release: the inter-broker protocol of a cluster with ZooKeeper, a bug that blocks writes during a rolling restart, and the features
+//! of a cluster without ZooKeeper. Each finding names the next step of an upgrade. `kafka-node check` and `plan` call it.
 
 use std::collections::BTreeMap;
 
@@ -48,6 +48,7 @@ fn too_new(run: &LastRun, others: &[(NodeName, Option<BrokerProtocol>)]) -> Opti
     Some(Finding::new(Warn, "protocol-too-new", text, remedy))
 }
 
+/// The finding if this release and protocol have the bug KAFKA-13972, which blocks writes while a broker restarts.
 fn standstill(run: &LastRun) -> Option<Finding> {
     let old = Protocol::read("2.6").is_some_and(|first| run.protocol < first);
     if old || !has_standstill(&run.release) {

@@ -1,4 +1,4 @@
-//! What Kafka and ZooKeeper deny to kafka-node with this configuration, if it connects to them without a login.
+//! Findings about settings with which Kafka or ZooKeeper deny requests of kafka-node, if it connects without a login. `judge_survey` calls it.
 
 use crate::config::Config;
 use crate::model::{RIGHTS, Role};
@@ -28,7 +28,7 @@ pub(super) fn judge(plan: &Plan, found: &mut Findings) {
                     user to describe all topics";
         found.add(Advise, "authorizer-rights", text, RIGHTS);
     }
-    // The login of the broker is in this file.
+    // kafka-node logs in to ZooKeeper with the login in the broker's JAAS file.
     let logs_in = plan.config.kafka.jvm_options.iter().any(|option| option.text.starts_with(JAAS_FILE));
     if let Some(key) = LOGIN.into_iter().find(|key| !logs_in && is_on(&plan.config, key)) {
         let text = format!(

@@ -1,4 +1,5 @@
-//! The specification with which a service is started: that of the plan, adapted to the current state of its data directories.
+//! The specification with which a service is started: that of the plan, adapted to the current state of its data directories. `jvm::run_task` calls it before
+//! each start.
 
 use std::path::{Path, PathBuf};
 

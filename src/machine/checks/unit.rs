@@ -1,4 +1,5 @@
-//! Findings about the unit with its drop-ins: each setting that breaks a guarantee of kafka-node, and which guarantee.
+//! Findings about the systemd unit with its drop-ins: each setting that breaks a guarantee of kafka-node, and which guarantee. `judge_survey` calls it;
+//! `sandbox` uses its parser.
 
 use std::time::Duration;
 
@@ -253,7 +254,7 @@ fn words(list: &str) -> Vec<String> {
     words.iter().map(|word| without_specifiers(word)).collect()
 }
 
-/// Those of systemd's specifiers that are the same on every machine.
+/// Expands those systemd specifiers that are the same on every machine.
 fn without_specifiers(word: &str) -> String {
     let (mut text, mut letters) = (String::new(), word.chars());
     while let Some(letter) = letters.next() {

@@ -1,4 +1,5 @@
-//! Every path that a node uses according to its configuration: which key names it, and whether the node writes to it.
+//! Every path that a node uses according to its configuration: which key names it, and whether the node writes to it. `sandbox` compares them with the unit's
+//! restrictions.
 
 use std::path::{Path, PathBuf};
 

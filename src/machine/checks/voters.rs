@@ -1,5 +1,5 @@
 //! Compares the voters of the quorum in the configuration with those of the last start. If too many change while other members still run with the old
-//! configuration, the old voters and the new ones can elect a leader each.
+//! configuration, the old voters and the new ones can each elect a leader. `preflight` calls it.
 
 use std::collections::BTreeSet;
 
