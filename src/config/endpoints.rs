@@ -80,9 +80,7 @@ impl Node {
 
     /// The listeners that other nodes connect to. Listeners for clients only are left out, because this network may not reach them.
     pub fn listeners_for_nodes(&self) -> impl Iterator<Item = &Listener> {
-        self.listeners
-            .iter()
-            .filter(|listener| listener.between_brokers || (listener.for_kafka_node && !listener.is_loopback))
+        self.listeners.iter().filter(|it| it.between_brokers || (it.for_kafka_node && !it.is_loopback))
     }
 
     /// The listener that kafka-node itself connects to. `None` if the node has no broker.
@@ -188,10 +186,8 @@ fn for_kafka_node(listeners: &[Listener], client: &KafkaClient, mechanism: &str)
             (CLIENT_LISTENER, format!("brokers have no listener {name}, expected one of {}", names.join(", ")))
         })?,
         None => {
-            let plain = each()
-                .filter(|(_, listener)| listener.protocol == "PLAINTEXT")
-                .min_by_key(|(_, listener)| !listener.between_brokers);
-            let chosen = plain.or_else(|| each().find(|(_, listener)| listener.between_brokers));
+            let plain = each().filter(|(_, it)| it.protocol == "PLAINTEXT").min_by_key(|(_, it)| !it.between_brokers);
+            let chosen = plain.or_else(|| each().find(|(_, it)| it.between_brokers));
             chosen.ok_or_else(|| {
                 ("listeners", "brokers have no listener to connect to each other: add one to \"listeners\"".to_owned())
             })?

@@ -20,11 +20,7 @@ pub const PLANNED_USER: &str = "(user made at each start)";
 const WHY: &str = "for kafka-node's own listener on the loopback address (docs/secrets.md)";
 
 fn value<'a>(properties: &'a [Property], key: &str) -> Option<&'a str> {
-    properties
-        .iter()
-        .find(|property| property.key == key)
-        .map(|property| property.value.trim())
-        .filter(|value| !value.is_empty())
+    properties.iter().find(|it| it.key == key).map(|it| it.value.trim()).filter(|value| !value.is_empty())
 }
 
 /// The listener that the broker of `node` gets if kafka-node cannot log in to any other listener.

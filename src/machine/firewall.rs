@@ -91,9 +91,7 @@ fn sources(active_zones: &str) -> Vec<(String, String)> {
     for line in active_zones.lines() {
         if !line.starts_with(char::is_whitespace) {
             name = line.split_whitespace().next().unwrap_or_default();
-        } else if let Some(sources) =
-            line.trim().strip_prefix("sources:").map(str::trim).filter(|list| !list.is_empty())
-        {
+        } else if let Some(sources) = line.trim().strip_prefix("sources:").map(str::trim).filter(|it| !it.is_empty()) {
             zones.push((name.to_owned(), sources.to_owned()));
         }
     }

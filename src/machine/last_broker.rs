@@ -74,10 +74,7 @@ pub fn release_text(release: &Release) -> String {
     let head =
         "# The release that kafka-node upgrade has chosen for this node. kafka-node setup --use VERSION replaces it.";
     let protocol = release.protocol.as_ref().map(|protocol| format!("{KEY}={protocol}\n"));
-    let migration = release
-        .migration
-        .as_ref()
-        .map(|migration| format!("{PHASE}={}\n{CLUSTER}={}\n", migration.phase, migration.cluster));
+    let migration = release.migration.as_ref().map(|it| format!("{PHASE}={}\n{CLUSTER}={}\n", it.phase, it.cluster));
     let bridge = release.bridge().map(|bridge| format!("{BRIDGE}={bridge}\n"));
     let optional: String = [protocol, migration, bridge].into_iter().flatten().collect();
     format!("{head}\nkafka={}\n{optional}", release.kafka)

@@ -80,10 +80,8 @@ pub(super) fn quorum(file: &mut Properties, config: &Config, protocols: &str) {
     );
     file.own("controller.listener.names", config.controller.listener_names(), "name of the controllers' listener");
     let protocols = if protocols.is_empty() { PROTOCOLS } else { protocols };
-    let unmapped = config
-        .controller
-        .listeners()
-        .filter(|(listener, _)| ControllerListener::in_map(protocols, &listener.name).is_none());
+    let unmapped =
+        config.controller.listeners().filter(|(it, _)| ControllerListener::in_map(protocols, &it.name).is_none());
     let map = unmapped.fold(protocols.to_owned(), |map, (listener, _)| format!("{map},{listener}"));
     if config.controller.has_sasl() {
         let why = "instead of the default GSSAPI; SCRAM works only after the controllers have elected a leader";

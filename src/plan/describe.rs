@@ -102,9 +102,7 @@ fn one_service(text: &mut String, service: &ServiceSpec, config: &Config) {
     let node = config.this_node();
     line(text, &format!("service {}", service.role));
     line(text, &format!("  probed at {}, working directory {}", service.probe_address, service.directory.display()));
-    if let Some(listener) =
-        node.client_listener().filter(|listener| service.role == Role::Kafka && is_chosen(node, listener))
-    {
+    if let Some(listener) = node.client_listener().filter(|it| service.role == Role::Kafka && is_chosen(node, it)) {
         line(text, &format!("  kafka-node connects to the listener {}, {}", listener.name, reason(listener, config)));
     }
     line(text, &format!("\n  command line ({} bytes, limit {ARGV_LIMIT})", service.argv_length()));

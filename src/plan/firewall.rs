@@ -51,12 +51,8 @@ fn listed(ports: &[u16]) -> String {
 fn needed(config: &Config) -> Vec<(&'static str, u16)> {
     let (roles, zookeeper) = (config.this_node().roles, &config.zookeeper);
     let ports = [config.zookeeper_network_port(), zookeeper.peer_port, zookeeper.election_port];
-    let kafka = config
-        .this_node()
-        .listeners
-        .iter()
-        .filter(|listener| !listener.is_loopback)
-        .map(|listener| ("kafka", listener.bind.port));
+    let kafka =
+        config.this_node().listeners.iter().filter(|it| !it.is_loopback).map(|listener| ("kafka", listener.bind.port));
     let controller = config.controller.listeners().filter(|_| roles.controller).map(|(_, port)| ("kafka", port));
     kafka
         .chain(controller)

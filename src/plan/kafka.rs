@@ -51,11 +51,7 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
         each.collect::<Vec<_>>().join(",")
     };
     if !node.passes("listeners") {
-        file.set_default(
-            "listeners",
-            listeners(|listener| &listener.bind),
-            "bind of the [[node]] or [kafka], and [kafka] port",
-        );
+        file.set_default("listeners", listeners(|it| &it.bind), "bind of the [[node]] or [kafka], and [kafka] port");
     }
     if !node.passes("advertised.listeners") {
         let why = "the address that clients and other brokers connect to: the node's name, unless the key advertised sets another";
@@ -84,9 +80,7 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
     file.set_default("replica.fetch.backoff.ms", FETCH_BACKOFF_MS.to_string(), why);
     let why = "instead of the default 500: after a failover, followers fetch from the new leader only when their current fetch request has ended, so a shorter wait lets writes continue sooner";
     file.set_default("replica.fetch.wait.max.ms", FETCH_WAIT_MS.to_string(), why);
-    if let Some((protocol, why)) =
-        install.kafka.as_deref().filter(|_| !kraft).and_then(|release| protocol(release, install))
-    {
+    if let Some((protocol, why)) = install.kafka.as_deref().filter(|_| !kraft).and_then(|it| protocol(it, install)) {
         file.set_default(protocol::KEY, protocol, why);
     }
     for property in &node.properties {

@@ -14,13 +14,7 @@ const JAAS_FILE: &str = "-Djava.security.auth.login.config=";
 
 pub(super) fn judge(plan: &Plan, found: &mut Findings) {
     let node = plan.config.this_node();
-    let property = |key| {
-        node.properties
-            .iter()
-            .find(|property| property.key == key)
-            .map(|property| property.value.trim())
-            .unwrap_or_default()
-    };
+    let property = |key| node.properties.iter().find(|it| it.key == key).map(|it| it.value.trim()).unwrap_or_default();
     let is_super_user = property("super.users").split(';').any(|user| user.trim() == "User:ANONYMOUS");
     let is_anonymous = node.client_listener().is_some_and(|listener| listener.protocol == "PLAINTEXT");
     if is_anonymous && !property("authorizer.class.name").is_empty() && !is_super_user {

@@ -137,9 +137,7 @@ fn rules(unit: &UnitSettings) -> Vec<Rule<'_>> {
             _ => {} // any: as above
         }
     }
-    if let Some(setting) =
-        unit.last(&["PrivateTmp"]).filter(|setting| is_yes(&setting.value) || setting.value == "disconnected")
-    {
+    if let Some(setting) = unit.last(&["PrivateTmp"]).filter(|it| is_yes(&it.value) || it.value == "disconnected") {
         add(setting, Replaced, &["/tmp", "/var/tmp"]);
     }
     for (keys, access) in [
