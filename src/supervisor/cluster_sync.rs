@@ -1,9 +1,9 @@
-//! The exchange with the other nodes: this node's presence, the maintenance lock, and an order to stop all nodes. This node's step in a rolling
-//! restart is in `roll_step`.
+//! The exchange with the other nodes. The node publishes its presence (its health, and the machines that it cannot reach), and reads the documents
+//! that all nodes share: the maintenance lock, the rolling restart, and an order to stop all nodes. `Supervisor::advance` calls it after every event.
+//! This node's step in a rolling restart is in `roll_step`.
 //!
 //! # Invariants
-//! - The node releases the lock only because it is healthy: it has been healthy for `[reboot] settle`, and has no step of a rolling restart left to
-//!   finish.
+//! - The node releases the lock only when it has been healthy for `[reboot] settle`, and has no step of a rolling restart left to finish.
 //! - Preferred leaders are elected before the lock is released, never after.
 //! - An order to stop all nodes that existed when this supervisor started is not followed: the cluster has been down since.
 
@@ -42,12 +42,12 @@ pub(super) struct ClusterSync {
     pub(super) unlock: PollTimer,
     /// The machine powers off, according to the request to go down.
     pub(super) powers_off: bool,
-    /// Elects the preferred leaders again that moved away when this node went down. This happens before the lock is released, because the election
-    /// would collide with the next node's stop.
+    /// Polls the election of preferred leaders, which moves back the leaderships that this node lost when it went down. This happens before the lock
+    /// is released, because the election would collide with the next node's stop.
     elect: PollTimer,
-    /// There is no such leader left.
+    /// The election has no leadership left to move back.
     elected: bool,
-    /// It was announced that this node holds the lock.
+    /// The supervisor has logged that this node holds the lock.
     pub(super) lock_announced: bool,
     /// This supervisor adopted running services: a restart that was begun before it started has not happened.
     pub(super) adopted: bool,
@@ -140,15 +140,16 @@ impl Supervisor {
             return;
         }
         let silent = !self.machines.silent().is_empty();
-        let stays = !self.older_nodes(now).is_empty();
+        let stays_for_older_nodes = !self.older_nodes(now).is_empty();
         let unread = matches!(outcome, SharedOutcome::Unread(_));
-        let news = unread || matches!(&outcome, SharedOutcome::Seen(shared) if shared.lock == LockSeen::Theirs);
+        let expects_change =
+            unread || matches!(&outcome, SharedOutcome::Seen(shared) if shared.lock == LockSeen::Theirs);
         self.cluster.exchange.schedule(
             now + match self.out.policy.quorum {
-                Role::Controller if news => LOCK_AGAIN,
+                Role::Controller if expects_change => LOCK_AGAIN,
                 Role::Controller => TOPIC_INTERVAL,
                 // A failed read may mean that a machine is vanishing, and with it the ZooKeeper server of this session.
-                Role::ZooKeeper | Role::Kafka if silent || unread || stays => WITNESS_INTERVAL,
+                Role::ZooKeeper | Role::Kafka if silent || unread || stays_for_older_nodes => WITNESS_INTERVAL,
                 Role::ZooKeeper | Role::Kafka => SHARED_INTERVAL,
             },
         );
@@ -161,12 +162,12 @@ impl Supervisor {
             self.compare_silent_machines(now, &shared.witnesses);
         }
         self.follow_order(now, &shared);
-        let current = match &shared.roll {
+        let current_roll = match &shared.roll {
             RollTask::Rest => "",
             RollTask::Begin { id, .. } | RollTask::Finish { id, .. } => id,
         };
         if let Some(DownRequest { purpose: Purpose::Step { roll, .. }, .. }) = self.leaving.request()
-            && roll != current
+            && roll != current_roll
         {
             self.leaving = Leaving::Staying; // the rolling restart was cancelled
         }
@@ -176,24 +177,24 @@ impl Supervisor {
     /// Follows an order to stop all nodes, or withdraws one that was carried out.
     fn follow_order(&mut self, now: Moment, shared: &SharedState) {
         let order = shared.cluster_stop.as_ref().map(|order| order.number);
-        let first = *self.cluster.first_order.get_or_insert(order);
+        let initial_order = *self.cluster.first_order.get_or_insert(order);
         // ZooKeeper needs no second read: it is read twice as often, and its quorum takes longer to stop.
-        let waits = self.out.policy.quorum == Role::Controller;
-        let before = std::mem::replace(&mut self.cluster.read_once, order.filter(|_| waits && first != order));
+        let reads_twice = self.out.policy.quorum == Role::Controller;
+        let previous_read =
+            std::mem::replace(&mut self.cluster.read_once, order.filter(|_| reads_twice && initial_order != order));
         match &shared.cluster_stop {
-            Some(order) if first != Some(order.number) && self.can_follow_order() => {
-                let again = before == Some(order.number);
-                if !again {
+            Some(order) if initial_order != Some(order.number) && self.can_follow_order() => {
+                let is_second_read = previous_read == Some(order.number);
+                if !is_second_read {
                     self.out.say(Notice::ClusterStop { text: order.text.clone() });
                 }
-                // A node that is already going down does not wait for the second read. After a restart in place it would take the order for an old
-                // one.
-                let leaves = matches!(self.leaving, Leaving::Asking(_) | Leaving::Stopping(_));
-                if !waits || again || leaves {
+                // A node that is already going down does not wait for the second read. After a restart in place it would ignore the order as outdated.
+                let is_going_down = matches!(self.leaving, Leaving::Asking(_) | Leaving::Stopping(_));
+                if !reads_twice || is_second_read || is_going_down {
                     self.handle_stop(now, StopCause::ClusterStop);
                 }
             }
-            Some(_) if first == order && self.cluster.has_settled(now, self.out.policy.settle) => {
+            Some(_) if initial_order == order && self.cluster.has_settled(now, self.out.policy.settle) => {
                 self.out.act(Action::WithdrawClusterStop);
             }
             Some(_) | None => {}
@@ -228,7 +229,7 @@ impl Supervisor {
         }
     }
 
-    /// Whether this node has been healthy for `[reboot] settle`, and leads its preferred partitions again. Starts the election for the latter.
+    /// Whether this node has been healthy for `[reboot] settle`, and leads its preferred partitions again. Starts the election of preferred leaders if needed.
     pub(super) fn is_back(&mut self, now: Moment) -> bool {
         if !self.cluster.has_settled(now, self.out.policy.settle) {
             self.cluster.elect.stop();

@@ -1,5 +1,6 @@
 //! A request to go down. Before a node stops, reboots, or begins its step in a rolling restart, it asks the gate (the safety check, `kafka-node
-//! can-reboot`), acquires the maintenance lock, and asks the gate again. Both services keep running meanwhile.
+//! can-reboot`), acquires the maintenance lock, and asks the gate again. Both services keep running meanwhile. `stop` and `roll_step` create the
+//! request, and `cluster_sync` advances it.
 //!
 //! # States and events
 //! ```text
@@ -11,7 +12,7 @@
 //! A reboot that a user requested does not wait: the first denial cancels it.
 //! `System` is the first phase only if the gate applies to nothing but shutdowns of the whole system.
 //! # Invariants
-//! - A permission of the gate counts only if it was requested while the node held the lock, unless the whole cluster powers down.
+//! - The gate's permission counts only if the node held the lock when it asked, unless the whole cluster powers down.
 //! - The node never requests the lock while the gate's last answer was a denial.
 //! - A stop waits until its time limit at most. A step in a rolling restart has no limit, since nothing forces it.
 //! - An answer that could not be obtained counts as a denial.
@@ -45,7 +46,7 @@ pub(super) struct DownRequest {
     pub(super) powers_off: bool,
     /// This request acquired the lock, which was free before or held by another node.
     took_lock: bool,
-    /// Why the node may not go down, by the last answer; empty before the first one.
+    /// Why the node may not go down, according to the last answer; empty before the first one.
     denials: Vec<GateMessage>,
 }
 
@@ -117,9 +118,9 @@ impl DownRequest {
 impl Supervisor {
     /// Sends the query that is due, or goes down if none is needed any more.
     pub(super) fn advance_request(&mut self, now: Moment) {
-        let needless = self.serves_nothing(now);
+        let is_unused = self.serves_nothing(now);
         let Some(request) = self.leaving.request_mut() else { return };
-        if needless && matches!(request.purpose, Purpose::Stop(_)) {
+        if is_unused && matches!(request.purpose, Purpose::Stop(_)) {
             return self.allow_request(now, vec![GateRemark::ServesNothing.message()]);
         }
         if request.until.is_some_and(|until| until <= now) {

@@ -1,5 +1,5 @@
-//! The interface between the pure state machine and the effects: runs that an earlier supervisor left, events, actions, and the state of the
-//! supervisor as others see it.
+//! The interface between the pure state machine and `runtime`: the events that go in, the actions that come out, the runs (JVM processes) that an
+//! earlier supervisor left, and the state that `status` shows.
 
 #![allow(missing_docs)] // the sentence of each variant explains its fields
 
@@ -93,7 +93,7 @@ pub enum Action {
     RecordFact { role: Role, run: RunId, fact: RunFact },
     /// Nothing is left to do for this dead run: the record on disk may forget it.
     ForgetRun { role: Role, run: RunId },
-    /// Release the cluster's restart token.
+    /// Release the cluster's restart token, which lets one node at a time restart a hung JVM.
     ReleaseToken,
     /// Check or try something: answered by the event of the same name, within [`PROBE_LIMIT`].
     Probe(Probe),
@@ -122,7 +122,7 @@ pub enum Probe {
     Preflight { role: Role },
     /// Check whether this node's ZooKeeper server or controller is serving.
     QuorumMember { role: Role, run: RunId },
-    /// The same for every other member of the quorum, in parallel.
+    /// Check whether each other member of the quorum is serving, in parallel.
     Ensemble,
     /// Read `/brokers/ids/N` through the supervisor's own ZooKeeper session.
     Registration { ask: u64 },
@@ -132,13 +132,13 @@ pub enum Probe {
     Machines,
     /// Acquire the cluster's restart token, or confirm that this node still holds it.
     Token { ask: u64, role: Role, kind: HangKind },
-    /// Read the documents that the supervisors share, through a separate ZooKeeper session, and write this node's presence.
+    /// Read the documents that the supervisors share, through a separate ZooKeeper session, and publish this node's health (`presence`).
     SharedState { ask: u64, presence: Presence },
-    /// Ask the gate whether this node may go down. The gate checks the state of the whole cluster.
+    /// Ask the gate (the safety check of `kafka-node can-reboot`) whether the cluster can do without this node.
     Gate { ask: u64, powers_off: bool },
-    /// Acquire the lock that a node holds while it may be down, or confirm that this node holds it.
+    /// Acquire the maintenance lock, which a node holds while it may be down, or confirm that this node holds it.
     Lock { ask: u64, reason: &'static str, roll: String },
-    /// Release that lock, if this node holds it.
+    /// Release the maintenance lock, if this node holds it.
     Unlock { ask: u64 },
     /// Elect the preferred replica of every partition as its leader, if that replica is in sync.
     Elect { ask: u64 },
@@ -206,7 +206,7 @@ pub struct FoundRun {
     pub liveness: Liveness,
     /// The ZooKeeper sessions that it is known to have had. The last one holds its registration, as far as known.
     pub sessions: Vec<SessionId>,
-    /// It was serving at some time.
+    /// The run was serving at some time.
     pub served: bool,
     /// The controllers were told that this broker shuts down, or may have been told.
     pub shutdown_announced: bool,
@@ -265,9 +265,9 @@ pub struct NodeView {
 impl NodeView {
     /// Since when this node is healthy and waits for nothing: then there is time for work that can wait.
     pub fn healthy_since(&self) -> Option<Moment> {
-        let well = self.ready && self.waiting_for.is_empty();
+        let idle = self.ready && self.waiting_for.is_empty();
         let since = |service: &ServiceView| (service.state == ServiceState::Ready).then_some(service.since);
-        self.services.iter().map(since).try_fold(self.since, |last, since| Some(last.max(since?))).filter(|_| well)
+        self.services.iter().map(since).try_fold(self.since, |last, since| Some(last.max(since?))).filter(|_| idle)
     }
 }
 
@@ -288,7 +288,7 @@ pub struct ServiceView {
     pub restarts: u32,
     /// The role of the ZooKeeper server or controller in the quorum, while it is serving.
     pub quorum_role: Option<QuorumRole>,
-    /// How far the broker is; `None` for a quorum member.
+    /// The broker's readiness, from down to in sync; `None` for a quorum member.
     pub readiness: Option<BrokerReadiness>,
     /// When and how the last run exited.
     pub last_exit: Option<(Moment, ExitCause)>,

@@ -2,6 +2,7 @@
 //! start does not fail with NodeExists. Without fencing, both wait until the session expires (18 s by default).
 //! In KRaft mode the supervisor tells a controller that the broker is gone. "Session" then means the epoch of the broker's registration, which
 //! expires after 5 s.
+//! `node` (a crash), `restart_hung` (a hang) and [`Machines`] (a vanished machine) add the sessions to close.
 //!
 //! # States and events
 //! ```text
@@ -47,8 +48,8 @@ struct PendingSession {
 }
 
 impl Fencing {
-    /// The broker run is proven dead, but its last log lines are not read yet. `sessions` may still hold something in the cluster; the session with
-    /// the registration is last.
+    /// The broker run is proven dead, but its last log lines are not read yet. `sessions` may still be open; the session with the broker's
+    /// registration is last.
     pub(super) fn note_death(&mut self, now: Moment, run: RunId, sessions: &[SessionId], out: &mut Context) {
         self.unread = Some(run);
         self.cancel(&FencedBroker::Hung(run), out);
@@ -62,7 +63,7 @@ impl Fencing {
     pub(super) fn note_end(&mut self, now: Moment, run: RunId, sessions: &[SessionId], out: &mut Context) {
         self.note_death(now, run, sessions, out);
         self.unread = None;
-        self.settle(&FencedBroker::Crashed(run), out);
+        self.forget_run_if_fenced(&FencedBroker::Crashed(run), out);
     }
 
     /// Adds a session to close.
@@ -75,13 +76,13 @@ impl Fencing {
 
     /// Cancels the pending sessions of a broker that responds again.
     pub(super) fn cancel(&mut self, whose: &FencedBroker, out: &mut Context) {
-        self.pending.retain(|one| one.whose != *whose);
-        self.settle(whose, out);
+        self.pending.retain(|entry| entry.whose != *whose);
+        self.forget_run_if_fenced(whose, out);
     }
 
     /// Lets the run record on disk forget a dead run once none of its sessions is pending.
-    fn settle(&self, whose: &FencedBroker, out: &mut Context) {
-        if let (FencedBroker::Crashed(run), false) = (whose, self.pending.iter().any(|one| one.whose == *whose))
+    fn forget_run_if_fenced(&self, whose: &FencedBroker, out: &mut Context) {
+        if let (FencedBroker::Crashed(run), false) = (whose, self.pending.iter().any(|entry| entry.whose == *whose))
             && self.unread != Some(*run)
         {
             out.act(Action::ForgetRun { role: Role::Kafka, run: *run });
@@ -89,23 +90,23 @@ impl Fencing {
     }
 
     /// A pending session of a dead run of this node. The next start and the end of a stop wait for it.
-    fn own(&self) -> Option<&PendingSession> {
-        self.pending.iter().find(|one| matches!(one.whose, FencedBroker::Crashed(_)))
+    fn crashed_run_session(&self) -> Option<&PendingSession> {
+        self.pending.iter().find(|entry| matches!(entry.whose, FencedBroker::Crashed(_)))
     }
 
     /// Since when a session of a dead run of this node is pending.
     pub(super) fn pending_since(&self) -> Option<Moment> {
-        self.own().map(|one| one.since)
+        self.crashed_run_session().map(|entry| entry.since)
     }
 
     /// The reason to show while a session of a dead run of this node is pending.
     pub(super) fn reason(&self, out: &Context) -> Option<WaitReason> {
-        let PendingSession { session, error, .. } = self.own()?;
+        let PendingSession { session, error, .. } = self.crashed_run_session()?;
         Some(WaitReason::Fencing { role: out.policy.quorum, session: *session, error: error.clone() })
     }
 
     pub(super) fn tick(&mut self, now: Moment, out: &mut Context) {
-        let Some(session) = self.pending.first().map(|one| one.session) else { return };
+        let Some(session) = self.pending.first().map(|entry| entry.session) else { return };
         if let Some(ask) = self.timer.ask(now, out) {
             self.asked = Some(session);
             out.probe(Probe::Fence { ask, session });
@@ -118,25 +119,25 @@ impl Fencing {
             return; // the attempt was cancelled
         }
         self.timer.schedule(now);
-        let Some(one) = self.pending.iter_mut().find(|one| Some(one.session) == self.asked) else { return };
-        let (whose, session, after) = (one.whose.clone(), one.session, now.since(one.since));
+        let Some(entry) = self.pending.iter_mut().find(|entry| Some(entry.session) == self.asked) else { return };
+        let (whose, session, after) = (entry.whose.clone(), entry.session, now.since(entry.since));
         if let FenceOutcome::Forbidden(error) = &outcome {
             let (whose, error) = (whose.clone(), error.clone());
             out.say(Notice::FenceFailed { quorum: out.policy.quorum, whose, session, error });
         }
         if let FenceOutcome::Failed(error) = outcome {
-            if quorum && !std::mem::replace(&mut one.announced, true) {
+            if quorum && !std::mem::replace(&mut entry.announced, true) {
                 let error = format!("{error}; retrying");
                 out.say(Notice::FenceFailed { quorum: out.policy.quorum, whose, session, error });
             }
-            one.error = error;
+            entry.error = error;
             return self.timer.schedule(now + if after < FENCE_EAGER { FENCE_AGAIN / 5 } else { FENCE_AGAIN });
         }
-        self.pending.retain(|one| one.session != session);
+        self.pending.retain(|entry| entry.session != session);
         if outcome == FenceOutcome::Closed {
             out.say(Notice::Fenced { quorum: out.policy.quorum, whose: whose.clone(), session, after });
         }
-        self.settle(&whose, out);
+        self.forget_run_if_fenced(&whose, out);
     }
 
     /// When [`Fencing::tick`] next has something to do.
@@ -146,8 +147,8 @@ impl Fencing {
 }
 
 /// Reachability of the other nodes' machines. A machine that vanishes (power, kernel, cable, switch) does not close its connections: its broker would
-/// count as alive until its ZooKeeper session expires, 18 s later. So every node probes every other node. If all of them agree that a machine has
-/// vanished, they close its broker's session.
+/// count as alive until its ZooKeeper session expires, 18 s later. So every node probes every other node. Each node publishes the result in its
+/// presence, the record that the other nodes read. If all of them agree that a machine has vanished, they close its broker's session.
 ///
 /// # States and events, of each other node
 /// ```text
@@ -159,18 +160,18 @@ impl Fencing {
 /// - A machine that responds to any live node is left alone. A refused connection is a response of its kernel, so a node whose kafka-node, broker or
 ///   ZooKeeper has crashed or is overloaded never counts as vanished.
 /// - A node that reaches no other machine is itself cut off, and closes no session: two nodes must agree.
-/// - Without a quorum no node closes a session, so a node that is cut off cannot close the sessions of the others. If one of three nodes is down, the
+/// - Without a quorum no node closes a session, so a node that is cut off cannot close the sessions of the other nodes. If one of three nodes is down, the
 ///   other two cannot fence each other and wait for the session timeout.
-/// - The session to close is the one that the vanished node published in its own presence. If the node returns, it has a new session or keeps its
-///   own.
+/// - The session to close is the one that the vanished node published in its own presence. If the node returns, its broker has a new session or keeps
+///   the old one.
 #[derive(Debug)]
 pub(super) struct Machines {
     timer: PollTimer,
-    others: Vec<Other>,
+    others: Vec<OtherMachine>,
 }
 
 #[derive(Debug)]
-struct Other {
+struct OtherMachine {
     node: NodeName,
     /// Probes without a reply since the last reply.
     missed: u32,
@@ -180,8 +181,8 @@ struct Other {
 
 impl Machines {
     pub(super) fn new(now: Moment, others: &[NodeName]) -> Machines {
-        let others: Vec<Other> =
-            others.iter().map(|node| Other { node: node.clone(), missed: 0, fenced: None }).collect();
+        let others: Vec<OtherMachine> =
+            others.iter().map(|node| OtherMachine { node: node.clone(), missed: 0, fenced: None }).collect();
         Machines { timer: if others.is_empty() { PollTimer::default() } else { PollTimer::due(now) }, others }
     }
 

@@ -1,5 +1,5 @@
-//! Is a running JVM hung? The answer combines several sources: its responses, its process state, its CPU and storage traffic, its own counters of
-//! pauses, and the supervisor's own delay.
+//! Decides whether a running JVM is hung, from its responses, its process state, its CPU and storage traffic, and its counters of pauses. `living`
+//! supplies these facts, and `restart_hung` acts on the verdict. `late` is the total time by which the supervisor's own loop woke up too late.
 //!
 //! # States and events
 //! ```text
@@ -10,7 +10,7 @@
 //! # Invariants
 //! - A run that was never ready is never judged: a service that is starting or recovering is left alone.
 //! - Time in which the supervisor itself was not scheduled does not count as silence of the JVM.
-//! - A lost response is not silence: at least one probe must have failed.
+//! - A probe whose result was lost proves no silence: at least one probe must have failed.
 //! - A JVM counts as idle only after at least two polls during its silence, the last of them recent.
 //! - A JVM that a debugger has stopped is left alone.
 
@@ -26,15 +26,15 @@ use super::policy::{
 /// What is known of the health of one run.
 #[derive(Debug)]
 pub(super) struct Health {
-    /// When it last responded; initially its start.
+    /// When the JVM last responded; initially its start.
     pub(super) answered: Moment,
     /// The supervisor's total delay at that time.
-    late_then: Duration,
+    late_at_answer: Duration,
     /// A probe has failed since then. A probe whose result was lost does not count.
     pub(super) unanswered: bool,
     /// Polls of the counters since the last response: how many, and when the last one was.
-    looks: u32,
-    looked: Option<Moment>,
+    polls: u32,
+    last_poll: Option<Moment>,
     watch: ProgressWatch,
     state: ProcessState,
     jvm: Option<(Moment, JvmCounters)>,
@@ -57,7 +57,7 @@ pub(super) enum Hang {
 /// The result of all sources together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It responds, or its silence is too short to count.
+    /// The JVM responds, or its silence is too short to count.
     Healthy,
     /// Silent, but it makes progress, or was not polled often enough to tell.
     Slow { since: Duration },
@@ -74,10 +74,10 @@ impl Health {
     pub(super) fn begin(now: Moment, late: Duration) -> Health {
         Health {
             answered: now,
-            late_then: late,
+            late_at_answer: late,
             unanswered: false,
-            looks: 0,
-            looked: None,
+            polls: 0,
+            last_poll: None,
             watch: ProgressWatch::begin(now),
             state: ProcessState::Normal,
             jvm: None,
@@ -89,54 +89,54 @@ impl Health {
 
     /// The run responded.
     pub(super) fn answer(&mut self, now: Moment, late: Duration) {
-        (self.answered, self.late_then, self.looks, self.unanswered) = (now, late, 0, false);
+        (self.answered, self.late_at_answer, self.polls, self.unanswered) = (now, late, 0, false);
     }
 
     /// Handles a poll of its process state and counters.
-    pub(super) fn look(&mut self, now: Moment, seen: Progress) {
-        let held = matches!(self.state, ProcessState::Stopped | ProcessState::Traced);
-        if self.looks == 0 || (held && seen.state != self.state) {
-            // It could not make progress while it was stopped.
+    pub(super) fn look(&mut self, now: Moment, progress: Progress) {
+        let was_stopped = matches!(self.state, ProcessState::Stopped | ProcessState::Traced);
+        if self.polls == 0 || (was_stopped && progress.state != self.state) {
+            // A stopped process cannot make progress, so the watch starts again.
             self.watch = ProgressWatch::begin(now);
         }
-        self.isr_frozen |= seen.isr_frozen;
-        self.looks = self.looks.saturating_add(1);
-        self.looked = Some(now);
-        self.watch.look(now, seen);
-        self.state = seen.state;
-        let Some(jvm) = seen.jvm else { return };
+        self.isr_frozen |= progress.isr_frozen;
+        self.polls = self.polls.saturating_add(1);
+        self.last_poll = Some(now);
+        self.watch.look(now, progress);
+        self.state = progress.state;
+        let Some(jvm) = progress.jvm else { return };
         if let Some((at, before)) = self.jvm {
             let paused = jvm.stopped.saturating_sub(before.stopped);
             let ran = now.since(at).saturating_sub(paused);
             // If the heap has free space before or after the pauses, they come from forced collections and do not count.
-            let in_vain = if is_full(before) && is_full(jvm) { paused } else { Duration::ZERO };
-            let deficit = (self.deficit + in_vain).saturating_sub(ran / COLLECTING_WEIGHT);
+            let futile_pauses = if is_full(before) && is_full(jvm) { paused } else { Duration::ZERO };
+            let deficit = (self.deficit + futile_pauses).saturating_sub(ran / COLLECTING_WEIGHT);
             (self.grows, self.deficit) = (deficit > self.deficit, deficit);
         }
         self.jvm = Some((now, jvm));
     }
 
-    /// How long it has not responded, less the supervisor's own delay.
+    /// How long the JVM has not responded, less the supervisor's own delay.
     pub(super) fn silent(&self, now: Moment, late: Duration) -> Duration {
         now.since(self.answered).saturating_sub(self.slept(late))
     }
 
     /// The supervisor's own delay since the last response.
     pub(super) fn slept(&self, late: Duration) -> Duration {
-        late.saturating_sub(self.late_then)
+        late.saturating_sub(self.late_at_answer)
     }
 
     /// The health of a run that was ready at some time.
     pub(super) fn judge(&self, now: Moment, late: Duration, policy: &Policy) -> Verdict {
         let since = self.silent(now, late);
-        let fresh = self.looked.is_some_and(|at| now.since(at) <= LOOK_FRESH);
+        let fresh = self.last_poll.is_some_and(|at| now.since(at) <= LOOK_FRESH);
         if self.deficit >= COLLECTING_LIMIT && self.grows {
             return Verdict::Hung(HangKind::Collecting { deficit: self.deficit });
         }
         if since < policy.hang_after {
             return Verdict::Healthy;
         }
-        if !fresh || self.looks < 2 || !self.unanswered {
+        if !fresh || self.polls < 2 || !self.unanswered {
             return Verdict::Slow { since };
         }
         let idle = now.since(self.watch.last) >= IDLE_PROOF;
@@ -178,7 +178,7 @@ impl Verdict {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ProgressWatch {
     /// The last poll that was evaluated, with or without progress.
-    looked: Option<(Moment, Progress)>,
+    last_poll: Option<(Moment, Progress)>,
     /// When progress was last seen; initially the start of the watch.
     pub(super) last: Moment,
 }
@@ -186,37 +186,37 @@ pub(super) struct ProgressWatch {
 impl ProgressWatch {
     /// Starts the watch; the start itself counts as progress.
     pub(super) fn begin(now: Moment) -> ProgressWatch {
-        ProgressWatch { looked: None, last: now }
+        ProgressWatch { last_poll: None, last: now }
     }
 
     /// Compares the counters with those of the last poll.
-    pub(super) fn look(&mut self, now: Moment, seen: Progress) {
-        let Some((at, before)) = self.looked else {
-            self.looked = Some((now, seen));
+    pub(super) fn look(&mut self, now: Moment, progress: Progress) {
+        let Some((at, before)) = self.last_poll else {
+            self.last_poll = Some((now, progress));
             return;
         };
         let span = now.since(at);
         if span < Duration::from_millis(100) {
             return; // too short to tell CPU use from noise
         }
-        let cpu = seen.cpu.saturating_sub(before.cpu);
+        let cpu = progress.cpu.saturating_sub(before.cpu);
         let busy = cpu.as_nanos() * 100 >= span.as_nanos() * u128::from(PROGRESS_CPU_PERCENT);
-        let moved = seen.storage_bytes.saturating_sub(before.storage_bytes) >= PROGRESS_BYTES;
-        let stepped = seen.recovery_steps > before.recovery_steps;
+        let moved = progress.storage_bytes.saturating_sub(before.storage_bytes) >= PROGRESS_BYTES;
+        let stepped = progress.recovery_steps > before.recovery_steps;
         if busy || moved || stepped {
             self.last = now;
         }
-        self.looked = Some((now, seen));
+        self.last_poll = Some((now, progress));
     }
 
     /// The recovery steps at the last poll.
     pub(super) fn steps(&self) -> u64 {
-        self.looked.map_or(0, |(_, seen)| seen.recovery_steps)
+        self.last_poll.map_or(0, |(_, progress)| progress.recovery_steps)
     }
 
     /// Whether the run's log said at the last poll that the broker is recovering.
     pub(super) fn recovering(&self) -> bool {
-        self.looked.is_some_and(|(_, seen)| seen.recovering)
+        self.last_poll.is_some_and(|(_, progress)| progress.recovering)
     }
 }
 

@@ -1,4 +1,5 @@
-//! How far this node is in going down: one state, from its step in a rolling restart or a request to the end of its last service.
+//! The state of a node that goes down for a stop, a reboot, or its step in a rolling restart. `roll_step` implements the state `Step`, `down_request`
+//! the state `Asking` (may this node go down?), and `stop` the state `Stopping`.
 //!
 //! ```text
 //! Staying --its step in a rolling restart--> Step --its next program can run--> Asking --allowed--> Step, which records the beginning,
@@ -67,7 +68,7 @@ impl Supervisor {
         self.leaving.stop().is_some_and(|stop| stop.finished.is_some())
     }
 
-    /// The cause of the stop that this supervisor ends with; `None` before a stop is requested.
+    /// The cause of the stop after which this supervisor exits; `None` before a stop is requested.
     pub fn stop_cause(&self) -> Option<StopCause> {
         match &self.leaving {
             Leaving::Asking(DownRequest { purpose: Purpose::Stop(cause), .. })

@@ -1,4 +1,5 @@
-//! What the supervisor knows of a running JVM from its responses: whether it responds, whether it is serving, and whether a broker is in sync.
+//! The state `Running` of a service: probes the JVM, and tracks whether it responds, whether it is serving, and whether a broker is in sync.
+//! `Service::tick` sends the probes, and `node` passes in the replies.
 //!
 //! There is no time limit for a quorum. If the quorum is lost, only the displayed state changes, because the cause is elsewhere. A ZooKeeper server
 //! that reports that it is not serving does respond; only a server that does not respond at all can be hung.
@@ -36,7 +37,7 @@ pub(super) struct LiveRun {
     answers: bool,
     /// The last probe failed, however short the silence.
     silent: bool,
-    /// Since when it is not ready: it is probed often for a while after that.
+    /// Since when the service is not ready. The supervisor probes it more often for a while after that.
     unready_since: Moment,
     /// ZooKeeper's role in the quorum; `None` while the server reports that it is not serving.
     pub(super) role: Option<QuorumRole>,
@@ -53,7 +54,7 @@ pub(super) struct LiveRun {
     pub(super) previous_session: Option<SessionId>,
     /// The session that holds the registration, unless it is `previous_session`.
     registered: Option<SessionId>,
-    /// Since when it has been registered.
+    /// Since when the broker has been registered.
     registered_since: Option<Moment>,
     /// The broker's metadata lists the broker itself.
     listed: bool,
@@ -64,7 +65,7 @@ pub(super) struct LiveRun {
 }
 
 impl LiveRun {
-    /// A run that was just ordered: nothing is known of it yet. `late` is the supervisor's total delay so far.
+    /// A run whose start was just requested: nothing is known of it yet. `late` is the supervisor's total delay so far.
     pub(super) fn new(now: Moment, run: Run, late: Duration) -> LiveRun {
         LiveRun {
             run,
@@ -161,14 +162,14 @@ impl LiveRun {
     /// The partitions as the broker last reported them, if they could be read.
     pub(super) fn partitions(&self) -> Option<Partitions> {
         match &self.sync {
-            Some(InSyncOutcome::Seen(seen)) => Some(*seen),
+            Some(InSyncOutcome::Seen(counts)) => Some(*counts),
             Some(InSyncOutcome::Unreadable(_)) | None => None,
         }
     }
 
     /// The number of partitions whose ISR lacks this broker.
     fn behind(&self) -> Option<u32> {
-        self.partitions().map(|seen| seen.behind)
+        self.partitions().map(|counts| counts.behind)
     }
 
     /// Known to be in sync.
@@ -220,7 +221,7 @@ impl Service {
             BrokerOutcome::TimedOut { .. } | BrokerOutcome::Invalid(_) => false,
         };
         if !answered {
-            live.unregistered = None; // it could not register while it was hung
+            live.unregistered = None; // a hung broker cannot register, so this time does not count
         }
         self.note_probe(now, Some(answered), out);
     }
@@ -244,7 +245,7 @@ impl Service {
         live.probe.schedule(if live.level == Level::Ready {
             next_aligned(now, interval)
         } else if now.since(live.unready_since) < EAGER_FOR {
-            now + EAGER_INTERVAL.min(interval) // this adds to the startup time
+            now + EAGER_INTERVAL.min(interval) // short, because the interval adds to the startup time
         } else {
             now + PATIENT_INTERVAL.min(interval)
         });
@@ -272,24 +273,24 @@ impl Service {
     }
 
     /// Handles a poll of a run's progress, whether the run is stopping or not.
-    pub(super) fn handle_progress(&mut self, now: Moment, run: RunId, seen: Progress) {
-        let Some(live) = self.live_run(run) else { return self.handle_stop_progress(now, run, seen) };
-        live.watch.look(now, seen);
-        live.health.look(now, seen);
-        let restful = live.served() && live.answers && !live.silent;
-        live.progress.schedule(if restful { next_aligned(now, HEALTH_INTERVAL) } else { now + PROGRESS_INTERVAL });
+    pub(super) fn handle_progress(&mut self, now: Moment, run: RunId, progress: Progress) {
+        let Some(live) = self.live_run(run) else { return self.handle_stop_progress(now, run, progress) };
+        live.watch.look(now, progress);
+        live.health.look(now, progress);
+        let responds = live.served() && live.answers && !live.silent;
+        live.progress.schedule(if responds { next_aligned(now, HEALTH_INTERVAL) } else { now + PROGRESS_INTERVAL });
     }
 
     /// Updates the level (Starting, Up or Ready) from what is known.
     pub(super) fn judge(&mut self, now: Moment, out: &mut Context) {
         let role = self.role;
         let State::Running(live) = &mut self.state else { return };
-        let (run, was, after) = (live.run.id, live.level, now.since(live.run.born));
+        let (run, previous_level, after) = (live.run.id, live.level, now.since(live.run.born));
         let (served, serves) = match role {
             Role::ZooKeeper | Role::Controller => (live.answers, live.answers && live.role.is_some()),
             Role::Kafka => {
-                // In KRaft mode the list is enough: it lacks every broker that a controller has fenced. In ZooKeeper mode the registration is up to
-                // date sooner than the list.
+                // In KRaft mode the list of brokers in the metadata is enough: it lacks every broker that a controller has fenced. In ZooKeeper mode
+                // the registration is up to date sooner than the list.
                 let registered = live.registered.is_some() || out.policy.quorum == Role::Controller;
                 let serves = live.answers && live.listed && registered;
                 (serves, serves)
@@ -301,17 +302,17 @@ impl Service {
         }
         live.level = if serves {
             Level::Ready
-        } else if was == Level::Starting && !live.answers {
+        } else if previous_level == Level::Starting && !live.answers {
             Level::Starting
         } else {
             Level::Up
         };
-        match (was == Level::Ready, serves, live.role) {
-            (false, true, Some(part)) => {
+        match (previous_level == Level::Ready, serves, live.role) {
+            (false, true, Some(quorum_role)) => {
                 if role == Role::ZooKeeper {
                     out.act(Action::SyncSnapshots);
                 }
-                out.say(Notice::MemberReady { member: role, role: part, after });
+                out.say(Notice::MemberReady { member: role, role: quorum_role, after });
             }
             (false, true, None) => {
                 live.in_sync.schedule_by(now);
@@ -328,7 +329,7 @@ impl Service {
             }
             (true, true, _) | (false, false, _) => {}
         }
-        if live.level != was {
+        if live.level != previous_level {
             self.since = now;
         }
     }
@@ -357,8 +358,8 @@ impl Service {
         }
     }
 
-    /// Whether the running service is hung. A run that was never ready is left alone: it is starting or recovering. A broker that responds is past
-    /// that, since Kafka opens its listener only after it has registered.
+    /// Whether the running service is hung. A run that was never ready is left alone: it is starting or recovering. A broker that responds has
+    /// finished both, since Kafka opens its listener only after it has registered.
     pub(super) fn verdict(&self, now: Moment, out: &Context) -> Verdict {
         let Some(live) = self.live() else { return Verdict::Healthy };
         let verdict = if live.served() { live.health.judge(now, out.late, &out.policy) } else { Verdict::Healthy };
@@ -376,7 +377,7 @@ impl Service {
         verdict
     }
 
-    /// How far the broker is, from down to in sync.
+    /// The broker's readiness, from down to in sync.
     pub(super) fn readiness(&self) -> BrokerReadiness {
         match self.live() {
             None => BrokerReadiness::Down,

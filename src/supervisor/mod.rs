@@ -1,7 +1,10 @@
 //! The decisions of one node's supervisor, as a pure state machine: when ZooKeeper and Kafka start, stop and restart.
 //!
-//! It receives events and the time, and returns actions. Entry points: [`event`] defines the events and actions, [`node`] combines the two services.
-//! Side effects are never here, but in `runtime`, `jvm` and `cluster`.
+//! `runtime::node` passes it events and the time, and executes the actions that it returns. Start reading at [`event`], which defines both, and at
+//! [`node`], which combines the services. Side effects are in `runtime`, `jvm` and `cluster`.
+//!
+//! Names in all files: a *run* is one JVM process from its start to its exit. A *quorum member* is a ZooKeeper server or a KRaft controller. `ask` is
+//! the number that matches a reply to its request. `out` is the `Context`, which holds the policy and collects the actions.
 
 mod cluster_sync;
 mod down_request;

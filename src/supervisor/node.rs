@@ -1,6 +1,7 @@
 //! The supervisor of one node: its services, the quorum that they depend on, the stop, and the node's own state.
 //!
-//! It has no side effects. It receives events and the time, and returns actions, so that a test can simulate thousands of runs per second.
+//! `runtime::node` and the simulation in `tests/sim` call it. It has no side effects: it receives events and the time, and returns actions, so that a
+//! test can simulate thousands of starts and crashes per second.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -38,9 +39,9 @@ pub struct Supervisor {
     pub(super) kafka: Service,
     /// Closes the sessions that a dead broker run left in ZooKeeper.
     pub(super) fencing: Fencing,
-    /// The cluster's restart token.
+    /// The cluster's restart token, which lets one node at a time restart a hung JVM.
     pub(super) token: Token,
-    /// The broker does not respond, and may lose its ZooKeeper session for it.
+    /// Set while the broker does not respond: the supervisor may then close its ZooKeeper session.
     pub(super) suspicion: Option<Suspicion>,
     /// Whether the machines of the other nodes respond.
     pub(super) machines: Machines,
@@ -48,7 +49,7 @@ pub struct Supervisor {
     pub(super) last_advance: Moment,
     /// The exchange with the other nodes.
     pub(super) cluster: ClusterSync,
-    /// Whether this node is about to go down, and how far it is.
+    /// Whether this node is about to go down, and in which phase.
     pub(super) leaving: Leaving,
     /// When this supervisor started.
     pub(super) began: Moment,
@@ -139,14 +140,14 @@ impl Supervisor {
                 service.handle_preflight(now, outcome, out);
             }
             Event::QuorumMember { run, outcome } => {
-                // Only one of them has this run.
+                // The service that does not have this run ignores the reply.
                 self.other_member.handle_srvr(now, run, outcome.clone(), &mut self.out);
                 self.member.handle_srvr(now, run, outcome, &mut self.out);
             }
             Event::Ensemble { view } => {
                 let serves = |peer: &PeerView| matches!(peer.answer, QuorumAnswer::Serving(_));
-                let one = view.session || view.peers.iter().any(serves);
-                self.others_serve = one.then(|| self.others_serve.unwrap_or(now));
+                let any_serves = view.session || view.peers.iter().any(serves);
+                self.others_serve = any_serves.then(|| self.others_serve.unwrap_or(now));
                 self.others = Some((now, view));
                 self.ensemble.schedule(now + ENSEMBLE_INTERVAL);
                 self.announce_quorum(now);
@@ -230,11 +231,11 @@ impl Supervisor {
     fn handle_death(&mut self, now: Moment, role: Role, run: RunId) {
         // A broker that was asked to stop closes its ZooKeeper session itself, and its last log lines say so. KRaft controllers do not learn from the
         // broker that it has exited.
-        let stops = self
+        let is_orderly_stop = self
             .service(role)
             .stopping_run()
             .is_some_and(|stopping| stopping.killed.is_none() && stopping.hang.is_none());
-        if role == Role::Kafka && stops && self.member.role != Role::Controller {
+        if role == Role::Kafka && is_orderly_stop && self.member.role != Role::Controller {
             return;
         }
         let (service, out) = self.service_mut(role);
@@ -247,11 +248,11 @@ impl Supervisor {
 
     /// The process of `run` exited, or could not be created.
     fn handle_end(&mut self, now: Moment, role: Role, run: RunId, end: Result<(ExitStatus, Evidence), SpawnFailure>) {
-        // A broker that did not log a complete stop may not have closed its session. A broker that kafka-node told that its session had expired did
-        // not close it. KRaft controllers never learn from the broker that it has exited.
+        // A broker that did not log a complete stop may not have closed its session. If kafka-node told the broker that its session had expired, the
+        // broker did not close it. KRaft controllers never learn from the broker that it has exited.
         let expired = self.leaving.stop().is_some_and(|stop| stop.quorum == Quorum::GivenUp { expires_session: true });
-        let says = self.member.role != Role::Controller;
-        let closed = says && !expired && matches!(&end, Ok((_, evidence)) if evidence.said_stopped);
+        let uses_zookeeper = self.member.role != Role::Controller;
+        let closed = uses_zookeeper && !expired && matches!(&end, Ok((_, evidence)) if evidence.said_stopped);
         let wanted = self.wanted(role);
         let (service, out) = self.service_mut(role);
         let Some(mut ended) = service.handle_end(now, run, end, wanted, out) else { return };
@@ -280,12 +281,12 @@ impl Supervisor {
 
     /// The broker logged one of its sessions. The session is written to disk before anything depends on it.
     fn note_session(&mut self, now: Moment, run: RunId, session: SessionId) {
-        if !self.kafka.run_mut(run).is_some_and(|present| present.name_session(session)) {
+        if !self.kafka.run_mut(run).is_some_and(|current| current.name_session(session)) {
             return;
         }
         self.out.act(Action::RecordFact { role: Role::Kafka, run, fact: RunFact::Session(session) });
         if let Some(live) = self.kafka.live_run(run) {
-            live.registration.bring_forward(now); // it may hold the registration now
+            live.registration.bring_forward(now); // the new session may hold the registration now
         }
     }
 
@@ -295,7 +296,7 @@ impl Supervisor {
         else {
             return;
         };
-        let Some((before, moved)) = self.kafka.run_mut(run).and_then(|present| present.register(session, proof)) else {
+        let Some((before, moved)) = self.kafka.run_mut(run).and_then(|current| current.register(session, proof)) else {
             return;
         };
         if moved {
@@ -349,9 +350,9 @@ impl Supervisor {
     /// Polls the other quorum members while this node's own server is not serving. A node without a server polls them while it waits for a quorum,
     /// while it stops, and while its broker does not respond.
     pub(super) fn tick_ensemble(&mut self, now: Moment) {
-        let own = self.out.policy.roles.member();
-        let service = if own { &self.member } else { &self.kafka };
-        let needed = match (&service.state, own) {
+        let has_member = self.out.policy.roles.member();
+        let service = if has_member { &self.member } else { &self.kafka };
+        let needed = match (&service.state, has_member) {
             (State::Waiting(_), _) | (State::Stopping(_), false) | (State::Backoff { .. }, true) => true,
             (State::Running(live), true) => live.hang.is_some() || live.level != Level::Ready,
             (State::Running(live), false) => live.hang.is_some() || self.silent_broker(now).is_some(),
@@ -364,7 +365,7 @@ impl Supervisor {
             self.missing = None;
             return;
         }
-        let delay = if own { ENSEMBLE_DELAY } else { Duration::ZERO };
+        let delay = if has_member { ENSEMBLE_DELAY } else { Duration::ZERO };
         self.ensemble.start(now + delay);
         if self.ensemble.poll(now) != Poll::NotDue {
             self.out.probe(Probe::Ensemble);
@@ -390,7 +391,7 @@ impl Supervisor {
     ///   begins when the others start serving: before that, there was no quorum to join.
     /// - This node has no server, and its broker is ready.
     pub(super) fn quorum(&self, now: Moment) -> bool {
-        let fresh = self.look_is_fresh(now);
+        let fresh = self.ensemble_view_is_fresh(now);
         let patience = if self.out.policy.roles.member() { LOCAL_QUORUM_PATIENCE } else { Duration::ZERO };
         let others = self.others_serve.is_some_and(|since| now.since(since) >= patience);
         let registered = !self.out.policy.roles.member() && self.kafka.ready().is_some();
@@ -399,12 +400,12 @@ impl Supervisor {
 
     /// Whether another member reports that it is serving: there is a quorum without this node's own server.
     pub(super) fn others_serve(&self, now: Moment) -> bool {
-        self.others_serve.is_some() && self.look_is_fresh(now)
+        self.others_serve.is_some() && self.ensemble_view_is_fresh(now)
     }
 
     /// Whether no other member is serving, by a recent poll. Without a recent poll this is unknown, and `false`.
     pub(super) fn no_other_serves(&self, now: Moment) -> bool {
-        self.out.policy.peers.is_empty() || (self.look_is_fresh(now) && self.others_serve.is_none())
+        self.out.policy.peers.is_empty() || (self.ensemble_view_is_fresh(now) && self.others_serve.is_none())
     }
 
     /// Whether enough members respond to elect a leader, this node's own among them.
@@ -415,7 +416,7 @@ impl Supervisor {
         peers.filter(|peer| !answers(peer)).count() * 2 < members
     }
 
-    fn look_is_fresh(&self, now: Moment) -> bool {
+    fn ensemble_view_is_fresh(&self, now: Moment) -> bool {
         self.others.as_ref().is_some_and(|(at, _)| now.since(*at) <= ENSEMBLE_VALID)
     }
 }

@@ -1,4 +1,4 @@
-//! The policy that a supervisor receives when it is created, and its constants, each with its source.
+//! The settings that `runtime` passes to a new supervisor, and the supervisor's fixed time limits and thresholds, each with its reason.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub struct Policy {
     pub grace: Duration,
     /// Which stops wait until the cluster can do without this node.
     pub gate: Gate,
-    /// How long they wait at most.
+    /// How long such a stop waits at most.
     pub gate_limit: Duration,
     /// How long the node must be healthy before it releases the cluster's lock.
     pub settle: Duration,
@@ -74,7 +74,8 @@ pub const ENSEMBLE_INTERVAL: Duration = Duration::from_secs(2);
 pub const PREFLIGHT_VALID: Duration = Duration::from_secs(30);
 /// Time between reads of the ISRs once the broker is in sync. Before that, they are read at the probe interval.
 pub const IN_SYNC_INTERVAL: Duration = Duration::from_secs(10);
-/// How long the controller may take to send the cluster's metadata to a newly registered broker: it does so within a second, or cannot connect to it.
+/// How long the controller may take to send the cluster's metadata to a newly registered broker. It needs less than a second, unless it cannot
+/// connect to the broker.
 pub const LISTED_WITHIN: Duration = Duration::from_secs(5);
 /// Time between polls of the progress of a start or stop.
 pub const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -91,7 +92,7 @@ pub const LOCAL_QUORUM_PATIENCE: Duration = Duration::from_secs(60);
 /// How long a broker may take to exit after it has closed its logs: stopping its quotas takes 2.4 s. If its ZooKeeper session expires at that very
 /// moment, Kafka 2.6 waits forever for its own controller, which has already stopped (`ZooKeeperClient.close`).
 pub const CLOSED_GRACE: Duration = Duration::from_secs(5);
-/// A broker that is starting delays a stop. After this long without progress it gets SIGTERM.
+/// A broker that is starting delays a stop. After this long without progress the broker gets SIGTERM.
 pub const DEFER_PATIENCE: Duration = Duration::from_secs(30);
 /// If a stop progressed within this time when its grace period ends, it gets [`PROLONG_BY`] more.
 pub const PROLONG_IF_WITHIN: Duration = Duration::from_secs(15);
@@ -118,8 +119,8 @@ pub const FENCE_EAGER: Duration = Duration::from_secs(3);
 /// How long a stop waits at most until the registration of a crashed broker is removed: the quorum may be gone.
 pub const FENCE_AT_STOP: Duration = Duration::from_secs(5);
 
-/// A broker loses its leaderships if it has not responded for this long and a probe has waited for [`SUSPECT_UNANSWERED`]. With the restart token,
-/// the gate's check and the closing of its session, the leaderships move within 4 s.
+/// A broker loses its leaderships if it has not responded for this long and a probe has waited for [`SUSPECT_UNANSWERED`]. The leaderships then move
+/// within 4 s, including the time to acquire the restart token, run the safety check and close the session.
 pub const SUSPECT_AFTER: Duration = Duration::from_secs(3);
 /// See [`SUSPECT_AFTER`]: a broker that leaves a probe unanswered for this long has surely done nothing. It is ten times what a loaded broker takes
 /// to respond.
@@ -142,7 +143,7 @@ pub const LOOK_FRESH: Duration = Duration::from_secs(3);
 pub const LATE_TOLERANCE: Duration = Duration::from_millis(500);
 /// Garbage collection pauses, less the credit for running time, above which a JVM is hung (jvmquake's default).
 pub const COLLECTING_LIMIT: Duration = Duration::from_secs(30);
-/// Running time cancels a fifth of itself in pauses (jvmquake's default).
+/// This many seconds of running time cancel one second of garbage collection pauses (jvmquake's default).
 pub const COLLECTING_WEIGHT: u32 = 5;
 /// A heap that is this full after a collection, in percent, is too small for its contents. If the heap has free space, the pauses come from forced
 /// collections and are no reason to restart the JVM.
@@ -151,10 +152,9 @@ pub const HEAP_FULL_PERCENT: u64 = 85;
 pub const DUMP_TIME: Duration = Duration::from_secs(2);
 /// Time from SIGTERM to SIGKILL for a JVM that does not respond: its shutdown hook rarely completes.
 pub const HEALTH_GRACE: Duration = Duration::from_secs(5);
-/// The same for a JVM that responds, and can close its logs.
+/// Time from SIGTERM to SIGKILL for a hung JVM that still responds, and can close its logs.
 pub const HEALTH_GRACE_ANSWERING: Duration = Duration::from_secs(60);
-/// An answer about the restart token is ignored if its request is older than this. It is less than the 10 s that the session that holds the token
-/// survives without contact.
+/// An answer about the restart token is ignored if its request is older than this. The session that holds the token survives longer without contact: 10 s.
 pub const TOKEN_FRESH: Duration = Duration::from_secs(2);
 /// Time between attempts to acquire the restart token.
 pub const TOKEN_AGAIN: Duration = Duration::from_secs(2);
@@ -163,10 +163,10 @@ pub const TOKEN_LIMIT: Duration = Duration::from_secs(600);
 
 /// Time between reads of the documents that the supervisors of the cluster share.
 pub const SHARED_INTERVAL: Duration = Duration::from_secs(5);
-/// The same in KRaft mode, where the documents are in a Kafka topic and each read starts a process. While another node holds the lock, or after a
-/// failed read, the interval is [`LOCK_AGAIN`], because news is likely soon.
+/// Replaces [`SHARED_INTERVAL`] in KRaft mode, where the documents are in a Kafka topic and each read starts a process. While another node holds the
+/// lock, or after a failed read, the interval is [`LOCK_AGAIN`], because a change is likely soon.
 pub const TOPIC_INTERVAL: Duration = Duration::from_secs(10);
-/// Time between requests to a gate that denied: each one starts a process and reads the state of the whole cluster.
+/// Time between safety checks after a denial: each check starts a process and reads the state of the whole cluster.
 pub const GATE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between attempts to acquire or release the cluster's lock, or to write to a rolling restart.
 pub const LOCK_AGAIN: Duration = Duration::from_secs(3);
@@ -207,8 +207,8 @@ impl Policy {
         }
     }
 
-    /// The longest time from the stop request to Kafka's SIGKILL: up to one grace period for a start or recovery to finish, and one after SIGTERM. A
-    /// stop that needs less of the first may have more of the second. systemd's TimeoutStopSec is longer than this.
+    /// The longest time from the stop request to Kafka's SIGKILL: up to one grace period for a start or recovery to finish, and one after SIGTERM.
+    /// Time that the first period does not use may extend the second. systemd's TimeoutStopSec is longer than this.
     pub fn stop_limit(&self) -> Duration {
         self.grace * 2
     }

@@ -1,5 +1,5 @@
 //! A timer for a repeated request: when the next one is due, whether a reply is pending, and which reply counts. The timer is a field of the state
-//! that polls, and is dropped with that state.
+//! that polls, and is dropped with that state. This file also computes the backoff before `service` restarts a JVM.
 
 use std::time::Duration;
 
@@ -48,7 +48,8 @@ impl PollTimer {
         PollTimer { when: When::Due(at), number: 0 }
     }
 
-    /// Whether to send a request now, if its reply is identified by the run. After `Due` and `TimedOut` the request counts as sent.
+    /// Whether to send a request now. For requests without a number: the id of the run identifies their reply. After `Due` and `TimedOut` the request
+    /// counts as sent.
     #[must_use]
     pub(super) fn poll(&mut self, now: Moment) -> Poll {
         let due = match self.when {
@@ -140,9 +141,9 @@ impl PollTimer {
 /// up once for all of them. The result is between half and one and a half intervals away.
 pub(super) fn next_aligned(now: Moment, interval: Duration) -> Moment {
     let nanos = interval.as_nanos().max(1);
-    let into = Duration::from_nanos(u64::try_from(now.since_origin().as_nanos() % nanos).unwrap_or(0));
-    let next = now + (interval - into);
-    if interval - into < interval / 2 { next + interval } else { next }
+    let elapsed = Duration::from_nanos(u64::try_from(now.since_origin().as_nanos() % nanos).unwrap_or(0));
+    let next = now + (interval - elapsed);
+    if interval - elapsed < interval / 2 { next + interval } else { next }
 }
 
 /// The earliest of several timers.
@@ -153,17 +154,17 @@ pub(super) fn earliest<const N: usize>(timers: [Option<Moment>; N]) -> Option<Mo
 /// The number of short-lived runs in a row, which sets the backoff.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Backoff {
-    useless: usize,
+    short_runs: usize,
 }
 
 impl Backoff {
     /// The backoff after a run that was ready for `served` and exited for `cause`.
     pub(super) fn after(&mut self, served: Duration, cause: &ExitCause, rng: &mut Rng) -> Duration {
         if served >= BACKOFF_RESET {
-            self.useless = 0;
+            self.short_runs = 0;
         }
-        let step = BACKOFF.get(self.useless).copied().unwrap_or(BACKOFF_CAP);
-        self.useless = self.useless.saturating_add(1);
+        let step = BACKOFF.get(self.short_runs).copied().unwrap_or(BACKOFF_CAP);
+        self.short_runs = self.short_runs.saturating_add(1);
         let pause = if cause.restart_may_help() { step } else { BACKOFF_CAP };
         jitter(pause, rng)
     }

@@ -1,5 +1,5 @@
-//! How a hung JVM is restarted: only with a quorum, only with the cluster's restart token, after a thread dump, with SIGTERM and then SIGKILL. The
-//! start that follows is an ordinary one.
+//! Restarts a hung JVM: a thread dump, SIGTERM, SIGKILL, then an ordinary start. That needs a quorum and the restart token, which one node of the
+//! cluster holds at a time. Even before that, an unresponsive broker loses its ZooKeeper session ([`Suspicion`]). `Supervisor::advance` calls both.
 //!
 //! # States and events of a hang
 //! ```text
@@ -56,7 +56,7 @@ impl Supervisor {
             };
             service.restart_hung(now, verdict, permission, &mut self.token, &mut self.out);
         }
-        self.return_token(now);
+        self.release_token_if_done(now);
         self.token.tick(now, &mut self.out);
     }
 
@@ -85,7 +85,7 @@ impl Supervisor {
     }
 
     /// Releases the token once its service is ready or no longer hung, or after [`TOKEN_LIMIT`], so that other nodes can acquire it.
-    fn return_token(&mut self, now: Moment) {
+    fn release_token_if_done(&mut self, now: Moment) {
         let Some((role, _)) = self.token.needed_by else { return };
         let service = self.service(role);
         let hangs = service.hang().is_some() || (role == Role::Kafka && self.suspicion.is_some());
@@ -177,14 +177,14 @@ impl Service {
         }
     }
 
-    /// How far the restart of the hung run is; `None` if the run is not hung.
+    /// The phase of the restart of the hung run; `None` if the run is not hung.
     pub(super) fn hang(&self) -> Option<Hang> {
         self.live()?.hang
     }
 }
 
 /// The cluster's restart token, as this supervisor sees it. A node restarts a hung JVM only while it holds the token, so that a common cause never
-/// makes two nodes stop theirs at the same time. A crash needs no token: a crashed JVM is restarted at once.
+/// makes two nodes stop their JVMs at the same time. A crash needs no token: a crashed JVM is restarted at once.
 ///
 /// # Invariants
 /// - A hung JVM is stopped only after the answer `Held` to a request sent at most [`TOKEN_FRESH`] ago: the session that holds the token was alive
@@ -203,7 +203,7 @@ pub(super) struct Token {
     since: Option<Moment>,
     /// This node requested the token, so it may hold it: a request that reported a failure may have succeeded. In KRaft mode the token expires by the
     /// clock, so another node may have acquired it since.
-    perhaps: bool,
+    may_hold: bool,
     /// Which node holds the token instead, or why the request failed; `None` before an answer.
     holder: Option<Result<String, String>>,
 }
@@ -229,7 +229,7 @@ impl Token {
 
     /// Releases the token, if this node may hold it.
     fn release(&mut self, out: &mut Context) {
-        if self.perhaps {
+        if self.may_hold {
             out.act(Action::ReleaseToken);
         }
         if self.since.is_some() {
@@ -241,7 +241,7 @@ impl Token {
     fn tick(&mut self, now: Moment, out: &mut Context) {
         let Some((role, kind)) = self.needed_by else { return };
         if let Some(ask) = self.timer.ask(now, out) {
-            self.perhaps = true;
+            self.may_hold = true;
             out.probe(Probe::Token { ask, role, kind });
         }
     }
@@ -265,9 +265,9 @@ impl Token {
     }
 }
 
-/// Denials of the gate that forbid closing the session of an unresponsive broker: replicas on other nodes could not take over. The gate's other
-/// denials concern a node that stops together with its ZooKeeper, or ask for a quiet period before planned maintenance.
-const REPLICAS: [&str; 6] =
+/// Denials of the gate (the safety check) that forbid closing the session of an unresponsive broker: replicas on other nodes could not take over. The
+/// gate's other denials concern a node that stops together with its ZooKeeper, or ask for a quiet period before planned maintenance.
+const REPLICA_DENIALS: [&str; 6] =
     ["view-unread", "brokers-missing", "offline", "under-replicated", "under-min-isr", "reassigning"];
 
 /// A running broker that does not respond loses its leaderships before it counts as hung: its ZooKeeper session is closed, so that other brokers take
@@ -321,7 +321,9 @@ impl Supervisor {
         let Some(suspicion) = self.suspicion.as_mut().filter(|suspicion| suspicion.gate.is_answer(ask)) else { return };
         let replaceable = match outcome {
             GateOutcome::Allowed(_) => true,
-            GateOutcome::Denied(denials) => !denials.iter().any(|message| REPLICAS.contains(&message.code.as_str())),
+            GateOutcome::Denied(denials) => {
+                !denials.iter().any(|message| REPLICA_DENIALS.contains(&message.code.as_str()))
+            }
         };
         match session.filter(|_| replaceable) {
             Some(session) if self.token.is_held_for(now, Role::Kafka) => {
@@ -339,9 +341,9 @@ impl Supervisor {
         let (health, late) = (&live.health, self.out.late);
         let asked = live.probe.sent_at().is_some_and(|asked| now.since(asked) >= SUSPECT_UNANSWERED);
         let silent = health.silent(now, late) >= SUSPECT_AFTER && (asked || health.unanswered);
-        let rested = health.slept(late) < LATE_TOLERANCE;
+        let supervisor_on_time = health.slept(late) < LATE_TOLERANCE;
         let stays = matches!(self.leaving, Leaving::Staying | Leaving::Step(_));
-        (silent && rested && stays).then_some(live.run.id)
+        (silent && supervisor_on_time && stays).then_some(live.run.id)
     }
 
     /// When [`Supervisor::suspect`] next has something to do by time alone.

@@ -1,5 +1,6 @@
-//! This node's step in a rolling restart, and reboots that a user requested: what is checked and recorded before the node goes down, and after it is
-//! back.
+//! This node's step in a rolling restart, and reboots that a user requested: what the node checks and records before it goes down, and after it is
+//! back. A step is one node's restart, reload or reboot. `cluster_sync` calls this file with the shared plan of the rolling restart. The gate is the
+//! safety check that `down_request` runs.
 //!
 //! # States and events of a step
 //! ```text
@@ -70,16 +71,16 @@ impl Supervisor {
                 (id, verb, Some(StepResult::Failed(reason)))
             }
             RollTask::Finish { id, verb, this_boot, tries, .. } => {
-                let to_be_done = match verb {
+                let has_not_happened = match verb {
                     RollVerb::Restart => self.cluster.adopted,
                     RollVerb::Reboot => this_boot,
                     RollVerb::Reload => false,
                 };
-                let result = if to_be_done && tries > 1 {
+                let result = if has_not_happened && tries > 1 {
                     // A crash of the supervisor can explain one repetition. A node that goes down again and again is worse than a rolling restart
                     // that stops.
                     Some(StepResult::Failed(format!("the node tried to {verb} {tries} times, but kept running")))
-                } else if to_be_done {
+                } else if has_not_happened {
                     None
                 } else if self.is_back(now) {
                     Some(StepResult::Done)
@@ -122,13 +123,13 @@ impl Supervisor {
             // The reboot that the user requested did not happen. The node releases the lock once it is healthy.
             Stage::Ordered { .. } if id.is_empty() => self.leaving = Leaving::Staying,
             Stage::Ordered { .. } => {
-                let words = match verb {
+                let failure = match verb {
                     RollVerb::Reboot => {
                         "the reboot was requested but did not happen: check systemctl status kafka-node-reboot.path"
                     }
                     RollVerb::Restart | RollVerb::Reload => "a restart of kafka-node was requested, but did not happen",
                 };
-                *stage = Stage::Record(StepResult::Failed(words.to_owned()), PollTimer::due(now));
+                *stage = Stage::Record(StepResult::Failed(failure.to_owned()), PollTimer::due(now));
             }
         }
     }
@@ -149,7 +150,7 @@ impl Supervisor {
         }
         match outcome {
             Ok(()) => self.request_step(now),
-            Err(words) => *stage = Stage::Record(StepResult::Failed(words), PollTimer::due(now)),
+            Err(failure) => *stage = Stage::Record(StepResult::Failed(failure), PollTimer::due(now)),
         }
     }
 
@@ -176,8 +177,8 @@ impl Supervisor {
             }
             // The rolling restart was paused, ended or replaced in the meantime. The node releases the lock once it is healthy. If an earlier
             // supervisor began this step, it would be repeated forever, so it counts as failed.
-            (MarkOutcome::Refused(words), StepResult::Began) => {
-                *stage = Stage::Record(StepResult::Failed(words), PollTimer::due(now));
+            (MarkOutcome::Refused(failure), StepResult::Began) => {
+                *stage = Stage::Record(StepResult::Failed(failure), PollTimer::due(now));
                 return;
             }
             (MarkOutcome::Marked, StepResult::Done) => self.out.say(Notice::RollDone { id }),
@@ -197,7 +198,7 @@ impl Supervisor {
     /// A user requests a reboot of the machine, perhaps again because the first one did not happen.
     pub(super) fn handle_reboot(&mut self, now: Moment) {
         match &self.leaving {
-            // Only a reboot that was ordered before has no id of a rolling restart.
+            // An empty id means an earlier reboot request of a user, which may be repeated.
             Leaving::Step(RollStep { id, .. }) if id.is_empty() => {}
             Leaving::Staying => {}
             Leaving::Step(_) | Leaving::Asking(_) | Leaving::Stopping(_) => {

@@ -1,5 +1,5 @@
-//! One supervised service: its states, its runs, and the backoff between them. Both services have the same states; differences depend on the
-//! service's role.
+//! One supervised service: its states, its runs (one for each JVM process), and the backoff between them. `node` holds one `Service` for each role,
+//! and all of them have the same states.
 //!
 //! ```text
 //!            +----------------------------- backoff over ------------------------------+
@@ -9,8 +9,8 @@
 //!            |          +-- stop, hang --> Stopping (SIGTERM, then SIGKILL) --(exited)--> Down, or Backoff
 //!            +--- stop --> Down
 //! ```
-//! Timers are fields of the state that armed them, so leaving the state clears them. `waiting.rs`, `living.rs` and `stop.rs` implement the single
-//! states.
+//! Timers are fields of the state that armed them, so leaving the state clears them. `waiting.rs`, `living.rs` and `stop.rs` implement the states
+//! Waiting, Running and Stopping.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(super) enum State {
     Down,
     /// To be started, but still waiting for something.
     Waiting(Wait),
-    /// The process was ordered or is running, and is not stopping.
+    /// The process is being created or is running, and is not stopping.
     Running(Box<LiveRun>),
     /// SIGTERM or SIGKILL was sent.
     Stopping(Box<StoppingRun>),
@@ -40,7 +40,7 @@ pub(super) enum State {
     Backoff { until: Moment, cause: ExitCause },
 }
 
-/// How far a running service is.
+/// The readiness of a running service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Level {
     /// It has not responded yet.
@@ -57,7 +57,7 @@ pub(super) struct Run {
     pub(super) id: RunId,
     /// Set by `Event::Spawned`.
     pub(super) pid: Option<i32>,
-    /// When its start was ordered.
+    /// When the supervisor requested its start.
     pub(super) born: Moment,
     /// When ZooKeeper first responded, or the broker was first ready. Before that, the run never counts as hung, and a SIGTERM does not lead to a
     /// controlled shutdown.
@@ -90,8 +90,8 @@ impl Run {
     /// logged; otherwise `proof` decides. Returns the session that held the registration before, and whether the list has changed; `None` if the
     /// session does not belong to this run.
     pub(super) fn register(&mut self, session: SessionId, proof: bool) -> Option<(Option<SessionId>, bool)> {
-        let own = if self.logs_sessions { self.sessions.contains(&session) } else { proof };
-        own.then(|| {
+        let belongs_to_run = if self.logs_sessions { self.sessions.contains(&session) } else { proof };
+        belongs_to_run.then(|| {
             let moved = self.sessions.last() != Some(&session);
             session.put_last(&mut self.sessions);
             (self.registered.replace(session), moved)
@@ -113,8 +113,8 @@ impl Run {
     /// Marks the process as gone. Returns the sessions that it left open, which the supervisor must close; `None` if its death was already known.
     pub(super) fn die(&mut self) -> Option<Vec<SessionId>> {
         self.registered = None;
-        let news = !std::mem::replace(&mut self.dead, true);
-        news.then(|| std::mem::take(&mut self.sessions))
+        let is_new = !std::mem::replace(&mut self.dead, true);
+        is_new.then(|| std::mem::take(&mut self.sessions))
     }
 }
 
@@ -140,7 +140,7 @@ pub(super) struct Context {
     pub(super) actions: VecDeque<Action>,
     pub(super) rng: Rng,
     pub(super) next_run: RunId,
-    /// The number of the last probe that has a number.
+    /// The last request number that `PollTimer::ask` has assigned.
     pub(super) asks: u64,
     /// Total delay of the supervisor's own loop.
     pub(super) late: Duration,
@@ -247,12 +247,12 @@ impl Service {
 
     /// The current run, stopping or not, if it is `run`. Events of earlier runs are outdated.
     pub(super) fn run_mut(&mut self, run: RunId) -> Option<&mut Run> {
-        let present = match &mut self.state {
+        let current = match &mut self.state {
             State::Running(live) => &mut live.run,
             State::Stopping(stopping) => &mut stopping.run,
             State::Down | State::Waiting(_) | State::Backoff { .. } => return None,
         };
-        (present.id == run).then_some(present)
+        (current.id == run).then_some(current)
     }
 
     /// Changes the state and records the time.
@@ -266,7 +266,7 @@ impl Service {
         let (role, run) = (self.role, out.next_run);
         out.next_run = run.next();
         self.starts = self.starts.saturating_add(1);
-        let life = Run {
+        let new_run = Run {
             id: run,
             pid: None,
             born: now,
@@ -277,7 +277,7 @@ impl Service {
             shutdown_announced: false,
             dead: false,
         };
-        let mut live = LiveRun::new(now, life, out.late);
+        let mut live = LiveRun::new(now, new_run, out.late);
         live.previous_session = previous_session;
         self.enter(now, State::Running(Box::new(live)));
         out.say(Notice::Starts { role, run });
@@ -287,8 +287,8 @@ impl Service {
     /// The process of `run` exists.
     pub(super) fn handle_spawned(&mut self, now: Moment, run: RunId, pid: i32, out: &mut Context) {
         let role = self.role;
-        let Some(present) = self.run_mut(run).filter(|present| present.pid.is_none()) else { return };
-        present.pid = Some(pid);
+        let Some(current) = self.run_mut(run).filter(|current| current.pid.is_none()) else { return };
+        current.pid = Some(pid);
         // Otherwise the run is already stopping: the stop overtook this event, and the signal was already ordered for this run.
         if let Some(live) = self.live_run(run) {
             live.begin_probing(now, now + EAGER_INTERVAL);
@@ -357,7 +357,7 @@ impl Service {
             State::Down => None,
             State::Waiting(wait) => earliest([wait.preflight.wakeup(), wait.registration.wakeup()]),
             State::Running(live) => {
-                earliest([&live.probe, &live.progress, &live.registration, &live.in_sync].map(|it| it.wakeup()))
+                earliest([&live.probe, &live.progress, &live.registration, &live.in_sync].map(|timer| timer.wakeup()))
             }
             State::Stopping(stopping) => {
                 earliest([Some(stopping.until), stopping.progress.wakeup(), stopping.leaders.wakeup()])

@@ -1,6 +1,7 @@
-//! The ordered stop: first Kafka (delayed while it starts or recovers), then ZooKeeper, then the supervisor exits. The node does not wait for other
+//! The stop of the node: first Kafka (delayed while it starts or recovers), then ZooKeeper, then the supervisor exits. The node does not wait for other
 //! nodes, except for those whose kafka-node is too old to stop a broker without a quorum.
-//! This file also stops single runs: SIGTERM, a grace period that is extended while the stop progresses, then SIGKILL, which is repeated.
+//! `node` passes the stop request in; the gate (the safety check in `down_request`) may delay it. This file also stops single JVMs: SIGTERM, a grace
+//! period that is extended while the stop progresses, then SIGKILL, which is repeated.
 //!
 //! A broker that stops without a quorum hangs until it is killed, or until something on the client port of a ZooKeeper server tells it that its
 //! session has expired (ADR 11). In that case ZooKeeper stops first, and kafka-node responds in its place.
@@ -40,11 +41,11 @@ pub(super) struct Stop {
     pub(super) after: After,
     /// When it was first requested.
     pub(super) since: Moment,
-    /// A second request came: skip all waits.
-    insisted: bool,
+    /// A second stop request arrived: skip all waits.
+    no_waits: bool,
     /// The delay of Kafka's stop was announced.
     delay_announced: bool,
-    /// It was announced that ZooKeeper keeps running for brokers of other nodes.
+    /// The supervisor has logged that ZooKeeper keeps running for brokers of other nodes.
     stay_announced: bool,
     pub(super) quorum: Quorum,
     /// Set once both services have stopped: whether cleanly.
@@ -70,12 +71,12 @@ impl Supervisor {
         if first.is_none() {
             self.out.say(Notice::StopBegins { cause });
             self.out.act(Action::Stopping);
-        } else if self.leaving.stop().is_none_or(|stop| !stop.insisted) {
+        } else if self.leaving.stop().is_none_or(|stop| !stop.no_waits) {
             self.out.say(Notice::StopAgain { cause });
         }
         match (self.leaving.stop_mut(), first) {
             (Some(stop), None) => stop.after = After::Exit(cause), // the restart in place already passed the gate
-            (Some(stop), Some(_)) => stop.insisted = true,
+            (Some(stop), Some(_)) => stop.no_waits = true,
             // This node's step in a rolling restart can wait.
             (None, None) => match self.first_check(cause) {
                 Some(phase) => {
@@ -88,7 +89,7 @@ impl Supervisor {
             (None, Some(first)) => {
                 self.begin_stop(now, After::Exit(first));
                 if let Some(stop) = self.leaving.stop_mut() {
-                    stop.insisted = cause != StopCause::ClusterStop;
+                    stop.no_waits = cause != StopCause::ClusterStop;
                 }
             }
         }
@@ -114,9 +115,9 @@ impl Supervisor {
     /// Begins the stop itself, after all checks.
     pub(super) fn begin_stop(&mut self, now: Moment, after: After) {
         let quorum = Quorum::There;
-        let (insisted, delay_announced, stay_announced, finished) = (false, false, false, None);
+        let (no_waits, delay_announced, stay_announced, finished) = (false, false, false, None);
         self.leaving =
-            Leaving::Stopping(Stop { after, since: now, insisted, delay_announced, stay_announced, quorum, finished });
+            Leaving::Stopping(Stop { after, since: now, no_waits, delay_announced, stay_announced, quorum, finished });
         self.enter(now, NodeState::Stopping);
     }
 
@@ -167,13 +168,14 @@ impl Supervisor {
     /// brokers.
     pub(super) fn older_nodes(&self, now: Moment) -> Vec<NodeName> {
         let stays = self.stays_until().is_some_and(|until| now < until) && self.member.ready().is_some();
-        let seen = self.cluster.shared.iter().filter(|_| stays).flat_map(|shared| &shared.witnesses);
-        seen.filter(|witness| witness.needs_quorum).map(|witness| witness.node.clone()).collect()
+        let witnesses = self.cluster.shared.iter().filter(|_| stays).flat_map(|shared| &shared.witnesses);
+        witnesses.filter(|witness| witness.needs_quorum).map(|witness| witness.node.clone()).collect()
     }
 
-    /// Until when ZooKeeper keeps running for them at most; `None` until this node's own broker has stopped, and after a second stop request.
+    /// Until when ZooKeeper keeps running at most for the brokers of [`Supervisor::older_nodes`]; `None` until this node's own broker has stopped,
+    /// and after a second stop request.
     fn stays_until(&self) -> Option<Moment> {
-        let stop = self.leaving.stop().filter(|stop| !stop.insisted && self.kafka.is_down())?;
+        let stop = self.leaving.stop().filter(|stop| !stop.no_waits && self.kafka.is_down())?;
         Some((self.kafka.since + self.out.policy.grace).min(stop.since + self.out.policy.stop_limit()))
     }
 
@@ -184,7 +186,7 @@ impl Supervisor {
         let grace = self.out.policy.grace;
         let reason = if live.served() {
             SignalReason::Stop
-        } else if stop.insisted {
+        } else if stop.no_waits {
             SignalReason::SecondRequest
         } else if now.since(live.watch.last) >= DEFER_PATIENCE {
             SignalReason::StartMadeNoProgress
@@ -217,7 +219,7 @@ impl Supervisor {
         self.member.terminate(now, SignalReason::Stop, grace, None, &mut self.out);
     }
 
-    /// Helps a stopping broker to exit that has had no quorum for a while. If the quorum returns first, the normal stop continues.
+    /// If a stopping broker has had no quorum for a while, helps it to exit. If the quorum returns first, the normal stop continues.
     fn stop_without_quorum(&mut self, now: Moment) {
         let (missing, patience) = (self.misses_quorum(now), self.quorum_patience());
         let (Some(stop), Some(run)) = (self.leaving.stop_mut(), self.kafka.run().map(|run| run.id)) else { return };
@@ -246,11 +248,11 @@ impl Supervisor {
         let stops =
             self.kafka.stopping_run().is_some_and(|stopping| stopping.killed.is_none() && stopping.hang.is_none());
         let service = &self.member; // if the server is stopping, wait for its exit
-        let serves_not = service.role == Role::ZooKeeper
+        let is_not_serving = service.role == Role::ZooKeeper
             && service.ready().is_none()
             && service.stopping_run().is_none()
             && !service.is_down();
-        stops && serves_not && self.no_other_serves(now)
+        stops && is_not_serving && self.no_other_serves(now)
     }
 
     /// How long to wait for a quorum: it may be electing its leader.
@@ -275,7 +277,7 @@ impl Supervisor {
     }
 }
 
-/// A run that is stopping. The last signal was sent when the service's state began.
+/// A run that is stopping. `Service::since` is the time of the SIGTERM, or of the first SIGKILL.
 #[derive(Debug)]
 pub(super) struct StoppingRun {
     pub(super) run: Run,
@@ -335,9 +337,9 @@ impl Service {
         limit: Option<Moment>,
     ) -> Option<RunId> {
         let live = self.live()?;
-        let looks = limit.map_or(PollTimer::default(), |_| PollTimer::due(now));
+        let timer = limit.map_or(PollTimer::default(), |_| PollTimer::due(now));
         // The read of the ISRs shows the leaderships too: if one is in flight, do not send another.
-        let leaders = if limit.is_some() && live.in_sync.sent_at().is_some() { live.in_sync } else { looks };
+        let leaders = if limit.is_some() && live.in_sync.sent_at().is_some() { live.in_sync } else { timer };
         let (run, watch) = (live.run.clone(), ProgressWatch::begin(now));
         let id = run.id;
         let stopping = StoppingRun {
@@ -347,7 +349,7 @@ impl Service {
             until,
             limit,
             closed: false,
-            progress: looks,
+            progress: timer,
             watch,
             leaders,
             drain: None,
@@ -370,11 +372,11 @@ impl Service {
     }
 
     /// Handles the progress of a stopping run. After SIGKILL progress no longer matters.
-    pub(super) fn handle_stop_progress(&mut self, now: Moment, run: RunId, seen: Progress) {
+    pub(super) fn handle_stop_progress(&mut self, now: Moment, run: RunId, progress: Progress) {
         if let Some(stopping) = self.terminating(run) {
-            stopping.watch.look(now, seen);
+            stopping.watch.look(now, progress);
             stopping.progress.schedule(now + PROGRESS_INTERVAL);
-            if seen.closed && !stopping.closed {
+            if progress.closed && !stopping.closed {
                 (stopping.closed, stopping.until) = (true, stopping.until.min(now + CLOSED_GRACE));
             }
         }
@@ -384,7 +386,7 @@ impl Service {
     pub(super) fn handle_drain(&mut self, now: Moment, run: RunId, outcome: &InSyncOutcome) {
         if let Some(stopping) = self.terminating(run) {
             stopping.drain = match outcome {
-                InSyncOutcome::Seen(seen) => Some(Drain { leads: seen.leads, replicas: seen.replicas }),
+                InSyncOutcome::Seen(counts) => Some(Drain { leads: counts.leads, replicas: counts.replicas }),
                 InSyncOutcome::Unreadable(_) => None,
             };
             stopping.leaders.schedule(now + PROGRESS_INTERVAL);

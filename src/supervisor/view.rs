@@ -1,4 +1,5 @@
-//! The supervisor as users see it: the node's own state, what the services wait for, and the status line, all made from the same facts.
+//! The supervisor as users see it: the node's own state, what the services wait for, and the status line, all made from the same facts. `runtime`
+//! calls [`Supervisor::view`] for `status`, `why` and systemd's STATUS=.
 
 use crate::model::{
     BrokerReadiness, InSyncOutcome, Moment, NodeName, NodeState, Notice, Partitions, QuorumAnswer, ReadinessLevel,
@@ -16,8 +17,9 @@ impl Supervisor {
     pub fn view(&self, now: Moment) -> NodeView {
         let waiting_for = self.waiting_for(now);
         let policy = &self.out.policy;
-        let has = |it: &&Service| policy.roles.has(it.role) || policy.other_member == Some(it.role);
-        let services = [&self.member, &self.other_member, &self.kafka].into_iter().filter(has);
+        let is_configured =
+            |service: &&Service| policy.roles.has(service.role) || policy.other_member == Some(service.role);
+        let services = [&self.member, &self.other_member, &self.kafka].into_iter().filter(is_configured);
         let services: Vec<ServiceView> = services.map(Service::view).collect();
         NodeView {
             state: self.state,
@@ -113,9 +115,9 @@ impl Supervisor {
                     reasons.insert(0, fencing);
                 }
                 if !self.quorum(now) {
-                    // This node's own server shows for itself what it waits for.
-                    let own = self.out.policy.roles.member();
-                    reasons.push(if own {
+                    // If this node has a quorum member, that service already shows the missing members.
+                    let has_member = self.out.policy.roles.member();
+                    reasons.push(if has_member {
                         WaitReason::MemberFirst { role: self.member.role }
                     } else {
                         self.missing_quorum()
@@ -161,9 +163,9 @@ impl Supervisor {
             // The controllers were asked before the broker got its SIGTERM.
             Some(Quorum::There | Quorum::Missing(_)) | None if self.member.role == Role::Controller => None,
             Some(Quorum::There | Quorum::Missing(_)) | None => {
-                let own = self.out.policy.roles.member();
-                let missing = if own { !self.quorum(now) } else { self.no_other_serves(now) };
-                missing.then(|| if own { self.missing_quorum() } else { WaitReason::StopNeedsQuorum })
+                let has_member = self.out.policy.roles.member();
+                let missing = if has_member { !self.quorum(now) } else { self.no_other_serves(now) };
+                missing.then(|| if has_member { self.missing_quorum() } else { WaitReason::StopNeedsQuorum })
             }
         }
     }

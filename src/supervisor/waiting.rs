@@ -1,5 +1,5 @@
-//! What a service waits for before its start: a successful preflight check of the machine. Kafka also waits for a quorum, and then until there is no
-//! registration under `/brokers/ids/N`, because the broker would exit with NodeExists.
+//! The state `Waiting` of a service, which `Service::tick` drives. Before its start, a service waits for a successful preflight check of the machine.
+//! Kafka also waits for a quorum, and then until there is no registration under `/brokers/ids/N`, because the broker would exit with NodeExists.
 
 use crate::model::{Moment, Notice, PreflightOutcome, RegistrationOutcome, Role, SessionId, WaitReason};
 
@@ -14,7 +14,7 @@ pub(super) struct Wait {
     pub(super) preflight: PollTimer,
     /// When the last preflight check succeeded; `None` before the first one, and after a failure. A quorum member starts at once after a success.
     passed_at: Option<Moment>,
-    /// What blocks the start, by the last preflight check.
+    /// What blocks the start, according to the last preflight check.
     pub(super) blockers: Vec<WaitReason>,
     /// Polls the registration. Idle without a quorum, and before the first successful preflight check.
     pub(super) registration: PollTimer,
@@ -143,7 +143,7 @@ impl Service {
                 wait.registration.schedule(now + EAGER_INTERVAL.max(out.policy.probe_interval / 4));
                 let since = match (&wait.registration_seen, &outcome) {
                     (Some((since, RegistrationOutcome::Unreadable(_))), RegistrationOutcome::Unreadable(_)) => *since,
-                    (Some((since, before @ RegistrationOutcome::Held { .. })), seen) if before == seen => *since,
+                    (Some((since, before @ RegistrationOutcome::Held { .. })), current) if before == current => *since,
                     // any: a different result starts its own waiting time
                     _ => now,
                 };
