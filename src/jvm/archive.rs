@@ -3,7 +3,8 @@
 //!
 //! A start without an archive writes a list of its classes to `cache_dir`. [`Archive::create`] creates the archive beside that list, and the next
 //! start uses it. The file name contains a hash of everything that the archive depends on, so an archive that does not fit is not found. The JVM
-//! checks the archive again, and starts without it if it does not fit.
+//! checks the archive again, and starts without it if it does not fit. `run_task` adds the option to a start; `children`, `next_release` and
+//! `kafka-node warm` create archives.
 //!
 //! Effects: runs Java, until it is cancelled; writes only to `cache_dir`.
 
@@ -113,31 +114,31 @@ impl Archive {
         }
         let lock = self.class_list.with_file_name(format!("{}.lock", service.role));
         let file = File::create(&lock).map_err(|error| failed(&lock, &error))?;
-        let held = Flock::lock(file, FlockArg::LockExclusiveNonblock);
-        let held = held.map_err(|_| "another kafka-node process is creating the archive".to_owned())?;
-        let new = self.file.with_extension("new");
-        let java = |options: [String; 3], last: &[&str]| {
+        let lock_guard = Flock::lock(file, FlockArg::LockExclusiveNonblock);
+        let lock_guard = lock_guard.map_err(|_| "another kafka-node process is creating the archive".to_owned())?;
+        let temporary = self.file.with_extension("new");
+        let java = |options: [String; 3], trailing_args: &[&str]| {
             let mut command = Command::new("nice");
             // Not the caller's working directory, because a JVM that crashes writes files there.
             command.current_dir(self.file.parent().unwrap_or(Path::new("/")));
             command.args(["-n", &nice.to_string()]).arg(&service.program).args(&service.proof_args).args(options);
-            command.args(["-cp", &self.class_path]).args(last).env_clear();
+            command.args(["-cp", &self.class_path]).args(trailing_args).env_clear();
             command.envs(service.environment.iter().map(|(key, value)| (key, value)));
             // Java inherits the lock, so the lock is held until Java exits, even if this process exits earlier.
-            let lock = held.try_clone().map_err(|error| failed(&lock, &error))?;
+            let lock = lock_guard.try_clone().map_err(|error| failed(&lock, &error))?;
             run(command.stdin(lock), &is_cancelled)
         };
-        let share = |how: &str| format!("-Xshare:{how}");
-        let (file, list) = (format!("{ARCHIVE_OPTION}{}", new.display()), self.class_list.display());
-        let made = java([share("dump"), format!("-XX:SharedClassListFile={list}"), file.clone()], &[])
+        let share = |mode: &str| format!("-Xshare:{mode}");
+        let (file, list) = (format!("{ARCHIVE_OPTION}{}", temporary.display()), self.class_list.display());
+        let created = java([share("dump"), format!("-XX:SharedClassListFile={list}"), file.clone()], &[])
             .and_then(|()| java([share("on"), file, "-Xlog:disable".to_owned()], &["-version"]))
-            .and_then(|()| fs::rename(&new, &self.file).map_err(|error| failed(&self.file, &error)));
-        let _ = fs::remove_file(&new);
-        if made.is_err() && !is_cancelled() {
+            .and_then(|()| fs::rename(&temporary, &self.file).map_err(|error| failed(&self.file, &error)));
+        let _ = fs::remove_file(&temporary);
+        if created.is_err() && !is_cancelled() {
             // Remove a list from which no archive can be made. The next start writes a new one. A good list is kept for the next release.
             let _ = fs::remove_file(&self.class_list);
         }
-        made
+        created
     }
 
     /// Files of the same service for an earlier Java, Kafka or configuration.
@@ -146,8 +147,9 @@ impl Archive {
         let name = self.file.file_name().unwrap_or_default().to_string_lossy();
         let role = name.split_inclusive('-').next().unwrap_or_default();
         let paths = entries.into_iter().flatten().flatten().map(|entry| entry.path());
-        let ours = |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(role));
-        paths.filter(|path| ours(path) && *path != self.file && *path != self.class_list).collect()
+        let is_same_service =
+            |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(role));
+        paths.filter(|path| is_same_service(path) && *path != self.file && *path != self.class_list).collect()
     }
 }
 

@@ -1,6 +1,6 @@
-//! The running JVMs from the perspective of the loop: it starts, adopts, signals and hands them over here. This module also compares the runs of
-//! an earlier supervisor with the processes of this machine. That can block on a process that hangs in the kernel, so it does not happen on the
-//! loop.
+//! The JVMs of this node. The event loop (`runtime::node`) uses [`Children`] to start and signal them, to adopt those of an earlier supervisor, and
+//! to hand them over at a reload. Each run (one JVM process) has a task of its own (`run_task`). [`find_runs`] checks which recorded runs are still
+//! alive. That can block on a process that hangs in the kernel, so it must not run on the loop.
 //!
 //! Effects: a task per run; reads `/proc`, and syncs ZooKeeper's snapshots.
 
@@ -39,8 +39,8 @@ use super::{Order, ProcessId, RunRecord, RunStore, find_process};
 const CHECK_AGAIN: Duration = Duration::from_millis(500);
 /// Maximum number of checks. After that the run counts as running, and the task that adopts it notices its exit.
 const CHECKS: u32 = 20;
-/// When a node has been healthy for this long, it creates missing class data archives. A broker that is killed before that needs twice as long to
-/// start. Most classes are loaded by then, and the start of the other nodes is over.
+/// When a node has been healthy for this long, it creates missing class data archives. Most classes are loaded by then, and the other nodes have
+/// finished their start. A broker that is killed earlier has no archive, and needs twice as long to start.
 const HEALTHY_FOR: Duration = Duration::from_secs(30);
 /// Maximum wait for an entry in the run file when another step depends on it: the disk may hang.
 const RECORD_LIMIT: Duration = Duration::from_secs(2);
@@ -68,9 +68,9 @@ pub struct Children {
     events: mpsc::Sender<Event>,
     runs: BTreeMap<Role, RunHandle>,
     secrets: Arc<[Vec<u8>]>,
-    /// `archived` is the value of `healthy_since` when missing class data archives were last checked. `archiving` is the task that
+    /// `archived_for` is the value of `healthy_since` when missing class data archives were last checked. `archiving` is the task that
     /// creates them until `unhealthy` is set.
-    archived: Option<Moment>,
+    archived_for: Option<Moment>,
     archiving: Option<JoinHandle<()>>,
     unhealthy: Arc<AtomicBool>,
 }
@@ -98,7 +98,7 @@ impl Children {
             events,
             runs: BTreeMap::new(),
             secrets,
-            archived: None,
+            archived_for: None,
             archiving: None,
             unhealthy: Arc::default(),
         }
@@ -198,10 +198,10 @@ impl Children {
     /// abandoned.
     pub fn archive(&mut self, healthy_since: Option<Moment>, now: Moment) {
         self.unhealthy.store(healthy_since.is_none(), Ordering::Relaxed);
-        if healthy_since == self.archived || healthy_since.is_none_or(|since| now.since(since) < HEALTHY_FOR) {
+        if healthy_since == self.archived_for || healthy_since.is_none_or(|since| now.since(since) < HEALTHY_FOR) {
             return;
         }
-        self.archived = healthy_since;
+        self.archived_for = healthy_since;
         let (plan, journal, unhealthy) = (Arc::clone(&self.plan), self.journal.clone(), Arc::clone(&self.unhealthy));
         self.archiving = Some(spawn_blocking(move || {
             for service in &plan.services {
@@ -244,7 +244,7 @@ impl Children {
         self.runs.get(&role).map_or_else(Vec::new, |handle| handle.watches.take_steps())
     }
 
-    /// The known troubles that each running JVM has logged.
+    /// The known problems (`logs/signatures.toml`) that each running JVM has logged.
     pub fn troubles(&self) -> impl Iterator<Item = (Role, RunId, Vec<ReportedTrouble>)> {
         let running = self.runs.iter().filter(|(_, handle)| handle.pid.borrow().is_some());
         running.map(|(role, handle)| (*role, handle.run, handle.watches.troubles()))
@@ -275,7 +275,7 @@ pub fn find_runs(runs: &RunStore) -> (FoundRuns, Vec<RunRecord>) {
     let (mut found, mut running) = (FoundRuns::default(), Vec::new());
     for record in runs.all() {
         let process = process_of(runs.state_dir(), &record);
-        let liveness = process.map_or(Liveness::Dead, |it| Liveness::Alive { pid: it.pid, age: age(it.start_time) });
+        let liveness = process.map_or(Liveness::Dead, |id| Liveness::Alive { pid: id.pid, age: age(id.start_time) });
         if process.is_some() {
             running.push(record.clone());
         }

@@ -1,4 +1,4 @@
-//! Finds out why a run exited, from what the kernel and the JVM left behind: an out-of-memory kill, and the crash report (`hs_err_pidN.log`).
+//! Finds out for `run_task` why a JVM exited, from what the kernel and the JVM left behind: an out-of-memory kill, and the crash report (`hs_err_pidN.log`).
 //!
 //! A baseline is taken right after the process has started, because only changes of the counters and files are meaningful. There are three
 //! sources for an out-of-memory kill: the kernel log, which names the pid; the counter of the process's memory cgroup; and the counter of the
@@ -30,6 +30,7 @@ use crate::plan::ServiceSpec;
 
 use super::progress::bounded;
 
+/// The kill counters, the position in the kernel log and the crash reports as they were before the JVM exited.
 #[derive(Debug)]
 pub struct Baseline {
     pid: i32,
@@ -78,7 +79,7 @@ impl Baseline {
             ExitStatus::Signal(_) | ExitStatus::Code(_) => return false,
         };
         // If the log names only other processes, the counters changed because of those.
-        let named = self.log.as_mut().and_then(|log| names(log, self.pid));
+        let named = self.log.as_mut().and_then(|log| log_names_victim(log, self.pid));
         named.unwrap_or_else(|| counted && self.counters.read().grown_since(self.before))
     }
 }
@@ -138,7 +139,7 @@ fn kernel_log(root: &HostRoot) -> Option<File> {
 }
 
 /// Whether the kernel log since the last call names `pid` as killed for lack of memory; `None` if it names no process.
-fn names(log: &mut impl Read, pid: i32) -> Option<bool> {
+fn log_names_victim(log: &mut impl Read, pid: i32) -> Option<bool> {
     let mut named = None;
     let mut record = vec![0; RECORD];
     for _ in 0..MOST_RECORDS {
@@ -232,8 +233,8 @@ fn places<'a>(
 /// `None` unless the path is a regular file that belongs to the supervisor's user: every user can write to `/tmp`.
 fn file_id(place: &Path) -> Option<FileId> {
     let metadata = fs::symlink_metadata(place).ok()?;
-    let ours = metadata.is_file() && metadata.uid() == geteuid().as_raw();
-    ours.then(|| (metadata.ino(), metadata.len(), (metadata.mtime(), metadata.mtime_nsec())))
+    let is_own_file = metadata.is_file() && metadata.uid() == geteuid().as_raw();
+    is_own_file.then(|| (metadata.ino(), metadata.len(), (metadata.mtime(), metadata.mtime_nsec())))
 }
 
 #[cfg(test)]
@@ -512,18 +513,18 @@ mod tests {
             Err(io::Error::from(ErrorKind::WouldBlock)),
             Ok("6,9,1,-;Killed process 7 (c)\n"),
         ]));
-        assert_eq!(names(&mut ring, 6), Some(true));
-        assert_eq!(names(&mut ring, 7), Some(true), "told since");
-        assert_eq!(names(&mut ring, 7), None);
+        assert_eq!(log_names_victim(&mut ring, 6), Some(true));
+        assert_eq!(log_names_victim(&mut ring, 7), Some(true), "told since");
+        assert_eq!(log_names_victim(&mut ring, 7), None);
     }
 
     proptest! {
         #[test]
         fn no_text_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200), tail in "[0-9a-z,=:() ]{0,60}") {
             for text in [format!("3,1,1,-;Killed process {tail}"), format!("3,1,1,-;oom-kill:{tail},pid={tail}")] {
-                names(&mut text.as_bytes(), 1);
+                log_names_victim(&mut text.as_bytes(), 1);
             }
-            names(&mut bytes.as_slice(), 1);
+            log_names_victim(&mut bytes.as_slice(), 1);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Writes the files that a run needs. Rendered files are replaced atomically. Files that identify the owner of a data directory are
-//! written once and never changed.
+//! Writes the files that a JVM needs, before `run_process` starts it. Files that the plan generates ("rendered") are replaced atomically. Files that
+//! identify the owner of a data directory (`myid`, `meta.properties`) are written once and never changed.
 //!
 //! This module never creates data directories. If one is missing, its disk is not mounted. A new `myid` on the disk below the mount point
 //! would start this node with the id of a server but without that server's data.
@@ -18,7 +18,7 @@ use crate::machine::checks::is_blank;
 use crate::model::SpawnFailure;
 use crate::plan::{RenderedFile, ServiceSpec, features, login, properties};
 
-/// Rendered properties may contain passwords that an operator configured, so only their owner, as which the JVM runs, can read them.
+/// Rendered properties may contain passwords that an operator configured, so only their owner, the JVM's user, can read them.
 const RENDERED_MODE: u32 = 0o600;
 /// Records and `myid` contain no secrets, so the group can read them.
 pub(super) const PLAIN_MODE: u32 = 0o640;
@@ -41,7 +41,7 @@ fn text_for_start(file: &RenderedFile) -> Result<String, SpawnFailure> {
         return Ok(file.text.clone());
     }
     let (source, mut random) = (Path::new("/dev/urandom"), [0; 32]);
-    File::open(source).and_then(|mut it| it.read_exact(&mut random)).map_err(|error| failure(source, &error))?;
+    File::open(source).and_then(|mut dev| dev.read_exact(&mut random)).map_err(|error| failure(source, &error))?;
     Ok(login::with_login(&file.text, &random))
 }
 
@@ -88,7 +88,7 @@ pub fn write_whole(path: &Path, text: &[u8], mode: u32, durability: Durability) 
             return Ok(());
         }
     }
-    let temporary = beside(path)?;
+    let temporary = temporary_path(path)?;
     let written = write_new(&temporary, text, mode, durability).and_then(|()| fs::rename(&temporary, path));
     if written.is_err() {
         // Return the first error; a failure to remove the incomplete temporary file does not matter.
@@ -118,7 +118,7 @@ fn write_features(file: &RenderedFile) -> Result<(), SpawnFailure> {
 /// cut leaves either the complete file or none, never an empty one.
 fn write_if_absent(path: &Path, content: &[u8]) -> Result<(), SpawnFailure> {
     let write = || -> io::Result<()> {
-        let temporary = beside(path)?;
+        let temporary = temporary_path(path)?;
         let linked = write_new(&temporary, content, PLAIN_MODE, Durability::PowerCut)
             .and_then(|()| fs::hard_link(&temporary, path));
         let removed = fs::remove_file(&temporary);
@@ -136,25 +136,26 @@ fn write_if_absent(path: &Path, content: &[u8]) -> Result<(), SpawnFailure> {
 /// Compares the ids like the services do: ZooKeeper reads the first line of `myid` as a number, and Kafka adds its own
 /// properties to `meta.properties`.
 fn check_id(file: &RenderedFile, present: &[u8]) -> Result<(), SpawnFailure> {
-    let (ours, mut theirs) = (properties::parse(file.text.as_bytes()), properties::parse(present));
+    let (configured, mut stored) = (properties::parse(file.text.as_bytes()), properties::parse(present));
     // Kafka without ZooKeeper accepts the file of a broker that migrated (`MetaProperties`, version 0). Whether it migrated is checked before a start.
-    if !theirs.iter().any(|(key, _)| key == "node.id") {
-        let own = theirs.iter().find(|(key, _)| key == "broker.id").map(|(_, id)| ("node.id".to_owned(), id.clone()));
-        theirs.extend(own.into_iter().flat_map(|own| [own, ("version".to_owned(), "1".to_owned())]));
+    if !stored.iter().any(|(key, _)| key == "node.id") {
+        let node_id =
+            stored.iter().find(|(key, _)| key == "broker.id").map(|(_, id)| ("node.id".to_owned(), id.clone()));
+        stored.extend(node_id.into_iter().flat_map(|node_id| [node_id, ("version".to_owned(), "1".to_owned())]));
     }
-    let differs = ours.iter().find(|ours| !theirs.contains(ours));
+    let differs = configured.iter().find(|property| !stored.contains(property));
     let present = String::from_utf8_lossy(present);
-    let (first, wanted) = match (ours.len(), differs) {
+    let (found, wanted) = match (configured.len(), differs) {
         (0 | 1, _) => (present.lines().next().unwrap_or_default().trim(), file.text.trim()),
         (_, None) => return Ok(()),
         (_, Some((key, wanted))) => {
-            (theirs.iter().find(|(name, _)| name == key).map_or("", |(_, value)| value), wanted.as_str())
+            (stored.iter().find(|(name, _)| name == key).map_or("", |(_, value)| value), wanted.as_str())
         }
     };
-    if first == wanted || first.parse::<i64>().is_ok_and(|id| wanted.parse() == Ok(id)) {
+    if found == wanted || found.parse::<i64>().is_ok_and(|id| wanted.parse() == Ok(id)) {
         return Ok(());
     }
-    let shown: String = first.chars().take(40).collect();
+    let shown: String = found.chars().take(40).collect();
     Err(SpawnFailure::Files(format!(
         "{} contains \"{shown}\", but the configuration says {wanted}; kafka-node never overwrites this file: check whether the directory belongs \
          to another node",
@@ -183,7 +184,7 @@ fn write_new(path: &Path, text: &[u8], mode: u32, durability: Durability) -> io:
 }
 
 /// Name of the temporary file. It is in the same directory, because a rename cannot cross file systems.
-fn beside(path: &Path) -> io::Result<PathBuf> {
+fn temporary_path(path: &Path) -> io::Result<PathBuf> {
     let name =
         path.file_name().ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "the path has no file name"))?;
     let mut hidden = OsString::from(".");

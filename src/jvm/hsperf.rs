@@ -1,4 +1,5 @@
-//! Reads the performance counters of a JVM (garbage collections, heap, safepoints) from `hsperfdata_USER/PID` in `/tmp`.
+//! Reads the performance counters of a JVM (garbage collections, heap, safepoints) from `hsperfdata_USER/PID` in `/tmp`. The hang detection
+//! (`runtime::probes`) and `report::figures` use them.
 //!
 //! Every user can write to `/tmp`, so a file name there proves nothing. The directory and the file must belong to the supervisor's user or to
 //! the user of that process. The reader does not follow links and reads regular files only. A JVM writes the file to `/tmp` regardless of
@@ -49,18 +50,18 @@ const FILE_CAP: u64 = 1 << 20;
 /// earlier JVM. If counters decrease, they belong to a different JVM: the clock of one JVM never goes back.
 pub fn read(tmp: &Path, pid: i32) -> Option<JvmCounters> {
     let owners = owners(pid);
-    let ours = |metadata: &fs::Metadata| owners.contains(&Some(metadata.uid()));
+    let has_trusted_owner = |metadata: &fs::Metadata| owners.contains(&Some(metadata.uid()));
     let name = pid.to_string();
     for entry in fs::read_dir(tmp).ok()?.take(MOST_NAMES).flatten() {
         if !entry.file_name().as_bytes().starts_with(b"hsperfdata_") {
             continue;
         }
         // `DirEntry::metadata` does not follow links.
-        let directory = entry.metadata().ok().filter(|metadata| metadata.is_dir() && ours(metadata));
+        let directory = entry.metadata().ok().filter(|metadata| metadata.is_dir() && has_trusted_owner(metadata));
         if directory.is_none() {
             continue;
         }
-        let counters = bytes(&entry.path().join(&name), ours).and_then(|bytes| parse(&bytes));
+        let counters = bytes(&entry.path().join(&name), has_trusted_owner).and_then(|bytes| parse(&bytes));
         if counters.is_some() {
             return counters;
         }
@@ -74,12 +75,12 @@ fn owners(pid: i32) -> [Option<u32>; 2] {
     [Some(geteuid().as_raw()), process]
 }
 
-fn bytes(path: &Path, ours: impl Fn(&fs::Metadata) -> bool) -> Option<Vec<u8>> {
+fn bytes(path: &Path, has_trusted_owner: impl Fn(&fs::Metadata) -> bool) -> Option<Vec<u8>> {
     // O_NONBLOCK: opening a named pipe would otherwise wait for a writer.
     let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
     let file = OpenOptions::new().read(true).custom_flags(flags.bits()).open(path).ok()?;
     let metadata = file.metadata().ok()?;
-    if !metadata.is_file() || !ours(&metadata) || metadata.len() > FILE_CAP {
+    if !metadata.is_file() || !has_trusted_owner(&metadata) || metadata.len() > FILE_CAP {
         return None;
     }
     let mut bytes = Vec::with_capacity(usize::try_from(metadata.len()).ok()?);
@@ -109,21 +110,21 @@ pub fn parse(bytes: &[u8]) -> Option<JvmCounters> {
     if [m0, m1, m2, m3] != MAGIC || bytes.len() < PROLOGUE {
         return None;
     }
-    let number = |at: usize| place(bytes, at).unwrap_or_default();
+    let number = |at: usize| offset_at(bytes, at).unwrap_or_default();
     let (used, first, entries) = (number(8), number(24), number(28));
-    let mut seen = Readings::default();
+    let mut readings = Readings::default();
     // A reader that caches offsets would have to compare `mod_time_stamp`; this one parses the whole file every time.
     let mut rest = bytes.get(..used).unwrap_or(bytes).get(first..).unwrap_or_default();
     // Every entry consumes bytes, so the loop ends with the data even if the entry count is absurdly high.
     for _ in 0..entries {
-        let length = seen.take(rest)?;
+        let length = readings.take(rest)?;
         rest = rest.get(length..).unwrap_or_default();
     }
-    seen.counters()
+    readings.counters()
 }
 
 /// Reads an offset or length of the file format.
-fn place(bytes: &[u8], at: usize) -> Option<usize> {
+fn offset_at(bytes: &[u8], at: usize) -> Option<usize> {
     usize::try_from(u32::from_ne_bytes(*bytes.get(at..)?.first_chunk()?)).ok()
 }
 
@@ -152,11 +153,11 @@ struct Collector {
 impl Readings {
     /// Reads the entry at the start of `bytes` and returns its length, or `None` if the entry points outside its own bounds.
     fn take(&mut self, bytes: &[u8]) -> Option<usize> {
-        let length = place(bytes, 0)?;
+        let length = offset_at(bytes, 0)?;
         let entry = bytes.get(..length).filter(|entry| entry.len() >= ENTRY_HEAD)?;
-        let name = entry.get(place(entry, 4).filter(|at| *at >= ENTRY_HEAD)?..)?;
+        let name = entry.get(offset_at(entry, 4).filter(|at| *at >= ENTRY_HEAD)?..)?;
         let name = name.get(..name.iter().position(|byte| *byte == 0)?)?;
-        let (elements, kind, value) = (place(entry, 8)?, *entry.get(12)?, entry.get(place(entry, 16)?..)?);
+        let (elements, kind, value) = (offset_at(entry, 8)?, *entry.get(12)?, entry.get(offset_at(entry, 16)?..)?);
         match kind {
             // A Java long. None of these counters can be negative.
             b'J' if elements == 0 => {

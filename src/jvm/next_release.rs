@@ -1,7 +1,7 @@
-//! Whether this node can run another release of Kafka, and the class data archives for it.
+//! Checks before an upgrade whether this node can run another release of Kafka, and creates the class data archives for it. `cli::upgrade_work` calls it.
 //!
-//! The release itself judges the configuration: it lists the names of its properties, and a broker that can neither reach ZooKeeper nor find a data
-//! directory checks all values and then exits.
+//! The new release itself checks the configuration. It lists the names of its properties. Then its broker is started without ZooKeeper and without a
+//! data directory, so that it checks all values and exits.
 //!
 //! Effects: runs Java for some seconds; writes only to `cache_dir`.
 
@@ -44,7 +44,7 @@ const LOG4J: &str = "log4j.rootLogger=ERROR,c\nlog4j.appender.c=org.apache.log4j
 /// Whether this node can run a release.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReleaseReport {
-    /// Why it cannot; empty if it can.
+    /// Why the node cannot run the release; empty if it can.
     pub problems: Vec<String>,
     /// What the operator should know.
     pub remarks: Vec<String>,
@@ -65,10 +65,13 @@ pub fn examine(config: &Config, next: &Config, release: Release) -> ReleaseRepor
         Ok(warnings) => report.remarks.extend(warnings.into_iter().map(|(role, warning)| format!("{role}: {warning}"))),
         Err(refusal) => report.problems.push(refusal.to_string()),
     }
-    let seen: Vec<_> = next.services.iter().map(|it| (it.role, preflight::examine(&next, it.role))).collect();
+    let preflights: Vec<_> =
+        next.services.iter().map(|spec| (spec.role, preflight::examine(&next, spec.role))).collect();
     // The services that run now use the ports.
     let is_port = |finding: &Finding| matches!(finding.wait, Some(WaitReason::PortHeld { .. }));
-    let refusals = judge_services(&next, &seen).into_iter().filter(|it| it.weight == Weight::Refuse && !is_port(it));
+    let refusals = judge_services(&next, &preflights)
+        .into_iter()
+        .filter(|finding| finding.weight == Weight::Refuse && !is_port(finding));
     report.problems.extend(refusals.map(|finding| finding.to_string()));
     report.problems.extend(old_log4j(&present, &next));
     if config.this_node().roles.kafka {
@@ -89,7 +92,7 @@ pub fn examine(config: &Config, next: &Config, release: Release) -> ReleaseRepor
 pub fn prepare(config: &Config, version: &str) -> Result<Vec<String>, String> {
     let release = Release { kafka: version.to_owned(), ..Release::default() };
     let next = match config.with_controllers() {
-        // Kafka 4 has no ZooKeeper, also if the node still runs one.
+        // Kafka 4 has no ZooKeeper, even if the node still runs one.
         Some(kraft) if line_of(version) >= Some((4, 0)) => Config { migration: None, ..kraft.clone() },
         Some(_) | None => config.clone(),
     };
@@ -130,34 +133,37 @@ fn jars(plan: &Plan) -> String {
 /// Kafka 4 replaced log4j 1 by log4j 2, which has another file format.
 fn old_log4j(present: &Plan, next: &Plan) -> Option<String> {
     let is_new = |plan: &Plan| plan.facts.kafka.kafka.as_deref().and_then(line_of) >= Some((4, 0));
-    let own = next.config.log4j(Role::Kafka).filter(|_| is_new(next) && !is_new(present))?;
+    let log4j_file = next.config.log4j(Role::Kafka).filter(|_| is_new(next) && !is_new(present))?;
     Some(format!(
         "[kafka] log4j: {} is for log4j 1, but Kafka 4 reads only log4j 2: remove the setting or convert the file",
-        own.display()
+        log4j_file.display()
     ))
 }
 
-/// The operator's properties that only the present release has, and those that the upgrade itself sets.
+/// One problem for each configured property that the next release has removed, or that the upgrade itself sets.
 fn removed_properties(present: &Plan, next: &Plan, version: &str) -> Vec<String> {
-    let own = &next.config.this_node().properties;
-    let mut found = Vec::new();
-    if let Some(Property { place, .. }) = own.iter().find(|property| property.key == protocol::KEY) {
-        found.push(format!(
+    let configured = &next.config.this_node().properties;
+    let mut problems = Vec::new();
+    if let Some(Property { place, .. }) = configured.iter().find(|property| property.key == protocol::KEY) {
+        problems.push(format!(
             "{place}: remove {}, because the upgrade sets this property on each node when the other nodes support it",
             protocol::KEY
         ));
     }
     // `rehearse` reports a release that does not run.
-    let Ok(after) = property_names(next) else { return found };
-    let mut unknown = own.iter().filter(|it| it.key != protocol::KEY && !after.contains(&it.key)).peekable();
+    let Ok(after) = property_names(next) else { return problems };
+    let mut unknown =
+        configured.iter().filter(|property| property.key != protocol::KEY && !after.contains(&property.key)).peekable();
     if unknown.peek().is_none() {
-        return found;
+        return problems;
     }
-    let Ok(before) = property_names(present) else { return found };
-    found.extend(unknown.filter(|it| before.contains(&it.key)).map(|Property { key, place, .. }| {
-        format!("{place}: Kafka {version} has no property {key}: {}", removed::remedy(key))
-    }));
-    found
+    let Ok(before) = property_names(present) else { return problems };
+    problems.extend(unknown.filter(|property| before.contains(&property.key)).map(
+        |Property { key, place, .. }| {
+            format!("{place}: Kafka {version} has no property {key}: {}", removed::remedy(key))
+        },
+    ));
+    problems
 }
 
 /// The names of all broker properties of the planned release, from its own documentation. Blocks for some seconds.
@@ -197,7 +203,7 @@ fn rehearse(plan: &Plan, class_list: Option<&Path>) -> Result<Option<String>, St
     let output = java(service, plan, &options, &args);
     let _ = fs::remove_dir_all(&directory); // the properties may contain secrets
     let output = output?;
-    match judged(&format!("{}\n{}", output.out, output.err)) {
+    match config_verdict(&format!("{}\n{}", output.out, output.err)) {
         Some(refusal) => {
             let secrets = plan.config.secret_values();
             Ok(refusal.map(|text| secrets.iter().fold(text, |text, secret| text.replace(secret.as_str(), HIDDEN))))
@@ -207,7 +213,7 @@ fn rehearse(plan: &Plan, class_list: Option<&Path>) -> Result<Option<String>, St
 }
 
 /// `Some(None)` if the broker accepted its configuration, `Some` with its error about a value, or `None` if it exited for another reason.
-fn judged(output: &str) -> Option<Option<String>> {
+fn config_verdict(output: &str) -> Option<Option<String>> {
     let error = |line: &str| REFUSED.iter().find_map(|kind| Some(line.split_once(kind)?.1.to_owned()));
     if ACCEPTED.iter().any(|line| output.contains(line)) {
         return Some(None);
@@ -241,10 +247,10 @@ mod tests {
     fn an_error_about_a_value_is_told_from_the_expected_end() {
         let waits = "kafka.zookeeper.ZooKeeperClientTimeoutException: Timed out waiting for connection while in state: CONNECTING";
         let unformatted = "java.lang.RuntimeException: No readable meta.properties files found.";
-        assert_eq!([waits, unformatted].map(judged), [Some(None), Some(None)]);
+        assert_eq!([waits, unformatted].map(config_verdict), [Some(None), Some(None)]);
         let value = "Invalid value 100000 for configuration log.segment.bytes: Value must be at least 1048576";
         let refused = format!("Exiting Kafka\norg.apache.kafka.common.config.ConfigException: {value}\n\tat x");
-        assert_eq!(judged(&refused), Some(Some(value.to_owned())));
-        assert_eq!(judged("java.lang.OutOfMemoryError: Java heap space"), None);
+        assert_eq!(config_verdict(&refused), Some(Some(value.to_owned())));
+        assert_eq!(config_verdict("java.lang.OutOfMemoryError: Java heap space"), None);
     }
 }

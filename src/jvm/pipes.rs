@@ -1,5 +1,5 @@
-//! The output of a run goes through two named pipes in `state_dir/pipes`. The JVM itself holds both ends of each pipe, so
-//! the pipes survive the supervisor.
+//! The output of a JVM goes through two named pipes in `state_dir/pipes`, which `run_process` creates and `reader` drains. The JVM itself holds both
+//! ends of each pipe, so the pipes survive the supervisor.
 //!
 //! The JVM therefore never gets EPIPE, and unread output stays in the pipe until the next supervisor opens it by name. When a pipe is full,
 //! the JVM blocks (docs/adr/0013). So a pipe must always be drained at once, and the code that receives the bytes must not block.

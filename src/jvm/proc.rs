@@ -1,8 +1,9 @@
-//! Identifies processes with `/proc`: which process has a pid, and which run of this node it is.
+//! Identifies processes with `/proc`: which process has a pid, and which run (one start of a service) of this node it is. `run_file` and
+//! `run_process` use this to find the JVMs of an earlier supervisor.
 //!
-//! The kernel reuses pids, so a process is identified by pid, start time and boot id. Every JVM also has a process tag in its environment. If
-//! a supervisor dies between starting a JVM and recording its pid, only this tag identifies the JVM. A process counts as dead only on proof:
-//! if it cannot be checked, the result is an error.
+//! The kernel reuses pids, so a process is identified by pid, start time and boot id. Every JVM also has a process tag: environment variables that
+//! name its node, role and run. If a supervisor dies between starting a JVM and recording its pid, only this tag identifies the JVM. A process counts
+//! as dead only on proof: if it cannot be checked, the result is an error.
 //!
 //! Effects: reads `/proc`.
 
@@ -172,11 +173,11 @@ fn variable<'a>(environment: &'a [u8], name: &str) -> Option<&'a [u8]> {
 
 /// The processes of this user, except this process.
 fn own_processes() -> io::Result<Vec<(i32, Stat)>> {
-    let (user, own) = (geteuid().as_raw(), std::process::id());
+    let (user, own_pid) = (geteuid().as_raw(), std::process::id());
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc")? {
         let entry = entry?;
-        let pid = entry.file_name().to_str().and_then(|name| name.parse::<u32>().ok()).filter(|pid| *pid != own);
+        let pid = entry.file_name().to_str().and_then(|name| name.parse::<u32>().ok()).filter(|pid| *pid != own_pid);
         let Some(pid) = pid.and_then(|pid| i32::try_from(pid).ok()) else { continue };
         match entry.metadata().and_then(|meta| if meta.uid() == user { stat(pid).map(Some) } else { Ok(None) }) {
             Ok(stat) => found.extend(stat.map(|stat| (pid, stat))),

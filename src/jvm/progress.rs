@@ -1,4 +1,5 @@
-//! Reads `/proc/PID/stat` and `/proc/PID/io` of a process: its state, CPU time, storage traffic and start time.
+//! Reads `/proc/PID/stat` and `/proc/PID/io` of a process: its state, CPU time, storage traffic and start time. `runtime::probes` uses the counters
+//! to tell a slow JVM from a hung one.
 //!
 //! The root of `/proc` is a parameter, so that tests can use their own files.
 //!
@@ -44,6 +45,7 @@ pub fn read(proc_root: &Path, pid: i32) -> io::Result<ProcessCounters> {
     Ok(ProcessCounters { cpu: stat.cpu, storage_bytes, state })
 }
 
+/// The fields of `/proc/PID/stat` that kafka-node uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stat {
     /// Field 3, a letter: `Z` and `X` are processes that have exited and are not reaped yet.
@@ -91,6 +93,7 @@ fn storage_bytes(io: &[u8]) -> Option<u64> {
     Some(of("read_bytes")?.saturating_add(of("write_bytes")?))
 }
 
+/// Reads at most [`FILE_CAP`] bytes of a file.
 pub(super) fn bounded(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     fs::File::open(path)?.take(FILE_CAP).read_to_end(&mut bytes)?;

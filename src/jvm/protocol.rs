@@ -1,5 +1,6 @@
 //! Determines the inter-broker protocol version of a broker that is about to start. `plan::protocol` decides it from the facts at that moment, not at
-//! the start of the supervisor, because other brokers may have joined or changed since then. The version in use is saved for the next start.
+//! the start of the supervisor, because other brokers may have joined or changed since then. `run_task` calls this before each start of a broker, and
+//! saves the version in use for the next start.
 //!
 //! Effects: queries other brokers, and ZooKeeper if none of them responds; reads and writes one small file in `state_dir`.
 
@@ -23,11 +24,11 @@ use crate::plan::{self, Plan, ServiceSpec};
 use super::{Durability, write_whole};
 
 /// Time limit for other brokers. They respond within milliseconds, and a machine that is down must not delay a start for long.
-const BROKERS: Duration = Duration::from_secs(1);
+const BROKERS_LIMIT: Duration = Duration::from_secs(1);
 /// Time limit for other brokers if their response is expected to match the saved version.
-const SETTLED: Duration = Duration::from_millis(300);
+const CONFIRM_LIMIT: Duration = Duration::from_millis(300);
 /// Time limit for ZooKeeper, whose quorum was ready a moment ago.
-const ZOOKEEPER: Duration = Duration::from_secs(3);
+const ZOOKEEPER_LIMIT: Duration = Duration::from_secs(3);
 /// Same file mode as the other records in `state_dir`.
 const MODE: u32 = 0o640;
 
@@ -50,7 +51,8 @@ async fn query_cluster(plan: &Arc<Plan>, release: &str) -> ClusterProtocol {
     let local = spawn_blocking(move || (last_run(&local.config), has_data(&local.config)));
     let (last, has_data) = local.await.unwrap_or_default();
     let cluster = ClusterProtocol { last, ..ClusterProtocol::default() };
-    let answers = ask_others(&plan.config, if cluster.is_established(release) { SETTLED } else { BROKERS }).await;
+    let answers =
+        ask_others(&plan.config, if cluster.is_established(release) { CONFIRM_LIMIT } else { BROKERS_LIMIT }).await;
     let mut cluster = cluster.with_answers(&answers);
     // The disk is empty and no broker responds. Either this is a new cluster, or this node was replaced and all other brokers are down.
     if cluster.last.is_none()
@@ -68,7 +70,7 @@ async fn query_cluster(plan: &Arc<Plan>, release: &str) -> ClusterProtocol {
 /// one that the other brokers do not understand, the broker cannot work.
 async fn is_in_use(plan: &Plan) -> bool {
     let session = ZooKeeperSession::of(&plan.config);
-    let topics = session.has_topics(ZOOKEEPER).await;
+    let topics = session.has_topics(ZOOKEEPER_LIMIT).await;
     session.close().await;
     topics.unwrap_or(true)
 }

@@ -1,5 +1,5 @@
-//! Reads one output pipe of a run. It always drains the pipe, sends complete log records to the journal, and passes every line to the watches,
-//! which search for known messages.
+//! Reads one output pipe of a JVM; `run_task` starts one reader for stdout and one for stderr. A reader always drains the pipe, sends complete log
+//! records to the journal, and passes every line to the watches, which search for known messages.
 //!
 //! Effects: reads a pipe.
 
@@ -24,7 +24,7 @@ use super::{
     take_unfinished_output,
 };
 
-/// The trouble that lets a broker work on without changing its in-sync replicas.
+/// The code in `signatures.toml` for a broker that keeps running, but can no longer change its in-sync replicas.
 const ISR_FROZEN: &str = "isr-frozen";
 
 /// The watches that analyse the output of a run. Both pipes share them.
@@ -107,7 +107,7 @@ impl Watches {
         Evidence { recovering: state.startup.recovering(), ..state.evidence.evidence() }
     }
 
-    /// The known troubles that the output has reported so far.
+    /// The known problems (`logs/signatures.toml`) that the output has reported so far.
     pub fn troubles(&self) -> Vec<ReportedTrouble> {
         self.state().evidence.reported()
     }

@@ -1,6 +1,7 @@
-//! The run file: which JVMs are running. If a supervisor dies, the next one finds its JVMs with this file.
+//! The run file lists the runs (JVM processes) of this node. `children` and `run_task` write it. If a supervisor dies, the next one finds its JVMs
+//! with this file.
 //!
-//! It is one small text file in `state_dir`, with one line per run. Every step is on disk before the action that depends on it: the intention
+//! It is one small text file in `state_dir`, with one line per run. Every fact is on disk before the action that depends on it: the intended start
 //! before the process starts, the exit before the supervisor reacts to it, a session before it is needed. So the file is sufficient after a
 //! supervisor crash or power cut at any step.
 //!
@@ -164,17 +165,19 @@ impl RunFile {
     /// Pid of the supervisor that wrote the file, if it is still running and is not this process.
     pub fn running_supervisor(&self) -> Option<i32> {
         let (process, boot) = self.supervisor.as_ref()?;
-        let ours = u32::try_from(process.pid).is_ok_and(|pid| pid == std::process::id());
+        let is_this_process = u32::try_from(process.pid).is_ok_and(|pid| pid == std::process::id());
         let lives = || boot_id().is_ok_and(|now| now == *boot) && process.lives().unwrap_or(false);
-        (!ours && lives()).then_some(process.pid)
+        (!is_this_process && lives()).then_some(process.pid)
     }
 
     /// Keeps eight exited runs. Runs without a session are dropped first, because they have no registration left to remove.
     fn forget_oldest(&mut self) {
         while self.runs.iter().filter(|record| record.exited).count() > EXITED_KEPT {
-            let bare = self.runs.iter().position(|record| record.exited && record.sessions.is_empty());
-            let Some(place) = bare.or_else(|| self.runs.iter().position(|record| record.exited)) else { break };
-            self.runs.remove(place);
+            let without_session = self.runs.iter().position(|record| record.exited && record.sessions.is_empty());
+            let Some(index) = without_session.or_else(|| self.runs.iter().position(|record| record.exited)) else {
+                break;
+            };
+            self.runs.remove(index);
         }
     }
 

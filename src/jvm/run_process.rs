@@ -1,5 +1,5 @@
 //! A running JVM, with one interface for three cases: started by this process, still a child of this process after it executed a new program
-//! version, or adopted from an earlier supervisor.
+//! version, or adopted from an earlier supervisor. `run_task` and `sweep` use it to signal the JVM and to wait for its exit.
 //!
 //! SIGCHLD reports the exit of a child, and `waitid(WNOWAIT)` reads it. The kernel does not reuse the pid and process group of a child before
 //! the call that reaps it, and signals are sent only before that call. An adopted JVM that is not a child is reaped by its own parent at any
@@ -68,7 +68,7 @@ pub struct RunProcess {
 /// The child gets only the environment of the spec and its process tag, the working directory of the spec, stdin from /dev/null, a named pipe
 /// each for stdout and stderr, no descriptor above 2 that the supervisor opened, an empty signal mask and its own process group. Blocks while
 /// files are written and the program is executed. On a hung disk that takes long, so the loop calls this function on a blocking thread of its
-/// runtime. The caller records the intention before this call, and the pid after it.
+/// runtime. The caller records the intended start in the run file before this call, and the pid after it.
 pub fn spawn(spec: &ServiceSpec, tag: ProcessTag) -> Result<RunProcess, SpawnFailure> {
     if tokio::runtime::Handle::try_current().is_err() {
         return Err(SpawnFailure::Other("the event loop is not running".to_owned()));
@@ -107,12 +107,12 @@ fn make(spec: &ServiceSpec, tag: &ProcessTag) -> Result<RunProcess, SpawnFailure
 /// A child inherits the signal mask of the thread that starts it, and std does not clear the mask. A JVM started while SIGTERM is blocked (by
 /// the supervisor or its parent) would never react to a stop. Ignored signals are inherited too, except SIGPIPE, which std resets. `runtime`
 /// handles the signals that stop a JVM, and exec resets handled signals to their default.
-fn with_no_signal_blocked<T>(make: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+fn with_no_signal_blocked<T>(start_child: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let before = SigSet::empty().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
-    let made = make();
+    let started = start_child();
     // This call fails only for an unknown `how`; an error here must not lose the child.
     let _ = before.thread_set_mask();
-    made
+    started
 }
 
 fn spawn_failure(spec: &ServiceSpec, error: &io::Error) -> SpawnFailure {
@@ -155,7 +155,7 @@ pub fn adopt(state_dir: &Path, record: &RunRecord) -> io::Result<RunProcess> {
     let sigchld = is_child(id.pid).then_some(sigchld);
     let tag = record.tag(state_dir);
     let output = Stream::ALL.map(|stream| pipes::open(&tag, stream, id.pid));
-    // Close the inherited ends only after the new ones are open: an inherited end may be all that keeps the last output of a dead JVM.
+    // Close the inherited ends only after the new ones are open: the last output of a dead JVM is lost when the last end of its pipe closes.
     Stream::ALL.iter().for_each(|stream| pipes::close_inherited(&tag, *stream));
     Ok(RunProcess::new(id, tag, sigchld, output))
 }

@@ -1,4 +1,5 @@
-//! The task of one run: it starts or adopts the JVM, reads its output, sends signals, and reports its exit.
+//! The task of one run (one JVM process). It starts the JVM or adopts it from an earlier supervisor, reads its output, sends signals, and reports its
+//! exit to the event loop. `children` creates the task and sends it orders.
 //!
 //! Effects: a task per run, and threads for work that waits for a disk.
 
@@ -106,7 +107,7 @@ impl RunTask {
         let (spec, plan, journal) = (self.spec.clone(), Arc::clone(&self.plan), self.journal.clone());
         let baseline = spawn_blocking(move || {
             if role == Role::Kafka {
-                log_failure(&journal, protocol::remember_adopted(&plan, id.pid));
+                log_unsaved_protocol(&journal, protocol::remember_adopted(&plan, id.pid));
             }
             Baseline::take(&HostRoot::machine(), &spec, id.pid)
         });
@@ -116,8 +117,9 @@ impl RunTask {
 
     async fn follow(self, process: RunProcess, mut baseline: Option<Baseline>, orders: mpsc::UnboundedReceiver<Order>) {
         let (role, run) = (self.role, self.run);
-        let Some(status) = self.exit_of(process, &mut baseline, orders).await else { return };
+        let Some(status) = self.wait_for_exit(process, &mut baseline, orders).await else { return };
         let evidence = self.evidence(baseline, status).await;
+        // SIGILL, SIGABRT, SIGBUS, SIGFPE, SIGSEGV: the JVM itself crashed.
         if matches!(status, ExitStatus::Signal(4 | 6 | 7 | 8 | 11)) {
             self.remove_archive();
         }
@@ -136,7 +138,7 @@ impl RunTask {
             // Check the directories again: a disk may have failed since the preflight check that allowed this start.
             spec = spec_for_start(&plan, spec, &preflight::directories(&plan.config, role, |_| true));
             if role == Role::Kafka {
-                log_failure(&journal, protocol::remember(&plan, &spec));
+                log_unsaved_protocol(&journal, protocol::remember(&plan, &spec));
             }
             spec.args.splice(..0, Archive::of(&plan, &spec).map(|archive| archive.option()));
             let tag = ProcessTag { state_dir: runs.state_dir().to_owned(), role, run };
@@ -156,7 +158,7 @@ impl RunTask {
 
     /// Reads the output of the JVM and sends it signals, until it has exited and its last lines are processed. Returns `None` if the next program
     /// version takes over the JVM before that.
-    async fn exit_of(
+    async fn wait_for_exit(
         &self,
         mut process: RunProcess,
         baseline: &mut Option<Baseline>,
@@ -253,7 +255,7 @@ impl RunTask {
 }
 
 /// Logs that the inter-broker protocol of the broker was not saved.
-fn log_failure(journal: &Journal, saved: io::Result<()>) {
+fn log_unsaved_protocol(journal: &Journal, saved: io::Result<()>) {
     if let Err(error) = saved {
         let text = format!("failed to save the inter-broker protocol of the broker in [paths] state_dir: {error}");
         journal.say(Priority::Warning, text);

@@ -1,8 +1,9 @@
-//! Stops the JVMs that a dead supervisor left behind, in the order of a normal stop: first Kafka, and after its exit ZooKeeper.
+//! Stops the JVMs that a dead supervisor left behind, in the order of a normal stop: first Kafka, and after its exit ZooKeeper. `kafka-node sweep`
+//! and `runtime::orphans` call it.
 //!
 //! The JVMs are identified by pid, start time and boot id, so another process with a reused pid is not touched. A JVM without a recorded pid
-//! is identified by its process tag. The line of an ended run with a ZooKeeper session stays in the run file, so that the next supervisor can
-//! remove its registration. The pipes stay too; the next start removes them.
+//! is identified by its process tag, a pair of environment variables. The line of a stopped JVM with a ZooKeeper session stays in the run file, so
+//! that the next supervisor can remove its registration. The pipes stay too; the next start removes them.
 //!
 //! Effects: sends signals to processes, and waits for their exit.
 
@@ -60,7 +61,7 @@ pub enum SweepResult {
     NotAllowed(String),
     #[error("the process was not stopped, because its state in /proc cannot be read: {0}")]
     Unclear(String),
-    /// This is the ZooKeeper that the remaining Kafka needs.
+    /// The quorum member keeps running, because the broker could not be stopped.
     #[error("the process was not stopped, because Kafka is still running and needs ZooKeeper")]
     Left,
 }
