@@ -1,5 +1,5 @@
-//! Sends everything that the node itself reports to the log: notices of the supervisor, messages of the runtime, events of `tracing`, panics.
-//! Sending never blocks.
+//! The methods of [`Journal`] with which `runtime` and `jvm` log what kafka-node itself reports: notices of the supervisor, messages of the runtime,
+//! events of `tracing`, panics. Sending never blocks.
 
 use std::panic;
 

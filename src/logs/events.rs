@@ -1,6 +1,6 @@
-//! Forwards events of `tracing`, from this program and its libraries, to the log.
+//! Forwards events of `tracing`, from this program and its libraries, to the log. `entries` and `cli::common` install the receiver.
 //!
-//! Forwarded are WARN and above from all code, and INFO from this program: the message, followed by the fields as `key=value`. While a server is
+//! It forwards WARN and above from all code, and INFO from this program. The text is the message, followed by the fields as `key=value`. While a server is
 //! unreachable, a library may log the same message every second. So each message of a library is forwarded at most once a minute, with the number of
 //! suppressed ones. Spans are ignored.
 //!
@@ -23,9 +23,9 @@ use crate::model::Priority;
 use super::lock;
 
 /// The target of this program's own events, or its first part.
-const OWN: &str = "kafka_node";
-const QUIET: Duration = Duration::from_secs(60);
-/// Library messages that are distinguished; all libraries linked today have about forty.
+const OWN_TARGET: &str = "kafka_node";
+const REPEAT_AFTER: Duration = Duration::from_secs(60);
+/// How many different library messages are tracked for suppression; all libraries linked today have about forty.
 const MESSAGES: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,7 +95,7 @@ impl Forwarder {
     fn admit(&self, callsite: Identifier, now: Instant) -> Option<u64> {
         let mut sent = lock(&self.sent);
         if let Some(last) = sent.iter_mut().find(|last| last.callsite == callsite) {
-            if now.saturating_duration_since(last.at) < QUIET {
+            if now.saturating_duration_since(last.at) < REPEAT_AFTER {
                 last.suppressed += 1;
                 return None;
             }
@@ -110,7 +110,7 @@ impl Forwarder {
 }
 
 fn is_own(target: &str) -> bool {
-    target.strip_prefix(OWN).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+    target.strip_prefix(OWN_TARGET).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
-//! Reads the output of one run line by line and finds: the known trouble that explains its exit, its last lines, whether the broker completed its
-//! shutdown, the known troubles that a running JVM reports, and the ZooKeeper session that it names. Pure.
+//! Reads the output of one run (one JVM process) line by line, as `jvm::reader` passes it in, and finds: the trouble that explains its exit, its last
+//! lines, whether the broker completed its shutdown, the troubles that a running JVM reports, and the ZooKeeper session that it names. Pure.
 //!
-//! The known troubles are those of `signatures.toml`, which is parsed once. Of all troubles that a run names, the one with the highest weight
+//! A trouble is a known problem from `signatures.toml`, which is parsed once. Of all troubles that a run names, the one with the highest weight
 //! explains the exit, under these rules:
 //! - Fewer than [`NEAR`] lines below WARN may follow it: the run has survived an older trouble. Warnings and errors do not count as lines, because
 //!   one trouble can cause thousands of them before the exit. A trouble that no run can survive counts, no matter how much is printed after it.
@@ -59,7 +59,7 @@ const BY_LOG_MANAGER: &[u8] = b"log.LogManager)";
 pub struct EvidenceWatch {
     role: Role,
     /// Lines below WARN, without the frames of stack traces.
-    calm_lines: u64,
+    info_lines: u64,
     /// Lines that begin a record.
     records: u64,
     /// Level of the current record. Output that belongs to no record counts like an ERROR.
@@ -67,7 +67,7 @@ pub struct EvidenceWatch {
     started: bool,
     said_stopped: bool,
     closed: bool,
-    seen: Vec<Suspect>,
+    suspects: Vec<Suspect>,
     /// Each trouble with the number of the last record that named it.
     reported: Vec<(ReportedTrouble, u64)>,
     last: VecDeque<Vec<u8>>,
@@ -77,7 +77,7 @@ pub struct EvidenceWatch {
 #[derive(Clone, Copy, Debug)]
 struct Suspect {
     row: &'static Row,
-    /// Value of `calm_lines` when the trouble was last named.
+    /// Value of `info_lines` when the trouble was last named.
     last: u64,
     /// Only warnings name this trouble.
     warned: bool,
@@ -97,13 +97,13 @@ impl EvidenceWatch {
     pub fn new(role: Role) -> EvidenceWatch {
         EvidenceWatch {
             role,
-            calm_lines: 0,
+            info_lines: 0,
             records: 0,
             level: Priority::Error,
             started: false,
             said_stopped: false,
             closed: false,
-            seen: Vec::new(),
+            suspects: Vec::new(),
             reported: Vec::new(),
             last: VecDeque::new(),
         }
@@ -135,7 +135,7 @@ impl EvidenceWatch {
         self.records = self.records.saturating_add(u64::from(is_jvm_line || level.is_some()));
         self.level = level.unwrap_or(self.level);
         let level = if is_jvm_line { Priority::Error } else { self.level };
-        self.calm_lines = self.calm_lines.saturating_add(u64::from(level > Priority::Warning));
+        self.info_lines = self.info_lines.saturating_add(u64::from(level > Priority::Warning));
         if level > Priority::Error && self.role == Role::Kafka {
             self.follow_progress(line);
         }
@@ -147,12 +147,12 @@ impl EvidenceWatch {
 
     /// What the output shows, so far or after the exit. Fields that the output does not determine keep their defaults.
     pub fn evidence(&self) -> Evidence {
-        let near: Vec<&Suspect> = self.seen.iter().filter(|seen| self.is_near(seen)).collect();
+        let near: Vec<&Suspect> = self.suspects.iter().filter(|suspect| self.is_near(suspect)).collect();
         // If weights are equal, `min_by_key` returns the first.
-        let weightiest = near.iter().min_by_key(|seen| Reverse(seen.row.weight));
-        let explained = near.iter().any(|seen| !seen.warned);
+        let weightiest = near.iter().min_by_key(|suspect| Reverse(suspect.row.weight));
+        let explained = near.iter().any(|suspect| !suspect.warned);
         Evidence {
-            signature: weightiest.filter(|_| explained).map(|seen| &seen.row.signature),
+            signature: weightiest.filter(|_| explained).map(|suspect| &suspect.row.signature),
             said_stopped: self.said_stopped,
             last_lines: self.last.iter().map(|line| text(line)).collect(),
             ..Evidence::default()
@@ -187,11 +187,11 @@ impl EvidenceWatch {
         let behind = server.get(digits..).unwrap_or_default();
         if STARTED.iter().any(|started| behind.starts_with(started)) {
             self.started = true;
-            self.seen.clear();
+            self.suspects.clear();
         } else if behind.starts_with(STOPPED) {
             self.said_stopped = true;
             // The broker completed its shutdown, so SIGTERM does not explain a failure, no matter who sent it.
-            self.seen.retain(|seen| seen.row.signature.code != Signature::SIGTERM);
+            self.suspects.retain(|suspect| suspect.row.signature.code != Signature::SIGTERM);
         }
     }
 
@@ -224,17 +224,17 @@ impl EvidenceWatch {
     }
 
     fn suspect(&mut self, row: &'static Row, warned: bool) {
-        let mut seen = std::mem::take(&mut self.seen);
-        seen.retain(|seen| self.is_near(seen));
-        match seen.iter_mut().find(|seen| seen.row.signature == row.signature) {
-            Some(seen) => (seen.last, seen.warned) = (self.calm_lines, seen.warned && warned),
-            None => seen.push(Suspect { row, last: self.calm_lines, warned }),
+        let mut suspects = std::mem::take(&mut self.suspects);
+        suspects.retain(|suspect| self.is_near(suspect));
+        match suspects.iter_mut().find(|suspect| suspect.row.signature == row.signature) {
+            Some(suspect) => (suspect.last, suspect.warned) = (self.info_lines, suspect.warned && warned),
+            None => suspects.push(Suspect { row, last: self.info_lines, warned }),
         }
-        self.seen = seen;
+        self.suspects = suspects;
     }
 
-    fn is_near(&self, seen: &Suspect) -> bool {
-        seen.row.reach == Reach::Fatal || self.calm_lines.saturating_sub(seen.last) < NEAR
+    fn is_near(&self, suspect: &Suspect) -> bool {
+        suspect.row.reach == Reach::Fatal || self.info_lines.saturating_sub(suspect.last) < NEAR
     }
 }
 
@@ -287,7 +287,7 @@ impl Row {
     fn is_of(&self, role: Role) -> bool {
         // A controller has the troubles of a broker, because it is the same program.
         let role = if role == Role::Controller { Role::Kafka } else { role };
-        self.signature.role.is_none_or(|whose| whose == role)
+        self.signature.role.is_none_or(|only_role| only_role == role)
     }
 
     /// Whether records of this level are searched for this trouble.

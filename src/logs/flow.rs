@@ -1,5 +1,5 @@
 //! Decides how log records become journal entries: one entry per record if there is room, otherwise one entry for several records (a fold), otherwise
-//! only a count. Pure.
+//! only a count. `log` calls it. A token is the right to send one entry within journald's rate limit. Pure.
 //!
 //! Each record takes the first of these ways that is available:
 //! 1. The open fold of identical records. Such a fold is opened when a message was logged more than `fold_after` times within a second.
@@ -8,7 +8,7 @@
 //! 4. The fold of its logger, which is opened if there is room for another fold.
 //! 5. Nothing: the record is dropped and counted, and the count becomes an entry at that position.
 //!
-//! Each kind of record may use only a share of the limits. So these lose their room first, in this order: single INFO records, INFO folds, single
+//! Each kind of record may use only a share of the limits. So under load they lose their room in this order: single INFO records, INFO folds, single
 //! warnings and errors, their folds, and last the entries of kafka-node itself. A fold without a token waits, and meanwhile collects more records.
 //!
 //! After [`Flow::close`] this is exact: received = entries + folded + dropped.
@@ -96,7 +96,7 @@ pub struct Flow {
     /// Index in `waiting` after the last entry of kafka-node itself.
     own_end: usize,
     /// Entries that were taken out but are not written yet.
-    in_hand: usize,
+    being_written: usize,
     /// Bytes of text in folds, in the queue and in the process of being written.
     bytes: usize,
     /// Dropped records that no entry reports yet.
@@ -134,7 +134,7 @@ impl Flow {
         }
         let severe = record.priority <= Priority::Warning;
         let (whole, folded) = if severe { (SEVERE_WHOLE, SEVERE_FOLDED) } else { (INFO_WHOLE, INFO_FOLDED) };
-        if self.is_often(now, same_message)
+        if self.repeats_too_often(now, same_message)
             && self.open(now, (same_message, FoldKind::Message), folded, origin, run, record)
         {
             return;
@@ -177,14 +177,14 @@ impl Flow {
         let count = most.min(self.waiting.len());
         batch.extend(self.waiting.drain(..count));
         self.own_end = self.own_end.saturating_sub(count);
-        self.in_hand += count;
+        self.being_written += count;
         if self.waiting.is_empty() {
             self.waiting.shrink_to(KEPT);
         }
     }
 
     pub fn written(&mut self, now: Moment, entries: &[Entry]) {
-        self.in_hand -= entries.len();
+        self.being_written -= entries.len();
         for entry in entries {
             self.bytes -= entry.size();
             if let Some(budget) = self.budget(entry.priority) {
@@ -203,7 +203,7 @@ impl Flow {
     }
 
     pub fn left(&self) -> usize {
-        self.waiting.len() + self.in_hand
+        self.waiting.len() + self.being_written
     }
 
     /// Accepts no more records. Every open fold and all unreported drops become entries, even without tokens.
@@ -232,7 +232,7 @@ impl Flow {
     }
 
     /// Whether a message was logged more than `fold_after` times in the current second, including this time.
-    fn is_often(&mut self, now: Moment, hash: u64) -> bool {
+    fn repeats_too_often(&mut self, now: Moment, hash: u64) -> bool {
         if now.since(self.second) >= Duration::from_secs(1) {
             self.repeats.clear();
             self.second = now;
@@ -359,12 +359,12 @@ impl Flow {
                 return;
             }
             let (mut count, mut each) = (0, Vec::new());
-            self.unreported.retain(|(whose, level), missing| {
-                if *whose == origin {
+            self.unreported.retain(|(dropped_origin, level), missing| {
+                if *dropped_origin == origin {
                     count += *missing;
                     each.push(format!("{missing} {}", level.word()));
                 }
-                *whose != origin
+                *dropped_origin != origin
             });
             self.counts.dropped += count;
             let (name, each) = (origin.as_str(), each.join(", "));

@@ -1,8 +1,10 @@
-//! Joins the lines of a JVM's output into whole records: a message and its stack trace are one record, at its own priority. Pure.
+//! Joins the lines of a JVM's output into whole records: a message and its stack trace are one record, at its own priority. `jvm::reader` calls it. Pure.
 //!
 //! One stream contains three kinds of output:
-//! - Records of our layout (`plan::log4j`) end with a mark, so each is known to be complete at once.
-//! - Records of the stock layout and of other common layouts end where the next one begins, or when the JVM writes nothing for a while.
+//! - Records of our layout, the log4j pattern that kafka-node generates (`plan::log4j`), end with a mark (a control character), so each is known to
+//!   be complete at once.
+//! - Records of the stock layout (Kafka's own log4j file) and of other common layouts end where the next one begins, or when the JVM writes nothing
+//!   for a while.
 //! - Messages of the JVM itself may appear in the middle of either.
 //!
 //! Whatever the stream contains, no byte of a message is lost or passed on twice. At most two records wait, each with at most [`RECORD_CAP`] bytes:
@@ -43,10 +45,10 @@ pub struct Framer {
     /// The open block of output of the JVM itself. It may have begun inside `record`, or `record` inside the block.
     jvm_block: PartialRecord,
     /// Calls of `quiet` since the last line.
-    silent: u32,
+    quiet_calls: u32,
     mask: Mask,
     /// Buffer for a line that `RecordHandler::line` receives.
-    shown: Vec<u8>,
+    handler_line: Vec<u8>,
 }
 
 impl Framer {
@@ -68,7 +70,7 @@ impl Framer {
     }
 
     pub fn line(&mut self, line: &[u8], out: &mut impl RecordHandler) {
-        self.silent = 0;
+        self.quiet_calls = 0;
         match lines::framed(line) {
             Some(head) => self.framed_head(line, &head, out),
             None => self.other_line(line, out),
@@ -82,8 +84,8 @@ impl Framer {
         if self.record.shape != RecordShape::Framed {
             return self.close_record(out);
         }
-        self.silent = self.silent.saturating_add(1);
-        if self.silent >= QUIET_LIMIT && !self.record.is_empty() {
+        self.quiet_calls = self.quiet_calls.saturating_add(1);
+        if self.quiet_calls >= QUIET_LIMIT && !self.record.is_empty() {
             self.record.emit(&mut self.mask, out);
             self.record.begin_continuation();
         }
@@ -102,8 +104,8 @@ impl Framer {
         self.jvm_block.shape != RecordShape::None || !self.record.is_empty()
     }
 
-    /// The bytes of all open records, as received. A successor that reads them first continues where this framer stopped. Of a record longer than
-    /// [`RECORD_CAP`], only the part that was not passed on yet, with a head that marks it as a continuation.
+    /// The bytes of all open records, as received. The next kafka-node reads them first after a reload, and continues where this framer stopped. Of a
+    /// record longer than [`RECORD_CAP`], returns only the part that was not passed on yet, with a head that marks it as a continuation.
     pub fn unfinished(&self) -> Vec<u8> {
         let (first, second) =
             if self.record.is_suspended { (&self.record, &self.jvm_block) } else { (&self.jvm_block, &self.record) };
@@ -112,9 +114,9 @@ impl Framer {
 
     fn framed_head(&mut self, line: &[u8], Framed { level, record }: &Framed<'_>, out: &mut impl RecordHandler) {
         self.close_record(out);
-        self.shown.clear();
+        self.handler_line.clear();
         for part in [b"[", record.time, b"] ", level, b" "] {
-            self.shown.extend_from_slice(part);
+            self.handler_line.extend_from_slice(part);
         }
         // The common case copies the message only once, for `RecordHandler::line`.
         let whole = record.message.strip_suffix(&[FIELD, RECORD]).filter(|_| !record.continued);
@@ -123,41 +125,41 @@ impl Framer {
             return self.framed_line(record.message, true, out);
         };
         for part in [message, b" (", record.logger, b")"] {
-            self.shown.extend_from_slice(part);
+            self.handler_line.extend_from_slice(part);
         }
-        // `shown` contains the whole message, so one search for secrets is enough.
-        if self.mask.has_nothing_to_hide(&self.shown) {
-            out.line(&self.shown);
+        // `handler_line` contains the whole message, so one search for secrets is enough.
+        if self.mask.has_nothing_to_hide(&self.handler_line) {
+            out.line(&self.handler_line);
             out.record(&LogRecord { message, ..*record });
         } else {
-            out.line(self.mask.apply(&self.shown));
+            out.line(self.mask.apply(&self.handler_line));
             out.record(&LogRecord { message: self.mask.apply(message), ..*record });
         }
     }
 
-    /// Handles a line of the open record of our layout. For the `first` line, `shown` already contains the record's head.
+    /// Handles a line of the open record of our layout. For the `first` line, `handler_line` already contains the record's head.
     fn framed_line(&mut self, line: &[u8], first: bool, out: &mut impl RecordHandler) {
         let ends = self.record.ends_with(line);
         let text = line.strip_suffix(&[RECORD]).filter(|_| ends).unwrap_or(line);
         self.record.make_room(text, &mut self.mask, out);
         if !first {
-            self.shown.clear();
+            self.handler_line.clear();
         }
         match self.record.find_trace(text, ends) {
             Some(at) => {
                 let (message, trace) = text.split_at(at);
                 for part in [message, b" (", &self.record.logger, b")"] {
-                    self.shown.extend_from_slice(part);
+                    self.handler_line.extend_from_slice(part);
                 }
-                out.line(self.mask.apply(&self.shown));
+                out.line(self.mask.apply(&self.handler_line));
                 if let Some(trace) = trace.get(1..).filter(|trace| !trace.is_empty()) {
                     out.line(self.mask.apply(trace));
                 }
             }
             None if ends && text.is_empty() && !first => {}
             None => {
-                self.shown.extend_from_slice(text);
-                out.line(self.mask.apply(&self.shown));
+                self.handler_line.extend_from_slice(text);
+                out.line(self.mask.apply(&self.handler_line));
             }
         }
         self.record.push(text);
@@ -207,9 +209,9 @@ impl Framer {
         }
         self.close_block(out);
         self.jvm_block = PartialRecord::new(shape, priority);
-        let is_its =
+        let begins_the_block =
             |above: &&[u8]| if shape == RecordShape::Dump { lines::is_bare_date(above) } else { *above == b"#" };
-        if let Some(above) = self.record.only_line().filter(is_its) {
+        if let Some(above) = self.record.only_line().filter(begins_the_block) {
             self.jvm_block.push(above);
             self.record = PartialRecord::default();
         }
@@ -236,7 +238,7 @@ impl Framer {
         }
     }
 
-    /// Handles a line while no record of our layout is open, unless it is one that the JVM may print anywhere.
+    /// Handles a line while no record of our layout is open. The caller has already handled lines that the JVM may print anywhere.
     fn plain_line(&mut self, line: &[u8], out: &mut impl RecordHandler) {
         if let Some(head) = lines::stock(line) {
             self.close_record(out);

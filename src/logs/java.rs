@@ -1,5 +1,5 @@
 //! Recognises what Java itself prints between the records of a log: messages of HotSpot and of the `java` launcher, with their priority, and stack
-//! traces. Pure.
+//! traces. `framing`, `partial_record` and `evidence` call it. Pure.
 //!
 //! The texts are those of OpenJDK 8 to 25 (java.cpp, vmError.cpp, ostream.cpp, vmOperations.cpp, java.c).
 
@@ -14,7 +14,7 @@ const CAUSED_BY: &[u8] = b"Caused by: ";
 const IN_THREAD: &[u8] = b"Exception in thread ";
 /// How a line begins, its priority, and the kind of record that it begins.
 type Opening = (&'static [u8], Priority, RecordShape);
-/// Recognised anywhere, even inside a record. After two of them the JVM terminates itself: "Terminating" with exit code 3, "Aborting" by abort.
+/// Recognised anywhere, even inside a record. The JVM exits with code 3 after "Terminating", and aborts after "Aborting".
 const ANYWHERE: [Opening; 6] = [
     (b"Full thread dump ", Priority::Info, RecordShape::Dump),
     (b"# A fatal error has been detected by ", Priority::Critical, RecordShape::Fatal),
@@ -38,8 +38,8 @@ const HEAD: usize = 64;
 
 /// The record that this line begins, even in the middle of another one. If its shape is plain, the record has only this line.
 pub(super) fn begins_anywhere(line: &[u8]) -> Option<(Priority, RecordShape)> {
-    let alone = || if warns(line) { Some(Priority::Warning) } else { unified(line) };
-    opened(&ANYWHERE, line).or_else(|| Some((alone()?, RecordShape::Plain)))
+    let single_line_priority = || if is_vm_warning(line) { Some(Priority::Warning) } else { unified_level(line) };
+    opened(&ANYWHERE, line).or_else(|| Some((single_line_priority()?, RecordShape::Plain)))
 }
 
 /// The record that this line begins if no record of log4j is open.
@@ -56,13 +56,13 @@ pub(super) fn ends_stock(line: &[u8]) -> bool {
     line.starts_with(IN_THREAD) || line.starts_with(b"Error occurred during initialization of ")
 }
 
-fn warns(line: &[u8]) -> bool {
+fn is_vm_warning(line: &[u8]) -> bool {
     (line.starts_with(b"OpenJDK ") || line.starts_with(b"Java HotSpot"))
         && memmem::find(line.get(..HEAD).unwrap_or(line), b" VM warning: ").is_some()
 }
 
 /// Unified logging of Java 9 and later, `[0.004s][warning][gc] ..`: decorations in brackets, and the level is among the first ones.
-fn unified(line: &[u8]) -> Option<Priority> {
+fn unified_level(line: &[u8]) -> Option<Priority> {
     const DECORATIONS: usize = 4;
     let mut rest = line;
     for place in 0..DECORATIONS {

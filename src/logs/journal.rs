@@ -1,4 +1,4 @@
-//! The two outputs of the log thread: journald, with its rate limit for this unit, and stderr, which may be a terminal, a pipe or a file.
+//! The two outputs of the log thread (`log`): journald, with its rate limit for this unit, and stderr, which may be a terminal, a pipe or a file.
 //!
 //! Entries go to journald by its native protocol, each with its own priority and fields. kafka-node's own entries are sent by `tracing-journald`;
 //! records of the JVMs, which have their own names and fields, by libsystemd.
@@ -47,17 +47,17 @@ pub(super) fn send(entry: &Entry, broker: Option<BrokerId>) -> Result<(), String
     // `tracing` has no FATAL, and no DEBUG in a release build.
     let has_level = matches!(entry.priority, Priority::Error | Priority::Warning | Priority::Info);
     if entry.origin == Origin::KafkaNode && has_level && entry.text.len() <= PART {
-        return own(entry, broker).map_err(|error| error.to_string());
+        return send_own(entry, broker).map_err(|error| error.to_string());
     }
     let mut fields = fields(entry, broker);
-    let sent = native(entry.priority, &entry.text, &fields);
+    let sent = send_native(entry.priority, &entry.text, &fields);
     if sent.is_ok() || entry.text.len() <= PART {
         return sent;
     }
     let parts = divided(&entry.text);
     for (index, part) in parts.iter().enumerate() {
         fields.push(("KAFKA_NODE_PART", format!("{}/{}", index + 1, parts.len()).into()));
-        native(entry.priority, part, &fields)?;
+        send_native(entry.priority, part, &fields)?;
         fields.pop();
     }
     Ok(())
@@ -65,7 +65,7 @@ pub(super) fn send(entry: &Entry, broker: Option<BrokerId>) -> Result<(), String
 
 /// Sends an entry as a `tracing` event that only journald's layer receives. The layer does not report whether journald accepted an event, but
 /// creating a layer checks the socket. So each of kafka-node's few messages creates a new layer.
-fn own(entry: &Entry, broker: Option<BrokerId>) -> std::io::Result<()> {
+fn send_own(entry: &Entry, broker: Option<BrokerId>) -> std::io::Result<()> {
     let priority_mappings =
         PriorityMappings { info: tracing_journald::Priority::Informational, ..PriorityMappings::new() };
     let journal = tracing_journald::layer()?
@@ -82,7 +82,7 @@ fn own(entry: &Entry, broker: Option<BrokerId>) -> std::io::Result<()> {
     Ok(())
 }
 
-fn native(priority: Priority, text: &str, fields: &[(&str, Cow<'_, str>)]) -> Result<(), String> {
+fn send_native(priority: Priority, text: &str, fields: &[(&str, Cow<'_, str>)]) -> Result<(), String> {
     let level = match priority {
         Priority::Critical => Level::Critical,
         Priority::Error => Level::Error,
@@ -136,7 +136,7 @@ const PLACES: [&str; 5] = ["etc", "run", "usr/local/lib", "usr/lib", "lib"];
 const LOWEST: Limit = Limit { burst: 1000, interval: Duration::from_secs(30) };
 
 /// journald's rate limit for this unit, from its configuration below `root`, which is `/` except in tests. `None` means no limit. Also returns one
-/// sentence for each file that is not in force or cannot be read.
+/// sentence for each file that has no effect yet or cannot be read.
 ///
 /// journald reads one main file, and the drop-ins of all its directories in the order of their names. If several directories contain a drop-in with
 /// the same name, only the one in the first directory counts. A later setting overrides an earlier one. journald reads these files only when it
@@ -229,10 +229,10 @@ impl Stderr {
             if self.prefixed {
                 let _ = write!(out, "<{}>", entry.priority.number());
             }
-            let own = entry.origin == Origin::KafkaNode;
+            let is_kafka_node = entry.origin == Origin::KafkaNode;
             let _ = match index {
-                0 if own && self.prefixed => writeln!(out, "{name}: {level} {line}"),
-                0 if own => writeln!(out, "{name}: [{}] {level} {line}", rfc3339_millis(SystemTime::now())),
+                0 if is_kafka_node && self.prefixed => writeln!(out, "{name}: {level} {line}"),
+                0 if is_kafka_node => writeln!(out, "{name}: [{}] {level} {line}", rfc3339_millis(SystemTime::now())),
                 0 if !entry.time.is_empty() && !entry.logger.is_empty() => {
                     writeln!(out, "{name}: [{}] {level} {line} ({})", entry.time, entry.logger)
                 }

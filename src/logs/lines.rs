@@ -1,5 +1,6 @@
-//! Splits a stream of bytes into lines. A pipe may split the stream anywhere, but the lines are always the same. Also reads the head of a line that
-//! begins a record: in our layout, in the stock layout, and in other common ones. Pure.
+//! Splits a stream of bytes into lines. A pipe may split the stream anywhere, but the lines are always the same. For `framing`, this file also parses
+//! the head (level, time, logger) of a line that begins a log record: in our layout (the log4j pattern of `plan::log4j`, whose fields are separated
+//! by control characters, the marks), in Kafka's stock layout, and in other common ones. Pure.
 
 use memchr::memchr;
 
@@ -54,7 +55,7 @@ impl Lines {
         }
     }
 
-    /// Passes on a line that has no line feed yet, byte for byte, because a successor may continue it.
+    /// Passes on a line that has no line feed yet, byte for byte, because the next kafka-node may continue it after a reload.
     pub fn flush(&mut self, mut each: impl FnMut(&[u8])) {
         if !self.rest.is_empty() {
             each(&self.rest);

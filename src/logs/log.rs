@@ -1,8 +1,9 @@
 //! The log thread: takes records of both JVMs and of kafka-node itself from a bounded queue and writes them to the journal or to stderr.
+//! `runtime::begin` starts it; all other code logs through [`Journal`].
 //!
 //! A thread that logs never waits for the log thread, and the log thread sleeps until there is something to write. The queue uses a lock and a
-//! condition variable instead of a channel, because folding, the limits and the exact position of dropped records need both ends of the queue at
-//! once. The lock is held only while a record is folded or queued, or a batch is taken out, never during I/O.
+//! condition variable instead of a channel, because folding (one entry for many records, see `flow`), the limits and the exact position of dropped
+//! records need both ends of the queue at once. The lock is held only while a record is folded or queued, or a batch is taken out, never during I/O.
 //!
 //! Effects: the log thread and both clocks; looks for journald's socket.
 
@@ -38,7 +39,7 @@ pub struct Source {
     pub fold_after: u32,
 }
 
-/// Sends entries to the log thread, from any thread. Cheap to clone. `entries` has more methods.
+/// Sends entries to the log thread, from any thread. Cheap to clone. The module `entries` adds more methods.
 #[derive(Clone, Debug)]
 pub struct Journal {
     queue: Arc<LogQueue>,
@@ -51,8 +52,8 @@ struct LogQueue {
     filled: Condvar,
     /// Signalled when everything was written.
     emptied: Condvar,
-    /// The zero point of the flow's moments.
-    made: Instant,
+    /// The origin of the `Moment`s that `Flow` receives.
+    created: Instant,
 }
 
 #[derive(Debug)]
@@ -99,7 +100,7 @@ where
 {
     let state = LogState { flow: Flow::new(config), asleep: false, until: None, closed: false, ended: false };
     let (filled, emptied) = (Condvar::new(), Condvar::new());
-    let queue = Arc::new(LogQueue { state: Mutex::new(state), filled, emptied, made: Instant::now() });
+    let queue = Arc::new(LogQueue { state: Mutex::new(state), filled, emptied, created: Instant::now() });
     let journal = Journal { queue: Arc::clone(&queue) };
     std::thread::Builder::new().name("log".to_owned()).spawn(move || {
         let mut batch = Vec::new();
@@ -190,7 +191,7 @@ impl LogQueue {
     }
 
     fn now(&self) -> Moment {
-        Moment::from_origin(self.made.elapsed())
+        Moment::from_origin(self.created.elapsed())
     }
 }
 

@@ -1,8 +1,11 @@
 //! From the bytes that a JVM writes to entries in journald.
 //!
 //! `lines` splits the bytes into lines, `framing` joins lines into records, `flow` keeps as many records as journald accepts, and `log` writes them
-//! on a thread of its own. `evidence` and `signatures.toml` determine what the output says about an exit. Absent on purpose: what kafka-node itself
-//! reports (`model`).
+//! on a thread of its own. `evidence` and `signatures.toml` determine what the output says about an exit. `jvm::reader` supplies the bytes. The texts
+//! that kafka-node itself reports are in `model`.
+//!
+//! A *record* is one log message with its stack trace. An *entry* is what journald receives. A *run* is one JVM process. A *trouble* is a known
+//! problem from `signatures.toml`.
 
 pub mod entries;
 pub mod events;

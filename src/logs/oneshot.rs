@@ -1,5 +1,5 @@
-//! Messages of a command that exits by itself, if its stderr is the journal: for example of a start that was refused, or of the `sweep` after the
-//! unit has stopped.
+//! Prints the messages of a short-lived command whose stderr is the journal, such as a refused start, or `kafka-node sweep` after the unit has
+//! stopped. `cli::common` calls it.
 //!
 //! They are plain lines with a priority, not native journal records. If a process sends a native record just before it exits, systemd 219 does not
 //! record its unit, and `journalctl -u` does not show the record (`docs/facts.md`).

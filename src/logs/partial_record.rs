@@ -1,4 +1,5 @@
-//! A record whose end has not been read yet, as received so far. Pure.
+//! A log record whose end has not been read yet; `framing` adds its lines. "Our layout" is the log4j pattern of `plan::log4j`, in which control
+//! characters (marks) separate the fields and end the record. Pure.
 //!
 //! This module also hides secrets that a JVM prints, before any other code receives the text. Absent on purpose: which line belongs to a record
 //! (`framing`), which values are secret (`config::secret`), and names of secret keys, for which Kafka itself prints `[hidden]`.
@@ -29,7 +30,9 @@ pub(super) enum RecordShape {
     Plain,
     /// In no layout: all lines continue the record, until a blank line or another record.
     Block,
+    /// A thread dump.
     Dump,
+    /// The JVM's crash report, whose lines begin with `#`.
     Fatal,
 }
 
@@ -98,7 +101,7 @@ impl PartialRecord {
         (!line.contains(&b'\n')).then_some(line)
     }
 
-    /// The bytes of this record. A successor that reads them first has the same record open.
+    /// The bytes of this record. After a reload, the next kafka-node reads them first, and so has the same record open.
     pub fn raw(&self) -> Vec<u8> {
         [self.head.as_slice(), &self.text].concat()
     }

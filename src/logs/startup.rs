@@ -1,5 +1,5 @@
 //! Follows the startup of a JVM in its log lines: the steps of the startup, whether a broker is recovering its logs, and whether it makes progress.
-//! Pure.
+//! `jvm::reader` passes the lines in. Pure.
 //!
 //! The texts are those of Kafka 2.6.0 to 4.4 (LogManager, Log, LogLoader) and of ZooKeeper 3.5.8 to 3.9. If the log4j settings hide one of them,
 //! that step is missing. The order of the steps depends on the JVM: a broker with ZooKeeper registers after it has loaded its logs, a broker with
@@ -14,7 +14,7 @@ use crate::model::Role;
 
 use super::evidence::Pattern;
 
-/// A step that begins with a known line, in one word.
+/// The one-word name of a startup step, which begins with a known log line. "speaks" is the JVM's first line of output.
 pub type Step = &'static str;
 
 static STEPS_OF_KAFKA: LazyLock<[(Pattern, Step); 3]> = LazyLock::new(|| {

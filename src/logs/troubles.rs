@@ -1,5 +1,5 @@
-//! Tracks the known troubles that running JVMs report: which of them a JVM has now, how many records named each, and which are due for an entry in
-//! the journal. Pure.
+//! Tracks for `runtime::reporter` the troubles (known problems from `signatures.toml`) that running JVMs report: which of them a JVM has now, how
+//! many records named each, and which are due for an entry in the journal. Pure.
 //!
 //! Absent on purpose: how a trouble is recognised (`evidence`), and troubles that ended a JVM (`model::exit`).
 
@@ -16,7 +16,7 @@ use super::evidence::ReportedTrouble;
 const OVER_AFTER: Duration = Duration::from_secs(600);
 /// Time between two entries in the journal about the same trouble.
 const LOG_INTERVAL: Duration = Duration::from_secs(3600);
-/// A JVM that exits because of a trouble exits within seconds, and the entry about its exit names the trouble.
+/// A trouble is logged only after the JVM has survived it for this long. Otherwise the entry about the JVM's exit names the trouble.
 const SURVIVED: Duration = Duration::from_secs(5);
 
 /// The troubles that the JVMs of this node have reported since the supervisor started.
