@@ -1,4 +1,4 @@
-//! The JVM that a command line starts, and its settings.
+//! Parses a Java command line into a [`Jvm`], the description of a service that kafka-node did not start. `running` and `import::unit` call it.
 //!
 //! A JVM is identified by its main class. So it does not matter whether a unit, an init script, supervisord or a shell started it, with a stock
 //! script, a vendor's script or no script.
@@ -140,7 +140,7 @@ impl Jvm {
         while let Some(option) = options.next() {
             match option.as_str() {
                 "-cp" | "-classpath" | "--class-path" => class_path = options.next().map(String::as_str),
-                // The jar with the main class takes its place.
+                // With `-jar`, the jar replaces the class path.
                 "-jar" if words.get(main)?.ends_with(".jar") => class_path = words.get(main).map(String::as_str),
                 "-p" => args.extend(options.next().map(|path| format!("--module-path={path}"))),
                 // Join option and value, because `jvm_options` has one string for each option.
@@ -186,12 +186,12 @@ impl Jvm {
     pub fn arguments(&self) -> Vec<String> {
         let class_path: Vec<_> = self.class_path.iter().map(|part| part.to_string_lossy()).collect();
         let properties = self.properties.to_string_lossy().into_owned();
-        let how = if self.main_class.ends_with(".jar") {
+        let class_options = if self.main_class.ends_with(".jar") {
             vec!["-jar".to_owned()]
         } else {
             vec!["-cp".to_owned(), class_path.join(":")]
         };
-        let started = how.into_iter().chain([self.main_class.clone(), properties]);
+        let started = class_options.into_iter().chain([self.main_class.clone(), properties]);
         let overrides = self.overrides.iter().map(|(key, value)| format!("{key}={value}"));
         let overrides = overrides.flat_map(|pair| ["--override".to_owned(), pair]);
         self.args.iter().cloned().chain(started).chain(overrides).collect()
@@ -237,7 +237,7 @@ pub(super) fn main_role(class: &str) -> Option<Role> {
     MAIN_CLASSES.iter().find(|(name, _)| *name == class).map(|(_, role)| *role)
 }
 
-/// The words of Java, with those of its argument files (`@FILE`) in their place. Behind the main class there are no such files.
+/// Replaces each argument file (`@FILE`) in a Java command line with its content. Java expands no such files after the main class.
 fn with_argument_files(words: &[String], directory: &Path, read: ReadFile<'_>) -> Vec<String> {
     let is_java = words.first().is_some_and(|word| Path::new(word).ends_with("java"));
     let main = words.iter().position(|word| main_role(word).is_some()).unwrap_or(words.len());

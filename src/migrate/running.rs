@@ -1,4 +1,4 @@
-//! Finds the ZooKeeper and Kafka JVMs that run on this machine, and reads their settings from `/proc/PID`.
+//! Finds the ZooKeeper and Kafka JVMs that run on this machine, and reads their settings from `/proc/PID`, for `import` and `takeover`.
 //!
 //! Only the properties file distinguishes a controller from a broker. All other properties are read by `import`.
 //!
@@ -106,8 +106,8 @@ fn jvm(root: &Path, pid: i32) -> Result<Option<Jvm>, String> {
 fn complete_words(root: &Path, pid: i32, command: &[u8]) -> Result<Option<Vec<String>>, String> {
     let mut words = strings(command);
     let is_java = words.first().is_some_and(|word| word.rsplit('/').next() == Some("java"));
-    let is_about = words.iter().any(|word| word.contains("kafka") || word.contains("zookeeper"));
-    if !is_java || !is_about || !may_be_truncated(command) {
+    let names_a_service = words.iter().any(|word| word.contains("kafka") || word.contains("zookeeper"));
+    if !is_java || !names_a_service || !may_be_truncated(command) {
         return Ok(None);
     }
     let cgroup = fs::read_to_string(root.join(format!("proc/{pid}/cgroup"))).unwrap_or_default();
@@ -185,8 +185,8 @@ fn number<T: FromStr + Default>(status: &str, key: &str) -> T {
 /// The unit of a process, from `/proc/PID/cgroup`: `1:name=systemd:/system.slice/kafka.service`, or `0::/…`.
 fn unit_of(cgroup: &str) -> ServiceManager {
     let services = cgroup.lines().flat_map(|line| line.rsplit('/')).filter(|part| part.ends_with(".service"));
-    let mut kept = services.filter(|name| !LOGIN_UNITS.iter().any(|door| name.starts_with(door)));
-    kept.next().map_or(ServiceManager::None, |name| ServiceManager::Unit(name.to_owned()))
+    let mut units = services.filter(|name| !LOGIN_UNITS.iter().any(|prefix| name.starts_with(prefix)));
+    units.next().map_or(ServiceManager::None, |name| ServiceManager::Unit(name.to_owned()))
 }
 
 /// The soft limit in `/proc/PID/limits`. A JVM raises its soft limit to the hard limit.

@@ -1,4 +1,4 @@
-//! Files of this machine, or of a copy of another machine in a directory (`root`).
+//! Reads files for `import` and `running` below a directory `root`, which is `/` or holds a copy of another machine's files.
 //!
 //! Effects: reads files.
 
@@ -7,7 +7,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The place of an absolute path of the machine below `root`.
+/// Maps an absolute path of the machine to the path below `root`.
 pub(super) fn below(root: &Path, path: &Path) -> PathBuf {
     root.join(path.strip_prefix("/").unwrap_or(path))
 }

@@ -1,4 +1,5 @@
-//! Imports the data directories, the broker's ZooKeeper connection, its listeners and its advertised listeners.
+//! Imports the data directories, the broker's ZooKeeper connection, its listeners and its advertised listeners. `import` calls this after `nodes`;
+//! `me` is the `[[node]]` of this machine in the draft (the new configuration).
 
 use std::net::IpAddr;
 
@@ -75,26 +76,31 @@ impl Import<'_> {
             let (host, found_port) =
                 host_and_port(entry).map_or((*entry, "2181".to_owned()), |(host, port)| (host, port.to_string()));
             found_port == port
-                && (self.found.is_here(host) || self.draft.node.iter().any(|node| self.names(node, host)))
+                && (self.found.is_here(host) || self.draft.node.iter().any(|node| self.is_host_of(node, host)))
         };
-        let strange: Vec<&str> = entries.iter().copied().filter(|entry| !is_member(entry)).collect();
+        let foreign_entries: Vec<&str> = entries.iter().copied().filter(|entry| !is_member(entry)).collect();
         let host = |entry: &str| host_and_port(entry).map_or(entry, |(host, _)| host).to_owned();
         // A host name and an IP address may be the same machine; only DNS could tell.
-        let unmet = self.draft.node.iter().filter(|node| !entries.iter().any(|entry| self.names(node, &host(entry))));
-        let unmet: Vec<&str> = unmet.map(DraftNode::address).collect();
+        let unlisted_nodes =
+            self.draft.node.iter().filter(|node| !entries.iter().any(|entry| self.is_host_of(node, &host(entry))));
+        let unlisted_nodes: Vec<&str> = unlisted_nodes.map(DraftNode::address).collect();
         let is_address = |host: &str| host.parse::<IpAddr>().is_ok();
-        let may_be = |entry: &&str| unmet.iter().all(|node| is_address(node) != is_address(&host(entry)));
-        if !strange.is_empty() && strange.len() <= unmet.len() && strange.iter().all(may_be) {
+        let may_be_alias =
+            |entry: &&str| unlisted_nodes.iter().all(|node| is_address(node) != is_address(&host(entry)));
+        if !foreign_entries.is_empty()
+            && foreign_entries.len() <= unlisted_nodes.len()
+            && foreign_entries.iter().all(may_be_alias)
+        {
             let why = format!(
                 "import assumes that these are the same machines as {}, but /etc/hosts does not list them: check it",
-                unmet.join(", ")
+                unlisted_nodes.join(", ")
             );
-            self.warn(strange.join(", "), why);
-        } else if entries.is_empty() || !strange.is_empty() {
+            self.warn(foreign_entries.join(", "), why);
+        } else if entries.is_empty() || !foreign_entries.is_empty() {
             let why = format!(
                 "{} does not belong to the ensemble of the ZooKeeper on this machine (clientPort {port}). If that ZooKeeper is for something \
                  else, import only the broker with --pid",
-                strange.join(", ")
+                foreign_entries.join(", ")
             );
             return self.refuse(shown("zookeeper.connect", text), why);
         }
@@ -102,7 +108,7 @@ impl Import<'_> {
     }
 
     /// Whether `host` is the name or the address of `node`.
-    fn names(&self, node: &DraftNode, host: &str) -> bool {
+    fn is_host_of(&self, node: &DraftNode, host: &str) -> bool {
         [&node.name, node.address()].iter().any(|name| self.found.same_host(name, host))
     }
 
@@ -127,7 +133,7 @@ impl Import<'_> {
                 format!("kafka-node advertises {}; if clients need another name, set [[node]] advertised", me.name);
             self.note(NoteKind::Dangerous, "advertised.listeners", what, why);
         }
-        let common = |text: &str| {
+        let with_placeholders = |text: &str| {
             let text = me.address.iter().fold(text.to_owned(), |text, address| {
                 // The brackets of an IPv6 address belong to the placeholder.
                 replaced(&text.replace(&format!("[{address}]"), "{address}"), address, "{address}")
@@ -135,7 +141,7 @@ impl Import<'_> {
             replaced(&text, &me.name, "{name}")
         };
         let to_advertise = advertised.replace("://0.0.0.0:", "://:").replace("://:", &format!("://{}:", me.name));
-        let (text, to_advertise) = (common(&text), common(&to_advertise));
+        let (text, to_advertise) = (with_placeholders(&text), with_placeholders(&to_advertise));
         let by_name = hosts(&to_advertise).all(|host| host == "{name}");
         if ["PLAINTEXT://:9092", "PLAINTEXT://0.0.0.0:9092"].contains(&text.as_str())
             && to_advertise == "PLAINTEXT://{name}:9092"
@@ -145,15 +151,15 @@ impl Import<'_> {
         let keys = ["listener.security.protocol.map", "inter.broker.listener.name", "security.inter.broker.protocol"];
         // Without the mechanism, a draft whose only listener has SASL would be invalid.
         let keys = keys.into_iter().chain(["sasl.mechanism.inter.broker.protocol"]);
-        let more = keys.filter_map(|key| Some((key, property(key)?)));
+        let security_properties = keys.filter_map(|key| Some((key, property(key)?)));
         // These properties belong together: if one contains an address of this machine, all of them go into the properties of this `[[node]]`.
-        let own = [&text, &to_advertise]
+        let is_node_specific = [&text, &to_advertise]
             .into_iter()
             .any(|text| hosts(text).any(|host| !is_wildcard(host) && !host.contains('{')));
         let to_advertise = Some(("advertised.listeners", to_advertise.as_str()))
             .filter(|_| !by_name || property("advertised.listeners").is_some());
-        for (key, text) in more.chain([("listeners", text.as_str())]).chain(to_advertise) {
-            self.set_nested(Role::Kafka, (key, property(key).unwrap_or(text)), text, me, own);
+        for (key, text) in security_properties.chain([("listeners", text.as_str())]).chain(to_advertise) {
+            self.set_nested(Role::Kafka, (key, property(key).unwrap_or(text)), text, me, is_node_specific);
         }
     }
 }

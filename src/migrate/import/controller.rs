@@ -1,4 +1,5 @@
-//! Imports the listener of the controllers, and the controller's settings for TLS and SASL.
+//! Imports the listener of the controllers, and the controller's settings for TLS and SASL, into the draft (the new configuration). `nodes` and
+//! `import` call it.
 
 use crate::config::{CONTROLLER_MECHANISM, ControllerListener};
 use crate::model::Role;
@@ -23,13 +24,14 @@ impl Import<'_> {
                 return Err((text.line(NAMES), why.to_owned()));
             }
             let mapped = properties.get(MAP).and_then(|map| ControllerListener::in_map(map, name));
-            if mapped.as_ref().is_some_and(|it| it.has_sasl()) && !properties.contains_key(CONTROLLER_MECHANISM) {
+            if mapped.as_ref().is_some_and(|mapped| mapped.has_sasl()) && !properties.contains_key(CONTROLLER_MECHANISM)
+            {
                 let why = format!(
                     "without {CONTROLLER_MECHANISM} the controllers use GSSAPI, but kafka-node supports only PLAIN"
                 );
                 return Err((text.line(MAP), why));
             }
-            let listener = mapped.map_or_else(|| format!("{name}:PLAINTEXT"), |it| it.to_string());
+            let listener = mapped.map_or_else(|| format!("{name}:PLAINTEXT"), |mapped| mapped.to_string());
             let first = first.get_or_insert_with(|| listener.clone());
             if *first != listener {
                 let what = format!("the listener of the controllers is {first} and {listener}");
@@ -40,8 +42,8 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Imports the stores and logins for the listener, without which the draft is invalid. A controller takes all its settings for TLS from the broker,
-    /// or none, and likewise for SASL. So if one differs, all are written for the controller.
+    /// Imports the keystores, truststores and SASL logins of the listener, without which the draft is invalid. A controller takes all its settings
+    /// for TLS from the broker, or none, and likewise for SASL. So if one differs, all are written for the controller.
     pub fn controller_security(&mut self, me: &DraftNode) {
         let Some(Service { properties: file, .. }) = self.found.services.first() else { return };
         let Some(name) = file.get(NAMES) else { return };
@@ -54,12 +56,12 @@ impl Import<'_> {
         for belongs in [&is_tls as &dyn Fn(&str) -> bool, &is_sasl] {
             let part =
                 |file: &Effective| file.clone().into_iter().filter(|(key, _)| belongs(key)).collect::<Effective>();
-            let [own, of_broker] =
+            let [of_controller, of_broker] =
                 [Role::Controller, Role::Kafka].map(|role| self.found.file(role).map(part).unwrap_or_default());
             for (key, value) in &of_broker {
                 self.set_nested(Role::Kafka, (key, value), value, me, false);
             }
-            for (key, value) in own.iter().filter(|_| own != of_broker) {
+            for (key, value) in of_controller.iter().filter(|_| of_controller != of_broker) {
                 // `[controller.properties]` are the same on all nodes.
                 let text = if key.ends_with(".location") { replaced(value, &me.name, "{name}") } else { value.clone() };
                 self.set_nested(Role::Controller, (key, value), &text, me, false);

@@ -1,4 +1,5 @@
-//! The configuration that import writes: only values that differ from the defaults, in the order of the default file.
+//! The draft, which is the configuration that `import` and `join` fill in and write: only values that differ from the defaults, in the order of the
+//! default file.
 //!
 //! Apart from the imported settings, the text contains no timestamp and nothing about the machine, except the node's name in the first line. So the
 //! files of nodes with the same settings differ only in that line.
@@ -75,14 +76,14 @@ impl Draft {
 
     /// Whether the text contains secrets, such as passwords.
     pub fn has_secrets(&self) -> bool {
-        let tells = |text: &str| is_secret(text) && text.contains('=') || masked(text) != text;
-        self.toml("").lines().any(|line| tells(&line.replace("\" = \"", "=").replace('"', "")))
+        let reveals_secret = |text: &str| is_secret(text) && text.contains('=') || masked(text) != text;
+        self.toml("").lines().any(|line| reveals_secret(&line.replace("\" = \"", "=").replace('"', "")))
     }
 
-    /// Renders the file. `whose` names the nodes from which the settings were imported.
-    pub fn toml(&self, whose: &str) -> String {
+    /// Renders the file. `source_nodes` names the nodes from which the settings were imported.
+    pub fn toml(&self, source_nodes: &str) -> String {
         let mut text = format!(
-            "{HEAD}{whose}{BY}.\n# Everything else has its default value: /usr/share/doc/kafka-node/docs/config-reference.md.\n"
+            "{HEAD}{source_nodes}{BY}.\n# Everything else has its default value: /usr/share/doc/kafka-node/docs/config-reference.md.\n"
         );
         let keys = keys();
         let none = Map::new();

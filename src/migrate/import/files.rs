@@ -1,4 +1,4 @@
-//! Finds and reads the files of a node that was set up by hand, and writes the new configuration.
+//! The file access of `import`: finds and reads the files of a node that was set up by hand, and writes the new configuration.
 //!
 //! Import looks for running JVMs. If a service does not run, import looks for the unit that would start it. It then reads the properties files that
 //! the JVMs or units name, and `myid` or `meta.properties`.
@@ -63,7 +63,10 @@ pub(super) fn find(
     let installed = installed(root, units, &running);
     if !units.is_empty() {
         reader.errors.extend(
-            installed.unclear.iter().map(|it| format!("{}: expected a unit that starts ZooKeeper or Kafka", it.what)),
+            installed
+                .unclear
+                .iter()
+                .map(|unclear| format!("{}: expected a unit that starts ZooKeeper or Kafka", unclear.what)),
         );
     }
     // Brokers and controllers have one script and one option for their file.
@@ -85,18 +88,18 @@ pub(super) fn find(
                 !is_controller || role != Role::Kafka || jvm.manager != ServiceManager::Unit(NO_UNIT.to_owned())
             });
         }
-        if let [one, _, ..] = jvms.as_slice() {
-            let way = if one.pid == 0 { "choose one with --unit" } else { "choose one with --pid" };
+        if let [first, _, ..] = jvms.as_slice() {
+            let remedy = if first.pid == 0 { "choose one with --unit" } else { "choose one with --pid" };
             let all: Vec<String> = jvms.iter().map(describe).collect();
-            reader.errors.push(format!("found {role} {} times, {}: {way}", all.len(), all.join(" and ")));
+            reader.errors.push(format!("found {role} {} times, {}: {remedy}", all.len(), all.join(" and ")));
         }
         // Report units that would start another instance, which does not run.
-        if let [one] = jvms.as_slice()
-            && one.pid != 0
+        if let [first] = jvms.as_slice()
+            && first.pid != 0
             && pids.is_empty()
         {
             let others =
-                installed.services.iter().filter(|(jvm, _)| jvm.role == role && jvm.properties != one.properties);
+                installed.services.iter().filter(|(jvm, _)| jvm.role == role && jvm.properties != first.properties);
             let others = others.filter(|(jvm, _)| reader.below(&jvm.properties).exists());
             let others: Vec<Warning> = others
                 .map(|(jvm, _)| {
@@ -167,15 +170,15 @@ pub(in crate::migrate) fn effective(jvm: &Jvm, text: &[u8]) -> Effective {
     let pairs = parse(text).into_iter().filter(|(key, _)| !key.strip_prefix(BYTE_ORDER_MARK).is_some_and(is_comment));
     let pairs = pairs.map(|(key, value)| (key, value.trim().to_owned()));
     let mut properties: Effective = options.chain(pairs).chain(jvm.overrides.iter().cloned()).collect();
-    // An empty list of roles is none: such a broker uses ZooKeeper.
+    // An empty `process.roles` counts as not set: such a broker uses ZooKeeper.
     properties.retain(|key, value| key != "process.roles" || !value.is_empty());
     // Kafka accepts both names for the same id.
-    let (own, other) =
+    let (id_key, alias_key) =
         if properties.contains_key("process.roles") { ("node.id", "broker.id") } else { ("broker.id", "node.id") };
-    if let Some(id) = properties.get(other).cloned()
-        && properties.entry(own.to_owned()).or_insert_with(|| id.clone()) == &id
+    if let Some(id) = properties.get(alias_key).cloned()
+        && properties.entry(id_key.to_owned()).or_insert_with(|| id.clone()) == &id
     {
-        properties.remove(other);
+        properties.remove(alias_key);
     }
     // Java parses 07 and +7 as 7.
     for (_, value) in properties.iter_mut().filter(|(key, _)| NUMBERS.contains(&key.as_str())) {
@@ -246,13 +249,14 @@ impl Reader<'_> {
     fn service(&mut self, mut jvm: Jvm, given: Option<PathBuf>) -> Option<Service> {
         let text = self.read_required(&given.unwrap_or_else(|| self.below(&jvm.properties)))?;
         let properties = effective(&jvm, &text.bytes);
-        let marks = match jvm.role {
+        let typical_keys = match jvm.role {
             Role::ZooKeeper => ["dataDir", "clientPort", "server.1", "tickTime"],
             Role::Controller => ["node.id", "controller.quorum.voters", "log.dirs", "process.roles"],
             Role::Kafka => ["broker.id", "zookeeper.connect", "log.dirs", "process.roles"],
         };
-        if !marks.iter().any(|key| properties.contains_key(*key)) {
-            let problem = format!("is not a properties file of {}: it has none of {}", jvm.role, marks.join(", "));
+        if !typical_keys.iter().any(|key| properties.contains_key(*key)) {
+            let problem =
+                format!("is not a properties file of {}: it has none of {}", jvm.role, typical_keys.join(", "));
             self.errors.push(format!("{} {problem}", text.path));
         }
         // Start scripts add the directories of every known layout to the class path, so some of them do not exist.
@@ -303,13 +307,13 @@ impl Reader<'_> {
             }
         }
         let mut is_unclear = false;
-        for Unclear { what, .. } in installed.unclear.iter().filter(|it| it.role == role) {
+        for Unclear { what, .. } in installed.unclear.iter().filter(|unclear| unclear.role == role) {
             // If other services run, do not refuse the import because of ZooKeeper: the broker may use a ZooKeeper ensemble on other machines.
             if found.is_empty() && !given && (role == Role::Kafka || running.is_empty()) {
                 is_unclear = true;
                 let option = if role == Role::Kafka { "--server" } else { "--zookeeper" };
-                let how = format!("start {role}, or name its properties file with {option} FILE");
-                self.errors.push(format!("{what}: import cannot interpret this; {how}"));
+                let remedy = format!("start {role}, or name its properties file with {option} FILE");
+                self.errors.push(format!("{what}: import cannot interpret this; {remedy}"));
             } else {
                 let why = format!("import cannot interpret this, and ignores it for {role}");
                 self.warnings.push((what.clone(), why));

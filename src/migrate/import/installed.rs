@@ -1,5 +1,5 @@
-//! Finds the units that would start the services on a machine where they do not run. Other ways to start them, such as init scripts, are reported but
-//! not imported.
+//! Finds for `files` the systemd units that would start the services on a machine where they do not run. Other ways to start them, such as init
+//! scripts, are reported but not imported.
 //!
 //! Effects: reads files below the root directory. Symbolic links are followed as the machine itself would follow them.
 
@@ -28,8 +28,8 @@ const UNIT_DIRS: [&str; 5] = [
 ];
 /// Settings in `system.conf` that apply to every unit.
 const MANAGER: [&str; 2] = ["DefaultEnvironment", "DefaultLimitNOFILE"];
-/// See [`own_settings`].
-const OWN: &str = "AllowedCPUs AllowedMemoryNodes BindPaths BindReadOnlyPaths BlockIOWeight CPUAffinity CPUQuota CPUSchedulingPolicy CPUShares CPUWeight ExecPaths \
+/// Unit settings that change how a service runs; [`own_settings`] reports them.
+const SERVICE_SETTINGS: &str = "AllowedCPUs AllowedMemoryNodes BindPaths BindReadOnlyPaths BlockIOWeight CPUAffinity CPUQuota CPUSchedulingPolicy CPUShares CPUWeight ExecPaths \
                    ExecStartPost ExecStartPre IOSchedulingClass IOWeight IPAddressAllow IPAddressDeny InaccessibleDirectories InaccessiblePaths LimitMEMLOCK MemoryHigh \
                    MemoryLimit MemoryMax NUMAMask NUMAPolicy Nice NoExecPaths PrivateNetwork ReadOnlyDirectories ReadOnlyPaths \
                    ReadWriteDirectories ReadWritePaths TasksMax";
@@ -102,7 +102,9 @@ fn role(name: &str, command: &str) -> Role {
 /// Settings of the unit `name` that change how its service runs, and that `kafka-node.service` may need too.
 pub(super) fn own_settings(root: &Path, name: &str) -> Vec<String> {
     let text = units(root).get(name).map(|path| unit_text(root, name, path)).unwrap_or_default();
-    let settings = settings(name, &text).into_iter().filter(|(key, _)| OWN.split_whitespace().any(|own| own == key));
+    let settings = settings(name, &text)
+        .into_iter()
+        .filter(|(key, _)| SERVICE_SETTINGS.split_whitespace().any(|setting| setting == key));
     settings.map(|(key, value)| format!("{key}={value}")).collect()
 }
 
@@ -121,14 +123,15 @@ fn unit_text(root: &Path, name: &str, path: &Path) -> String {
 /// Returns what a unit starts.
 fn read(root: &Path, name: &str, path: &Path, needs: &mut Vec<PathBuf>) -> Starts {
     let text = unit_text(root, name, path);
-    let about = format!("{name}\n{text}").to_lowercase();
-    let is_about = ["kafka", "zookeeper", "zkserver", "exhibitor"].iter().any(|word| about.contains(word));
+    let unit_and_text = format!("{name}\n{text}").to_lowercase();
+    let names_a_service =
+        ["kafka", "zookeeper", "zkserver", "exhibitor"].iter().any(|word| unit_and_text.contains(word));
     // If the unit does not mention the service, a script that it runs may.
     let words = text.split(|c: char| c.is_whitespace() || "=\"'".contains(c));
     let programs =
         words.map(|word| word.trim_start_matches(['-', '@', '+', '!', ':', '|'])).filter(|word| word.starts_with('/'));
     let mut scripts = programs.filter_map(|path| read_text(root, &below(root, Path::new(path))));
-    if !is_about && !scripts.any(|text| text.contains("-server-start")) {
+    if !names_a_service && !scripts.any(|text| text.contains("-server-start")) {
         return Starts::Other;
     }
     starts(name, &format!("[Service]\n{}\n{text}", manager(root)), &mut |path| matching(root, path), needs)
@@ -189,7 +192,7 @@ fn units(root: &Path) -> BTreeMap<String, PathBuf> {
         }
     }
     let instances: Vec<String> =
-        found.keys().filter_map(|name| name.split_once('@')).map(|(it, _)| it.to_owned()).collect();
+        found.keys().filter_map(|name| name.split_once('@')).map(|(prefix, _)| prefix.to_owned()).collect();
     found.retain(|name, _| {
         let template = name.strip_suffix("@.service");
         template.is_none_or(|prefix| instances.iter().filter(|instance| *instance == prefix).count() == 1)

@@ -46,9 +46,9 @@ impl NodeFile<'_> {
             }
         }
         // The properties of the `[[node]]` take precedence over `[kafka.properties]`.
-        let own =
+        let node_properties =
             node.properties.iter().map(|(line, text)| (["kafka", "properties", line].map(str::to_owned), json!(text)));
-        settings.extend(own);
+        settings.extend(node_properties);
         Ok(NodeFile { file: path, node, settings, listed })
     }
 
@@ -61,19 +61,19 @@ impl NodeFile<'_> {
 }
 
 pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
-    let (sources, nonsense): (Vec<_>, Vec<_>) = files.iter().map(NodeFile::read).partition(Result::is_ok);
-    if !nonsense.is_empty() {
-        return Err(nonsense.into_iter().filter_map(Result::err).collect());
+    let (sources, invalid): (Vec<_>, Vec<_>) = files.iter().map(NodeFile::read).partition(Result::is_ok);
+    if !invalid.is_empty() {
+        return Err(invalid.into_iter().filter_map(Result::err).collect());
     }
     let mut sources: Vec<NodeFile> = sources.into_iter().flatten().collect();
     sources.sort_by_key(|source| (source.node.member().is_none(), source.node.id));
     let mut notes = Vec::new();
-    let mut say = |kind, what: String, why: String| notes.push(Note { kind, key: String::new(), what, why });
+    let mut add_note = |kind, what: String, why: String| notes.push(Note { kind, key: String::new(), what, why });
     let mut joined = Draft {
         node: sources.iter().map(|source| DraftNode { properties: BTreeMap::new(), ..source.node.clone() }).collect(),
         ..Draft::default()
     };
-    let is_ours = |name: &str| {
+    let is_cluster_member = |name: &str| {
         joined.node.iter().any(|node| node.member().is_some() && (node.name == name || node.address() == name))
     };
     for NodeFile { listed, file, settings, .. } in &mut sources {
@@ -83,7 +83,7 @@ pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
             joined.node.iter().any(|other| other.name == node.name || number.is_some() && other.member() == number)
         };
         if let Some(node) = listed.iter().find(|node| !is_given(node)) {
-            say(
+            add_note(
                 NoteKind::Refused,
                 format!("the file of {} is missing; {file} lists this node", node.name),
                 "run kafka-node import on every node, and join all files".to_owned(),
@@ -95,7 +95,7 @@ pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
             .get(&connect)
             .and_then(Value::as_str)
             .map(|text| text.split_at(text.find('/').unwrap_or(text.len())))
-            && hosts.split(',').all(|host| is_ours(host.split(':').next().unwrap_or(host)))
+            && hosts.split(',').all(|host| is_cluster_member(host.split(':').next().unwrap_or(host)))
         {
             let chroot = json!(chroot);
             settings.remove(&connect);
@@ -115,7 +115,7 @@ pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
                     let text = source.and_then(|source| source.settings.get(path)?.as_str()).map(str::to_owned);
                     node.properties.extend(text.map(|text| (line.clone(), text)));
                 }
-                say(
+                add_note(
                     NoteKind::ByNode,
                     line.clone(),
                     "differs between the nodes, so import wrote it to the properties of each [[node]]".to_owned(),
@@ -131,13 +131,13 @@ pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
                 });
                 let each = each.collect::<Vec<_>>().join(", ");
                 let why = format!("{each}: must be the same on every node. Change it in these files, and join again");
-                say(NoteKind::Refused, format!("[{table}] {key} {line}").trim_end().to_owned(), why);
+                add_note(NoteKind::Refused, format!("[{table}] {key} {line}").trim_end().to_owned(), why);
             }
         }
     }
     let names: Vec<&str> = sources.iter().map(|source| source.node.name.as_str()).collect();
-    let whose = names.join(", ");
-    let text = joined.toml(&whose);
+    let source_nodes = names.join(", ");
+    let text = joined.toml(&source_nodes);
     if notes.iter().all(|note| note.kind != NoteKind::Refused)
         && let Err(error) = config::read(&[("the joined file".to_owned(), text)], names.first().copied(), &[])
     {
@@ -148,5 +148,5 @@ pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
             why: error.to_string(),
         });
     }
-    Ok(Imported::new(&joined, &whose, notes))
+    Ok(Imported::new(&joined, &source_nodes, notes))
 }

@@ -1,6 +1,7 @@
-//! Imports how the JVMs were started: Java, jars, heap, options, environment variables, log4j file, user, limit of open files.
+//! Imports into the draft (the new configuration) how the JVMs were started: Java, jars, heap, options, environment variables, log4j file, user,
+//! limit of open files.
 //!
-//! `known.txt` lists the options that the stock scripts add. JMX without authentication is never imported.
+//! `known.txt` lists the options that the stock scripts add. JMX without authentication is never imported. `import` calls [`Import::jvms`].
 
 use std::path::{Path, PathBuf};
 
@@ -39,7 +40,7 @@ const SHELL: &str = "PATH PWD OLDPWD HOME SHELL SHLVL USER LOGNAME LANG LC_ TERM
                      MEMORY_PRESSURE SYSTEMD_ XDG_ SSH_ SUDO_ LS_COLORS LESS HIST MANAGERPID KAFKA_ ZOO ZK JVMFLAGS SERVER_JVMFLAGS CLIENT_JVMFLAGS \
                      JMX JAVA_HOME CLASSPATH LOG_DIR SUPERVISOR_ JDK_JAVA_OPTIONS JAVA_TOOL_OPTIONS _JAVA_OPTIONS INCLUDE_TEST_JARS";
 
-/// Finds the installation of a service by the directory of its jars. Returns its home; the directory (home or below) that the JVM gets completely;
+/// Finds the installation of a service by the directory of its jars. Returns its home; the directory (home or below) whose jars all belong to the installation;
 /// and whether it is a Kafka installation, which includes ZooKeeper. `None` if the jars are in a directory shared with other programs.
 fn jars(Jvm { class_path, .. }: &Jvm) -> Option<(&Path, &Path, bool)> {
     // Confluent's packages; Kafka's tarball and similar layouts; ZooKeeper's tarball.
@@ -100,16 +101,17 @@ impl Import<'_> {
             return self.warn(format!("import cannot determine where {role} is installed"), why);
         };
         // ZooKeeper runs from Kafka's jars, unless it has its own installation.
-        let own = if broker.map_or(kafka, |broker| broker == home) { Role::Kafka } else { role };
-        self.draft.set(&format!("{own}.home"), home.display().to_string());
-        self.take(own, format!("{role} in {}", home.display()), format!("[{own}] home"));
+        let home_role = if broker.map_or(kafka, |broker| broker == home) { Role::Kafka } else { role };
+        self.draft.set(&format!("{home_role}.home"), home.display().to_string());
+        self.take(home_role, format!("{role} in {}", home.display()), format!("[{home_role}] home"));
         // Skip the configuration directories: they are on the class path for the log4j file, and kafka-node names that file itself.
-        let is_more =
+        let is_extra =
             |part: &&PathBuf| !part.starts_with(within) && !part.iter().any(|name| name == "conf" || name == "config");
-        let more: Vec<String> = jvm.class_path.iter().filter(is_more).map(|part| part.display().to_string()).collect();
-        if !more.is_empty() {
-            self.take(role, format!("jars of {role}: {}", more.join(":")), format!("[{role}] class_path"));
-            self.draft.set(&format!("{role}.class_path"), more);
+        let extra_jars: Vec<String> =
+            jvm.class_path.iter().filter(is_extra).map(|part| part.display().to_string()).collect();
+        if !extra_jars.is_empty() {
+            self.take(role, format!("jars of {role}: {}", extra_jars.join(":")), format!("[{role}] class_path"));
+            self.draft.set(&format!("{role}.class_path"), extra_jars);
         }
     }
 
@@ -132,17 +134,17 @@ impl Import<'_> {
         let sizes: Vec<(HeapOption, &str)> = options.iter().filter_map(|option| HeapOption::of(option)).collect();
         let last =
             |kind| sizes.iter().rfind(|(found_kind, _)| *found_kind == kind).map(|(_, value)| value.to_lowercase());
-        // [role] heap contradicts an option that sets the heap as a share of memory.
+        // The key `heap` cannot be combined with an option that sets the heap as a share of memory.
         let has_shares = sizes.iter().any(|(kind, _)| !matches!(kind, HeapOption::MaxSize | HeapOption::InitialSize));
-        if let (Some(most), least) = (last(HeapOption::MaxSize), last(HeapOption::InitialSize))
+        if let (Some(max_heap), initial_heap) = (last(HeapOption::MaxSize), last(HeapOption::InitialSize))
             && !has_shares
-            && least.is_none_or(|least| parse_size(&least) == parse_size(&most))
+            && initial_heap.is_none_or(|initial_heap| parse_size(&initial_heap) == parse_size(&max_heap))
         {
-            let is_bytes = most.ends_with(|c: char| c.is_ascii_digit());
-            let most = parse_size(&most).filter(|_| is_bytes).map_or(most, jvm_size);
+            let is_bytes = max_heap.ends_with(|c: char| c.is_ascii_digit());
+            let max_heap = parse_size(&max_heap).filter(|_| is_bytes).map_or(max_heap, jvm_size);
             options.retain(|option| HeapOption::of(option).is_none());
-            let what = format!("-Xmx{most} ({role})");
-            match known(&format!("{role} -Xmx{most}")) {
+            let what = format!("-Xmx{max_heap} ({role})");
+            match known(&format!("{role} -Xmx{max_heap}")) {
                 Some((_, why)) => self.note(NoteKind::LeftOut, "", what, why),
                 None => {
                     self.note(
@@ -151,21 +153,21 @@ impl Import<'_> {
                         what,
                         format!("[{role}] heap keeps this size; set it to \"auto\" to size the heap from the memory of the machine"),
                     );
-                    self.draft.set(&format!("{role}.heap"), most);
+                    self.draft.set(&format!("{role}.heap"), max_heap);
                 }
             }
         }
         let port =
             options.iter().find_map(|option| option.strip_prefix(JMX)?.strip_prefix(".port=")).map(str::to_owned);
-        let open = options.contains(&format!("{JMX}.authenticate=false"));
-        if let Some(port) = port.as_ref().filter(|_| open) {
+        let is_unauthenticated = options.contains(&format!("{JMX}.authenticate=false"));
+        if let Some(port) = port.as_ref().filter(|_| is_unauthenticated) {
             let why = format!(
                 "not imported: anyone who can connect to that port can run code on this machine. Use a password file (set {JMX}.port and \
                  {JMX}.password.file in [{role}] jvm_options) or a metrics agent"
             );
             self.warn(format!("JMX without authentication on port {port} ({role})"), why);
         }
-        options.retain(|option| !option.starts_with(JMX) || port.is_some() && !open);
+        options.retain(|option| !option.starts_with(JMX) || port.is_some() && !is_unauthenticated);
         // ZooKeeper treats these options like lines of its properties file.
         let file: Vec<String> = parse(&text.bytes).into_iter().map(|(key, _)| key).collect();
         options.retain(|option| {
@@ -211,12 +213,12 @@ impl Import<'_> {
     /// Imports the environment variables that the JVM may need. The variables in a unit are meant for the JVM, but a shell exports many others.
     fn environment(&mut self, jvm: &Jvm) {
         let role = jvm.role;
-        let begins = |name: &str, list: &str| list.split_whitespace().any(|known| name.starts_with(known));
-        let ours = |name: &str| name == "_" || begins(name, SHELL);
+        let begins = |name: &str, list: &str| list.split_whitespace().any(|prefix| name.starts_with(prefix));
+        let is_ignored = |name: &str| name == "_" || begins(name, SHELL);
         let (taken, left): (Vec<_>, Vec<_>) = jvm
             .environment
             .iter()
-            .filter(|(name, _)| !ours(name))
+            .filter(|(name, _)| !is_ignored(name))
             .partition(|(name, _)| matches!(jvm.manager, ServiceManager::Unit(_)) || begins(name, NEEDED));
         for (name, value) in taken {
             self.take(role, format!("{} ({role})", shown(name, value)), format!("[{role}.environment]"));

@@ -1,7 +1,8 @@
-//! Compares each old property with the one that kafka-node would write, and verifies that the new configuration has the same meaning.
+//! The last phase of `import`: compares each old property with the one that kafka-node would write, and verifies that the new configuration has the
+//! same meaning.
 //!
-//! Each old property is covered by the draft, left out, or passed through. A difference without an explanation is a bug in kafka-node, so the import
-//! is refused.
+//! Each old property is covered by a key of the draft (the new configuration), left out, or copied into the draft unchanged. A difference without an
+//! explanation is a bug in kafka-node, so the import is refused.
 
 use crate::config::{self, is_secret};
 use crate::model::Role;
@@ -55,7 +56,7 @@ impl<'a> Import<'a> {
                 let why = "import uses the new content, as a restart would; the running service still has the old one";
                 self.warn(format!("{} was modified after the start of its service", text.path), why);
             }
-            let mut seen = Effective::new();
+            let mut earlier_values = Effective::new();
             let pairs = parse(&text.bytes);
             for (at, (key, value)) in pairs.iter().cloned().enumerate() {
                 // If a key is set twice, only the last line counts.
@@ -64,7 +65,7 @@ impl<'a> Import<'a> {
                     self.mistyped(text, &key, &value);
                 }
                 let now = shown(&key, &value);
-                if let Some(first) = seen.insert(key.clone(), value.clone()).filter(|first| *first != value) {
+                if let Some(first) = earlier_values.insert(key.clone(), value.clone()).filter(|first| *first != value) {
                     let why = format!("set twice in {}; the last one is used, as Java does", text.path);
                     self.warn(format!("{} and {now}", shown(&key, &first)), why);
                 }
@@ -102,12 +103,12 @@ impl<'a> Import<'a> {
         let is_number = meant.parse::<f64>().is_ok() || ["true", "false"].contains(&meant.to_lowercase().as_str());
         // ZooKeeper's own properties have no dot. Other properties may be text, in which quotes are valid.
         let is_typed = !key.contains('.') || key.ends_with(".id") || begins(OF_KAFKA);
-        let is_place = |part: &str| part.contains("://") || host_and_port(part).is_some();
-        let has_places = begins("listeners advertised. zookeeper.connect controller.quorum. server.");
-        let is_read = (is_typed && is_number)
-            || (has_places && meant.split(',').next_back().is_some_and(is_place))
+        let is_address = |part: &str| part.contains("://") || host_and_port(part).is_some();
+        let has_addresses = begins("listeners advertised. zookeeper.connect controller.quorum. server.");
+        let breaks_parsing = (is_typed && is_number)
+            || (has_addresses && meant.split(',').next_back().is_some_and(is_address))
             || ENUMS.contains(&key);
-        if is_read {
+        if breaks_parsing {
             let why = format!("Java takes {what} for a part of the value, so the service cannot start");
             self.refuse(text.line(key), why);
         } else if quoted.is_some() || what.ends_with('#') {
@@ -141,22 +142,22 @@ impl<'a> Import<'a> {
         // The controller is last, because kafka-node also gives it the brokers' settings for new topics.
         for role in [Role::ZooKeeper, Role::Kafka, Role::Controller] {
             let Some(plan) = self.plan(&me.name) else { return };
-            for (_, file, ours) in
+            for (_, file, planned) in
                 self.old_and_new(&plan).into_iter().filter(|(service_role, ..)| *service_role == role)
             {
                 for (key, value) in file {
                     if !self.notes.iter().any(|note| note.key == labelled(role, key)) {
-                        self.import_line(role, (key, value), ours.get(key).map(String::as_str), me);
+                        self.import_line(role, (key, value), planned.get(key).map(String::as_str), me);
                     }
                 }
             }
         }
         let Some(plan) = self.plan(&me.name) else { return };
-        for (role, file, ours) in self.old_and_new(&plan) {
+        for (role, file, planned) in self.old_and_new(&plan) {
             if role == Role::Kafka {
-                self.internal_topics(file, &ours);
+                self.internal_topics(file, &planned);
             }
-            self.verify(role, file, &ours);
+            self.verify(role, file, &planned);
         }
         for warning in plan.warnings.iter().skip(plan.config.warnings.len()) {
             self.warn("memory", &warning.text);
@@ -165,9 +166,11 @@ impl<'a> Import<'a> {
 
     /// Checks the replication of internal topics. kafka-node may write lower values than Kafka's defaults, since it counts only the brokers that it
     /// knows. If the broker is the only service here, Kafka's defaults are kept; otherwise the difference is reported.
-    fn internal_topics(&mut self, file: &Effective, ours: &Effective) {
+    fn internal_topics(&mut self, file: &Effective, planned: &Effective) {
         for (key, default) in INTERNAL_TOPICS.into_iter().filter(|(key, _)| !file.contains_key(*key)) {
-            let Some(less) = ours.get(key).filter(|ours| ours.parse().is_ok_and(|ours: u32| ours < default)) else {
+            let Some(lower) =
+                planned.get(key).filter(|planned| planned.parse().is_ok_and(|planned: u32| planned < default))
+            else {
                 continue;
             };
             let what = format!("{key}={default}");
@@ -177,7 +180,7 @@ impl<'a> Import<'a> {
                 self.note(NoteKind::Taken, key, what, why);
             } else {
                 let why = format!(
-                    "this was Kafka's default; kafka-node writes {less}, the number of brokers in the configuration"
+                    "this was Kafka's default; kafka-node writes {lower}, the number of brokers in the configuration"
                 );
                 self.note(NoteKind::Dangerous, key, what, why);
             }
@@ -218,19 +221,19 @@ impl<'a> Import<'a> {
     /// For each service of the node: its old properties, and the properties that the plan writes instead.
     fn old_and_new(&self, plan: &Plan) -> Vec<(Role, &'a Effective, Effective)> {
         let side = |service: &ServiceSpec| {
-            let ours = parse(service.files.first()?.text.as_bytes()).into_iter().collect();
-            Some((service.role, self.found.file(service.role)?, ours))
+            let planned = parse(service.files.first()?.text.as_bytes()).into_iter().collect();
+            Some((service.role, self.found.file(service.role)?, planned))
         };
         plan.services.iter().filter_map(side).collect()
     }
 
-    fn import_line(&mut self, role: Role, (key, value): (&str, &str), ours: Option<&str>, me: &DraftNode) {
-        let same = ours.is_some_and(|ours| normalized(key, ours) == normalized(key, value));
-        let ours = ours.unwrap_or("nothing");
+    fn import_line(&mut self, role: Role, (key, value): (&str, &str), planned: Option<&str>, me: &DraftNode) {
+        let same = planned.is_some_and(|planned| normalized(key, planned) == normalized(key, value));
+        let planned = planned.unwrap_or("nothing");
         let (kind, why) = match known(&format!("{role} {key}={value}")) {
             Some(("same", to)) => (NoteKind::Taken, to.to_owned()),
             Some(("covered", to)) if same => (NoteKind::Taken, to.to_owned()),
-            Some(("covered", _)) => (NoteKind::LeftOut, format!("kafka-node writes {ours}")),
+            Some(("covered", _)) => (NoteKind::LeftOut, format!("kafka-node writes {planned}")),
             Some(("unwise", why)) => {
                 self.warn(shown(key, value), why);
                 return self.set_nested(role, (key, value), value, me, false);
@@ -242,12 +245,12 @@ impl<'a> Import<'a> {
                 return self.set_nested(role, (key, value), value, me, false);
             }
             // kafka-node also writes the brokers' settings for the controller, so Kafka's default would not apply.
-            Some((_, DEFAULT)) if role == Role::Controller && !same && ours != "nothing" => {
+            Some((_, DEFAULT)) if role == Role::Controller && !same && planned != "nothing" => {
                 return self.set_nested(role, (key, value), value, me, false);
             }
             Some(("left", why)) => (NoteKind::LeftOut, why.to_owned()),
             _ if same => (NoteKind::LeftOut, "kafka-node writes the same".to_owned()),
-            Some((_, why)) => (NoteKind::Dangerous, why.replace("{ours}", ours)),
+            Some((_, why)) => (NoteKind::Dangerous, why.replace("{ours}", planned)),
             _ if key == "4lw.commands.whitelist"
                 && !value.split(',').any(|word| ["srvr", "*"].contains(&word.trim())) =>
             {
@@ -267,9 +270,9 @@ impl<'a> Import<'a> {
         all.any(|(_, other, usual)| !["", *usual].contains(&self.found.property(role, other)))
     }
 
-    /// Writes a property to the configuration with the value `text`: for all nodes, or with `own` only for this node.
-    pub fn set_nested(&mut self, role: Role, (key, value): (&str, &str), text: &str, me: &DraftNode, own: bool) {
-        match self.draft.node.iter_mut().find(|node| own && node.name == me.name) {
+    /// Writes a property to the configuration with the value `text`: for all nodes, or with `per_node` only for this node.
+    pub fn set_nested(&mut self, role: Role, (key, value): (&str, &str), text: &str, me: &DraftNode, per_node: bool) {
+        match self.draft.node.iter_mut().find(|node| per_node && node.name == me.name) {
             Some(node) => {
                 node.properties.insert(key.to_owned(), text.to_owned());
                 self.note(NoteKind::ByNode, key, shown(key, value), "properties of the [[node]]");
@@ -283,22 +286,23 @@ impl<'a> Import<'a> {
     }
 
     /// Refuses the import if a value would change without an explanation. Reports the properties that kafka-node adds.
-    fn verify(&mut self, role: Role, file: &Effective, ours: &Effective) {
+    fn verify(&mut self, role: Role, file: &Effective, planned: &Effective) {
         for (key, value) in file {
-            let has_word = |kind| !matches!(kind, NoteKind::Taken | NoteKind::ByNode);
-            let explained = self.notes.iter().any(|note| note.key == labelled(role, key) && has_word(note.kind));
-            if !explained && ours.get(key).is_none_or(|ours| normalized(key, ours) != normalized(key, value)) {
-                let now = ours.get(key).map_or("nothing".to_owned(), |ours| shown(key, ours));
+            let is_reported = |kind| !matches!(kind, NoteKind::Taken | NoteKind::ByNode);
+            let explained = self.notes.iter().any(|note| note.key == labelled(role, key) && is_reported(note.kind));
+            if !explained && planned.get(key).is_none_or(|planned| normalized(key, planned) != normalized(key, value)) {
+                let now = planned.get(key).map_or("nothing".to_owned(), |planned| shown(key, planned));
                 let why = format!(
                     "kafka-node would write {now} without a reason: this is a bug in kafka-node, please report it"
                 );
                 self.refuse(shown(key, value), why);
             }
         }
-        let has_word = |key: &String| {
+        let is_reported = |key: &String| {
             INTERNAL_TOPICS.iter().any(|(name, _)| name == key) && self.notes.iter().any(|note| note.key == *key)
         };
-        let new = ours.keys().filter(|key| !file.contains_key(*key) && !key.starts_with("server.") && !has_word(key));
+        let new =
+            planned.keys().filter(|key| !file.contains_key(*key) && !key.starts_with("server.") && !is_reported(key));
         let new: Vec<&str> = new.map(String::as_str).collect();
         if !new.is_empty() {
             let why = "kafka-node adds them; kafka-node plan shows the values with their reasons";
@@ -312,18 +316,18 @@ fn labelled(role: Role, property: &str) -> String {
     if role == Role::Controller { format!("{property} ({role})") } else { property.to_owned() }
 }
 
-/// Whether a service behaves the same with the value `ours`, or without the line: the old value is Kafka's default, or `ours` is another spelling of
+/// Whether a service behaves the same with the value `planned`, or without the line: the old value is Kafka's default, or `planned` is another spelling of
 /// it.
-pub(in crate::migrate) fn is_same(role: Role, key: &str, value: &str, ours: Option<&str>) -> bool {
+pub(in crate::migrate) fn is_same(role: Role, key: &str, value: &str, planned: Option<&str>) -> bool {
     let default = known(&format!("{role} {key}={value}")).is_some_and(|(_, why)| why == DEFAULT);
-    ours.map_or(default, |ours| normalized(key, ours) == normalized(key, value))
+    planned.map_or(default, |planned| normalized(key, planned) == normalized(key, value))
 }
 
 /// Looks up what import does with a line, and why. If a controller's line has no entry, the broker's entry applies.
 pub(in crate::migrate) fn known(line: &str) -> Option<(&'static str, &'static str)> {
     let as_broker = || known(&format!("{} {}", Role::Kafka, line.strip_prefix("controller ")?));
-    let found = KNOWN.lines().find_map(|known| {
-        let (treatment, rest) = known.split_once(" | ")?;
+    let found = KNOWN.lines().find_map(|entry| {
+        let (treatment, rest) = entry.split_once(" | ")?;
         let (pattern, why) = rest.split_once(" | ")?;
         let fits = pattern.strip_suffix('*').map_or(pattern == line, |beginning| line.starts_with(beginning));
         fits.then_some((treatment, why))

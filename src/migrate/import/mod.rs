@@ -1,9 +1,9 @@
 //! `kafka-node import`: reads the files of a node that was set up by hand, and writes an equivalent `kafka-node.toml` and a report.
 //!
 //! `files` finds each service that runs, or that a unit would start, as one [`Jvm`]. `nodes`, `broker` and `jvms` convert its settings into a
-//! [`Draft`]. `lines` renders the draft and compares each old property with the result: a property that differs is passed through or reported. Import
-//! writes no configuration that does not render to the same effective values. [`join`] merges the files of several nodes. Import never guesses: it
-//! refuses settings that one configuration cannot express.
+//! [`Draft`], the new configuration. `lines` renders the draft and compares each old property with the result: a property that differs is passed
+//! through or reported. Import writes no configuration that does not render to the same effective values. [`join`] merges the files of several nodes.
+//! Import never guesses: it refuses settings that one configuration cannot express.
 
 mod broker;
 mod controller;
@@ -165,7 +165,7 @@ pub fn import(
     let found = files::find(root, server, zookeeper, units, pids)?;
     let mut import = Import { found: &found, draft: Draft::default(), notes: Vec::new() };
     import.check_files();
-    let whose = match import.nodes() {
+    let source_nodes = match import.nodes() {
         _ if import.refused() => String::new(),
         Err((what, why)) => {
             import.refuse(what, why);
@@ -179,7 +179,7 @@ pub fn import(
             me.name
         }
     };
-    Ok(Imported::new(&import.draft, &whose, import.notes))
+    Ok(Imported::new(&import.draft, &source_nodes, import.notes))
 }
 
 /// Merges the files of all nodes of a cluster into one.
@@ -191,12 +191,12 @@ pub fn join(paths: &[PathBuf]) -> Result<Imported, Vec<String>> {
 }
 
 impl Imported {
-    fn new(draft: &Draft, whose: &str, mut notes: Vec<Note>) -> Imported {
+    fn new(draft: &Draft, source_nodes: &str, mut notes: Vec<Note>) -> Imported {
         // Group the notes that have the same reason.
         let reasons: Vec<String> = notes.iter().map(|note| note.why.clone()).collect();
         notes.sort_by_key(|note| (note.kind, reasons.iter().position(|why| *why == note.why)));
         let refused = notes.last().is_some_and(|worst| worst.kind == NoteKind::Refused);
-        let toml = (!refused).then(|| draft.toml(whose));
+        let toml = (!refused).then(|| draft.toml(source_nodes));
         Imported { secrets: toml.is_some() && draft.has_secrets(), toml, notes }
     }
 }

@@ -1,7 +1,8 @@
-//! Imports the list of nodes, which of them is this node, and their common settings. The sources are ZooKeeper's properties and `myid`, or the
-//! controller's properties, and the id of the broker.
+//! The first phase of `import`: writes the list of nodes and their common settings into the draft (the new configuration), and finds this node in it.
+//! The sources are ZooKeeper's properties and `myid`, or the controller's properties, and the id of the broker.
 //!
-//! The files of one node show only the quorum members of the other nodes. Import assumes that the other nodes run the same services as this one;
+//! The files of one node show only the quorum members (ZooKeeper servers or controllers) of the other nodes. Import assumes that the other nodes run
+//! the same services as this one;
 //! `--join` with their files verifies that.
 
 use std::net::IpAddr;
@@ -37,8 +38,8 @@ impl FileContent {
     /// The last line that sets `key`, with its file and line number.
     pub(super) fn line(&self, key: &str) -> String {
         let text = String::from_utf8_lossy(&self.bytes);
-        let says = |line: &str| parse(line.as_bytes()).first().is_some_and(|(name, _)| name == key);
-        let line = text.lines().zip(1..).filter(|(line, _)| says(line)).last();
+        let sets_key = |line: &str| parse(line.as_bytes()).first().is_some_and(|(name, _)| name == key);
+        let line = text.lines().zip(1..).filter(|(line, _)| sets_key(line)).last();
         line.map_or_else(
             || self.path.clone(),
             |(line, number)| format!("{} in {}:{number}", masked(line.trim()), self.path),
@@ -50,12 +51,12 @@ impl Found {
     /// Whether two host names or addresses mean the same machine: they are equal, one is the short form of the other, or `/etc/hosts` lists them
     /// together.
     pub(super) fn same_host(&self, one: &str, other: &str) -> bool {
-        let known = |address: &str, name: &str| {
+        let is_in_hosts = |address: &str, name: &str| {
             self.hosts.iter().any(|(known_address, named)| known_address == address && named == name)
         };
         let short = |name: &str| name.split('.').next().unwrap_or_default().to_lowercase();
         let (a, b) = (one.to_lowercase(), other.to_lowercase());
-        a == b || a == short(other) || short(one) == b || known(one, other) || known(other, one)
+        a == b || a == short(other) || short(one) == b || is_in_hosts(one, other) || is_in_hosts(other, one)
     }
 
     fn is_mine(&self, host: &str) -> bool {
@@ -138,22 +139,23 @@ impl Import<'_> {
             Some(zookeeper) => self.servers(zookeeper, broker, host_name)?,
             None => (Vec::new(), None),
         };
-        if let Some(own_index) =
-            own_index.filter(|own_index| members.get(*own_index).is_some_and(|own| is_wildcard(&own.host)))
+        if let Some(own_index) = own_index
+            .filter(|own_index| members.get(*own_index).is_some_and(|own_member| is_wildcard(&own_member.host)))
         {
-            let own = members.remove(own_index);
-            let host = found.own_address(&members.iter().collect::<Vec<_>>()).unwrap_or_else(|| own.host.clone());
-            members.insert(own_index, Member { host, ..own });
+            let own_member = members.remove(own_index);
+            let host =
+                found.own_address(&members.iter().collect::<Vec<_>>()).unwrap_or_else(|| own_member.host.clone());
+            members.insert(own_index, Member { host, ..own_member });
         }
-        let own = own_index.and_then(|own_index| members.get(own_index));
+        let own_member = own_index.and_then(|own_index| members.get(own_index));
         // If the quorum members have full host names, but this machine has a short one, use the short names for all nodes.
-        let short = own.is_some_and(|Member { host, .. }| {
+        let short = own_member.is_some_and(|Member { host, .. }| {
             let first = host.split('.').next().unwrap_or_default();
             host.parse::<IpAddr>().is_err() && !found.is_mine(host) && found.is_mine(first)
         });
         // In most clusters, a broker has the id of its quorum member, or all ids differ by the same offset. Brokers and controllers cannot use the
         // same ids.
-        let offset = broker.zip(own).map_or(0, |(broker, own)| broker - own.id);
+        let offset = broker.zip(own_member).map_or(0, |(broker, own_member)| broker - own_member.id);
         let is_free = |id: &i64| *id >= 0 && !(kraft && members.iter().any(|member| member.id == *id));
         for (index, member) in members.iter().enumerate() {
             let name = self.name(member, short, own_index == Some(index));
@@ -165,16 +167,18 @@ impl Import<'_> {
                 name,
                 id,
                 broker_id: broker_id.filter(|_| !kraft),
-                controller_id: Some(member.id).filter(|own| kraft && *own != id + i64::from(CONTROLLERS)),
+                controller_id: Some(member.id).filter(|member_id| kraft && *member_id != id + i64::from(CONTROLLERS)),
                 observer: member.observer,
-                roles: match broker.and(own) {
+                roles: match broker.and(own_member) {
                     Some(_) => vec![],
                     None => vec![if kraft { Role::Controller } else { Role::ZooKeeper }],
                 },
                 ..DraftNode::default()
             });
         }
-        let Some((own, me)) = own.zip(own_index.and_then(|own_index| self.draft.node.get(own_index)).cloned()) else {
+        let Some((own_member, me)) =
+            own_member.zip(own_index.and_then(|own_index| self.draft.node.get(own_index)).cloned())
+        else {
             if let Some(member) = members.iter().find(|member| found.is_here(&member.host)) {
                 let why = "this machine should have a controller, but none runs, and import found no unit for it: start it, and import again";
                 return import_error(format!("{} in controller.quorum.voters", member.text), why);
@@ -183,8 +187,9 @@ impl Import<'_> {
         };
         if members.len() > 1 && (offset != 0 || broker.is_none()) {
             let member = if kraft { "controller" } else { "myid" };
-            let what = broker
-                .map_or("no broker on this node".to_owned(), |id| format!("broker {id} with {member} {}", own.id));
+            let what = broker.map_or("no broker on this node".to_owned(), |id| {
+                format!("broker {id} with {member} {}", own_member.id)
+            });
             let why = "import assumes that the other nodes have the same setting; to verify it, run kafka-node import --join with their files";
             self.note(NoteKind::ByNode, "", what, why);
         }
@@ -256,11 +261,11 @@ impl Import<'_> {
         let is_own = |member: &Member| Some(member.id) == my_id || members.len() == 1;
         let Some(own_index) = members.iter().position(is_own) else {
             let what = written.map(|(text, id)| format!("{} contains {id}", text.path));
-            let known: Vec<String> = members.iter().map(|member| format!("server.{}", member.id)).collect();
+            let server_keys: Vec<String> = members.iter().map(|member| format!("server.{}", member.id)).collect();
             let why = format!(
                 "{} lists {}, and ZooKeeper cannot start without the id of one of them",
                 text.path,
-                known.join(", ")
+                server_keys.join(", ")
             );
             return import_error(what.unwrap_or_else(|| "dataDir has no file myid".to_owned()), why);
         };
@@ -283,8 +288,8 @@ impl Import<'_> {
             return import_error(text.line(key), "expected controllers such as 1@kafkanode1:9093");
         };
         self.draft.set("controller.port", ports(&members)?.0.0);
-        let own = self.found.service_id(Role::Controller)?;
-        let own_index = members.iter().position(|member| Some(member.id) == own);
+        let own_id = self.found.service_id(Role::Controller)?;
+        let own_index = members.iter().position(|member| Some(member.id) == own_id);
         if let Some(controller) = self.found.service(Role::Controller).filter(|_| own_index.is_none()) {
             let why = "controller.quorum.voters does not list this controller, so Kafka cannot start";
             return import_error(controller.text.line("node.id"), why);
@@ -319,9 +324,10 @@ impl Import<'_> {
         if host.parse::<IpAddr>().is_err() && host != "localhost" {
             return host.split('.').next().filter(|_| short).unwrap_or(host).to_owned();
         }
-        let known = self.found.hosts.iter().find(|(address, name)| address == host && !name.starts_with("localhost"));
-        let own = self.found.host_names.last().filter(|_| is_me);
-        known.map(|(_, name)| name).or(own).cloned().unwrap_or_else(|| {
+        let hosts_entry =
+            self.found.hosts.iter().find(|(address, name)| address == host && !name.starts_with("localhost"));
+        let own_name = self.found.host_names.last().filter(|_| is_me);
+        hosts_entry.map(|(_, name)| name).or(own_name).cloned().unwrap_or_else(|| {
             let why =
                 "/etc/hosts has no name for this address: set name in this [[node]] to the host name of that machine";
             self.warn(format!("[[node]] node{id} at {host}"), why);

@@ -1,4 +1,4 @@
-//! The scripts that start the services, and the Java command line that each script runs.
+//! Knows the stock start scripts of Kafka and ZooKeeper, and the Java command line that each script runs. `unit` and `shell` call it.
 
 use std::path::Path;
 
@@ -7,18 +7,18 @@ use crate::migrate::command::{absolute, main_role};
 use super::shell::{Shell, base};
 
 const BROKER: &str = "kafka.Kafka";
-const MEMBER: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+const ZOOKEEPER: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 /// For each script: the main class, the jars and the default properties file. Paths are relative to the parent of the script's directory.
 const SCRIPTS: [(&str, &str, &str, &str); 7] = [
     ("kafka-server-start.sh", BROKER, "libs/*", "config/server.properties"),
-    ("zookeeper-server-start.sh", MEMBER, "libs/*", "config/zookeeper.properties"),
-    ("zkServer.sh", MEMBER, "lib/*", "conf/zoo.cfg"),
+    ("zookeeper-server-start.sh", ZOOKEEPER, "libs/*", "config/zookeeper.properties"),
+    ("zkServer.sh", ZOOKEEPER, "lib/*", "conf/zoo.cfg"),
     // These two scripts run the class in their arguments.
     ("kafka-run-class.sh", "", "libs/*", ""),
     ("kafka-run-class", "", "share/java/kafka/*", ""),
     // Confluent's packages.
     ("kafka-server-start", BROKER, "share/java/kafka/*", "../etc/kafka/server.properties"),
-    ("zookeeper-server-start", MEMBER, "share/java/kafka/*", "../etc/kafka/zookeeper.properties"),
+    ("zookeeper-server-start", ZOOKEEPER, "share/java/kafka/*", "../etc/kafka/zookeeper.properties"),
 ];
 /// Environment variables with Java options, in the order in which the scripts add them to the command line.
 const OPTIONS: &str =
@@ -26,18 +26,18 @@ const OPTIONS: &str =
 /// Files that `zkServer.sh` reads from its configuration directory (`bin/zkEnv.sh`).
 const ZOOKEEPER_ENVIRONMENT: [&str; 2] = ["zookeeper-env.sh", "java.env"];
 
-/// What `zkServer.sh` does beside starting a server.
-const OTHER_ORDERS: [&str; 5] = ["status", "stop", "version", "upgrade", "print-cmd"];
+/// Subcommands of `zkServer.sh` that do not start a server.
+const OTHER_SUBCOMMANDS: [&str; 5] = ["status", "stop", "version", "upgrade", "print-cmd"];
 
 /// Whether a script with these arguments starts a service.
 pub(super) fn is_start(name: &str, arguments: &[String]) -> bool {
-    let is_other = arguments.iter().any(|word| OTHER_ORDERS.contains(&word.as_str()));
+    let is_other = arguments.iter().any(|word| OTHER_SUBCOMMANDS.contains(&word.as_str()));
     SCRIPTS.iter().any(|(script, ..)| *script == name) && !(name == "zkServer.sh" && is_other)
 }
 
 /// Whether the text contains the name of a start script or of a main class.
 pub(super) fn mentions(text: &str) -> bool {
-    ["kafka-server-start", "zookeeper-server-start", "zkServer.sh", BROKER, MEMBER]
+    ["kafka-server-start", "zookeeper-server-start", "zkServer.sh", BROKER, ZOOKEEPER]
         .iter()
         .any(|word| text.contains(word))
 }

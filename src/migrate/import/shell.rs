@@ -1,4 +1,5 @@
-//! Determines which program a command line finally runs. It follows wrappers such as `sudo` and `nohup`, and interprets shell scripts.
+//! Determines for `unit` which program a command line finally runs, without executing anything. It follows wrappers such as `sudo` and `nohup`, and
+//! interprets shell scripts.
 //!
 //! Conditions, loops and the output of programs are not evaluated. A value that depends on one of them contains [`UNKNOWN`], so that the caller knows
 //! that the value is incomplete.
@@ -84,7 +85,7 @@ impl Shell<'_> {
         }
     }
 
-    /// Runs a command with a wrapper before it. Whether an option of the wrapper has a value is not known, so both are tried.
+    /// Runs a command with a wrapper before it. It is not known whether an option of the wrapper takes a value, so both readings are tried.
     fn wrapper(&mut self, name: &str, words: &[String]) -> Started {
         let value = |options: &[&str]| {
             let at = words.iter().position(|word| options.contains(&word.as_str()))?;
@@ -96,7 +97,7 @@ impl Shell<'_> {
             self.user = user.or(self.user.take());
         }
         if let Some(directory) = value(&["-c"]).filter(|_| name == "daemonize") {
-            self.change(&directory);
+            self.change_directory(&directory);
         }
         if let Some(text) = value(&["-c", "--command"]).filter(|_| BY_USER.contains(&name)) {
             return self.text(&text);
@@ -147,7 +148,7 @@ impl Shell<'_> {
         }
     }
 
-    fn change(&mut self, directory: &str) {
+    fn change_directory(&mut self, directory: &str) {
         self.directory = absolute(&self.directory, directory);
     }
 
@@ -172,15 +173,15 @@ impl Shell<'_> {
                 }
                 words = rest;
             }
-            let is_sure = within == 0 && !tested;
+            let is_unconditional = within == 0 && !tested;
             match words.first().map(String::as_str) {
                 Some("if" | "while" | "until" | "for" | "case" | "select" | "function") => within += 1,
                 Some("fi" | "done" | "esac" | "}") => within = within.saturating_sub(1),
                 Some("[" | "[[" | "test") => tested = true,
                 Some("elif") | None => {}
-                Some("exit" | "return") if is_sure => return None,
-                Some(_) => match self.command(words, is_sure) {
-                    Started::Service(words) if is_sure => return Some(Started::Service(words)),
+                Some("exit" | "return") if is_unconditional => return None,
+                Some(_) => match self.command(words, is_unconditional) {
+                    Started::Service(words) if is_unconditional => return Some(Started::Service(words)),
                     Started::Service(_) | Started::Unclear => return Some(Started::Unclear),
                     Started::Program | Started::Other => {}
                 },
@@ -190,19 +191,19 @@ impl Shell<'_> {
     }
 
     /// Runs one command whose words are not expanded yet. If the command depends on a condition, the variables that it sets are unknown.
-    fn command(&mut self, words: &[String], is_sure: bool) -> Started {
+    fn command(&mut self, words: &[String], is_unconditional: bool) -> Started {
         let assigned =
             words.iter().take_while(|word| word.split_once('=').is_some_and(|(key, _)| is_name(key))).count();
         let (assignments, words) = words.split_at(assigned);
         for word in assignments {
-            self.assign(word, is_sure, !words.is_empty());
+            self.assign(word, is_unconditional, !words.is_empty());
         }
         let expanded: Vec<String> = words.iter().flat_map(|word| self.expand(word, true)).collect();
         let second = expanded.get(1).cloned().unwrap_or_default();
         match expanded.first().map(String::as_str) {
             Some("export" | "declare" | "typeset" | "readonly" | "local") => {
                 for word in words.iter().skip(1).filter(|word| !word.starts_with('-')) {
-                    self.assign(word, is_sure, true);
+                    self.assign(word, is_unconditional, true);
                 }
             }
             Some("source" | ".") => {
@@ -211,7 +212,7 @@ impl Shell<'_> {
                     self.text(&text);
                 }
             }
-            Some("cd") => self.change(&second),
+            Some("cd") => self.change_directory(&second),
             Some("set") => match (second.as_str(), expanded.get(2).map(String::as_str)) {
                 ("-a", _) | ("-o", Some("allexport")) => self.exports = true,
                 ("+a", _) | ("+o", Some("allexport")) => self.exports = false,
@@ -228,15 +229,15 @@ impl Shell<'_> {
     }
 
     /// Handles `NAME=value`, and `NAME` alone, which exports the variable.
-    fn assign(&mut self, word: &str, is_sure: bool, exports: bool) {
+    fn assign(&mut self, word: &str, is_unconditional: bool, exports: bool) {
         let (name, value) = word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));
         let value = value.map(|value| self.expand(value, false).concat());
         let Some(mut value) = value.or_else(|| self.own.remove(name)) else { return };
-        if !is_sure {
+        if !is_unconditional {
             value.push(UNKNOWN);
         }
-        let seen = exports || self.exports || self.environment.contains_key(name);
-        if seen { &mut self.environment } else { &mut self.own }.insert(name.to_owned(), value);
+        let is_exported = exports || self.exports || self.environment.contains_key(name);
+        if is_exported { &mut self.environment } else { &mut self.own }.insert(name.to_owned(), value);
     }
 
     /// Expands a word into one or more words. Without `splits`, as in an assignment, the result is one word.
@@ -299,12 +300,12 @@ impl Shell<'_> {
             let (within, rest) = rest.split_at(closing(rest, '{', '}'));
             let rest = rest.get(1..).unwrap_or_default();
             let name = within.find([':', '-', '=', '%', '#', '/']).map_or(within, |at| within.split_at(at).0);
-            let how = within.strip_prefix(name).unwrap_or_default();
-            let default = how.trim_start_matches(':').strip_prefix(['-', '=']);
-            return match (how, default) {
+            let modifier = within.strip_prefix(name).unwrap_or_default();
+            let default = modifier.trim_start_matches(':').strip_prefix(['-', '=']);
+            return match (modifier, default) {
                 ("", _) => (value(name).unwrap_or_default(), rest),
                 (_, Some(default)) => {
-                    let value = value(name).filter(|value| !value.is_empty() || !how.starts_with(':'));
+                    let value = value(name).filter(|value| !value.is_empty() || !modifier.starts_with(':'));
                     (value.unwrap_or_else(|| self.expand(default, false).concat()), rest)
                 }
                 _ => (UNKNOWN.to_string(), rest),

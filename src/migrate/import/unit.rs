@@ -1,4 +1,5 @@
-//! Determines the JVM that a unit would start, for a service that does not run. The sources are the unit, its drop-ins and its environment files.
+//! Determines for `installed` the JVM that a systemd unit would start, for a service that does not run. The sources are the unit, its drop-ins and
+//! its environment files.
 //!
 //! The files are parsed as systemd does (`load-fragment.c`, `extract-word.c`, `env-file.c`): a unit has words with quotes and C escapes, but an
 //! environment file has neither words nor `export`.
@@ -57,7 +58,7 @@ pub(super) fn starts(name: &str, text: &str, read: ReadFile<'_>, needs: &mut Vec
         let user = users.find(|user| user.first() == Some(&last("User").unwrap_or("root")));
         directory = user.and_then(|user| user.get(5).copied()).unwrap_or("/").to_owned();
     }
-    // Without User=, such a user has the name of the unit.
+    // With DynamicUser= but no User=, the user has the name of the unit.
     let is_dynamic = last("DynamicUser").is_some_and(|value| ["yes", "true", "on", "1"].contains(&value));
     let dynamic = name.strip_suffix(".service").filter(|_| is_dynamic);
     let mut shell = Shell {
@@ -110,9 +111,11 @@ pub(super) fn starts(name: &str, text: &str, read: ReadFile<'_>, needs: &mut Vec
 pub(super) fn is_named(unit: &str, command: &str) -> bool {
     let unit = unit.trim_end_matches(".service").to_lowercase();
     let program = command.split_whitespace().next().unwrap_or_default().to_lowercase();
-    let is_about = |name: &str| ["kafka", "zookeeper", "exhibitor"].iter().any(|service| name.contains(service));
+    let names_a_service = |name: &str| ["kafka", "zookeeper", "exhibitor"].iter().any(|service| name.contains(service));
     let is_other = |name: &str| OTHERS.split_whitespace().any(|word| name.contains(word));
-    (is_about(&unit) || is_about(&program) || mentions(command)) && !is_other(&unit) && !is_other(base(&program))
+    (names_a_service(&unit) || names_a_service(&program) || mentions(command))
+        && !is_other(&unit)
+        && !is_other(base(&program))
 }
 
 /// The settings in the `[Service]` section, with specifiers expanded. An empty value removes the earlier values of the same setting.
@@ -125,7 +128,7 @@ pub(super) fn settings(name: &str, text: &str) -> Vec<(String, String)> {
             let (key, value) = (key.trim_end(), value.trim());
             match value {
                 "" => settings.retain(|(name, _)| name != key),
-                value => settings.push((key.to_owned(), specified(name, value))),
+                value => settings.push((key.to_owned(), expand_specifiers(name, value))),
             }
         }
     }
@@ -133,7 +136,7 @@ pub(super) fn settings(name: &str, text: &str) -> Vec<(String, String)> {
 }
 
 /// Expands specifiers such as `%i`.
-fn specified(name: &str, text: &str) -> String {
+fn expand_specifiers(name: &str, text: &str) -> String {
     let stem = name.trim_end_matches(".service");
     let (prefix, instance) = stem.split_once('@').unwrap_or((stem, ""));
     let (path, last) = (instance.replace('-', "/"), prefix.rsplit('-').next().unwrap_or(prefix));
@@ -161,15 +164,15 @@ fn specified(name: &str, text: &str) -> String {
 
 /// The words of `ExecStart=`, with variables expanded: `${NAME}` anywhere, and `$NAME` only as a separate word, which may become several words.
 fn arguments(command: &str, environment: &BTreeMap<String, String>) -> Vec<String> {
-    let is_named = command.trim_start_matches(['-', '+', '!', ':', '|']).starts_with('@');
+    let has_argv0 = command.trim_start_matches(['-', '+', '!', ':', '|']).starts_with('@');
     let mut all = Vec::new();
     for (at, word) in words(command.trim_start_matches(['-', '@', '+', '!', ':', '|'])).into_iter().enumerate() {
         // With the prefix `@`, the second word is the name that the program sees (`argv[0]`).
-        if is_named && at == 1 {
+        if has_argv0 && at == 1 {
             continue;
         }
-        let alone = word.strip_prefix('$').filter(|name| is_name(name));
-        if let Some(name) = alone {
+        let whole_word_variable = word.strip_prefix('$').filter(|name| is_name(name));
+        if let Some(name) = whole_word_variable {
             all.extend(words(environment.get(name).map_or("", String::as_str)));
             continue;
         }
@@ -190,7 +193,7 @@ fn arguments(command: &str, environment: &BTreeMap<String, String>) -> Vec<Strin
     all
 }
 
-/// Words between blanks; quotes hold blanks in and are dropped, and a backslash stands before what it means.
+/// Splits `text` at whitespace, as systemd does. Quotes keep a word together and are removed; a backslash begins a C escape.
 pub(in crate::migrate) fn words(text: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;

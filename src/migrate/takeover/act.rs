@@ -1,4 +1,5 @@
-//! Finds the old services, stops and starts those without a unit, and stores a record of how they ran.
+//! The effects of `kafka-node takeover`: finds the old services (those that kafka-node did not start), stops and starts those without a unit, and
+//! stores a record of how they ran.
 //!
 //! Effects: runs system programs, reads `/proc`, sends signals, starts JVMs that keep running after this command, and writes one file in `state_dir`.
 
@@ -50,11 +51,11 @@ pub fn old_services(
     programs: &mut dyn Programs,
     user: &str,
 ) -> Result<Vec<OldService>, String> {
-    let mut living = jvms(&root.root)?;
+    let mut running = jvms(&root.root)?;
     let roles = config.this_node().roles;
-    living.retain(|jvm| roles.has(jvm.role) && !jvm.environment.contains_key(NODE_TAG));
-    living.sort_by_key(|jvm| jvm.role);
-    if let Some([one, other]) = living
+    running.retain(|jvm| roles.has(jvm.role) && !jvm.environment.contains_key(NODE_TAG));
+    running.sort_by_key(|jvm| jvm.role);
+    if let Some([one, other]) = running
         .windows(2)
         .find_map(|pair| <&[Jvm; 2]>::try_from(pair).ok().filter(|[one, other]| one.role == other.role))
     {
@@ -62,7 +63,7 @@ pub fn old_services(
             "two instances of the same service run here, {one} and {other}: stop the one that kafka-node should not replace"
         ));
     }
-    living.into_iter().map(|jvm| service(config, root, programs, user, jvm)).collect()
+    running.into_iter().map(|jvm| service(config, root, programs, user, jvm)).collect()
 }
 
 fn service(
@@ -166,7 +167,7 @@ impl Executor for Machine {
             Ok(file) => Stdio::from(file),
             Err(_) => Stdio::null(),
         };
-        let ours = getrlimit(Resource::RLIMIT_NOFILE);
+        let previous_limit = getrlimit(Resource::RLIMIT_NOFILE);
         // If even root cannot raise the limit, the JVM still gets the limit of this process.
         let _ = setrlimit(Resource::RLIMIT_NOFILE, jvm.open_files, jvm.open_files);
         let started = Command::new(&jvm.program)
@@ -182,7 +183,7 @@ impl Executor for Machine {
             .stdout(output())
             .stderr(output())
             .spawn();
-        if let Ok((soft, hard)) = ours {
+        if let Ok((soft, hard)) = previous_limit {
             let _ = setrlimit(Resource::RLIMIT_NOFILE, soft, hard);
         }
         started.map(drop).map_err(describe)

@@ -1,9 +1,10 @@
 //! `kafka-node takeover`: stops the services that were started without kafka-node, and starts kafka-node instead, on the same data. `--back` does the
 //! reverse.
 //!
-//! Both directions are a list of steps ([`Step`]). A step that was already done changes nothing when it is repeated, so the progress is not stored.
-//! After an interruption, the same command continues the move, and the opposite command reverts it. Only a record of how the old services ran is
-//! stored. It is in `state_dir` from before the first step until the old services run again.
+//! `cli::takeover` calls this module. A move in either direction is a list of steps ([`Step`]); its two sides are the old services and kafka-node. A
+//! step that was already done changes nothing when it is repeated, so the progress is not stored. After an interruption, the same command continues
+//! the move, and the opposite command reverts it. Only a record of how the old services ran is stored. It is in `state_dir` from before the first
+//! step until the old services run again.
 //!
 //! # Invariants
 //! - A service never runs twice, once from each side.
@@ -173,20 +174,22 @@ pub fn changes(spec: &ServiceSpec, old: &Jvm, mut properties: Vec<u8>, user: &st
     properties.splice(..0, from_options.flat_map(|(key, value)| format!("{key}={value}\n").into_bytes()));
     properties.extend(old.overrides.iter().flat_map(|(key, value)| format!("\n{key}={value}").into_bytes()));
     let same = spec.args.iter().skip_while(|arg| arg.text != "-cp").map(|arg| arg.text.clone());
-    let is_own =
+    let is_custom =
         |option: &&String| known(&format!("java {option}")).is_none() && as_property(old.role, option).is_none();
-    let given = old.args.iter().filter(is_own).cloned();
+    let given = old.args.iter().filter(is_custom).cloned();
     let argv = [old.program.display().to_string()].into_iter().chain(given).chain(same).collect();
     let others = spec.files.iter().skip(1).map(|file| Some(file.text.clone().into_bytes()));
     let files = [Some(properties)].into_iter().chain(others).collect();
     let found = differences(spec, &Started { argv, cut: false, files });
-    let is_news = |it: &&Difference| match &it.from {
+    let is_real_change = |difference: &&Difference| match &difference.from {
         // Heap sizes are case-insensitive: `1G` is `1g`.
-        Some(from) if it.what == OPTION => it.to.as_ref().is_none_or(|to| !to.eq_ignore_ascii_case(from)),
-        Some(from) => !is_same(spec.role, &it.what, from, it.to.as_deref()),
-        None => it.what != OPTION,
+        Some(from) if difference.what == OPTION => {
+            difference.to.as_ref().is_none_or(|to| !to.eq_ignore_ascii_case(from))
+        }
+        Some(from) => !is_same(spec.role, &difference.what, from, difference.to.as_deref()),
+        None => difference.what != OPTION,
     };
-    lines.extend(found.iter().filter(is_news).map(ToString::to_string));
+    lines.extend(found.iter().filter(is_real_change).map(ToString::to_string));
     lines
 }
 
@@ -200,11 +203,13 @@ pub fn missing(view: &ClusterView, policy: &GatePolicy) -> Option<String> {
         return Some("the ZooKeeper server or controller of this node has not joined the quorum yet".to_owned());
     }
     let broker = policy.broker?;
-    if view.brokers.iter().any(|seen| seen.broker == broker && !seen.registered) {
+    if view.brokers.iter().any(|state| state.broker == broker && !state.registered) {
         return Some("the broker is not registered yet".to_owned());
     }
     let partitions = view.topics.iter().flat_map(|topic| &topic.partitions);
-    let behind = partitions.filter(|it| it.replicas.contains(&broker) && !it.in_sync.contains(&broker)).count();
+    let behind = partitions
+        .filter(|partition| partition.replicas.contains(&broker) && !partition.in_sync.contains(&broker))
+        .count();
     (behind > 0).then(|| format!("the broker has {behind} replicas that are not in sync yet"))
 }
 
