@@ -260,7 +260,7 @@ fn drops_are_reported_where_they_happened_and_in_time() {
     assert!(flow.due().is_some());
     let all = taken(&mut flow, at(0));
     let words = format!(
-        "kafka-node dropped {lost} log records of zookeeper ({lost} ERROR) here, because the journal was too slow; check the disk of /var/log/journal"
+        "kafka-node dropped {lost} log records of zookeeper ({lost} ERROR) at this point, because the journal was too slow; check the disk of /var/log/journal"
     );
     let texts = texts(&all);
     let place = texts.iter().position(|text| *text == words).expect("what says so");
@@ -306,7 +306,7 @@ fn drops_after_the_close_are_reported_for_each_service() {
     }
     let words = |what| {
         format!(
-            "kafka-node dropped 1 log records of {what} here, because the journal was too slow; check the disk of /var/log/journal"
+            "kafka-node dropped 1 log records of {what} at this point, because the journal was too slow; check the disk of /var/log/journal"
         )
     };
     assert_eq!(texts(&taken(&mut flow, at(0))), [words("kafka (1 ERROR)"), words("zookeeper (1 INFO)")]);

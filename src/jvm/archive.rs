@@ -184,7 +184,7 @@ fn run(command: &mut Command, is_cancelled: impl Fn() -> bool) -> Result<(), Str
             Ok(None) | Err(_) => {
                 let _ = (child.kill(), child.wait());
                 return Err(
-                    "kafka-node cancelled this work, because the node is not healthy, Kafka is being upgraded, or kafka-node is reloading"
+                    "the attempt was cancelled, because the node is not healthy, Kafka is being upgraded, or kafka-node is reloading"
                         .to_owned(),
                 );
             }

@@ -188,7 +188,7 @@ impl Reader {
         match unfinished {
             Ok(unfinished) => parser.bytes(&unfinished),
             Err(error) => {
-                let text = format!("lost the beginning of a log record of {role}: {error}");
+                let text = format!("kafka-node lost the beginning of a log record of {role}: {error}");
                 journal.say(Priority::Warning, text);
             }
         }

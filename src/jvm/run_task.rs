@@ -257,7 +257,9 @@ impl RunTask {
 /// Logs that the inter-broker protocol of the broker was not saved.
 fn log_unsaved_protocol(journal: &Journal, saved: io::Result<()>) {
     if let Err(error) = saved {
-        let text = format!("failed to save the inter-broker protocol of the broker in [paths] state_dir: {error}");
+        let text = format!(
+            "failed to save the inter-broker protocol of the broker in [paths] state_dir: {error}; check that disk"
+        );
         journal.say(Priority::Warning, text);
     }
 }

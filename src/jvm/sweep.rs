@@ -55,7 +55,9 @@ pub enum SweepResult {
     /// Total time since SIGTERM.
     #[error("the process did not stop in time and was killed (SIGKILL) {:.1} s after SIGTERM", .0.as_secs_f64())]
     Killed(Duration),
-    #[error("the process still exists after SIGKILL: it is probably blocked on a disk or NFS mount")]
+    #[error(
+        "the process still exists after SIGKILL: it is probably blocked on a disk or NFS mount; check journalctl -k"
+    )]
     StillThere,
     #[error("the process could not be stopped: {0}; run kafka-node sweep as root")]
     NotAllowed(String),

@@ -369,7 +369,7 @@ impl Flow {
             self.counts.dropped += count;
             let (name, each) = (origin.as_str(), each.join(", "));
             let text = format!(
-                "kafka-node dropped {count} log records of {name} ({each}) here, because the journal was too slow; check the disk of /var/log/journal"
+                "kafka-node dropped {count} log records of {name} ({each}) at this point, because the journal was too slow; check the disk of /var/log/journal"
             );
             let notice = Entry { event: Some(EventId::RECORDS_DROPPED), ..Entry::own(Priority::Warning, text) };
             self.put(self.waiting.len(), notice);

@@ -79,7 +79,9 @@ impl Supervisor {
                 let result = if has_not_happened && tries > 1 {
                     // A crash of the supervisor can explain one repetition. A node that goes down again and again is worse than a rolling restart
                     // that stops.
-                    Some(StepResult::Failed(format!("the node tried to {verb} {tries} times, but kept running")))
+                    Some(StepResult::Failed(format!(
+                        "the node tried {tries} times to {verb}, but kept running; check journalctl -u kafka-node on that node"
+                    )))
                 } else if has_not_happened {
                     None
                 } else if self.is_back(now) {

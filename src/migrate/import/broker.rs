@@ -49,7 +49,7 @@ impl Import<'_> {
     fn directory(&mut self, key: &str, dir: &str, to: &str, me: &DraftNode) -> String {
         if dir.starts_with("/tmp/") || dir.starts_with("/var/tmp/") {
             let why = format!(
-                "the system deletes old files there, so data can be lost: stop the service, move the data (mv {dir} /data/), and set the new \
+                "the system deletes old files in /tmp and /var/tmp, so data can be lost: stop the service, move the data (mv {dir} /data/), and set the new \
                  path as {to}. kafka-node does not start with this path, unless [paths] allow_temporary = true"
             );
             self.warn(shown(key, dir), why);
@@ -92,13 +92,13 @@ impl Import<'_> {
             && foreign_entries.iter().all(may_be_alias)
         {
             let why = format!(
-                "import assumes that these are the same machines as {}, but /etc/hosts does not list them: check it",
+                "import assumes that these hosts of zookeeper.connect are the nodes {}, but /etc/hosts does not list them: check that they are",
                 unlisted_nodes.join(", ")
             );
             self.warn(foreign_entries.join(", "), why);
         } else if entries.is_empty() || !foreign_entries.is_empty() {
             let why = format!(
-                "{} does not belong to the ensemble of the ZooKeeper on this machine (clientPort {port}). If that ZooKeeper is for something \
+                "{} does not belong to the ensemble of the ZooKeeper on this machine (clientPort {port}). If that ZooKeeper is used for something \
                  else, import only the broker with --pid",
                 foreign_entries.join(", ")
             );
@@ -124,7 +124,7 @@ impl Import<'_> {
             (None, None) => text.clone(),
         };
         if hosts(&advertised).any(|host| LOOPBACK.contains(&host)) {
-            let why = "other machines cannot connect to this address";
+            let why = "other machines cannot connect to a loopback address: if they must reach this broker, advertise its host name";
             self.warn(shown("advertised.listeners", &advertised), why);
         }
         if hosts(&advertised).any(is_wildcard) {

@@ -27,14 +27,14 @@ impl Import<'_> {
             if mapped.as_ref().is_some_and(|mapped| mapped.has_sasl()) && !properties.contains_key(CONTROLLER_MECHANISM)
             {
                 let why = format!(
-                    "without {CONTROLLER_MECHANISM} the controllers use GSSAPI, but kafka-node supports only PLAIN"
+                    "without {CONTROLLER_MECHANISM} the controllers use GSSAPI, but kafka-node supports only PLAIN: switch them to PLAIN first"
                 );
                 return Err((text.line(MAP), why));
             }
             let listener = mapped.map_or_else(|| format!("{name}:PLAINTEXT"), |mapped| mapped.to_string());
             let first = first.get_or_insert_with(|| listener.clone());
             if *first != listener {
-                let what = format!("the listener of the controllers is {first} and {listener}");
+                let what = format!("broker and controller have different controller listeners, {first} and {listener}");
                 return Err((what, "set the same name and security protocol for broker and controller".to_owned()));
             }
             self.draft.set("controller.listener", listener);

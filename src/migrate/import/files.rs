@@ -283,7 +283,7 @@ impl Reader<'_> {
         let is_private = |dir: &&str| fs::canonicalize(self.below(dir)).is_ok_and(|dir| dir.starts_with(&private));
         let dirs: Vec<&str> = data(jvm.role, properties).into_iter().filter(is_private).collect();
         if !dirs.is_empty() {
-            let why = "DynamicUser= has put it into /var/lib/private, which only root can open: stop the service, move the data to a directory of \
+            let why = "DynamicUser= has put the data into /var/lib/private, which only root can open: stop the service, move the data to a directory of \
                        its own, and set that as the data directory before kafka-node starts";
             self.warnings.push((format!("the data of {} in {}", jvm.role, dirs.join(", ")), why.to_owned()));
         }

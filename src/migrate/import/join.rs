@@ -130,7 +130,9 @@ pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
                     )
                 });
                 let each = each.collect::<Vec<_>>().join(", ");
-                let why = format!("{each}: must be the same on every node. Change it in these files, and join again");
+                let why = format!(
+                    "{each}: this setting must be the same on every node. Change it in these files, and join again"
+                );
                 add_note(NoteKind::Refused, format!("[{table}] {key} {line}").trim_end().to_owned(), why);
             }
         }

@@ -82,8 +82,8 @@ impl Import<'_> {
                 match first == home {
                     true => self.note(NoteKind::Taken, "", format!("JAVA_HOME={home} ({role})"), "[java] home"),
                     false => self.warn(
-                        format!("JAVA_HOME is {first} and {home}"),
-                        "kafka-node runs all services with the same Java: it uses the first of these",
+                        format!("the services have different values of JAVA_HOME, {first} and {home}"),
+                        "kafka-node runs all services with the same Java, so import wrote the first value to [java] home",
                     ),
                 }
             }
@@ -97,7 +97,7 @@ impl Import<'_> {
     fn jars(&mut self, jvm: &Jvm, broker: Option<&Path>) {
         let role = jvm.role;
         let Some((home, within, kafka)) = jars(jvm) else {
-            let why = "kafka-node runs it from [kafka] home: check that this is the right release";
+            let why = "kafka-node runs the service from [kafka] home: check that the right release is installed there";
             return self.warn(format!("import cannot determine where {role} is installed"), why);
         };
         // ZooKeeper runs from Kafka's jars, unless it has its own installation.
@@ -120,7 +120,7 @@ impl Import<'_> {
         match role {
             Role::Controller => self.warn(
                 what,
-                "not imported: [controller] has no key for it. Check that the controller works without it, with the jars of [kafka] home and class_path",
+                "not imported: [controller] has no key for this setting. Check that the controller works without it, with the jars of [kafka] home and class_path",
             ),
             Role::ZooKeeper | Role::Kafka => self.note(NoteKind::Taken, "", what, place),
         }
@@ -195,7 +195,7 @@ impl Import<'_> {
         let (left, kept): (Vec<_>, Vec<_>) = options.into_iter().partition(is_left);
         if let Some(word) = kept.iter().find(|word| !word.starts_with(['-', '@'])) {
             let what = format!("{} among the options of {role}", masked_command([word.as_str()].into_iter()));
-            let why = "Java takes a word without - for the main class, so the service cannot start: the start scripts split options at \
+            let why = "the service cannot start, because Java reads this word as the main class: remove the space from the option. The start scripts split options at \
                        spaces, even within quotes";
             self.refuse(what, why);
         }

@@ -53,7 +53,8 @@ impl<'a> Import<'a> {
         }
         for Service { jvm, text, properties, changed, .. } in &self.found.services {
             if *changed {
-                let why = "import uses the new content, as a restart would; the running service still has the old one";
+                let why =
+                    "import uses the new content, as a restart would; the running service still uses the old content";
                 self.warn(format!("{} was modified after the start of its service", text.path), why);
             }
             let mut earlier_values = Effective::new();
@@ -82,7 +83,7 @@ impl<'a> Import<'a> {
     /// after the value.
     fn check_value(&mut self, text: &FileContent, key: &str, value: &str) {
         if let Some(meant) = key.strip_prefix(BYTE_ORDER_MARK).filter(|meant| !is_comment(meant)) {
-            let why = "the file begins with a byte order mark, which Java takes for a part of this name: save the file without it";
+            let why = "the file begins with a byte order mark, which Java reads as part of this property's name: save the file without the mark";
             self.refuse(format!("{} in {}:1", shown(meant, value), text.path), why);
         }
         let value = value.trim();
@@ -109,10 +110,15 @@ impl<'a> Import<'a> {
             || (has_addresses && meant.split(',').next_back().is_some_and(is_address))
             || ENUMS.contains(&key);
         if breaks_parsing {
-            let why = format!("Java takes {what} for a part of the value, so the service cannot start");
+            let why = format!(
+                "Java takes {what} as part of the value, so the service cannot start: correct this line, and import again"
+            );
             self.refuse(text.line(key), why);
         } else if quoted.is_some() || what.ends_with('#') {
-            self.warn(text.line(key), format!("Java takes {what} for a part of the value"));
+            self.warn(
+                text.line(key),
+                format!("Java takes {what} as part of the value: check whether that is intended"),
+            );
         }
     }
 
@@ -180,7 +186,7 @@ impl<'a> Import<'a> {
                 self.note(NoteKind::Taken, key, what, why);
             } else {
                 let why = format!(
-                    "this was Kafka's default; kafka-node writes {lower}, the number of brokers in the configuration"
+                    "the broker used this value, Kafka's default; kafka-node writes {lower}, the number of brokers in the configuration"
                 );
                 self.note(NoteKind::Dangerous, key, what, why);
             }
@@ -305,7 +311,7 @@ impl<'a> Import<'a> {
             planned.keys().filter(|key| !file.contains_key(*key) && !key.starts_with("server.") && !is_reported(key));
         let new: Vec<&str> = new.map(String::as_str).collect();
         if !new.is_empty() {
-            let why = "kafka-node adds them; kafka-node plan shows the values with their reasons";
+            let why = "kafka-node adds these properties; kafka-node plan shows the values with their reasons";
             self.note(NoteKind::LeftOut, "", format!("new properties ({role}): {}", new.join(", ")), why);
         }
     }

@@ -100,11 +100,11 @@ impl Found {
         if let (Some(set), Some((stored, other))) = (set, &stored)
             && set != stored
         {
-            let why = "the data belongs to another broker, so Kafka cannot start";
+            let why = "the data belongs to another broker, so Kafka cannot start: correct the id or the data directory";
             return import_error(format!("{}, and {}", text.line(key), other.line(key)), why);
         }
         let id = set.or(stored.as_ref().map(|(id, _)| id)).and_then(|id| id.parse::<u32>().ok());
-        let why = "there is no valid id here or in meta.properties: set it to 0 or a higher number";
+        let why = "neither this file nor meta.properties has a valid id: set the id to 0 or a higher number";
         id.map(|id| Some(id.into())).ok_or((text.line(key), why.to_owned()))
     }
 }
@@ -119,7 +119,7 @@ fn stored_value<'a>(
     let mut all = all.into_iter().filter_map(|text| Some((value(text)?, text)));
     let Some((first, text)) = all.next() else { return Ok(None) };
     if let Some((_, other)) = all.find(|(other, _)| *other != first) {
-        let why = "the directories belong to different brokers or clusters, so Kafka cannot start";
+        let why = "the directories belong to different brokers or clusters, so Kafka cannot start: remove the wrong directory from log.dirs";
         return import_error(format!("{}, and {}", text.line(key), other.line(key)), why);
     }
     Ok(Some((first, text)))
@@ -180,7 +180,7 @@ impl Import<'_> {
             own_member.zip(own_index.and_then(|own_index| self.draft.node.get(own_index)).cloned())
         else {
             if let Some(member) = members.iter().find(|member| found.is_here(&member.host)) {
-                let why = "this machine should have a controller, but none runs, and import found no unit for it: start it, and import again";
+                let why = "this machine should have a controller, but none runs, and import found no unit for it: start the controller, and import again";
                 return import_error(format!("{} in controller.quorum.voters", member.text), why);
             }
             return Ok(self.broker_alone(host_name, broker.unwrap_or_default()));
@@ -237,7 +237,7 @@ impl Import<'_> {
         if members.is_empty() {
             self.warn(
                 "no server.N line: a single ZooKeeper server",
-                "while the node of this server is down, the whole cluster is down",
+                "while this machine is down, the whole cluster is down",
             );
             let id = my_id.or(broker.filter(is_id)).unwrap_or(1);
             let (text, host) = (String::new(), host_name.to_owned());
@@ -263,7 +263,7 @@ impl Import<'_> {
             let what = written.map(|(text, id)| format!("{} contains {id}", text.path));
             let server_keys: Vec<String> = members.iter().map(|member| format!("server.{}", member.id)).collect();
             let why = format!(
-                "{} lists {}, and ZooKeeper cannot start without the id of one of them",
+                "{} lists {}: write the number of this machine's server into myid, because ZooKeeper cannot start without it",
                 text.path,
                 server_keys.join(", ")
             );
@@ -291,7 +291,7 @@ impl Import<'_> {
         let own_id = self.found.service_id(Role::Controller)?;
         let own_index = members.iter().position(|member| Some(member.id) == own_id);
         if let Some(controller) = self.found.service(Role::Controller).filter(|_| own_index.is_none()) {
-            let why = "controller.quorum.voters does not list this controller, so Kafka cannot start";
+            let why = "controller.quorum.voters does not list this controller, so Kafka cannot start: correct node.id or the list";
             return import_error(controller.text.line("node.id"), why);
         }
         match cluster {
@@ -348,7 +348,7 @@ fn ports(members: &[Member]) -> Result<((u16, u16), Option<u16>), ImportError> {
     match members.iter().find(|member| ports(member) != first) {
         Some(other) => import_error(
             &other.text,
-            "this entry has other ports than the first one, but kafka-node uses the same ports on every node",
+            "this entry has different ports from the first one, but kafka-node needs the same ports on every node: change the ports first",
         ),
         None => Ok(first),
     }

@@ -147,7 +147,7 @@ impl Executor for Machine {
         while is_running(pid) {
             if Instant::now() > until {
                 return Err(format!(
-                    "{} (pid {pid}) is still running {} s after SIGTERM",
+                    "{} (pid {pid}) is still running {} s after SIGTERM: wait until it has exited, then repeat this command",
                     jvm.role,
                     self.grace.as_secs()
                 ));
