@@ -32,6 +32,7 @@ mod lock;
 pub mod migration;
 pub mod next_start;
 pub mod parallel;
+pub mod peer_machine;
 pub mod protocol;
 pub mod providers;
 pub mod quorum;

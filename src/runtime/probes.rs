@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::future::{Future, pending};
 use std::mem::{Discriminant, discriminant};
 use std::path::Path;
-use std::sync::{Arc, Mutex as Lock, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex as Lock, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Mutex;
@@ -19,14 +19,13 @@ use tokio::time::timeout;
 use crate::cluster::broker::BrokerProber;
 use crate::cluster::connector::Connector;
 use crate::cluster::controllers::{self, Controllers};
-use crate::cluster::dial::{self, NoConnection};
 use crate::cluster::identity::NodeIdentity;
 use crate::cluster::isr::in_sync;
 use crate::cluster::parallel::in_parallel;
+use crate::cluster::peer_machine::PeerMachine;
 use crate::cluster::shared::with_documents;
 use crate::cluster::zookeeper::ZooKeeperSession;
 use crate::cluster::{fence, srvr};
-use crate::config::{Config, Node};
 use crate::jvm::progress::ProcessCounters;
 use crate::jvm::{hsperf, progress};
 use crate::logs::entries::Journal;
@@ -439,59 +438,4 @@ async fn ensemble(connector: Connector, other_voters: Vec<(NodeName, String)>) -
     let answers = in_parallel(each.map(async |(at, by)| srvr::survey(&by, &at, PROBE_LIMIT).await.0)).await;
     let peer = |(name, answer): (_, Option<_>)| PeerView { name, answer: answer.unwrap_or(QuorumAnswer::TimedOut) };
     names.into_iter().zip(answers).map(peer).collect()
-}
-
-/// Time limit for each port of a machine: three checks of both ports must fit into four seconds.
-const PORT_LIMIT: Duration = Duration::from_millis(400);
-
-/// The ports at which another machine may respond.
-#[derive(Debug)]
-struct PeerMachine {
-    /// `host:port` of its broker, or of its controller if it has no broker.
-    broker: Option<String>,
-    /// IP address and port at which `broker` first responded, so that regular checks need no DNS lookup.
-    resolved: OnceLock<String>,
-    /// `host:port` of its ZooKeeper.
-    zookeeper: Option<String>,
-    has_tls: bool,
-}
-
-impl PeerMachine {
-    fn new(config: &Config, node: &Node) -> PeerMachine {
-        let at = |port| format!("{}:{port}", node.address);
-        PeerMachine {
-            broker: node
-                .network_listener()
-                .map(|listener| at(listener.bind.port))
-                .or(node.roles.controller.then(|| at(config.controller.port))),
-            resolved: OnceLock::new(),
-            zookeeper: node.roles.zookeeper.then(|| at(config.zookeeper_network_port())),
-            has_tls: config.zookeeper_tls_port().is_some(),
-        }
-    }
-
-    /// Whether the machine responds. A refused connection counts as a response too: the machine is up.
-    async fn responds(&self) -> bool {
-        if let Some(broker) = &self.broker {
-            match timeout(PORT_LIMIT, dial::connect(self.resolved.get().unwrap_or(broker))).await {
-                Ok(Ok(stream)) => {
-                    if let Ok(address) = stream.peer_addr() {
-                        let _ = self.resolved.set(address.to_string()); // keeps the first address
-                    }
-                    return true;
-                }
-                Ok(Err(NoConnection::Unreachable)) | Err(_) => {}
-                Ok(Err(_)) => return true, // any: refused, or this side could not even try
-            }
-        }
-        match &self.zookeeper {
-            // A handshake with a busy server can take longer than the limit.
-            Some(address) if self.has_tls => !matches!(
-                timeout(PORT_LIMIT, dial::connect(address)).await,
-                Ok(Err(NoConnection::Unreachable)) | Err(_)
-            ),
-            Some(address) => srvr::probe(address, PORT_LIMIT).await != QuorumAnswer::TimedOut,
-            None => false,
-        }
-    }
 }
