@@ -6,7 +6,8 @@
 
 use std::fmt;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer};
@@ -186,12 +187,7 @@ impl Machine<'_> {
                 false => Err(format!("{} has changed since setup checked it", archive.display())),
             },
             Action::Write(path, [_, new]) => {
-                let (place, temporary) = (self.root.at(path), self.root.at(path.with_extension("new")));
-                let written = fs::write(&temporary, new)
-                    .and_then(|()| fs::set_permissions(&temporary, fs::metadata(&place)?.permissions()))
-                    .and_then(|()| sync(&temporary))
-                    .and_then(|()| fs::rename(&temporary, &place));
-                written.map_err(|error| format!("cannot write {}: {error}", path.display()))
+                replace(&self.root.at(path), new).map_err(|error| format!("cannot write {}: {error}", path.display()))
             }
             Action::Rename(from, to) => {
                 let (source, place) = (self.root.at(from), self.root.at(to));
@@ -204,6 +200,21 @@ impl Machine<'_> {
     }
 }
 
+/// Replaces the text of a file in one step. It keeps owner, group and mode, by which the service may read it, and a link to it stays a link.
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    let path = fs::canonicalize(path)?;
+    let (old, temporary) = (fs::metadata(&path)?, path.with_extension("new"));
+    let _ = fs::remove_file(&temporary); // left by a setup that was interrupted
+    // The text may contain secrets.
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
+    file.write_all(text.as_bytes())?;
+    fchown(&file, Some(old.uid()), Some(old.gid()))?;
+    file.set_permissions(old.permissions())?;
+    file.sync_all()?;
+    fs::rename(&temporary, &path)?;
+    File::open(path.parent().unwrap_or(&path))?.sync_all()
+}
+
 /// Writes everything at and below `path` to disk, except symbolic links.
 fn sync(path: &Path) -> io::Result<()> {
     let meta = fs::symlink_metadata(path)?;
@@ -214,4 +225,27 @@ fn sync(path: &Path) -> io::Result<()> {
         fs::read_dir(path)?.try_for_each(|entry| sync(&entry?.path()))?;
     }
     File::open(path)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt, chown, symlink};
+
+    use super::*;
+
+    #[test]
+    fn a_replaced_file_keeps_group_mode_and_link() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let (file, link) = (dir.path().join("managed.toml"), dir.path().join("kafka-node.toml"));
+        fs::write(&file, "old")?;
+        symlink(&file, &link)?;
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o640))?;
+        let _ = chown(&file, None, Some(4711)); // only root may do this
+        let group = fs::metadata(&file)?.gid();
+        replace(&link, "new")?;
+        let after = fs::metadata(&file)?;
+        assert_eq!((fs::read_to_string(&file)?.as_str(), after.gid(), after.mode() & 0o777), ("new", group, 0o640));
+        assert!(link.is_symlink());
+        Ok(())
+    }
 }
