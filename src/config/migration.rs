@@ -8,6 +8,15 @@ use super::endpoints::Ensemble;
 use super::file::File;
 use super::valid::{Config, Tables};
 
+/// The broker's properties that tune its connection to ZooKeeper. They apply until the broker uses the controllers. Other `zookeeper.*` properties are
+/// about logins and TLS, with which the migration is refused.
+const ZOOKEEPER_TUNING: [&str; 4] = [
+    "zookeeper.connection.timeout.ms",
+    "zookeeper.max.in.flight.requests",
+    "zookeeper.session.timeout.ms",
+    "zookeeper.sync.time.ms",
+];
+
 /// The migration that the node of a configuration takes part in.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Migrating {
@@ -23,6 +32,9 @@ pub(super) fn without_zookeeper(tables: &mut Tables, cluster: &str) {
     // The chroot in ZooKeeper has no meaning any more. An external ensemble stays, and is refused.
     if !tables.zookeeper.connect.is_external {
         tables.zookeeper.connect = Ensemble::default();
+    }
+    for properties in tables.node.iter_mut().map(|node| &mut node.properties).chain([&mut tables.kafka.properties]) {
+        properties.retain(|property| !ZOOKEEPER_TUNING.contains(&property.key.as_str()));
     }
     let roles = tables.node.iter_mut().flat_map(|node| &mut node.roles);
     roles.filter(|role| **role == Role::ZooKeeper).for_each(|role| *role = Role::Controller);
@@ -40,6 +52,7 @@ pub fn rewritten(name: &str, text: &str, cluster: &str) -> Option<String> {
         }
         let is =
             |wanted: &str, key: &str| table == wanted && code.split('=').next().is_some_and(|left| left.trim() == key);
+        let key = code.split('=').next().unwrap_or_default().trim().trim_matches(['"', '\'']);
         if table == "cluster" && code.starts_with('[') {
             lines.extend([line.to_owned(), id.clone()]);
             has_id = true;
@@ -47,7 +60,7 @@ pub fn rewritten(name: &str, text: &str, cluster: &str) -> Option<String> {
             // Drop the old id: the new one was added below the table header.
         } else if is("node", "roles") {
             lines.push(line.replace("\"zookeeper\"", "\"controller\""));
-        } else if is("zookeeper", "connect") {
+        } else if is("zookeeper", "connect") || table.ends_with(".properties") && ZOOKEEPER_TUNING.contains(&key) {
             lines.push(format!("#{line}"));
         } else {
             lines.push(line.to_owned());

@@ -319,7 +319,7 @@ impl<'a> Machine<'a> {
         let loads = |new: &String| load_as(&Source { path: self.root.at(file), ..source.clone() }, new).is_ok();
         let Some(new) = rewritten(&shown, &text, cluster).filter(loads) else {
             let by_hand = format!(
-                "set [cluster] id = \"{cluster}\" in it, and replace the role zookeeper by controller, also in the files of conf.d"
+                "set [cluster] id = \"{cluster}\" in it, replace the role zookeeper by controller, and remove the properties zookeeper.*, also in the files of conf.d"
             );
             return step(State::Left, format!("it can only be changed by hand: {by_hand}"));
         };

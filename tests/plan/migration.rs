@@ -74,3 +74,14 @@ fn the_file_of_the_operator_is_changed_only_where_the_migration_changes_it() {
     let inline = "node = [{ name = \"a\", id = 1, roles = [\"zookeeper\"] }]\n";
     assert_eq!(config::rewritten("kafka-node.toml", inline, CLUSTER), None, "only a person can change it");
 }
+
+#[test]
+fn timeouts_for_zookeeper_apply_until_the_broker_uses_the_controllers() {
+    let tuning = "\"zookeeper.session.timeout.ms\" = 30000\nzookeeper.connection.timeout.ms = 6000\n";
+    let old = format!("[[node]]\nname = \"kafkanode1\"\nid = 1\n[kafka.properties]\n{tuning}\"num.io.threads\" = 4\n");
+    let properties = |phase| in_phase(&old, phase).this_node().properties.len();
+    assert_eq!([MigrationPhase::Copying, MigrationPhase::Brokers].map(properties), [3, 1]);
+    let new = config::rewritten("kafka-node.toml", &old, CLUSTER).expect("it can be changed");
+    let read = config::read(&[("a".to_owned(), new)], Some("kafkanode1"), &[]).expect("a configuration");
+    assert_eq!(read.this_node().properties.len(), 1);
+}
