@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
-use crate::config::{Config, Endpoint, Listener, Property};
+use crate::config::{Config, Endpoint, Listener, pairs};
 use crate::model::{BrokerId, Role};
 
 use super::access::{AccessError, Settings, StoreContent};
@@ -93,12 +93,11 @@ struct ListenerSettings {
 /// The certificates of all listeners with TLS whose key store is a file.
 pub async fn examine(config: &Config) -> Vec<ListenerCertificate> {
     let node = config.this_node();
-    let pair = |property: &Property| (property.key.clone(), property.value.clone());
     let mut certificates = Vec::new();
     for (role, listener) in listeners(config) {
         let address = listener.bind.on_this_machine().to_string();
         let properties = if role == Role::Controller { &node.member_properties } else { &node.properties };
-        let of_listener = ListenerSettings { role, listener, properties: properties.iter().map(pair).collect() };
+        let of_listener = ListenerSettings { role, listener, properties: pairs(properties) };
         let Ok(Some((mut certificate, identity))) = spawn_blocking(move || of_listener.read()).await else { continue };
         let served = served(&address, identity.as_ref()).await;
         certificate.is_served = certificate.leaf.as_ref().zip(served).map(|(in_store, served)| *in_store == served);

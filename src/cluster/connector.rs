@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::config::{CONTROLLER_MECHANISM, Config, Listener, Property};
+use crate::config::{CONTROLLER_MECHANISM, Config, Listener, Property, pairs};
 use crate::model::Role;
 use crate::plan::properties;
 
@@ -111,7 +111,7 @@ impl Connector {
         let secured = Secured {
             protocol: listener.protocol.clone(),
             source: config.kafka.client.properties_file.clone().map_or_else(|| Ok(listener.name.clone()), Err),
-            properties: node.properties.iter().map(|property| (property.key.clone(), property.value.clone())).collect(),
+            properties: pairs(&node.properties),
             asks_for_identity: asks_for_identity(&node.properties, &listener.name),
             jaas_file: jaas_file(config),
             loopback: listener
@@ -140,8 +140,7 @@ impl Connector {
             true => (Role::Controller, &node.member_properties),
             false => (Role::Kafka, &node.properties),
         };
-        let mut properties: Vec<_> =
-            of_service.iter().map(|property| (property.key.clone(), property.value.clone())).collect();
+        let mut properties = pairs(of_service);
         // Only the key of the mechanism differs from a connection between brokers. The last value of a key counts.
         let mechanism = of_service.iter().find(|it| it.key == CONTROLLER_MECHANISM).map_or("PLAIN", |it| &it.value);
         properties.push(("sasl.mechanism.inter.broker.protocol".to_owned(), mechanism.to_owned()));

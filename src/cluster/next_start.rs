@@ -5,7 +5,7 @@
 
 use tokio_rustls::rustls::pki_types::UnixTime;
 
-use crate::config::{Config, Listener};
+use crate::config::{Config, Listener, pairs};
 
 use super::access::{AccessError, Settings, StoreContent};
 use super::connector::{read_file, store};
@@ -19,9 +19,7 @@ pub fn check_stores(config: &Config) -> Result<(), String> {
         return Err(format!("the broker would not start again, because a config provider cannot read {problem}"));
     }
     let node = config.this_node();
-    let properties: Vec<_> =
-        node.properties.iter().map(|property| (property.key.clone(), property.value.clone())).collect();
-    let properties = resolved(&properties, &mut read_file);
+    let properties = resolved(&pairs(&node.properties), &mut read_file);
     for listener in node.listeners.iter().filter(|listener| listener.protocol.ends_with("SSL")) {
         let settings = Settings { properties: &properties, listener: Some(&listener.name), jaas_file: None };
         check(listener, &settings)

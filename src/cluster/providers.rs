@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::config::{Config, Property, is_secret, unread};
+use crate::config::{Config, Property, is_secret, pairs, unread};
 use crate::plan::properties::parse;
 
 use super::access::AccessError;
@@ -27,7 +27,7 @@ pub struct Provided {
 /// Reads the secrets that the providers supply to this node's broker. Blocks.
 pub fn provided(config: &Config) -> Provided {
     let of_broker = &config.this_node().properties;
-    let properties: Vec<_> = of_broker.iter().map(|property| (property.key.clone(), property.value.clone())).collect();
+    let properties = pairs(of_broker);
     let mut found = Provided::default();
     for property in of_broker.iter().filter(|it| is_secret(&it.key) && it.value.contains("${")) {
         let value = resolve(&property.value, &properties, &mut |file| {

@@ -10,7 +10,7 @@ use crate::model::Role;
 
 use super::endpoints::MECHANISMS;
 use super::file::{ConfigError, Files};
-use super::valid::{Config, ControllerConfig, Node, Property};
+use super::valid::{Config, ControllerConfig, Node, Property, value};
 
 /// The property that names the SASL mechanism of connections to controllers.
 pub const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
@@ -89,10 +89,6 @@ impl ControllerConfig {
             listener.has_sasl() || listener.has_tls() && requests_certificate
         })
     }
-}
-
-fn value<'a>(properties: &'a [Property], key: &str) -> Option<&'a str> {
-    properties.iter().find(|property| property.key == key).map(|property| property.value.trim())
 }
 
 fn has_jaas_file(config: &Config, role: Role) -> bool {

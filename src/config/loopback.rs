@@ -9,7 +9,7 @@
 use std::net::Ipv4Addr;
 
 use super::endpoints::{Endpoint, Listener, MAP};
-use super::valid::{Config, Node, Property};
+use super::valid::{self, Config, Node, Property};
 
 const NAME: &str = "KAFKANODE";
 /// The property with the login.
@@ -19,8 +19,9 @@ pub const PLANNED_LOGIN: &str = "(login made at each start)";
 pub const PLANNED_USER: &str = "(user made at each start)";
 const WHY: &str = "for kafka-node's own listener on the loopback address (docs/secrets.md)";
 
+/// An empty value counts as none.
 fn value<'a>(properties: &'a [Property], key: &str) -> Option<&'a str> {
-    properties.iter().find(|it| it.key == key).map(|it| it.value.trim()).filter(|value| !value.is_empty())
+    valid::value(properties, key).filter(|value| !value.is_empty())
 }
 
 /// The listener that the broker of `node` gets if kafka-node cannot log in to any other listener.

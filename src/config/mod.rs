@@ -38,7 +38,7 @@ pub use secret_files::{FROM_FILE, SecretFile, Secrets, unread, why_unread};
 pub use valid::{
     CONTROLLERS, Config, ConfigWarning, ControllerConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice, JvmOption,
     KafkaClient, KafkaConfig, LogConfig, Node, Paths, Property, RebootConfig, StopConfig, WatchdogConfig,
-    ZooKeeperConfig,
+    ZooKeeperConfig, pairs,
 };
 
 use file::{File, Files};

@@ -176,6 +176,16 @@ pub struct Property {
     pub place: String,
 }
 
+/// The value of the property `key`, without spaces around it.
+pub(super) fn value<'a>(properties: &'a [Property], key: &str) -> Option<&'a str> {
+    properties.iter().find(|property| property.key == key).map(|property| property.value.trim())
+}
+
+/// Key and value of each property.
+pub fn pairs(properties: &[Property]) -> Vec<(String, String)> {
+    properties.iter().map(|property| (property.key.clone(), property.value.clone())).collect()
+}
+
 /// An operator's JVM option, and where it is written. `Debug` does not show secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JvmOption {

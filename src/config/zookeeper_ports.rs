@@ -6,11 +6,7 @@
 use std::net::Ipv4Addr;
 
 use super::endpoints::Endpoint;
-use super::valid::{Config, Node, Property};
-
-fn value<'a>(properties: &'a [Property], key: &str) -> Option<&'a str> {
-    properties.iter().find(|property| property.key == key).map(|property| property.value.trim())
-}
+use super::valid::{Config, Node, value};
 
 pub(super) fn is_loopback(address: &str) -> bool {
     address.parse().is_ok_and(|address: Ipv4Addr| address.is_loopback())
