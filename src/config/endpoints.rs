@@ -90,7 +90,7 @@ impl Node {
 }
 
 /// Kafka's default of `listener.security.protocol.map`.
-pub(super) const MAP: &str = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL";
+pub const DEFAULT_PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL";
 
 /// The key of a property, and what is wrong with its value.
 pub(super) type InvalidProperty = (&'static str, String);
@@ -127,14 +127,14 @@ pub(super) fn listeners(
     let inter_broker = inter_broker.unwrap_or("PLAINTEXT").trim().to_ascii_uppercase();
     let mut listeners = Vec::new();
     for (name, bind) in binds {
-        let mapped = protocol(value("listener.security.protocol.map").unwrap_or(MAP), &name);
+        let mapped = protocol(value("listener.security.protocol.map").unwrap_or(DEFAULT_PROTOCOLS), &name);
         if mapped.is_none() {
             let what = format!(
                 "the listener {name} has no security protocol: add it to \"listener.security.protocol.map\", such as \"{name}:PLAINTEXT\""
             );
             invalid.push(("listeners", what));
         }
-        let protocol = mapped.or_else(|| protocol(MAP, &name)).unwrap_or_default();
+        let protocol = mapped.or_else(|| protocol(DEFAULT_PROTOCOLS, &name)).unwrap_or_default();
         let for_clients =
             advertised_endpoints.iter().find(|(listener, _)| *listener == name).map(|(_, endpoint)| endpoint.clone());
         let mut for_clients = for_clients.unwrap_or_else(|| Endpoint { host: ANY.to_owned(), port: bind.port });

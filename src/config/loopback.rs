@@ -8,7 +8,7 @@
 
 use std::net::Ipv4Addr;
 
-use super::endpoints::{Endpoint, Listener, MAP};
+use super::endpoints::{DEFAULT_PROTOCOLS, Endpoint, Listener};
 use super::valid::{self, Config, Node, Property};
 
 const NAME: &str = "KAFKANODE";
@@ -62,7 +62,10 @@ pub(super) fn add_properties(node: &mut Node) {
         added.extend(value(properties, key).map(|list| (key, format!("{},{NAME}://{at}", list.trim_end_matches(',')))));
     }
     let key = "listener.security.protocol.map";
-    added.push((key, format!("{},{NAME}:{protocol}", value(properties, key).unwrap_or(MAP).trim_end_matches(','))));
+    added.push((
+        key,
+        format!("{},{NAME}:{protocol}", value(properties, key).unwrap_or(DEFAULT_PROTOCOLS).trim_end_matches(',')),
+    ));
     if value(properties, "authorizer.class.name").is_some() {
         let others = value(properties, "super.users").map(|users| format!("{};", users.trim_end_matches(';')));
         added.push(("super.users", format!("{}User:{PLANNED_USER}", others.unwrap_or_default())));

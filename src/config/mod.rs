@@ -26,7 +26,7 @@ mod zookeeper_ports;
 
 pub use controller_listeners::{CONTROLLER_MECHANISM, ControllerListener};
 pub use defaults::{DEFAULT_FILE, Key, keys, reference};
-pub use endpoints::{Endpoint, Ensemble, Listener, MECHANISMS, Server};
+pub use endpoints::{DEFAULT_PROTOCOLS, Endpoint, Ensemble, Listener, MECHANISMS, Server};
 pub use file::ConfigError;
 pub use loader::{Source, load, load_as, load_without_zookeeper};
 pub use loopback::{LOGIN_KEY, PLANNED_LOGIN, PLANNED_USER};

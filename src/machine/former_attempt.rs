@@ -11,6 +11,7 @@ use std::path::Path;
 
 use crate::config::Config;
 use crate::model::Role;
+use crate::plan::features;
 use crate::plan::properties::parse;
 
 use super::checks::is_blank;
@@ -18,7 +19,6 @@ use super::checks::is_blank;
 /// What a controller writes into its data directory.
 const METADATA_LOG: &str = "__cluster_metadata-0";
 const META: &str = "meta.properties";
-const FEATURES: &str = "bootstrap.checkpoint";
 
 /// Removes the data of this node's controller if it belongs to `cluster`. The caller must make sure that this node's controller is not running. Data of another
 /// cluster stays, and prevents the start.
@@ -43,7 +43,7 @@ pub fn remove(config: &Config, cluster: &str) -> io::Result<()> {
         }
     }
     // Remove meta.properties last, so that an interrupted removal is repeated.
-    ignore_not_found(fs::remove_file(data.join(FEATURES)))?;
+    ignore_not_found(fs::remove_file(data.join(features::FILE)))?;
     ignore_not_found(fs::remove_dir_all(data.join(METADATA_LOG)))?;
     ignore_not_found(fs::remove_file(&copy))?;
     ignore_not_found(fs::remove_file(data.join(META)))?;

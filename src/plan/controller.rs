@@ -6,14 +6,11 @@
 
 use std::path::Path;
 
-use crate::config::{CONTROLLER_MECHANISM, CONTROLLERS, Config, ControllerListener, Node};
+use crate::config::{CONTROLLER_MECHANISM, CONTROLLERS, Config, ControllerListener, DEFAULT_PROTOCOLS, Node};
 use crate::model::Role;
 
 use super::properties::Properties;
-use super::{RenderedFile, features};
-
-/// Kafka's default of `listener.security.protocol.map`. It is repeated here because Kafka drops it as soon as the property is set.
-const PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL";
+use super::{MIGRATION_KEY, RenderedFile, features};
 
 /// `zookeeper` is the configuration with ZooKeeper while the cluster migrates from it.
 pub(super) fn properties(config: &Config, zookeeper: Option<&Config>) -> Properties {
@@ -62,7 +59,7 @@ pub(super) fn properties(config: &Config, zookeeper: Option<&Config>) -> Propert
 /// Turns the migration on, for a controller or for a broker with ZooKeeper.
 pub(super) fn migration(file: &mut Properties) {
     let why = "kafka-node upgrade migrates this cluster from ZooKeeper to KRaft (docs/upgrades.md)";
-    file.own("zookeeper.metadata.migration.enable", "true", why);
+    file.own(MIGRATION_KEY, "true", why);
 }
 
 /// The operator's `listener.security.protocol.map` for a broker; empty if not set.
@@ -79,7 +76,8 @@ pub(super) fn quorum(file: &mut Properties, config: &Config, protocols: &str) {
         "every [[node]] with the role controller; the same on all nodes",
     );
     file.own("controller.listener.names", config.controller.listener_names(), "name of the controllers' listener");
-    let protocols = if protocols.is_empty() { PROTOCOLS } else { protocols };
+    // Kafka drops its default as soon as the property is set.
+    let protocols = if protocols.is_empty() { DEFAULT_PROTOCOLS } else { protocols };
     let unmapped =
         config.controller.listeners().filter(|(it, _)| ControllerListener::in_map(protocols, &it.name).is_none());
     let map = unmapped.fold(protocols.to_owned(), |map, (listener, _)| format!("{map},{listener}"));
