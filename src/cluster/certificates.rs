@@ -94,7 +94,7 @@ struct ListenerSettings {
 pub async fn examine(config: &Config) -> Vec<ListenerCertificate> {
     let node = config.this_node();
     let mut certificates = Vec::new();
-    for (role, listener) in listeners(config) {
+    for (role, listener) in tls_listeners(config) {
         let address = listener.bind.on_this_machine().to_string();
         let properties = if role == Role::Controller { &node.member_properties } else { &node.properties };
         let of_listener = ListenerSettings { role, listener, properties: pairs(properties) };
@@ -107,7 +107,7 @@ pub async fn examine(config: &Config) -> Vec<ListenerCertificate> {
 }
 
 /// The listeners with TLS on this node. Their names are unique.
-fn listeners(config: &Config) -> Vec<(Role, Listener)> {
+pub(super) fn tls_listeners(config: &Config) -> Vec<(Role, Listener)> {
     let node = config.this_node();
     let of_controller = config.controller.listeners().filter(|_| node.roles.controller).map(|(listener, port)| {
         let (name, protocol) = (listener.name.clone(), listener.protocol.clone());
@@ -194,7 +194,7 @@ pub async fn reload(config: &Config, certificate: &ListenerCertificate) -> Resul
     if let Some(problem) = certificate.problem.as_ref().filter(|_| !certificate.is_usable()) {
         return Err(problem.about(certificate.role));
     }
-    let found = listeners(config).into_iter().find(|(_, it)| it.name == certificate.listener);
+    let found = tls_listeners(config).into_iter().find(|(_, it)| it.name == certificate.listener);
     let ((role, listener), service) =
         (found.ok_or("the configuration has no TLS listener with this name")?, certificate.service());
     let key = format!("listener.name.{}.ssl.keystore.location", listener.name.to_ascii_lowercase());

@@ -1,49 +1,52 @@
-//! Checks for `cli::run` whether this node's broker would work with the key stores and trust stores that are on disk now. A running broker keeps what it has
-//! loaded, so a broken store shows only at its next start.
+//! Checks for `cli::run` whether this node's broker and controller would work with the key stores and trust stores that are on disk now. A running JVM
+//! keeps what it has loaded, so a broken store shows only at its next start.
 //!
 //! Only problems that affect Kafka itself count. A store that Java can read but kafka-node cannot must not block rolling restarts.
 
 use tokio_rustls::rustls::pki_types::UnixTime;
 
 use crate::config::{Config, Listener, pairs};
+use crate::model::Role;
 
 use super::access::{AccessError, Settings, StoreContent};
+use super::certificates::tls_listeners;
 use super::connector::{read_file, store};
 use super::providers::{provided, resolved};
 use super::stores::{Certificates, StoreError};
 use super::tls;
 
-/// Fails with the reason why the broker must not be restarted. Blocks.
+/// Fails with the reason why the node must not be restarted. Blocks.
 pub fn check_stores(config: &Config) -> Result<(), String> {
     if let Some(problem) = provided(config).files.into_iter().find_map(|(_, problem)| problem) {
         return Err(format!("the broker would not start again, because a config provider cannot read {problem}"));
     }
     let node = config.this_node();
-    let properties = resolved(&pairs(&node.properties), &mut read_file);
-    for listener in node.listeners.iter().filter(|listener| listener.protocol.ends_with("SSL")) {
+    for (role, listener) in tls_listeners(config) {
+        let properties = if role == Role::Controller { &node.member_properties } else { &node.properties };
+        let properties = resolved(&pairs(properties), &mut read_file);
         let settings = Settings { properties: &properties, listener: Some(&listener.name), jaas_file: None };
-        check(listener, &settings)
+        check(role, &listener, &settings)
             .map_err(|problem| format!("the listener {} would not work after a restart: {problem}", listener.name))?;
     }
     Ok(())
 }
 
-fn check(listener: &Listener, settings: &Settings<'_>) -> Result<(), AccessError> {
+fn check(role: Role, listener: &Listener, settings: &Settings<'_>) -> Result<(), AccessError> {
     let trusted = content(settings, "truststore")?.unwrap_or_default().trusted;
     let Some(key_store) = content(settings, "keystore")? else { return Ok(()) };
     let identity =
         key_store.identity.ok_or_else(|| AccessError::Settings("the key store has no private key".to_owned()))?;
     let host = Some(listener.advertised.host.trim_matches(['[', ']'])).filter(|_| settings.checks_names() == Ok(true));
     let problem = tls::judge(&identity, &trusted, host, UnixTime::now()).err();
-    problem.filter(|problem| is_fatal(problem, listener)).map_or(Ok(()), Err)
+    problem.filter(|problem| is_fatal(problem, role, listener)).map_or(Ok(()), Err)
 }
 
-fn is_fatal(problem: &AccessError, listener: &Listener) -> bool {
+fn is_fatal(problem: &AccessError, role: Role, listener: &Listener) -> bool {
     match problem {
         AccessError::Expired | AccessError::NotYetValid => true,
         // Clients have trust stores of their own, and may turn the check of names off.
         AccessError::UnknownAuthority | AccessError::WrongName { .. } => {
-            listener.between_brokers || listener.for_kafka_node
+            role == Role::Controller || listener.between_brokers || listener.for_kafka_node
         }
         // Java supports more algorithms than kafka-node.
         other => *other == AccessError::InvalidCertificate(tls::OTHER_KEY.to_owned()),

@@ -299,6 +299,30 @@ fn only_a_store_that_would_not_work_blocks_a_restart() {
     }
 }
 
+#[test]
+fn a_store_that_only_the_controller_uses_blocks_a_restart_too() {
+    let server = server();
+    let check = |file: &str| {
+        let stores = server.properties.iter().filter(|(key, _)| key.starts_with("ssl."));
+        let lines = stores.map(|(key, value)| match key.as_str() {
+            "ssl.keystore.location" => format!("\"{key}\" = '{}'\n", server.dir.join(file).display()),
+            _ => format!("\"{key}\" = '{value}'\n"),
+        });
+        let text = format!(
+            "[cluster]\nid = \"MkU3OEVBNTcwNTJENDM2Qg\"\n\
+             [[node]]\nname = \"kafkanode1\"\nid = 1\naddress = \"127.0.63.1\"\nroles = [\"controller\"]\n\
+             [[node]]\nname = \"kafkanode2\"\nid = 2\nroles = [\"kafka\"]\n\
+             [controller]\nlistener = \"CONTROLLER:SSL\"\n[controller.properties]\n{}",
+            lines.collect::<String>()
+        );
+        let config = config::read(&[("test".to_owned(), text)], Some("kafkanode1"), &[]);
+        check_stores(&config.unwrap_or_else(|error| panic!("{error}")))
+    };
+    assert_eq!(check("own.p12"), Ok(()));
+    assert!(check("expired.p12").is_err_and(|reason| reason.contains("has expired")));
+    assert!(check("foreign.p12").is_err_and(|reason| reason.contains("not in the trust store")));
+}
+
 static OF_KAFKA: [Acl; 2] =
     [Acl::new_const(Permission::ALL, "auth", ""), Acl::new_const(Permission::READ, "world", "anyone")];
 
