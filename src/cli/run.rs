@@ -1,17 +1,18 @@
 //! `kafka-node run`: loads the configuration, checks the machine, and runs the supervisor. It exits with 78 if the node can never work like this. If
 //! something may still become available, the supervisor waits for it and reports that in the status.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::cluster::{next_start, providers};
-use crate::jvm::{NODE_TAG, RunFile, alive};
+use crate::jvm::{NODE_TAG, RunFile, alive, tagged_state_dirs};
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, waits_for_fix};
 use crate::machine::reboot::wall;
 use crate::machine::{NodeLock, StartError, host, jvm_options, last_broker, preflight};
 use crate::model::{Priority, WaitReason};
 use crate::plan::{self, Plan};
-use crate::runtime::{self, Before, NodeEnd, OrphansEnd, SuccessorCheck};
+use crate::runtime::{self, Before, NodeEnd, OrphansEnd, STATE_DIR_CHANGED, SuccessorCheck};
 
 use super::check::option_findings;
 use super::common::{fail, print_error, print_remark, shortened};
@@ -118,7 +119,11 @@ fn successor_check(source: &SourceArgs) -> SuccessorCheck {
 
 /// `check --reload`, which systemd runs before a reload. Systemd only reports "Job failed", so the reason is also sent to all terminals.
 pub(super) fn check_reload(source: &SourceArgs) -> Exit {
-    let Err(error) = successor_check(source)(Before::Reload) else { return Exit::Yes };
+    let keeps_jvms = |state_dir: PathBuf| {
+        let in_use = tagged_state_dirs(&source.tag());
+        (in_use.is_empty() || in_use.contains(&state_dir)).then_some(()).ok_or_else(|| STATE_DIR_CHANGED.to_owned())
+    };
+    let Err(error) = successor_check(source)(Before::Reload).and_then(keeps_jvms) else { return Exit::Yes };
     print_error(&error);
     if is_for_the_journal() {
         let text =

@@ -77,7 +77,7 @@ const HEAD: &str = "\
 The configuration is the same on every node: `/etc/kafka-node/kafka-node.toml`, then `conf.d/*.toml` beside it in the order of their names. A later file
 overrides an earlier one key by key. A list is one value; properties are merged one by one. A file with a `[[node]]` replaces the whole list of nodes.
 
-To change a key, edit the file and copy it to every node. `kafka-node roll reload` applies the settings of kafka-node itself, except `state_dir`. A change for ZooKeeper or Kafka, such
+To change a key, edit the file and copy it to every node. `kafka-node roll reload` applies the settings of kafka-node itself; a changed `state_dir` makes it fail. A change for ZooKeeper or Kafka, such
 as `heap` or a listener, takes effect when the JVM restarts: `kafka-node roll restart`. `kafka-node plan --diff` shows what a restart would change. For example, a larger heap for Kafka:
 
 ```toml

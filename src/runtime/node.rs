@@ -43,6 +43,9 @@ const EVENT_QUEUE: usize = 64;
 /// Interval between two safety checks (the gate) for the metrics. Each check starts a process that reads the state of the whole cluster.
 const GATE_INTERVAL: Duration = Duration::from_secs(300);
 
+pub const STATE_DIR_CHANGED: &str =
+    "[paths] state_dir has changed: stop this node, move the directory, and start the node";
+
 /// Checks whether the next program version can run with the present configuration. Returns its `state_dir`, or the reason as text.
 pub type SuccessorCheck = Arc<dyn Fn(Before) -> Result<PathBuf, String> + Send + Sync>;
 
@@ -312,9 +315,7 @@ impl Node {
         // The next supervisor would not find the running JVMs, and they hang when no process reads their output.
         let checked = checked.and_then(|state_dir| match state_dir == self.plan.config.paths.state_dir {
             true => Ok(()),
-            false => {
-                Err("[paths] state_dir has changed: stop this node, move the directory, and start the node".to_owned())
-            }
+            false => Err(STATE_DIR_CHANGED.to_owned()),
         });
         let (severity, text) = match &checked {
             Ok(()) => {

@@ -196,6 +196,8 @@ fn a_supervisor_that_is_killed_or_reloaded_costs_no_jvm_and_what_dies_meanwhile_
     signal(supervisor(&reloaded), Signal::SIGHUP);
     bed.until(1, "refusing the reload", START, |_| bed.log_text(1).contains("reload failed")); // status needs the file too
     fs::write(bed.config(), good.replace("/state\"", "/moved\"")).expect("another state_dir");
+    let (succeeds, said) = crate::claims::say(&bed, 1, &["check", "--reload"]);
+    assert!(!succeeds && said.contains("state_dir has changed"), "systemctl reload must fail too: {said}");
     signal(supervisor(&reloaded), Signal::SIGHUP);
     bed.until(1, "refusing to lose its JVMs", START, |_| bed.log_text(1).contains("state_dir has changed"));
     fs::write(bed.config(), good).expect("the configuration again");
