@@ -85,7 +85,8 @@ pub fn run(plan: Plan, lock: NodeLock, check: SuccessorCheck) -> Result<NodeEnd,
 fn exit_cause(end: &Result<NodeEnd, StartError>) -> (&'static str, String) {
     let (cause, text) = match end {
         Ok(NodeEnd::Clean) => ("clean", ": all services stopped cleanly"),
-        Ok(NodeEnd::Unclean | NodeEnd::Failed) => ("unclean", ": at least one service did not stop cleanly"),
+        Ok(NodeEnd::Unclean) => ("unclean", ": at least one service did not stop cleanly"),
+        Ok(NodeEnd::Failed) => ("unclean", " after an internal error; running services are not affected"),
         Ok(NodeEnd::StayDown) => ("ordered", ": an operator requested the stop, and the node stays down"),
         Ok(NodeEnd::HandedOver) => ("handed-over", " to restart itself; running services are not affected"),
         Err(error) => return ("refused", format!(": {error}")),
