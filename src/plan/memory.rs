@@ -88,8 +88,7 @@ pub(super) fn budget(config: &Config, facts: &HostFacts) -> (MemoryBudget, Vec<C
     let quorum = config.quorum();
     let mut member = service_heap(quorum, config, total.bytes, roles);
     let mut kafka = service_heap(Role::Kafka, config, total.bytes, roles);
-    let outside_heap = [(roles.member(), ZOOKEEPER_OUTSIDE_HEAP), (roles.kafka, KAFKA_OUTSIDE_HEAP)];
-    let outside_heap: u64 = outside_heap.iter().filter(|(has, _)| *has).map(|(_, bytes)| bytes).sum();
+    let outside_heap = outside_heap(roles.member(), roles.kafka);
 
     let mut warnings = Vec::new();
     if shrink(&mut member, &mut kafka, total.bytes, outside_heap) {
@@ -112,9 +111,13 @@ pub(super) fn budget(config: &Config, facts: &HostFacts) -> (MemoryBudget, Vec<C
     (MemoryBudget { total, quorum_heap: member.share, kafka_heap: kafka.share, page_cache }, warnings)
 }
 
-/// The memory that both JVMs use in total, inside and outside their heaps.
+/// The memory that the JVMs of the node use in total, inside and outside their heaps.
 pub(crate) fn jvm_memory(memory: &MemoryBudget) -> u64 {
-    memory.heaps().saturating_add(KAFKA_OUTSIDE_HEAP + ZOOKEEPER_OUTSIDE_HEAP)
+    memory.heaps().saturating_add(outside_heap(memory.quorum_heap.bytes > 0, memory.kafka_heap.bytes > 0))
+}
+
+fn outside_heap(has_member: bool, has_broker: bool) -> u64 {
+    u64::from(has_member) * ZOOKEEPER_OUTSIDE_HEAP + u64::from(has_broker) * KAFKA_OUTSIDE_HEAP
 }
 
 fn total(facts: &HostFacts) -> MemoryShare {
