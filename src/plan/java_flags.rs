@@ -269,7 +269,9 @@ pub fn sasl_fails(config: &Config) -> Option<u32> {
     let zookeeper = node.member_properties.iter().any(|property| {
         property.key.starts_with("quorum.auth.") || property.value.contains("SASLAuthenticationProvider")
     });
-    let options = config.kafka.jvm_options.iter().chain(&config.zookeeper.jvm_options);
+    let options = [&config.kafka.jvm_options, &config.zookeeper.jvm_options, &config.controller.jvm_options]
+        .into_iter()
+        .flatten();
     let has = |begin: &str| options.clone().any(|option| option.text.starts_with(begin));
     let logs_in = kafka || zookeeper || has("-Djava.security.auth.login.config=");
     logs_in.then_some(NO_SUBJECT + u32::from(has("-Djava.security.manager=allow")))
