@@ -162,7 +162,7 @@ fn reboot_if_allowed(config: &Config, args: &RebootArgs, window: &Window) -> Exi
 fn start_reboot(config: &Config) -> Exit {
     print_or_log(
         Priority::Info,
-        "rebooting: systemd stops Kafka and ZooKeeper cleanly first. Other nodes can reboot when this one is healthy again",
+        "rebooting: systemd stops the services of this node cleanly first. Other nodes can reboot when this one is healthy again",
     );
     match reboot_machine(&config.paths.state_dir, &mut SystemPrograms(PROGRAM_LIMIT)) {
         Ok(()) => Exit::Yes,

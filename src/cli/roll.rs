@@ -35,7 +35,7 @@ pub(super) struct RollArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Roll {
-    /// Restart Kafka and ZooKeeper on each node, with the current configuration and kafka-node version
+    /// Restart Kafka and ZooKeeper or the controller on each node, with the current configuration and kafka-node version
     Restart(BeginArgs),
     /// Reboot each machine
     Reboot(BeginArgs),

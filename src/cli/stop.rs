@@ -99,7 +99,7 @@ async fn watch(config: &Config) -> Exit {
         }
         sleep(PAUSE).await;
     }
-    fail(Exit::No, "Kafka and ZooKeeper have stopped, but kafka-node has not exited: systemctl status kafka-node")
+    fail(Exit::No, "the services of this node have stopped, but kafka-node has not exited: systemctl status kafka-node")
 }
 
 fn cluster(config: &Config, args: &StopArgs) -> Exit {
@@ -209,7 +209,7 @@ pub(super) fn sweep(config: &Config, now: bool) -> Exit {
         }
     };
     if !now && !stop_was_intended(state_dir) {
-        let text = "Kafka and ZooKeeper keep running, because no stop was requested before kafka-node exited; to stop them: kafka-node sweep --now";
+        let text = "the services of this node keep running, because no stop was requested before kafka-node exited; to stop them: kafka-node sweep --now";
         print_or_log(Priority::Info, text);
         return Exit::Yes;
     }

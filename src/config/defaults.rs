@@ -115,7 +115,7 @@ value causes a warning. Properties for all nodes are only compared with the sett
 | Kafka: `port`, `advertised.port`, `host.name`, `advertised.host.name` | `port`, `bind`, `advertised` |
 | Kafka: `listeners`, `advertised.listeners` | you may set them instead of `port`, `bind` and `advertised` |
 | Kafka, controller: `process.roles`, `node.id` | `[cluster] id`, the roles and `id` of the `[[node]]`; for a controller `controller_id`, by default 1000 plus `id` |
-| Kafka, controller: `controller.quorum.voters`, `controller.listener.names` | the `[[node]]`s with the role `controller`, `[controller] port` |
+| Kafka, controller: `controller.quorum.voters`, `controller.listener.names` | the `[[node]]`s with the role `controller`; `[controller] port`, `listener` and `second_listener` |
 | Kafka, controller: `controller.quorum.bootstrap.servers`, `zookeeper.*` | not allowed in a cluster without ZooKeeper |
 | Controller: `listeners`, `advertised.listeners`, `log.dir`, `log.dirs`, `metadata.log.dir` | not allowed; set `[controller] port` and `data_dir` |
 

@@ -440,8 +440,11 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
                 .any(|prefix| option.text.starts_with(prefix))
         };
         if let Some(option) = options.iter().find(is_set) {
-            let text =
-                format!("{} has no effect: set [{table}] log4j to the path of your log4j file instead", option.text);
+            let remedy = match table {
+                "controller" => "remove it, because the controller always uses kafka-node's log4j file".to_owned(),
+                _ => format!("set [{table}] log4j to the path of your log4j file instead"),
+            };
+            let text = format!("{} has no effect: {remedy}", option.text);
             warn(&[&[table, "jvm_options"]], text);
         }
     }

@@ -174,10 +174,11 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     let refuse = |reason: String| HostError::Home("[kafka] home", format!("{} {reason}", home.display()));
     let (jars, names) = jars_of(home).map_err(refuse)?;
     let kafka = one_version(&names, kafka_jar).map_err(refuse)?;
-    let unpack = "unpack kafka_2.13-2.6.0.tgz there, or set [kafka] home to its directory";
     let has_no = |jar| format!("has no {jar} in libs, lib, share/java/kafka or the directory itself");
     let kraft = config.cluster_id.is_some();
     if (roles.kafka || kraft) && kafka.is_none() {
+        let release = if kraft { "Kafka 3.9 or later" } else { "kafka_2.13-2.6.0.tgz" };
+        let unpack = format!("unpack {release} there, or set [kafka] home to its directory");
         return Err(refuse(format!("{}: {unpack}", has_no("kafka_*.jar"))));
     }
     if let Some(Release { kafka: wanted, .. }) =

@@ -155,7 +155,7 @@ impl ExitCause {
                 "expect a log recovery at the next start; the journal shows what delayed the shutdown"
             }
             ExitCause::OutOfMemory => {
-                "add memory, lower heap in [kafka] or [zookeeper], or stop other processes on this machine; journalctl -k \
+                "add memory, lower heap in the configuration of a service, or stop other processes on this machine; journalctl -k \
                  shows the memory use of each process"
             }
             ExitCause::Crashed { .. } => {

@@ -60,9 +60,11 @@ pub static METRICS: [Metric; 42] = [
         let states = ["waiting", "starting", "ready", "degraded", "stopping"];
         states.map(|state| (labels(&[("state", state)]), f64::from(state == report.node.state))).to_vec()
     }),
-    gauge("kafka_node_service_up", "1 if the service is ready: ZooKeeper in a quorum, Kafka registered", |report| {
-        services(report).map(|(name, state, _)| (service_label(name), f64::from(state == "ready"))).collect()
-    }),
+    gauge(
+        "kafka_node_service_up",
+        "1 if the service is ready: ZooKeeper or the controller in a quorum, Kafka registered",
+        |report| services(report).map(|(name, state, _)| (service_label(name), f64::from(state == "ready"))).collect(),
+    ),
     counter("kafka_node_service_restarts", "Restarts of the service since kafka-node started", |report| {
         services(report).map(|(name, _, restarts)| (service_label(name), f64::from(restarts))).collect()
     }),

@@ -47,7 +47,11 @@ fn wrong_identity(plan: &Plan, role: Role, file: &str, bytes: &[u8]) -> Option<(
     let value = |key| value(&meta, key).map(printable);
     let damaged = || {
         let text = format!("{file} is damaged: its version or id is missing, so Kafka does not start");
-        ("identity-damaged", text, format!("mv {file} {file}.damaged; the next start writes it again"))
+        let next = match role {
+            Role::Controller => "then kafka-node check says how to start the controller without its data",
+            Role::ZooKeeper | Role::Kafka => "the next start writes it again",
+        };
+        ("identity-damaged", text, format!("mv {file} {file}.damaged; {next}"))
     };
     let is_kraft = value("node.id").is_some();
     let Some(found) = value("node.id").or(value("broker.id")) else { return Some(damaged()) };

@@ -42,8 +42,9 @@ pub(super) fn heaps_and_paths(plan: &Plan, found: &mut Findings) {
         let text = format!(
             "the heaps need {sum} ({zookeeper} {quorum}, {kafka} kafka), but this machine has {total} of memory"
         );
-        let remedy =
-            "lower heap in [zookeeper] or [kafka], or set it to \"auto\"; leave half of the memory for the page cache";
+        let remedy = format!(
+            "lower heap in [{quorum}] or [kafka], or set it to \"auto\"; leave half of the memory for the page cache"
+        );
         found.add(Refuse, "heaps", text, remedy);
     }
     // A colon separates the entries of a class path, and the fields of a log option. Java has no way to quote it.
@@ -107,7 +108,8 @@ pub(super) fn judge(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, f
         let (available, needs) = (size(*available), size(needs));
         let text =
             format!("{available} of memory are available, but the JVMs need {needs}: other programs use too much");
-        let remedy = "find these programs (ps aux --sort=-rss), or lower heap in [zookeeper] or [kafka]";
+        let remedy =
+            format!("find these programs (ps aux --sort=-rss), or lower heap in [{}] or [kafka]", plan.config.quorum());
         found.add(Warn, "memory-busy", text, remedy);
     }
     if let Some(used) = found.known("the swap in use", &survey.swap_used)

@@ -32,7 +32,7 @@ pub(super) fn judge(plan: &Plan, found: &mut Findings) {
             Warn,
             "zookeeper-login",
             text,
-            format!("remove {key}, and restrict access to ZooKeeper with a firewall"),
+            format!("add {JAAS_FILE}FILE with a section Client to [kafka] jvm_options; or remove {key}"),
         );
     }
 }

@@ -64,7 +64,8 @@ pub fn used_paths(config: &Config) -> Vec<UsedPath> {
         };
         let table = if role == Role::ZooKeeper && config.zookeeper.home.is_some() { role } else { Role::Kafka };
         add(&format!("[{table}] home"), home, false, true);
-        class_path.iter().for_each(|path| add(&format!("[{role}] class_path"), path, false, false));
+        let table = if role == Role::Controller { Role::Kafka } else { role };
+        class_path.iter().for_each(|path| add(&format!("[{table}] class_path"), path, false, false));
         config.log4j(role).into_iter().for_each(|path| add(&format!("[{role}] log4j"), path, false, false));
         let properties = if role == Role::Kafka { &node.properties } else { &node.member_properties };
         let prefix = properties.iter().rev().find(|property| property.key == STORAGE_PLUGIN_PREFIX);
