@@ -52,7 +52,7 @@ pub(super) fn elect(config: &Config) -> Exit {
                 print(&moved.to_string());
                 Exit::Yes
             }
-            Err(error) => fail(Exit::No, &format!("cannot elect the preferred leaders: {error}")),
+            Err(error) => fail(Exit::No, &error.to_string()),
         }
     })
 }

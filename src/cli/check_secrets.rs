@@ -38,7 +38,7 @@ pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {
             found.push(Finding::new(
                 Weight::Warn,
                 UNREADABLE,
-                format!("a config provider needs {problem}"),
+                format!("a config provider cannot read {problem}"),
                 CREATE_REMEDY,
             ));
         }

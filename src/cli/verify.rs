@@ -270,8 +270,11 @@ impl Verifier<'_> {
                     ControllerOutcome::Leads(_) | ControllerOutcome::Follows => {
                         errors.push(format!("{address} is not the leader"))
                     }
-                    ControllerOutcome::NoAccess(reason) => errors.push(format!("{address}: {reason}")),
-                    silent => errors.push(format!("{address}: {silent:?}")),
+                    ControllerOutcome::NoAccess(reason) | ControllerOutcome::Invalid(reason) => {
+                        errors.push(format!("{address}: {reason}"))
+                    }
+                    ControllerOutcome::Refused => errors.push(format!("{address}: connection refused")),
+                    ControllerOutcome::TimedOut => errors.push(format!("{address} does not respond")),
                 }
             }
             Err(Failure::Temporary(errors.join("; ")))

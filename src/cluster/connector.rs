@@ -236,7 +236,7 @@ async fn shake_hands(
         Err(error) => match tls::reason(&error, has_identity) {
             Some(reason) => Err(reason.into()),
             None => Err(Failure::Broken(
-                "the broker closed the connection during the TLS handshake, perhaps because the listener does not use TLS; see the broker's log",
+                "the server closed the connection during the TLS handshake, perhaps because the listener does not use TLS; see its log",
             )),
         },
     }

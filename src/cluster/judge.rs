@@ -405,7 +405,8 @@ fn rank_and_reason(view: &ClusterView, node: &NodeName) -> (u8, String) {
     };
     let problem = match (broker, broker.map_or(0, out_of_sync), member, presence) {
         (Some(BrokerSeen { registered: false, .. }), ..) => "its broker is not registered".to_owned(),
-        (_, out_of_sync @ 1.., ..) => format!("its broker is out of sync in {out_of_sync} partitions"),
+        (_, 1, ..) => "its broker is out of sync in 1 partition".to_owned(),
+        (_, out_of_sync @ 2.., ..) => format!("its broker is out of sync in {out_of_sync} partitions"),
         (_, _, Some(MemberState::NotServing), _) => {
             "its ZooKeeper server or controller is running but not ready".to_owned()
         }

@@ -74,6 +74,12 @@ fn explained(error: &AccessError) -> String {
             return "the ZooKeeper server requires a client certificate that it trusts; set zookeeper.ssl.keystore.location to a key store with one"
                 .to_owned();
         }
+        AccessError::InvalidCertificate(problem) => format!("is invalid: {problem}"),
+        AccessError::NothingInCommon => {
+            return "kafka-node and the ZooKeeper server have no TLS version or cipher suite in common: check ssl.enabledProtocols and \
+                    ssl.ciphersuites in [zookeeper.properties]"
+                .to_owned();
+        }
         other => return format!("cannot connect to ZooKeeper with the properties zookeeper.ssl.*: {other}"),
     };
     format!("the certificate of the ZooKeeper server {what}")

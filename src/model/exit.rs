@@ -173,6 +173,8 @@ impl ExitCause {
             }
             ExitCause::Signal(6 | 11) => "look for an hs_err_pid file in the service's working directory",
             ExitCause::Signal(_) => "find out who sent the signal",
+            ExitCause::Health(HangKind::Frozen { .. }) => "find out who suspended the JVM",
+            ExitCause::Health(HangKind::ShutdownAnnounced | HangKind::IsrFrozen) => READ_LOG,
             ExitCause::Health(_) => {
                 "read the thread dump in the service's log (kafka-node logs) to see where the JVM hung"
             }
@@ -211,8 +213,7 @@ fn code_and_meaning(role: &Role, code: &i32, f: &mut fmt::Formatter<'_>) -> fmt:
 fn meaning_and_remedy(role: Role, code: i32) -> (&'static str, &'static str) {
     match (role, code) {
         (_, JVM_TERMINATED) => ("a SIGTERM that kafka-node did not send", "find out who sent the signal"),
-        (Role::Kafka, 1) => ("the start failed, or a fatal error occurred", READ_LOG),
-        (Role::Controller, 1) => ("the start failed, or a fatal error occurred", READ_LOG),
+        (Role::Kafka | Role::Controller, 1) => ("the start failed, or a fatal error occurred", READ_LOG),
         (Role::ZooKeeper, 1) => ("unexpected error", READ_LOG),
         (Role::ZooKeeper, 2) => (
             "invalid configuration",

@@ -50,7 +50,7 @@ fn each_place_has_its_reason() {
         placed.iter().map(|(node, why)| format!("{node} {why}")).collect()
     };
     let expected = [
-        "n4 first: its broker is out of sync in 1 partitions",
+        "n4 first: its broker is out of sync in 1 partition",
         "n5 first: its broker is not registered",
         "n3 healthy; in the order of the configuration",
         "n2 it leads the quorum, so it restarts after the followers: then only one election is needed",

@@ -117,7 +117,10 @@ impl Verifier<'_> {
                 {
                     Ok(())
                 }
-                Ok(configs) => Err(format!("found {configs:?}")),
+                Ok(configs) => {
+                    let found: Vec<String> = configs.iter().map(|(key, value)| format!("{key}={value}")).collect();
+                    Err(format!("the broker reports other settings for the topic: {}", found.join(", ")))
+                }
                 Err(error) => Err(error.to_string()),
             };
         self.check("configured", &text, result);

@@ -100,7 +100,7 @@ impl Import<'_> {
             let why = format!(
                 "{} does not belong to the ensemble of the ZooKeeper on this machine (clientPort {port}). If that ZooKeeper is used for something \
                  else, import only the broker with --pid",
-                foreign_entries.join(", ")
+                if entries.is_empty() { "an empty zookeeper.connect".to_owned() } else { foreign_entries.join(", ") }
             );
             return self.refuse(shown("zookeeper.connect", text), why);
         }

@@ -50,7 +50,10 @@ pub(super) fn find(
     units: &[PathBuf],
     pids: &[i32],
 ) -> Result<Found, Vec<String>> {
-    let mut running = jvms(root).map_err(|error| vec![format!("{error}; run import as root")])?;
+    let mut running = jvms(root).map_err(|error| match error.ends_with("permission denied") {
+        true => vec![format!("{error}; run import as root")],
+        false => vec![error],
+    })?;
     running.retain(|jvm| pids.is_empty() || pids.contains(&jvm.pid));
     if let Some(Jvm { role, pid, .. }) = running.iter().find(|jvm| jvm.environment.contains_key(NODE_TAG)) {
         return Err(vec![format!("nothing to import: kafka-node already runs {role} here (pid {pid})")]);

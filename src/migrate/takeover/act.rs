@@ -215,10 +215,9 @@ pub fn read_record(state_dir: &Path) -> Result<Vec<OldService>, String> {
     };
     let meta = file.metadata().map_err(describe)?;
     if meta.uid() != geteuid().as_raw() || meta.mode() & 0o022 != 0 {
+        let (path, owner, mode) = (path.display(), meta.uid(), meta.mode() & 0o777);
         return Err(format!(
-            "{} was not written by kafka-node takeover: its owner is uid {}",
-            path.display(),
-            meta.uid()
+            "{path} was not written by kafka-node takeover: its owner is uid {owner}, and its mode is {mode:o}"
         ));
     }
     let mut text = Vec::new();
