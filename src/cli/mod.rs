@@ -90,9 +90,9 @@ enum Command {
 Exit codes:
   0   stopped; both services shut down cleanly
   1   a service did not shut down cleanly, or kafka-node itself failed
-  3   stopped by kafka-node stop; systemd does not start the node again
+  3   stopped by kafka-node stop, cleanly or not; systemd does not start the node again
   75  another kafka-node already runs this node
-  78  the configuration is invalid, or this machine cannot run the node")]
+  78  the configuration is invalid, or this machine cannot run the node, and no JVM is running")]
     Run,
     /// Check whether this node can start: configuration, machine, other nodes, systemd unit; changes nothing
     ///
@@ -272,10 +272,10 @@ Exit codes:
     #[command(after_help = "\
 Exit codes:
   0   done, or waiting for the end of the soak time or for upgrade resume
-  1   a node cannot run the release, or the upgrade stopped or was aborted
+  1   a node cannot run the release, the check was interrupted, or the upgrade stopped or was aborted
   2   no terminal to ask for confirmation, and no --yes
   69  no response from ZooKeeper or, with KRaft, from the brokers
-  75  interrupted; the upgrade continues")]
+  75  interrupted, and the upgrade continues; or try again when all controllers have stopped")]
     Upgrade(upgrade::UpgradeArgs),
     /// Do this node's next task in an upgrade of Kafka; only kafka-node itself runs this command
     #[command(hide = true)]

@@ -46,7 +46,8 @@ enum Roll {
 Exit codes:
   0   running, paused or done; or there was none
   1   stopped at a node, or aborted
-  69  no response from ZooKeeper or, with KRaft, from the brokers")]
+  69  no response from ZooKeeper or, with KRaft, from the brokers
+  75  --watch was interrupted")]
     Status(StatusArgs),
     /// Pause the rolling restart: the current node finishes, and no other node restarts until roll resume
     Pause,

@@ -43,7 +43,7 @@ pub(super) struct UpgradeArgs {
     /// Return to the release before the last upgrade; also possible while that upgrade is in progress
     #[arg(long, conflicts_with = "to")]
     back: bool,
-    /// First unpack this release on this node, as setup --kafka does
+    /// First unpack this release on this node, as setup --kafka does; not with --dry-run
     #[arg(long, value_name = "FILE", requires = "to")]
     kafka: Option<PathBuf>,
     /// How long all nodes run the new release before the inter-broker protocol or the features are raised; Kafka supports no way back after that

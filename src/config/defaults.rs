@@ -92,7 +92,7 @@ contradictions are errors: kafka-node then does not start (exit code 78), and a 
 - A *size* is a number with `k`, `m`, `g` or `t`, as in JVM options: `\"512m\"`, `\"2g\"`.
 - In a path, `{node}` becomes the name of the node. So one file works for several nodes on one machine.
 - In a property, `{name}` and `{address}` become those of the node, and `{id}` becomes the id of its broker, ZooKeeper server or controller:
-  `\"EXTERNAL://{name}.example.com:9094\"`. Passwords and `${name}` are not changed.
+  `\"EXTERNAL://{name}.example.com:9094\"`. `${name}` is not changed, nor are passwords, except inside `sasl.jaas.config`.
 ";
 
 const TAIL: &str = "
@@ -100,7 +100,7 @@ const TAIL: &str = "
 
 kafka-node passes the properties in `[zookeeper.properties]`, `[controller.properties]` and `[kafka.properties]` on, and they override its own defaults.
 Exceptions are the properties in this table. A different value for one of them is an error (for `peerType` and `reconfigEnabled` only a warning); the same
-value causes a warning. Properties for all nodes are only compared with the settings of this machine, because other machines can have files of their own.
+value causes a warning. Each node compares the properties for all nodes only with its own values, because other machines can have files of their own.
 
 | property | set by |
 | --- | --- |
