@@ -30,7 +30,20 @@ use super::{Exit, SourceArgs};
 
 /// Timeout of one broker.
 const BROKER: Duration = Duration::from_secs(3);
-const STOPPED: &str = "another node has already done this step, or an operator has paused or ended the upgrade";
+
+/// Why a task was not done.
+enum TaskError {
+    /// Another node has already done it, or an operator has paused or ended the upgrade.
+    Obsolete,
+    /// The supervisor logs the text, and repeats the task.
+    Failed(String),
+}
+
+impl<E: ToString> From<E> for TaskError {
+    fn from(error: E) -> TaskError {
+        TaskError::Failed(error.to_string())
+    }
+}
 
 pub(super) fn work(config: &Config, source: &SourceArgs) -> Exit {
     with_store(config, async |store| match next(config, source, store).await {
@@ -40,22 +53,19 @@ pub(super) fn work(config: &Config, source: &SourceArgs) -> Exit {
             }
             Exit::Yes
         }
-        Err(error) if error.ends_with(STOPPED) => Exit::Yes,
-        Err(error) => fail(Exit::No, &error),
+        Err(TaskError::Obsolete) => Exit::Yes,
+        Err(TaskError::Failed(error)) => fail(Exit::No, &error),
     })
 }
 
 /// Does the next task, and returns what happened as lines for the journal.
-async fn next(config: &Config, source: &SourceArgs, store: &Store) -> Result<Vec<String>, String> {
-    let text = |error: StoreError| error.to_string();
-    let (doc, roll) =
-        tokio::try_join!(store.read_upgrade(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT)).map_err(text)?;
+async fn next(config: &Config, source: &SourceArgs, store: &Store) -> Result<Vec<String>, TaskError> {
+    let (doc, roll) = tokio::try_join!(store.read_upgrade(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT))?;
     let task = doc.seen_by(&config.this_node().name, roll.as_ref()).and_then(|seen| seen.task);
     match (task.map(|task| task.work), &doc.check, &doc.upgrade) {
         (Some(UpgradeWork::Check), Some(check), _) => {
             let (own, source, asked) = (config.clone(), source.clone(), check.clone());
-            let mut answer =
-                spawn_blocking(move || answer(&own, &source, &asked)).await.map_err(|error| error.to_string())?;
+            let mut answer = spawn_blocking(move || answer(&own, &source, &asked)).await?;
             if check.cluster.is_some() {
                 answer.problems.extend(unreachable_controllers(config).await);
             }
@@ -68,12 +78,12 @@ async fn next(config: &Config, source: &SourceArgs, store: &Store) -> Result<Vec
                 }
                 Ok(doc)
             });
-            answered.await.map_err(text)?;
+            answered.await?;
             Ok(Vec::new())
         }
         (Some(UpgradeWork::Prepare), _, Some(upgrade)) => {
             let (own, kafka) = (config.clone(), upgrade.next_release().to_owned());
-            let made = spawn_blocking(move || prepare(&own, &kafka)).await.map_err(|error| error.to_string())?;
+            let made = spawn_blocking(move || prepare(&own, &kafka)).await?;
             let node = &config.this_node().name;
             change(store, upgrade, |upgrade| {
                 let mut upgrade = upgrade.clone();
@@ -152,13 +162,14 @@ fn running(config: &Config) -> Release {
 }
 
 /// Begins the next stage: its rolling restart, or the request that raises the features.
-async fn begin(config: &Config, store: &Store, upgrade: &Upgrade) -> Result<Vec<String>, String> {
+async fn begin(config: &Config, store: &Store, upgrade: &Upgrade) -> Result<Vec<String>, TaskError> {
     may_begin(config, upgrade).await?;
     let view = read_view(config, CLUSTER_TIMEOUT).await;
     if let Some(unread) = view.unread.first() {
         return Err(format!(
             "cannot start the next step, because the state of the cluster cannot be read completely: {unread}"
-        ));
+        )
+        .into());
     }
     let names: Vec<NodeName> = config.nodes.iter().map(|node| node.name.clone()).collect();
     let order: Vec<NodeName> = order(&view, &names).into_iter().map(|(node, _)| node).collect();
@@ -172,7 +183,7 @@ async fn begin(config: &Config, store: &Store, upgrade: &Upgrade) -> Result<Vec<
             }
             Stage::Documents => {
                 leave_zookeeper(store, upgrade).await?;
-                store.move_to_topic(CLUSTER_TIMEOUT).await.map_err(|error| error.to_string())?;
+                store.move_to_topic(CLUSTER_TIMEOUT).await?;
             }
             Stage::Release(_) | Stage::Protocol(_) | Stage::Migration(_) => {}
         }
@@ -184,7 +195,7 @@ async fn begin(config: &Config, store: &Store, upgrade: &Upgrade) -> Result<Vec<
     let because = format!("upgrade to Kafka {}, step {number} of {}", upgrade.to.kafka, upgrade.stages.len());
     let nodes = steps.iter().map(|(node, _)| node.clone()).collect();
     let roll = RollDoc::plan(&upgrade.roll_id(), upgrade.verb(&steps), &upgrade.by, &because, &now(), nodes);
-    store.begin_roll(roll.with_releases(&steps), REQUEST_TIMEOUT).await.map_err(|error| error.to_string())?;
+    store.begin_roll(roll.with_releases(&steps), REQUEST_TIMEOUT).await?;
     // An operator may have stopped the upgrade before the rolling restart existed (`upgrade::change_state`).
     let state = state(store, upgrade).await?;
     if state != Some(RollState::Running) {
@@ -193,32 +204,35 @@ async fn begin(config: &Config, store: &Store, upgrade: &Upgrade) -> Result<Vec<
             Some(RollState::Paused { by }) => roll.pause(by),
             Some(_) | None => roll.abort(&upgrade.by),
         };
-        store.change_roll(REQUEST_TIMEOUT, stop).await.map_err(|error| error.to_string())?;
-        return Err(STOPPED.to_owned());
+        store.change_roll(REQUEST_TIMEOUT, stop).await?;
+        return Err(TaskError::Obsolete);
     }
     Ok(vec![format!("upgrade to Kafka {}: this step has begun: {stage}", upgrade.to.kafka)])
 }
 
 /// Fails if an operator has paused, ended or replaced the upgrade since `present` was read.
-async fn still_runs(store: &Store, present: &Upgrade) -> Result<(), String> {
-    if state(store, present).await? == Some(RollState::Running) { Ok(()) } else { Err(STOPPED.to_owned()) }
+async fn still_runs(store: &Store, present: &Upgrade) -> Result<(), TaskError> {
+    if state(store, present).await? == Some(RollState::Running) { Ok(()) } else { Err(TaskError::Obsolete) }
 }
 
 /// The state of the upgrade now; `None` if it was replaced, or another node has completed its stage.
-async fn state(store: &Store, present: &Upgrade) -> Result<Option<RollState>, String> {
-    let doc = store.read_upgrade(REQUEST_TIMEOUT).await.map_err(|error| error.to_string())?;
+async fn state(store: &Store, present: &Upgrade) -> Result<Option<RollState>, TaskError> {
+    let doc = store.read_upgrade(REQUEST_TIMEOUT).await?;
     Ok(doc.upgrade.filter(|upgrade| upgrade.roll_id() == present.roll_id()).map(|upgrade| upgrade.state))
 }
 
 /// Records that there is no way back to ZooKeeper from now on. Fails if an operator has paused or replaced the upgrade.
-async fn leave_zookeeper(store: &Store, present: &Upgrade) -> Result<(), String> {
+async fn leave_zookeeper(store: &Store, present: &Upgrade) -> Result<(), TaskError> {
     let changed = store.change_upgrade(REQUEST_TIMEOUT, |doc| match &doc.upgrade {
         Some(upgrade) if upgrade.roll_id() == present.roll_id() && upgrade.state == RollState::Running => {
             Ok(UpgradeDoc { upgrade: Some(Upgrade { leaves_zookeeper: true, ..upgrade.clone() }), ..doc.clone() })
         }
-        Some(_) | None => Err(STOPPED.to_owned()),
+        Some(_) | None => Err("the upgrade does not run any more".to_owned()),
     });
-    changed.await.map(drop).map_err(|error| error.to_string())
+    match changed.await {
+        Err(StoreError::Refused(_)) => Err(TaskError::Obsolete),
+        changed => Ok(changed.map(drop)?),
+    }
 }
 
 /// Records that the stage is complete, if the brokers confirm it.
@@ -227,7 +241,7 @@ async fn complete(
     store: &Store,
     upgrade: &Upgrade,
     roll: Option<&RollDoc>,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, TaskError> {
     let Some(stage) = upgrade.stages.get(upgrade.done) else { return Ok(Vec::new()) };
     match stage.phase() {
         Some(MigrationPhase::Withdrawn) => {
@@ -240,7 +254,7 @@ async fn complete(
     }
     let after = upgrade.complete(roll, &now());
     if after.done == upgrade.done {
-        return Err("waiting until each node has stopped its controller".to_owned());
+        return Err("waiting until each node has stopped its controller".into());
     }
     // Without ZooKeeper brokers do not tell their release. They are in sync, which the rolling restart has checked.
     let brokers = if config.cluster_id.is_none() { ask_all(config, BROKER).await } else { Vec::new() };
@@ -262,10 +276,10 @@ async fn complete(
 }
 
 /// Changes the upgrade, unless another node has already recorded the end of its present stage.
-async fn change(store: &Store, present: &Upgrade, to: impl Fn(&Upgrade) -> Upgrade) -> Result<(), String> {
+async fn change(store: &Store, present: &Upgrade, to: impl Fn(&Upgrade) -> Upgrade) -> Result<(), TaskError> {
     let changed = store.change_upgrade(REQUEST_TIMEOUT, |doc| {
         let same = doc.upgrade.as_ref().filter(|upgrade| upgrade.roll_id() == present.roll_id());
         Ok(same.map_or_else(|| doc.clone(), |upgrade| UpgradeDoc { upgrade: Some(to(upgrade)), ..doc.clone() }))
     });
-    changed.await.map(drop).map_err(|error| error.to_string())
+    Ok(changed.await.map(drop)?)
 }
