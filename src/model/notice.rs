@@ -109,7 +109,7 @@ impl fmt::Display for EventId {
 /// An event that the supervisor reports. Each results in one entry in the journal and in `events`.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Notice {
-    #[error("{role} does not start yet: {reason}")]
+    #[error("{role} is waiting: {reason}")]
     Waits { role: Role, reason: WaitReason },
     /// The supervisor has requested the start of the process.
     #[error("starting {role} (run {run})")]
@@ -234,7 +234,7 @@ impl Notice {
         }
     }
 
-    /// The sentence with its code in front: `mount: kafka does not start yet: ..`.
+    /// The sentence with its code in front: `mount: kafka is waiting: ..`.
     pub fn with_code(&self) -> String {
         self.code().map_or_else(String::new, |code| format!("{code}: ")) + &self.to_string()
     }
