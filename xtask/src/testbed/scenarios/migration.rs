@@ -13,6 +13,9 @@ use crate::{fetch, files, process};
 
 const CONFIGURATION: &str = "/etc/kafka-node/kafka-node.toml";
 const JAVA_DROP_IN: &str = "/etc/kafka-node/conf.d/java.toml";
+/// The controller gets the settings that the other JVMs of the bed have.
+const SMALL_CONTROLLER: &str = r#"mkdir -p /etc/kafka-node/conf.d && printf '%s\n' '[controller]' 'heap = "128m"' \
+    'jvm_options = ["-XX:TieredStopAtLevel=1"]' >/etc/kafka-node/conf.d/controller.toml"#;
 /// A firewall that drops connections to the port of the controllers.
 const CLOSE_PORT: &str = "nft 'add table inet closed; add chain inet closed input { type filter hook input priority 0; }; \
                           add rule inet closed input tcp dport 9093 drop'";
@@ -27,6 +30,7 @@ const LAST: u64 = 8;
 fn prepare(bed: &Bed<'_>) -> Result<(String, String)> {
     ensure!(bed.settings.kafka == Kafka::Two, "the cluster of this bed has no ZooKeeper");
     bed.cluster()?;
+    bed.on_all_nodes(|node| node.shell(SMALL_CONTROLLER).map(|_| ()))?;
     unpack(bed, Kafka::Three)?;
     Ok((crate::task::name(&bed.settings.kafka), unpack(bed, Kafka::Four)?))
 }
