@@ -14,7 +14,7 @@ ln -sfn "$(basename "$share"/kafka_*.tgz .tgz)" /opt/kafka
 install -d -m 0750 -o kafka -g kafka /data/zookeeper /data/kafka
 systemd-tmpfiles --create kafka-node.conf
 # The unit as systemd 219 reads it: an empty file of that name takes the place of the drop-in for later versions.
-if [ -e /mnt/share/old-unit ]; then
+if grep -qx "$(hostname)" /mnt/share/old-unit; then
   mkdir -p /etc/systemd/system/kafka-node.service.d
   ln -sf /dev/null /etc/systemd/system/kafka-node.service.d/+systemd-231.conf
   systemctl daemon-reload

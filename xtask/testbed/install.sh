@@ -4,7 +4,7 @@ set -eu
 # The root is a Debian: it has what the package requires, but not by the names of an EL.
 rpm -i --nodeps --force-debian /mnt/share/*.rpm
 # The unit as systemd 219 reads it: an empty file of that name takes the place of the drop-in for later versions.
-if [ -e /mnt/share/old-unit ]; then
+if grep -qx "$(hostname)" /mnt/share/old-unit; then
   mkdir -p /etc/systemd/system/kafka-node.service.d
   ln -sf /dev/null /etc/systemd/system/kafka-node.service.d/+systemd-231.conf
   systemctl daemon-reload

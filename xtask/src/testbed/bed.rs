@@ -59,6 +59,8 @@ pub enum UnitFor {
     /// With the settings for systemd 231 and later
     #[value(name = "231")]
     New,
+    /// 219 on the first node and on an added one, 231 on the others
+    Mixed,
 }
 
 /// The Kafka release in the nodes.
@@ -264,6 +266,15 @@ impl Node<'_> {
     /// The address of the node: the first one has 10.0.2.4.
     pub fn address(&self) -> Ipv4Addr {
         Ipv4Addr::new(10, 0, 2, self.number.saturating_add(3))
+    }
+
+    /// Whether its unit lacks the settings for systemd 231 and later.
+    pub fn has_old_unit(&self) -> bool {
+        match self.bed.settings.unit {
+            UnitFor::Old => true,
+            UnitFor::New => false,
+            UnitFor::Mixed => self.number % NODES == 1,
+        }
     }
 
     /// The directory with its disk, logs and state files.

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use nix::unistd::Uid;
 
-use super::bed::{Bed, Kafka, NODES, Node, Suite, UnitFor};
+use super::bed::{Bed, Kafka, MOST_NODES, NODES, Node, Suite};
 use crate::cargo;
 use crate::fetch::{self, Program, RPMBUILD};
 use crate::files;
@@ -141,9 +141,8 @@ pub fn share(bed: &Bed<'_>) -> Result<()> {
     files::entries(bed.share())?.iter().filter(|path| path.is_file()).try_for_each(files::remove)?;
     share_file(bed, &tarball(bed.task, bed.settings.kafka)?)?;
     files::write(bed.share().join("kafka-node.toml"), configuration(bed)?)?;
-    if bed.settings.unit == UnitFor::Old {
-        files::write(bed.share().join("old-unit"), "")?;
-    }
+    let with_old_unit = (1..=MOST_NODES).map(|number| bed.node(number)).filter(Node::has_old_unit);
+    files::write(bed.share().join("old-unit"), with_old_unit.map(|node| format!("{node}\n")).collect::<String>())?;
     if bed.has_package() {
         share_file(bed, &bed.program)?;
         return share_file(bed, &bed.script("install.sh")).map(|_| ());

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use crate::files;
 use crate::load::IDEMPOTENT;
 use crate::task::seconds;
-use crate::testbed::bed::{Bed, Node, UnitFor};
+use crate::testbed::bed::{Bed, Node};
 use crate::testbed::{self, install, power};
 
 /// The maximum exposure that `systemd-analyze security` may report: with all settings, and with those that systemd 219 knows. Without any
@@ -55,7 +55,7 @@ pub fn status(bed: &Bed<'_>) -> Result<String> {
     let level = text.lines().rfind(|line| line.contains("exposure level")).and_then(|line| line.split_once("service:"));
     let exposure = level.and_then(|(_, rest)| rest.split_whitespace().next()).and_then(|word| word.parse().ok());
     let exposure: f64 = exposure.with_context(|| format!("systemd-analyze reports no exposure level: {text}"))?;
-    let limit = MOST_EXPOSED[usize::from(bed.settings.unit == UnitFor::Old)];
+    let limit = MOST_EXPOSED[usize::from(bed.node(1).has_old_unit())];
     ensure!(exposure <= limit, "systemd-analyze security reports {exposure}; the limit is {limit}");
     Ok(format!("STATUS of kafkanode1: {}; exposure {exposure}", bed.node(1).unit()?.status))
 }
