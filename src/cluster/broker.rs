@@ -21,7 +21,7 @@ use super::access::AccessError;
 use super::connector::{Connector, Target};
 use super::dial::{Link, NoConnection};
 use super::hidden::hidden_on;
-use super::wire::{Failure, Fields, exchange, request};
+use super::wire::{Failure, Fields, error_code, exchange, request};
 
 /// Many times the size of a reply with the brokers and the controller of the largest known cluster.
 const LIVENESS_CAP: i32 = 1024 * 1024;
@@ -231,7 +231,7 @@ pub(super) fn versions(reply: &[u8], correlation: i32, key: i16) -> Result<Optio
     let mut fields = Fields::of(reply, correlation)?;
     let code = fields.short("the error code")?;
     if code != 0 {
-        return Err(format!("the broker replied to ApiVersions with error code {code}"));
+        return Err(format!("the broker replied to ApiVersions with {}", error_code(code)));
     }
     let mut found = None;
     for _ in 0..fields.count("the list of APIs")? {

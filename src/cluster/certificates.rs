@@ -25,7 +25,7 @@ use super::providers::resolved;
 use super::quorum::{self, Controller};
 use super::stores::Identity;
 use super::tls;
-use super::wire::{Fields, exchange, request, text};
+use super::wire::{Fields, error_code, exchange, request, text};
 
 /// The limit for a handshake with the broker on this node.
 const HANDSHAKE: Duration = Duration::from_secs(2);
@@ -280,7 +280,8 @@ fn refusal(reply: &[u8]) -> Result<Option<String>, String> {
         let message = String::from_utf8_lossy(fields.text("the error message")?).into_owned();
         if code != 0 {
             return Ok(Some(format!(
-                "Kafka refuses to change ssl.keystore.location of the listener: error code {code} ({message})"
+                "Kafka refuses to change ssl.keystore.location of the listener: {}: {message}",
+                error_code(code)
             )));
         }
         fields.take::<1>("the type of the resource")?;
@@ -302,7 +303,8 @@ mod tests {
         };
         assert_eq!(refusal(&reply(0, "")), Ok(None));
         let expected =
-            "Kafka refuses to change ssl.keystore.location of the listener: error code 42 (bad store)".to_owned();
+            "Kafka refuses to change ssl.keystore.location of the listener: InvalidRequest (error code 42): bad store"
+                .to_owned();
         assert_eq!(refusal(&reply(42, "bad store")), Ok(Some(expected)));
         assert!(refusal(&reply(0, "")[..15]).is_err());
     }

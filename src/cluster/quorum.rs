@@ -21,7 +21,7 @@ use crate::model::{BrokerId, FenceOutcome, QuorumAnswer, QuorumRole, Role};
 pub use super::controller_client::Controller;
 use super::dial::NoConnection;
 use super::parallel::in_parallel;
-use super::wire::{Failure, Fields, request, text};
+use super::wire::{Failure, Fields, error_code, request, text};
 
 /// API keys and versions. DescribeQuorum v1 is the first version that returns times; EndQuorumEpoch v0 is the only one that needs no directory ids.
 const DESCRIBE_QUORUM: (i16, i16) = (55, 1);
@@ -329,7 +329,7 @@ fn parse_quorum(reply: &[u8]) -> Result<ControllerOutcome, String> {
                 "the controller denies the permission Describe on the cluster".into(),
             ));
         }
-        code => return Err(format!("the controller replied to DescribeQuorum with error code {code}")),
+        code => return Err(format!("the controller replied to DescribeQuorum with {}", error_code(code))),
     }
     let (leader, epoch) = (fields.int("the leader's id")?, fields.int("the leader's epoch")?);
     let high_watermark = fields.long("the high watermark")?;
@@ -370,7 +370,7 @@ fn parse_heartbeat(reply: &[u8]) -> Result<Option<[u8; 3]>, String> {
     match code {
         STALE_BROKER_EPOCH => Ok(None),
         0 => Ok(Some(state)),
-        code => Err(format!("the controller replied to BrokerHeartbeat with error code {code}")),
+        code => Err(format!("the controller replied to BrokerHeartbeat with {}", error_code(code))),
     }
 }
 
@@ -388,7 +388,7 @@ fn parse_end_epoch(reply: &[u8]) -> Result<(), String> {
     match code {
         // FENCED_LEADER_EPOCH: the voter already knows a later leader.
         0 | FENCED_LEADER_EPOCH => Ok(()),
-        code => Err(format!("the controller replied to EndQuorumEpoch with error code {code}")),
+        code => Err(format!("the controller replied to EndQuorumEpoch with {}", error_code(code))),
     }
 }
 
@@ -455,7 +455,7 @@ mod tests {
         // As both releases send it, except for the error code and the broker's state.
         let of = |code| parse_heartbeat(&[0, 0, 0, 15, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, code, 0, 1, 0, 0]);
         assert_eq!((of(0), of(77)), (Ok(Some([0, 1, 0])), Ok(None)));
-        assert_eq!(of(41), Err("the controller replied to BrokerHeartbeat with error code 41".into()));
+        assert_eq!(of(41), Err("the controller replied to BrokerHeartbeat with NotController (error code 41)".into()));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use rsasl::prelude::{Mechname, MessageSent, SASLClient, SessionError, State};
 
 use super::access::{AccessError, LoginSettings};
 use super::dial::Link;
-use super::wire::{Failure, Fields, exchange, request, text};
+use super::wire::{Failure, Fields, error_code, exchange, request, text};
 
 const SASL_HANDSHAKE: (i16, i16) = (17, 1);
 /// Since v1, the reply tells how long the login is valid.
@@ -62,7 +62,7 @@ pub(super) async fn log_in(link: &mut Link, login: &LoginSettings) -> Result<Opt
                 AUTHENTICATION_FAILED => {
                     AccessError::Login { mechanism: mechanism.to_owned(), user: login.user.clone() }
                 }
-                code => AccessError::Sasl(format!("error code {code} ({message})")),
+                code => AccessError::Sasl(format!("{}: {message}", error_code(code))),
             })?;
             // rsasl 2.3 panics on a field without room for its name and the equals sign.
             if mechanism != "PLAIN" && answer.split(|byte| *byte == b',').any(|field| field.len() < 2) {
@@ -94,7 +94,7 @@ pub(super) fn offered(reply: &[u8], correlation: i32) -> Result<Option<String>, 
         0 => Ok(None),
         UNSUPPORTED_MECHANISM if offered.is_empty() => Ok(Some("none".to_owned())),
         UNSUPPORTED_MECHANISM => Ok(Some(offered.join(", "))),
-        code => Err(format!("the broker replied to SaslHandshake with error code {code}")),
+        code => Err(format!("the broker replied to SaslHandshake with {}", error_code(code))),
     }
 }
 

@@ -7,6 +7,7 @@
 
 use std::io;
 
+use kafka_protocol::ResponseError;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -183,5 +184,13 @@ impl<'a> Fields<'a> {
         } else {
             Err(format!("{} unexpected bytes at the end of the reply", self.0.len()))
         }
+    }
+}
+
+/// An error code of Kafka's protocol with its name, for messages.
+pub(super) fn error_code(code: i16) -> String {
+    match ResponseError::try_from_code(code) {
+        None | Some(ResponseError::Unknown(_)) => format!("error code {code}"),
+        Some(error) => format!("{error:?} (error code {code})"),
     }
 }
