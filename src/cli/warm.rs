@@ -3,7 +3,7 @@
 //! Effects: runs Java, writes below `cache_dir`.
 
 use crate::config::Config;
-use crate::jvm::archive::Archive;
+use crate::jvm::archive::{Archive, OLDEST_JAVA};
 
 use super::Exit;
 use super::common::{fail, print, print_error};
@@ -19,10 +19,11 @@ pub(super) fn warm(config: Config) -> Exit {
     for service in &plan.services {
         let role = service.role;
         let made = match Archive::of(&plan, service) {
-            None => Ok(format!(
-                "no archive: Java {} does not support class data archives, or jvm_options disable or replace them",
+            None if plan.facts.java.major < OLDEST_JAVA => Ok(format!(
+                "no class data archive, because Java {} cannot create one; the service only starts more slowly",
                 plan.facts.java.version
             )),
+            None => Ok("no class data archive, because jvm_options turn it off or select another one".to_owned()),
             Some(archive) if archive.file.is_file() => Ok(format!("{} exists", archive.file.display())),
             Some(archive) => archive
                 .create_and_remove_outdated(service, is_cancelled)

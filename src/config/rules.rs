@@ -414,8 +414,8 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
     for (at, (name, place)) in places.iter().enumerate() {
         if let Some((first, _)) = places.iter().take(at).find(|(_, other)| other == place) {
             let text = format!(
-                "with this file, the brokers of {first} and {name} both advertise {place}: write {{name}} or {{address}} instead of the host, or set \
-                 the property for each [[node]]"
+                "with this file, the brokers of {first} and {name} both advertise {place}: in advertised.listeners, write {{name}} or {{address}} \
+                 instead of the host, or set that property for each [[node]]"
             );
             warn(&[&["kafka", "properties", "advertised.listeners"], &["kafka", "advertised"]], text);
         }

@@ -25,7 +25,7 @@ use crate::plan::{Plan, Reasoned, ServiceSpec};
 use crate::machine::jvm_options;
 
 /// The first Java release that can archive the classes of an application.
-const OLDEST: u32 = 11;
+pub const OLDEST_JAVA: u32 = 11;
 /// Options with which an operator selects another archive. Java rejects each of them in combination with `ARCHIVE_OPTION` or `CLASS_LIST_OPTION`.
 const OTHER_ARCHIVE_OPTIONS: [&str; 5] =
     ["-Xshare", "-XX:SharedArchive", "-XX:AOT", "-XX:+AutoCreateSharedArchive", "-XX:ArchiveClassesAtExit"];
@@ -47,7 +47,7 @@ impl Archive {
     /// The archive of `service`. `None` if its Java release has no archives, or if the operator selected another archive.
     pub fn of(plan: &Plan, service: &ServiceSpec) -> Option<Archive> {
         let selects_other = |arg: &Reasoned| OTHER_ARCHIVE_OPTIONS.iter().any(|option| arg.text.starts_with(option));
-        if plan.facts.java.major < OLDEST || service.args.iter().any(selects_other) {
+        if plan.facts.java.major < OLDEST_JAVA || service.args.iter().any(selects_other) {
             return None;
         }
         let class_path = service.args.iter().skip_while(|arg| arg.text != "-cp").nth(1)?.text.clone();

@@ -166,7 +166,7 @@ pub enum Notice {
     Adopted { role: Role, run: RunId, pid: i32, lived: Duration },
     #[error("{whose}: its {} was closed in {:.2}; other brokers take over its partitions", .session.named(*.quorum), Span(*.after))]
     Fenced { quorum: Role, whose: FencedBroker, session: SessionId, after: Duration },
-    #[error("{whose}: its {} could not be closed yet: {error}", .session.named(*.quorum))]
+    #[error("{whose}: its {} is still valid, so other brokers cannot take over its partitions yet: {error}", .session.named(*.quorum))]
     FenceFailed { quorum: Role, whose: FencedBroker, session: SessionId, error: String },
     #[error(
         "the broker (run {run}) reconnected to ZooKeeper with the new session {session} after a freeze or network failure, without a restart; other \

@@ -116,7 +116,7 @@ pub enum WaitReason {
     #[error(fmt = gate)]
     Gate { kind: DownKind, denials: Vec<GateMessage>, left: Option<Duration> },
     /// This node keeps the maintenance lock, because it was down or may have been down.
-    #[error("this node has been healthy for {} of the required {}; other nodes may restart after that", Span(whole_seconds(*.healthy_for)), Span(*.settle))]
+    #[error("this node holds the maintenance lock, and has been healthy for {} of the required {}; then it releases the lock, so that the next node can restart", Span(whole_seconds(*.healthy_for)), Span(*.settle))]
     LockHeld { healthy_for: Duration, settle: Duration },
     /// SIGTERM was sent. The broker is moving its partition leaderships to other brokers and closing its logs.
     #[error("the broker is shutting down ({} so far{})", Span(*.since), still_leads(*.drain))]
@@ -245,7 +245,7 @@ fn restart_token(holder: &Option<Result<String, String>>) -> String {
             format!("restart delayed until {node} has restarted its own hung service (one node at a time)")
         }
         Some(Err(error)) => format!(
-            "restart delayed, because kafka-node cannot check that no other node is restarting a hung service: {error}"
+            "restart delayed: nodes restart hung services one at a time, and this node cannot ask for its turn: {error}; check the quorum with kafka-node status --cluster"
         ),
     }
 }

@@ -148,7 +148,7 @@ fn own_name(plan: &Plan, key: &str, host: &str, addresses: &Fact<Vec<IpAddr>>, f
         Err(_) if key == "address" && plan.config.this_node().roles.member() => return,
         Err(reason) => {
             let text = format!(
-                "this node's host {host} (key {key}) does not resolve on this machine: {reason}; the broker connects to itself by this name"
+                "this node's host {host} (from the setting {key}) does not resolve on this machine: {reason}; the broker connects to itself by this name"
             );
             return found.add(Warn, "own-name-unresolved", text, "add the host name to /etc/hosts or DNS");
         }
@@ -161,7 +161,7 @@ fn own_name(plan: &Plan, key: &str, host: &str, addresses: &Fact<Vec<IpAddr>>, f
     let literal = |host: &str| host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
     if !literal(host) {
         let text = format!(
-            "this node's host {host} (key {key}) resolves to {loopback} on this machine: other nodes cannot connect"
+            "this node's host {host} (from the setting {key}) resolves to {loopback} on this machine: other nodes cannot connect"
         );
         let remedy = format!(
             "in /etc/hosts, remove {host} from the lines of 127.0.0.1, 127.0.1.1 and ::1, and add it with the address that other nodes use"
@@ -169,8 +169,15 @@ fn own_name(plan: &Plan, key: &str, host: &str, addresses: &Fact<Vec<IpAddr>>, f
         found.add(Warn, "own-name-loopback", text, remedy);
     } else if !plan.config.nodes.iter().all(|node| literal(&node.address)) {
         // If the whole cluster uses the loopback interface, this is intended.
-        let text = format!("this node's host {host} (key {key}) is a loopback address: other nodes cannot connect");
-        found.add(Warn, "own-name-loopback", text, "set that key to the address that other nodes use");
+        let text = format!(
+            "this node's host {host} (from the setting {key}) is a loopback address: other nodes cannot connect"
+        );
+        found.add(
+            Warn,
+            "own-name-loopback",
+            text,
+            format!("set {key} in the configuration to the address that other nodes use"),
+        );
     }
 }
 

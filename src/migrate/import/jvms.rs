@@ -182,7 +182,7 @@ impl Import<'_> {
         let log4j = log4j(jvm).filter(|(_, file)| *own_log4j || !STOCK_LOG4J.iter().any(|stock| file.ends_with(stock)));
         if let Some((option, file)) = &log4j {
             let why = format!(
-                "[{role}] log4j keeps this file; if you remove that key, log records go to the journal with their level"
+                "[{role}] log4j in the new configuration names this file, so logging stays the same; without that setting, logs go to the journal"
             );
             self.take(role, format!("{option} ({role})"), why);
             self.draft.set(&format!("{role}.log4j"), file.display().to_string());
