@@ -19,7 +19,7 @@ use crate::jvm::next_release::{ReleaseReport, examine, prepare};
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::last_broker::{chosen_release, last_run, release_of};
 use crate::model::{Migration, MigrationPhase, NodeName, Release, Role, UpgradeWork};
-use crate::plan::protocol::{Protocol, seen_as};
+use crate::plan::protocol::Protocol;
 use crate::report::ask;
 use crate::runtime::choose;
 
@@ -261,10 +261,7 @@ async fn complete(
     for (node, seen) in brokers {
         let Some(own) = after.nodes.iter().find(|progress| progress.node == node.as_str()) else { continue };
         let seen = seen.ok_or_else(|| format!("the broker on {node} does not respond"))?;
-        let protocol = own.runs.protocol.as_deref().and_then(Protocol::read);
-        let newest = [seen_as(&own.runs.kafka), seen.used.clone()].into_iter().flatten().max();
-        // With an authorizer a broker may not tell its protocol.
-        if seen.used.is_some() && seen.used != protocol || Some(seen.newest) != newest {
+        if !seen.fits(&own.runs) {
             let reason = format!("the broker of that node does not run {}", own.runs);
             let stopped = RollState::Stopped { node: node.to_string(), reason };
             change(store, upgrade, |upgrade| Upgrade { state: stopped.clone(), ..upgrade.clone() }).await?;

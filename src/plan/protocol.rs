@@ -9,7 +9,7 @@
 use std::fmt;
 
 use crate::config::Config;
-use crate::model::{NodeName, Role};
+use crate::model::{NodeName, Release, Role};
 
 use super::properties::parse;
 use super::spec::line_of;
@@ -86,7 +86,7 @@ const NEWEST_BY_REQUESTS: [((i16, i16), [u32; 2]); 9] = [
 ];
 
 /// The newest protocol of a broker that runs `release`, as other nodes derive it from the request versions that the broker supports.
-pub fn seen_as(release: &str) -> Option<Protocol> {
+fn newest_reported_by(release: &str) -> Option<Protocol> {
     let of_release = Protocol::read(release)?;
     let listed =
         NEWEST_BY_REQUESTS.iter().map(|(_, line)| Protocol(line.to_vec())).filter(|listed| *listed <= of_release);
@@ -99,6 +99,14 @@ impl BrokerProtocol {
         let entry = NEWEST_BY_REQUESTS.iter().rev().find(|((one, other), _)| *one <= fetch && *other <= leader_and_isr);
         let newest = entry.map_or_else(BrokerProtocol::oldest, |(_, line)| Protocol(line.to_vec()));
         BrokerProtocol { newest: used.clone().map_or(newest.clone(), |used| used.max(newest)), used }
+    }
+
+    /// Whether a broker that reports this runs `release`.
+    pub fn fits(&self, release: &Release) -> bool {
+        // With an authorizer a broker may not tell which protocol it uses.
+        let uses_protocol = self.used.is_none() || self.used == release.protocol.as_deref().and_then(Protocol::read);
+        // `new` raises `newest` to `used`, because some releases have the same request versions as the one before.
+        uses_protocol && Some(&self.newest) == newest_reported_by(&release.kafka).as_ref().max(self.used.as_ref())
     }
 
     /// A broker that exists but does not respond. It may run the oldest supported release.
