@@ -107,7 +107,7 @@ fn successor_check(source: &SourceArgs) -> SuccessorCheck {
         let config = last_broker::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string())?;
         config.require_secrets()?;
         if before == Before::RollStep {
-            next_start::check_stores(&config)?;
+            next_start::check_key_stores(&config)?;
         }
         if preflight::changed_voters(&config, config.quorum()).is_some() {
             return Err(TOO_MANY_VOTERS.to_owned());

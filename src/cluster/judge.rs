@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
 use crate::model::{
-    BrokerId, Counted, Denial, GateMessage, GateOutcome, GateRemark, NAMED, NodeName, QuorumRole, Role,
+    BrokerId, Counted, Denial, GateMessage, GateOutcome, GateRemark, MOST_NAMED, NodeName, QuorumRole, Role,
 };
 
 use super::document::{self, ParseError};
@@ -230,9 +230,9 @@ pub fn judge(view: &ClusterView, policy: &GatePolicy) -> Verdict {
         return Verdict { denials: vec![], remarks: vec![GateRemark::ClusterStop { text: order }] };
     }
     let mut verdict = Verdict { denials: vec![], remarks: vec![] };
-    let unread = view.unread.iter().take(NAMED).map(|what| Denial::ViewUnread { what: what.clone() });
+    let unread = view.unread.iter().take(MOST_NAMED).map(|what| Denial::ViewUnread { what: what.clone() });
     verdict.denials.extend(unread);
-    let more = view.unread.len().saturating_sub(NAMED);
+    let more = view.unread.len().saturating_sub(MOST_NAMED);
     verdict.deny([(more > 0, Denial::ViewUnread { what: format!("{more} more errors") })]);
     brokers(view, policy, &mut verdict);
     ensemble(view, policy, &mut verdict);

@@ -16,7 +16,7 @@ use super::stores::{Certificates, StoreError};
 use super::tls;
 
 /// Fails with the reason why the node must not be restarted. Blocks.
-pub fn check_stores(config: &Config) -> Result<(), String> {
+pub fn check_key_stores(config: &Config) -> Result<(), String> {
     if let Some(problem) = provided(config).files.into_iter().find_map(|(_, problem)| problem) {
         return Err(format!("the broker would not start again, because a config provider cannot read {problem}"));
     }

@@ -15,12 +15,12 @@ use super::{NodeName, Span};
 /// The code of [`GateRemark::ClusterStop`]. A node that receives it does not need the maintenance lock.
 pub const CLUSTER_STOP: &str = "power-down";
 /// How many elements of a list a sentence names.
-pub const NAMED: usize = 10;
+pub const MOST_NAMED: usize = 10;
 
 /// A list of which only the first elements have names; all are counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counted {
-    /// The first [`NAMED`] elements.
+    /// The first [`MOST_NAMED`] elements.
     pub named: Vec<String>,
     pub count: usize,
 }
@@ -106,7 +106,7 @@ impl<T: fmt::Display> fmt::Display for List<'_, T> {
 impl Counted {
     /// Counts one more element, and stores its name if there is room.
     pub fn add(&mut self, thing: impl fmt::Display) {
-        if self.named.len() < NAMED {
+        if self.named.len() < MOST_NAMED {
             self.named.push(thing.to_string());
         }
         self.count += 1;

@@ -34,7 +34,7 @@ mod size;
 mod time;
 mod upgrade;
 
-pub use denial::{CLUSTER_STOP, Counted, Denial, GateMessage, GateRemark, NAMED};
+pub use denial::{CLUSTER_STOP, Counted, Denial, GateMessage, GateRemark, MOST_NAMED};
 pub use exit::{Cure, Evidence, ExitCause, ExitStatus, HangKind, SignalReason, Signature, StopCause};
 pub use id::{BrokerId, MyId, NodeName, Role, Roles, RunFact, RunId, SessionId};
 pub use notice::{EventId, Notice, Priority};

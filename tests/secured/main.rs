@@ -12,7 +12,7 @@ use broker::{LISTENERS, Server, server};
 use kafka_node::cluster::certificates::{ListenerCertificate, examine, reload};
 use kafka_node::cluster::connector::Connector;
 use kafka_node::cluster::kafka::{BrokerClient, KafkaErrorKind};
-use kafka_node::cluster::next_start::check_stores;
+use kafka_node::cluster::next_start::check_key_stores;
 use kafka_node::cluster::rights::Right;
 use kafka_node::cluster::shared::Store;
 use kafka_node::cluster::zookeeper::ZooKeeperSession;
@@ -290,9 +290,9 @@ fn only_a_store_that_would_not_work_blocks_a_restart() {
         let path = server.dir.join(file).display().to_string();
         let mut config = config(server, "INSIDE", &[("ssl.keystore.location", &path)]);
         config.nodes[0].listeners.retain(|listener| listener.name == "TLS");
-        assert_eq!(check_stores(&config).is_err(), for_clients, "{file}");
+        assert_eq!(check_key_stores(&config).is_err(), for_clients, "{file}");
         config.nodes[0].listeners[0].between_brokers = true;
-        match (check_stores(&config), expected) {
+        match (check_key_stores(&config), expected) {
             (Err(reason), Some(expected)) => assert!(reason.contains(expected), "{file}: {reason}"),
             (seen, expected) => assert!(seen.is_ok() && expected.is_none(), "{file}: {seen:?}"),
         }
@@ -316,7 +316,7 @@ fn a_store_that_only_the_controller_uses_blocks_a_restart_too() {
             lines.collect::<String>()
         );
         let config = config::read(&[("test".to_owned(), text)], Some("kafkanode1"), &[]);
-        check_stores(&config.unwrap_or_else(|error| panic!("{error}")))
+        check_key_stores(&config.unwrap_or_else(|error| panic!("{error}")))
     };
     assert_eq!(check("own.p12"), Ok(()));
     assert!(check("expired.p12").is_err_and(|reason| reason.contains("has expired")));
