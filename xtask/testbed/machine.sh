@@ -10,6 +10,9 @@ note() { stat=$(cat "/proc/$2/stat"); set -- "$1" "$2" ${stat##*) }; echo "$2 ${
 say() { echo "=== $(date +%T.%3N) $*" >>"$BED_NODE/console.log"; }
 note machine.pid $$
 
+# Another bed may be filling a disk just now. This namespace has a copy of that mount, which would keep the disk busy.
+awk '$2 ~ "/bed-[^/]*/kafkanode[0-9]*/disk$" { print $2 }' /proc/self/mounts | xargs -r umount --lazy || true
+
 unset SYSTEMD_NSPAWN_UNIFIED_HIERARCHY
 case $BED_CGROUP in
 unified)
