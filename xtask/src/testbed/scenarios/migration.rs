@@ -94,7 +94,13 @@ fn refuses_unprepared_nodes(bed: &Bed<'_>, to: &str) -> Result<()> {
 fn change_topics_on_the_way(bed: &Bed<'_>, tools: &Tools, to: &str) -> Result<()> {
     // A broker handles no other change while it creates the replicas of a topic.
     for topic in (1..=4).map(|number| format!("many-{number}")) {
-        tools.output(TOPICS, &["--create", "--topic", &topic, "--partitions", "500", "--replication-factor", "2"])?;
+        let options = ["--create", "--topic", &topic, "--partitions", "500", "--replication-factor", "2"];
+        // On a busy machine the request times out, but the controller still creates the topic.
+        bed.wait("the topic to exist", || match tools.output(TOPICS, &options) {
+            Err(failure) if !format!("{failure:#}").contains("TopicExistsException") => Err(failure),
+            _ => Ok(()),
+        })?;
+        bed.in_sync()?;
     }
     tools.create_topic("deleted", &[])?;
     begin(bed, &["--to", to, "--soak", "0", "--fast"])?;
