@@ -114,7 +114,7 @@ pub(super) fn help(denial: &Denial) -> &'static str {
             "wait until the replicas are in sync; if that takes long, check the brokers that have them"
         }
         Denial::UnderMinIsr { .. } => {
-            "wait until more replicas are in sync; or lower either [reboot] headroom or min.insync.replicas of these topics"
+            "wait until more replicas are in sync; or lower min.insync.replicas of these topics, or lower [reboot] headroom"
         }
         Denial::Reassigning { .. } => "wait until the reassignment is complete: kafka-reassign-partitions --list",
         Denial::NoSpareReplica { .. } => {

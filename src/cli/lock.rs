@@ -70,7 +70,7 @@ fn describe(lock: &LockDoc, here: Option<&NodeIdentity>) -> String {
         let suffix = match here {
             Some(identity) if !holder.is(Some(&identity.machine), identity.node.as_str()) => "",
             Some(identity) if holder.boot == identity.boot => ", this node",
-            Some(_) => ", this node, which has rebooted since then: it releases the lock when it is healthy",
+            Some(_) => ", this node; it has rebooted since then, and will release the lock when it is healthy",
             None => "",
         };
         text.push_str(&format!("held by {holder}{suffix}\n"));
@@ -90,8 +90,8 @@ async fn release(config: &Config, store: &Store, holder: &str, because: &str, ye
         && !yes
     {
         let message = format!(
-            "nothing was changed: kafka-node runs on {holder} ({}) and releases the lock when the node is healthy\n  \
-             help: wait until the node is healthy; --yes releases the lock now, but then a second node may go down at the same time",
+            "nothing was changed: kafka-node runs on {holder} ({}), and releases its lock automatically when that node is healthy\n  \
+             help: wait until that node is healthy; --yes releases the lock now, but then a second node may go down at the same time",
             alive.seen.status
         );
         return fail(Exit::No, &message);

@@ -31,8 +31,7 @@ const PRIVATE: u32 = 0o600;
 const KEPT: Duration = Duration::from_secs(30 * 86_400);
 
 /// Why an operator cannot return from a migration.
-pub(super) const NO_WAY_BACK: &str =
-    "there is no way back to ZooKeeper any more\n  help: continue the migration: kafka-node upgrade --to 4.4.0";
+pub(super) const NO_WAY_BACK: &str = "there is no way back to ZooKeeper any more, because the migration has begun a step that cannot be undone\n  help: continue the migration: kafka-node upgrade --to 4.4.0";
 
 /// The upgrade from ZooKeeper to a release without it, if every node can run that release and the one in between. `last` is the last upgrade.
 pub(super) async fn plan_migration(
@@ -99,7 +98,7 @@ fn same_way(answers: &[CheckAnswer]) -> Result<(), Exit> {
 async fn way(config: &Config, to: &str) -> Result<(String, String), Exit> {
     let Some(bridge) = bridge_version(config) else {
         let help = "unpack Kafka 3.9 on every node, as root: kafka-node setup --kafka kafka_2.13-3.9.1.tgz";
-        let reason = "only Kafka 3.9 can migrate from ZooKeeper, but this node does not have that release";
+        let reason = "only Kafka 3.9 can migrate from ZooKeeper, but Kafka 3.9 is not unpacked on this node";
         return Err(fail(Exit::No, &format!("cannot upgrade to Kafka {to}: {reason}\n  help: {help}")));
     };
     let cluster = match config.with_controllers().and_then(|config| config.cluster_id.clone()) {
@@ -121,17 +120,17 @@ pub(super) fn untested(after: &Config) -> Vec<String> {
     // The controllers have neither the broker's login for ZooKeeper nor its certificates. `[kafka.properties]` for ZooKeeper are refused before.
     let login = after.kafka.jvm_options.iter().find(|option| LOGINS.iter().any(|of| option.text.starts_with(of)));
     let login = login.map(|it| {
-        format!("{}: kafka-node cannot migrate clusters to KRaft yet if their brokers log in to ZooKeeper", it.place)
+        format!("{}: kafka-node cannot migrate clusters to KRaft yet if their brokers log in to ZooKeeper; stay on Kafka 3.9 or older", it.place)
     });
     let authorizer = node.properties.iter().find(|property| property.key == "authorizer.class.name");
     let authorizer = authorizer.map(|property| {
-        format!("{}: kafka-node cannot migrate clusters to KRaft yet if they have an authorizer", property.place)
+        format!("{}: kafka-node cannot migrate clusters to KRaft yet if they have an authorizer; stay on Kafka 3.9 or older", property.place)
     });
     let secure = node.listeners.iter().find(|listener| listener.between_brokers && listener.protocol != "PLAINTEXT");
     let secure = secure.map(|listener| {
         let (name, protocol) = (&listener.name, &listener.protocol);
         format!(
-            "listener {name}: kafka-node cannot migrate clusters to KRaft yet if their brokers use {protocol} between each other"
+            "listener {name}: kafka-node cannot migrate clusters to KRaft yet if their brokers use {protocol} between each other; stay on Kafka 3.9 or older"
         )
     });
     authorizer.into_iter().chain(secure).chain(login).collect()

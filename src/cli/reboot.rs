@@ -232,8 +232,11 @@ fn print_verdict(config: &Config, outcome: GateOutcome) -> Result<(), Exit> {
 fn window_now(window: &Window) -> Result<String, String> {
     let text = window.to_string();
     if text != "any" {
-        let (day, minute) = local_time(&mut SystemPrograms(PROGRAM_LIMIT))
-            .map_err(|error| format!("closed, because the local time cannot be determined: {error}"))?;
+        let (day, minute) = local_time(&mut SystemPrograms(PROGRAM_LIMIT)).map_err(|error| {
+            format!(
+                "closed, because the local time cannot be determined: {error}; check that this command works: env date"
+            )
+        })?;
         if !window.is_open(day, minute) {
             let left = Duration::from_secs(u64::from(window.opens_in(day, minute)) * 60);
             return Err(format!("closed: \"{text}\" opens in {}", Span(left)));
@@ -263,7 +266,7 @@ fn enabled() -> Result<(), String> {
     }
     match programs.run(&["systemctl", "is-enabled", UNIT]) {
         Ok(answer) if ["disabled", "masked"].contains(&answer.out.trim()) => Err(format!(
-            "{UNIT} is {} and would not start after the reboot: systemctl enable {UNIT}",
+            "{UNIT} is {} and would not start after the reboot; first run: systemctl enable {UNIT}",
             answer.out.trim()
         )),
         // With any other state, something else may start the unit.

@@ -93,8 +93,8 @@ pub(super) fn obstacles(answers: &[CheckAnswer]) -> Vec<String> {
     if unpacked.windows(2).any(|pair| pair[0].files != pair[1].files) {
         let files = unpacked.iter().map(|answer| format!("{} has {}", answer.node, answer.files));
         obstacles.push(format!(
-            "the release does not have the same files on all nodes, so one copy may be incomplete: \
-             unpack it again (kafka-node setup --kafka FILE): {}",
+            "the release does not have the same files on all nodes ({}); \
+             move the incomplete copy away, and unpack it again: kafka-node setup --kafka FILE",
             files.collect::<Vec<_>>().join(", ")
         ));
     }

@@ -153,8 +153,12 @@ async fn in_upgrade(config: &Config, store: &Store) -> Option<String> {
         Err(error) => return Some(format!("cannot read whether an upgrade of Kafka is in progress: {error}")),
     };
     let is_due = upgrade.task.as_ref().is_some_and(|task| task.after_seconds == 0);
-    (upgrade.stages > 0 && is_due)
-        .then(|| format!("an upgrade to Kafka {} is in progress: kafka-node upgrade status", upgrade.to))
+    (upgrade.stages > 0 && is_due).then(|| {
+        format!(
+            "an upgrade to Kafka {} is in progress; try again later. To see its progress: kafka-node upgrade status",
+            upgrade.to
+        )
+    })
 }
 
 fn describe_verb(verb: RollVerb) -> &'static str {

@@ -99,7 +99,10 @@ async fn watch(config: &Config) -> Exit {
         }
         sleep(PAUSE).await;
     }
-    fail(Exit::No, "the services of this node have stopped, but kafka-node has not exited: systemctl status kafka-node")
+    fail(
+        Exit::No,
+        "the services of this node have stopped, but kafka-node has not exited yet; to check it: systemctl status kafka-node",
+    )
 }
 
 fn cluster(config: &Config, args: &StopArgs) -> Exit {
@@ -146,7 +149,8 @@ async fn request_cluster_stop(config: &Config, store: &Store, because: &str, yes
         }
         Err(error) => {
             let message = describe_failure("the request to stop all nodes was stored", &error);
-            fail(Exit::No, &format!("{message}\n  help: kafka-node status --cluster"))
+            let help = "to see whether the request exists: kafka-node status --cluster; if not, run this command again";
+            fail(Exit::No, &format!("{message}\n  help: {help}"))
         }
     }
 }
@@ -188,7 +192,8 @@ async fn withdraw(config: &Config, store: &Store) -> Exit {
         Ok(false) => drop(print("there is no request to stop all nodes")),
         Err(error) => {
             let message = describe_failure("the request to stop all nodes was withdrawn", &error);
-            return fail(Exit::No, &format!("{message}\n  help: kafka-node status --cluster"));
+            let help = "run this command again; to see whether the request still exists: kafka-node status --cluster";
+            return fail(Exit::No, &format!("{message}\n  help: {help}"));
         }
     }
     Exit::Yes
@@ -209,7 +214,7 @@ pub(super) fn sweep(config: &Config, now: bool) -> Exit {
         }
     };
     if !now && !stop_was_intended(state_dir) {
-        let text = "the services of this node keep running, because no stop was requested before kafka-node exited; to stop them: kafka-node sweep --now";
+        let text = "kafka-node has exited, but no stop was requested, so the services of this node keep running; to stop them: kafka-node sweep --now";
         print_or_log(Priority::Info, text);
         return Exit::Yes;
     }

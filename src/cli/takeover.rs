@@ -263,7 +263,7 @@ fn execute(config: &Config, steps: &[Step], begun: Instant) -> bool {
     let mut progress = |text: &str| print_at(begun, text);
     let done = perform(steps, &mut Machine { grace: config.stop.grace }, &mut progress);
     if let Err(error) = &done {
-        let help = "to continue, run the same command again; to return to the old services: kafka-node takeover --back; to change to kafka-node: kafka-node takeover";
+        let help = "fix the cause, then change to kafka-node: kafka-node takeover; or return to the old services: kafka-node takeover --back";
         print_error(&format!("{error}\n  help: {help}"));
     }
     done.is_ok()
@@ -331,7 +331,7 @@ fn return_to_old(config: &Config, steps: &[Step], begun: Instant) -> Exit {
                 Err(error) => fail(
                     Exit::No,
                     &format!(
-                        "the old services are in sync, but the maintenance lock was not released: {error}\n  help: kafka-node takeover --back"
+                        "the old services are in sync, but the maintenance lock was not released: {error}\n  help: fix the cause, then run again: kafka-node takeover --back"
                     ),
                 ),
             }

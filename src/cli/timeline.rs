@@ -41,7 +41,7 @@ pub(super) fn timeline(node: &str, state_dir: &Path, config: Option<&Config>, ar
             Ok(roll) => show(
                 roll.as_ref().and_then(of_roll),
                 "the cluster",
-                "there was no rolling restart, or it has not restarted any node yet",
+                "there was no rolling restart yet, or the last one has not restarted any node",
                 args,
             ),
             Err(error) => fail(Exit::Unavailable, &format!("cannot read the rolling restart: {error}")),

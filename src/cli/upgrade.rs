@@ -272,7 +272,7 @@ async fn plan_and_start(
     let newer = newer_than(&features, to);
     if is_downgrade && !newer.is_empty() {
         obstacles.push(format!(
-            "the cluster uses features that Kafka {to} does not support, and Kafka cannot lower them: {}",
+            "the cluster uses features that Kafka {to} does not support, and Kafka cannot lower them: {}; stay on a release that supports them",
             newer.join(", ")
         ));
     }
@@ -389,7 +389,7 @@ async fn show(store: &Store, until_soak: bool, moved: &Cell<bool>) -> Exit {
                 return Exit::Yes;
             };
             if *id.get_or_insert_with(|| upgrade.id.clone()) != upgrade.id {
-                return fail(Exit::No, "another upgrade has replaced this one: kafka-node upgrade status");
+                return fail(Exit::No, "another upgrade has replaced this one; to see it: kafka-node upgrade status");
             }
             let now = if screen.terminal { now() } else { String::new() };
             screen.show(text(store, &upgrade, roll.as_ref(), &now).await);
@@ -418,13 +418,13 @@ async fn show(store: &Store, until_soak: bool, moved: &Cell<bool>) -> Exit {
                     print(
                         "all brokers use the KRaft controllers, which still write each change to ZooKeeper. \
                          From the next step on there is no way back to ZooKeeper.\n\
-                         When you are sure, continue: kafka-node upgrade resume; to return to the old release: kafka-node upgrade --back",
+                         When you are sure, continue: kafka-node upgrade resume; or return to ZooKeeper and the old release: kafka-node upgrade --back",
                     );
                     return Exit::Yes;
                 }
                 None if until_soak && upgrade.soaks(roll.as_ref()) => {
                     print(
-                        "all nodes run the new release, and the soak time (--soak) has begun; to see the remaining steps: kafka-node upgrade status",
+                        "all nodes run the new release, and the soak time (--soak) has begun; after it, the upgrade continues automatically. To see the remaining steps: kafka-node upgrade status",
                     );
                     return Exit::Yes;
                 }

@@ -94,7 +94,7 @@ async fn next(config: &Config, source: &SourceArgs, store: &Store) -> Result<Vec
             .await?;
             // Without an archive the node starts more slowly, but it starts.
             Ok(made.unwrap_or_else(|error| {
-                vec![format!("kafka-node could not create the class data archives for the new release: {error}")]
+                vec![format!("kafka-node could not create the class data archives for the new release (they only shorten the start): {error}")]
             }))
         }
         (Some(UpgradeWork::Begin), _, Some(upgrade)) => begin(config, store, upgrade).await,
@@ -133,7 +133,9 @@ fn answer(config: &Config, source: &SourceArgs, check: &ReleaseCheck) -> CheckAn
                 report
             }
             Err(error) => {
-                let problem = format!("without ZooKeeper, the configuration of this node is invalid: {error}");
+                let problem = format!(
+                    "the configuration of this node would be invalid after the migration, which sets [cluster] id: {error}"
+                );
                 ReleaseReport { problems: vec![problem], ..ReleaseReport::default() }
             }
         },
@@ -254,7 +256,7 @@ async fn complete(
     }
     let after = upgrade.complete(roll, &now());
     if after.done == upgrade.done {
-        return Err("waiting until each node has stopped its controller".into());
+        return Err("this step is not complete yet, because not all nodes have stopped their controllers".into());
     }
     // Without ZooKeeper brokers do not tell their release. They are in sync, which the rolling restart has checked.
     let brokers = if config.cluster_id.is_none() { ask_all(config, BROKER).await } else { Vec::new() };
@@ -262,7 +264,10 @@ async fn complete(
         let Some(own) = after.nodes.iter().find(|progress| progress.node == node.as_str()) else { continue };
         let seen = seen.ok_or_else(|| format!("the broker on {node} does not respond"))?;
         if !seen.fits(&own.runs) {
-            let reason = format!("the broker of that node does not run {}", own.runs);
+            let reason = format!(
+                "the broker of that node does not run {}; fix that node, then continue: kafka-node upgrade resume",
+                own.runs
+            );
             let stopped = RollState::Stopped { node: node.to_string(), reason };
             change(store, upgrade, |upgrade| Upgrade { state: stopped.clone(), ..upgrade.clone() }).await?;
             return Ok(vec![format!("upgrade to Kafka {}: {stopped}", upgrade.to.kafka)]);

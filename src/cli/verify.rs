@@ -190,7 +190,7 @@ impl Verifier<'_> {
         if self.config.this_node().loopback_listener().is_some() {
             self.brokers.retain(|broker| broker.id == self.config.this_node().broker);
             self.broker_answers(0).await;
-            let text = "no test topic was written: kafka-node can log in only to the broker of its own node";
+            let text = "no test topic was written: that test needs all brokers, but kafka-node can log in only to the broker of its own node";
             return self.note("own-broker-only", text.to_owned());
         }
         for at in 0..self.brokers.len() {
@@ -212,8 +212,13 @@ impl Verifier<'_> {
         for (role, code, class, file) in JVMS.into_iter().filter(|(role, ..)| roles.has(*role)) {
             let found = match running(Path::new("/proc"), class, &directory.join(file)).as_slice() {
                 [pid] => Ok(*pid),
-                [] => Err(format!("found no process {class} with a properties file in {}", directory.display())),
-                pids => Err(format!("found several processes with the same properties file: {pids:?}")),
+                [] => Err(format!(
+                    "found no JVM with the main class {class} and a properties file in {}; to see the reason: kafka-node why",
+                    directory.display()
+                )),
+                pids => Err(format!(
+                    "several JVMs use the same properties file, pids {pids:?}; to see what started each: systemctl status PID"
+                )),
             };
             let pid = found.as_ref().map(|pid| format!(": {class}, pid {pid}")).unwrap_or_default();
             self.check(code, &format!("{role} runs here{pid}"), found);
@@ -261,7 +266,7 @@ impl Verifier<'_> {
                         return match lagging.is_empty() {
                             true => Ok(answer.leader),
                             false => Err(Failure::Temporary(format!(
-                                "controllers {1} do not follow the leader {0}",
+                                "controllers {1} have not caught up with the leader {0}; run on their nodes: kafka-node why",
                                 answer.leader,
                                 ids(&lagging)
                             ))),
@@ -298,7 +303,7 @@ impl Verifier<'_> {
             Ok(metadata) => {
                 let listed: Vec<_> = metadata.brokers.into_keys().collect();
                 Err(format!(
-                    "the metadata of this broker lists the brokers {}, but not the broker itself",
+                    "its id is missing from the live brokers that it reports ({}); run on that node: kafka-node why",
                     ids(&listed)
                 ))
             }

@@ -119,7 +119,7 @@ impl Verifier<'_> {
                 }
                 Ok(configs) => {
                     let found: Vec<String> = configs.iter().map(|(key, value)| format!("{key}={value}")).collect();
-                    Err(format!("the broker reports other settings for the topic: {}", found.join(", ")))
+                    Err(format!("the broker reports these settings instead: {}", found.join(", ")))
                 }
                 Err(error) => Err(error.to_string()),
             };
@@ -164,7 +164,10 @@ impl Verifier<'_> {
         let limit = self.call_limit();
         match self.brokers[at].client.end_offset(topic, number, limit).await {
             Ok(end) if end == first + RECORDS as i64 => Ok(first),
-            Ok(end) => Err(format!("the records were written from offset {first}, but the log ends at offset {end}")),
+            Ok(end) => Err(format!(
+                "the records begin at offset {first}, so the log end offset should be {}, but it is {end}",
+                first + RECORDS as i64
+            )),
             Err(error) => Err(error.to_string()),
         }
     }
@@ -226,7 +229,8 @@ impl Verifier<'_> {
             }
             Err(error) => Err(Failure::Temporary(error)),
         });
-        let removed = removed.await.map_err(|error| format!("{error}; delete the topic with kafka-topics.sh"));
+        let removed =
+            removed.await.map_err(|error| format!("{error}; if the topic remains, delete it with kafka-topics.sh"));
         self.check("removed", &format!("topic {name} deleted"), removed);
         self.topic = None;
     }
@@ -255,7 +259,9 @@ impl Verifier<'_> {
         let metadata = broker.client.metadata(Some(&[]), limit).await.map_err(|error| error.to_string())?;
         let id = metadata.controller.ok_or_else(|| format!("{} knows no active controller", broker.name))?;
         let at = self.brokers.iter().position(|broker| broker.id == id);
-        at.ok_or_else(|| format!("the controller, broker {id}, is not in the configuration"))
+        at.ok_or_else(|| {
+            format!("the controller is broker {id}, but kafka-node's configuration has no [[node]] for that broker")
+        })
     }
 
     /// This node's broker if it responds, else the first one that does.
@@ -317,7 +323,9 @@ fn difference(read: &[(i64, KeyValue)], first: i64, written: &[KeyValue]) -> Opt
         return Some(format!("read {} records instead of {}", read.len(), written.len()));
     }
     read.iter().zip(written).zip(first..).find_map(|(((offset, read), written), expected)| match read {
-        _ if *offset != expected => Some(format!("the record of offset {expected} was read at offset {offset}")),
+        _ if *offset != expected => {
+            Some(format!("expected a record at offset {expected}, but got one at offset {offset}"))
+        }
         (key, _) if *key != written.0 => {
             Some(format!("the record at offset {offset} does not have the key that was written"))
         }
@@ -370,7 +378,10 @@ mod tests {
             }
         }
         assert_eq!(difference(&read[1..], 7, &written), Some("read 4 records instead of 5".into()));
-        assert_eq!(difference(&read, 6, &written), Some("the record of offset 6 was read at offset 7".into()));
+        assert_eq!(
+            difference(&read, 6, &written),
+            Some("expected a record at offset 6, but got one at offset 7".into())
+        );
     }
 
     #[test]
