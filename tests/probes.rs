@@ -439,7 +439,10 @@ mod broker {
                 silence(stream).await;
             })
         });
-        assert_eq!(http, "the reply has 1213486160 bytes, but kafka-node accepts at most 1048576");
+        assert_eq!(
+            http,
+            "the reply has 1213486160 bytes, but kafka-node accepts at most 1048576; a wrong port or security protocol can cause this"
+        );
     }
 
     #[test]
@@ -455,7 +458,7 @@ mod broker {
         assert_eq!(change(0, (-1_i32).to_be_bytes()), "invalid length -1 of the reply");
         assert_eq!(
             change(0, i32::MAX.to_be_bytes()),
-            "the reply has 2147483647 bytes, but kafka-node accepts at most 1048576"
+            "the reply has 2147483647 bytes, but kafka-node accepts at most 1048576; a wrong port or security protocol can cause this"
         );
         assert_eq!(change(8, (-5_i32).to_be_bytes()), "invalid length -5 of the list of brokers");
         let huge = change(8, i32::MAX.to_be_bytes());
@@ -480,7 +483,7 @@ mod broker {
             assert_eq!(
                 seen,
                 InSyncOutcome::Unreadable(
-                    "the reply has 41943040 bytes, but kafka-node accepts at most 33554432".into()
+                    "the reply has 41943040 bytes, but kafka-node accepts at most 33554432; a wrong port or security protocol can cause this".into()
                 )
             );
         });
@@ -510,7 +513,7 @@ mod broker {
         let foreign = KafkaErrorKind::Invalid("the reply belongs to request 7, not to 2".into());
         assert_eq!(kind(AMPLE, Some(LIVENESS.to_vec())), foreign);
         let huge =
-            KafkaErrorKind::Invalid("the reply has 2147483647 bytes, but kafka-node accepts at most 16777216".into());
+            KafkaErrorKind::Invalid("the reply has 2147483647 bytes, but kafka-node accepts at most 16777216; a wrong port or security protocol can cause this".into());
         assert_eq!(kind(AMPLE, Some(i32::MAX.to_be_bytes().to_vec())), huge);
         assert_eq!(
             kind(AMPLE, Some(LIVENESS[..30].to_vec())),

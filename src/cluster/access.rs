@@ -53,9 +53,13 @@ pub enum AccessError {
     ClientCertificateRejected(String),
     #[error("TLS handshake failed: {0}")]
     Handshake(String),
-    #[error("the listener does not support the SASL mechanism {mechanism}; supported: {offered}")]
+    #[error(
+        "the listener does not support the SASL mechanism {mechanism}, only {offered}; use one of these, or add it to sasl.enabled.mechanisms"
+    )]
     Mechanism { mechanism: String, offered: String },
-    #[error("the broker rejects the {mechanism} login of user {user}: wrong password or unknown user")]
+    #[error(
+        "the broker rejects the {mechanism} login of user {user}: wrong password or unknown user; check the login in sasl.jaas.config or the JAAS file"
+    )]
     Login { mechanism: String, user: String },
     #[error("SASL login failed: {0}")]
     Sasl(String),
@@ -169,7 +173,7 @@ impl Settings<'_> {
 
     fn tls(&self) -> Result<TlsSettings, AccessError> {
         let trust = self.store("truststore")?.ok_or_else(|| {
-            let what = "ssl.truststore.location is not set, so kafka-node cannot check the certificates of brokers";
+            let what = "ssl.truststore.location is not set, so kafka-node cannot check server certificates; set it, because Java's default trust store is not used";
             AccessError::Settings(what.to_owned())
         })?;
         Ok(TlsSettings { trust, identity: self.store("keystore")?, checks_names: self.checks_names()? })
@@ -181,7 +185,7 @@ impl Settings<'_> {
         let mechanism = self.get(key)?.unwrap_or("GSSAPI").to_ascii_uppercase();
         if !MECHANISMS.contains(&mechanism.as_str()) {
             let what = format!(
-                "kafka-node does not support the SASL mechanism {mechanism} ({key}), only {}",
+                "kafka-node does not support the SASL mechanism {mechanism} ({key}), only {}; use one of these in the file that [kafka] client.properties_file names",
                 MECHANISMS.join(", ")
             );
             return Err(AccessError::Settings(what));
@@ -201,7 +205,9 @@ impl Settings<'_> {
         let option = |name| options.as_ref()?.get(name).cloned();
         match (option("username"), option("password")) {
             (Some(user), Some(password)) => Ok(LoginSettings { mechanism, user, password }),
-            _ => Err(AccessError::Settings(format!("{key} has no username and password for {mechanism}"))),
+            _ => Err(AccessError::Settings(format!(
+                "{key} has no username and password for {mechanism}; add both to it"
+            ))),
         }
     }
 }
@@ -256,7 +262,7 @@ mod tests {
         );
         let without = "sasl.mechanism.inter.broker.protocol=PLAIN\nplain.sasl.jaas.config=x required password=\"QZ\";";
         let text = refused(access(Some("A"), "SASL_PLAINTEXT", without));
-        assert_eq!(text, "plain.sasl.jaas.config has no username and password for PLAIN");
+        assert_eq!(text, "plain.sasl.jaas.config has no username and password for PLAIN; add both to it");
         let unread = format!("ssl.truststore.location=/a\nssl.truststore.password={}", crate::config::unread("why"));
         assert_eq!(refused(access(Some("A"), "SSL", &unread)), "kafka-node cannot read ssl.truststore.password: why");
     }

@@ -190,10 +190,10 @@ impl BrokerProber {
         match versions(&reply, correlation, key).map_err(Failure::Invalid)? {
             Some((low, high)) if (low..=high).contains(&version) => Ok(link),
             Some((low, high)) => Err(Failure::Invalid(format!(
-                "the broker supports Metadata v{low} to v{high}, but kafka-node needs v{version}"
+                "the broker supports Metadata v{low} to v{high}, but kafka-node needs v{version}; install a kafka-node that supports this Kafka release"
             ))),
             None => {
-                Err(Failure::Invalid("the server does not support Metadata requests, so it is not a broker".into()))
+                Err(Failure::Invalid("the server does not support Metadata requests, so it is not a broker; check which process listens on this port".into()))
             }
         }
     }
@@ -410,7 +410,10 @@ mod tests {
         };
         assert_eq!(with(0, -1), "invalid length -1 of the reply");
         assert_eq!(with(0, 0), "invalid length 0 of the reply");
-        assert_eq!(with(0, i32::MAX), "the reply has 2147483647 bytes, but kafka-node accepts at most 1048576");
+        assert_eq!(
+            with(0, i32::MAX),
+            "the reply has 2147483647 bytes, but kafka-node accepts at most 1048576; a wrong port or security protocol can cause this"
+        );
         assert_eq!(with(0, 8), "74 unexpected bytes after the reply");
         assert_eq!(with(4, 6), "the reply belongs to request 6, not to 7");
         assert_eq!(with(8, -2), "invalid length -2 of the list of brokers");

@@ -212,8 +212,8 @@ pub async fn reload(config: &Config, certificate: &ListenerCertificate) -> Resul
             RELOAD.as_secs()
         )),
         (Ok(()), true, Err(error)) => Err(format!(
-            "the {service} serves the new certificate, but kafka-node could not delete the setting {key}, which overrides the configuration at the next \
-             start: {error}"
+            "the {service} serves the new certificate, but kafka-node could not delete the dynamic setting {key} ({error}); delete it with \
+             kafka-configs.sh --delete-config, or it overrides the configuration at the next start"
         )),
         (Ok(()), true, Ok(())) => Ok(()),
     }
@@ -243,7 +243,7 @@ async fn alter(config: &Config, role: Role, key: &str, value: Option<&str>) -> R
         } else {
             let address = node
                 .client_listener()
-                .ok_or("the broker has no listener that kafka-node can use")?
+                .ok_or("the broker has no listener on which kafka-node can request the reload")?
                 .bind
                 .on_this_machine()
                 .to_string();

@@ -229,8 +229,11 @@ async fn shake_hands(
 ) -> Result<Link, Failure> {
     let (host, _) = address.rsplit_once(':').unwrap_or((address, ""));
     let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-    let name =
-        name.map_err(|_| AccessError::Settings(format!("{host} is not a valid host name for a TLS certificate")))?;
+    let name = name.map_err(|_| {
+        AccessError::Settings(format!(
+            "{host} is not a valid host name for a TLS certificate; correct it in the configuration"
+        ))
+    })?;
     match TlsConnector::from(Arc::clone(client)).connect(name, stream).await {
         Ok(stream) => Ok(Link { stream: Box::new(stream), has_identity, renew_at: None }),
         Err(error) => match tls::reason(&error, has_identity) {

@@ -159,7 +159,11 @@ pub(super) fn presence_json(identity: &NodeIdentity, presence: &Presence, since:
 }
 
 pub(super) fn parse(node: NodeName, data: &[u8], lasting: Duration) -> Result<OnlineNode, String> {
-    let invalid = |_| format!("the state published by kafka-node on {node} cannot be parsed");
+    let invalid = |_| {
+        format!(
+            "the state published by kafka-node on {node} cannot be parsed; check that all nodes run the same kafka-node release"
+        )
+    };
     let mut online: OnlineNode = document::parse(data, "the presence").map_err(invalid)?;
     (online.node, online.seen.lasting) = (node, lasting);
     Ok(online)
@@ -277,7 +281,10 @@ mod tests {
     fn what_is_not_understood_is_never_well() {
         for line in ["", "{", "[]", "null", r#"{"well":true}"#, r#"{"v":2,"well":true}"#, r#"{"v":1,"well":"true"}"#] {
             let error = parse(NodeName::new("kafkanode1"), line.as_bytes(), Duration::ZERO).expect_err(line);
-            assert_eq!(error, "the state published by kafka-node on kafkanode1 cannot be parsed");
+            assert_eq!(
+                error,
+                "the state published by kafka-node on kafkanode1 cannot be parsed; check that all nodes run the same kafka-node release"
+            );
         }
     }
 }

@@ -202,7 +202,9 @@ pub fn outcome_from_json(bytes: &[u8]) -> Result<GateOutcome, ParseError> {
     let VerdictJson { allowed, denials, remarks, .. } = document::parse_plain(bytes, VERDICT, LONGEST_SENTENCE)?;
     match (allowed, denials.is_empty()) {
         (true, true) => Ok(GateOutcome::Allowed(remarks)),
-        (true, false) => Err(ParseError(format!("{VERDICT} allows the stop, but contains reasons against it"))),
+        (true, false) => Err(ParseError(format!(
+            "{VERDICT} both allows and denies the stop: this is a bug in kafka-node, please report it"
+        ))),
         (false, true) => Err(ParseError(format!("{VERDICT} denies the stop without a reason"))),
         (false, false) => Ok(GateOutcome::Denied(denials)),
     }
@@ -412,12 +414,11 @@ fn rank_and_reason(view: &ClusterView, node: &NodeName) -> (u8, String) {
         }
         (_, _, Some(MemberState::Silent), _) => "its ZooKeeper server or controller does not respond".to_owned(),
         (.., Some(None)) => "its kafka-node is down or unreachable".to_owned(),
-        (.., Some(Some(presence))) if !presence.healthy => format!("unhealthy: {}", presence.status),
+        (.., Some(Some(presence))) if !presence.healthy => format!("it is unhealthy: {}", presence.status),
         _ if broker.is_some_and(|broker| Some(broker.broker) == view.controller) => {
             return (
                 3,
-                "last: its broker is the active controller, so the rolling restart moves the controller only once"
-                    .to_owned(),
+                "last, because its broker is the active controller: then the controller moves only once".to_owned(),
             );
         }
         (_, _, Some(MemberState::Serving { role: QuorumRole::Leader, .. }), _) => {
@@ -428,7 +429,7 @@ fn rank_and_reason(view: &ClusterView, node: &NodeName) -> (u8, String) {
         }
         _ => return (1, "healthy; in the order of the configuration".to_owned()),
     };
-    (0, format!("first: {problem}"))
+    (0, format!("first, because {problem}"))
 }
 
 #[cfg(test)]

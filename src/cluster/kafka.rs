@@ -66,7 +66,9 @@ fn remedy(code: &ResponseError) -> String {
 fn supported(versions: Option<(i16, i16)>) -> String {
     match versions {
         Some((low, high)) => {
-            format!("the broker supports versions {low} to {high} of this request, but kafka-node does not")
+            format!(
+                "the broker supports versions {low} to {high} of this request, but kafka-node does not; install a kafka-node that supports this Kafka release"
+            )
         }
         None => "the broker does not support this request".to_owned(),
     }

@@ -209,7 +209,8 @@ async fn follow(config: &Config, role: Role, id: impl Fn(&Node) -> i32, deadline
 /// Without a majority, controllers change nothing, in ZooKeeper or elsewhere. A controller whose machine is down may start later.
 async fn have_no_quorum(config: &Config) -> Result<(), String> {
     let known = config.with_controllers().map(Controller::all);
-    let controllers = known.ok_or("this node does not take part in the migration, so another node does this step")?;
+    let controllers =
+        known.ok_or("this node does not take part in the migration; waiting for another node to do this step")?;
     let mut running = Vec::new();
     for controller in &controllers {
         match timeout(CONTROLLER_LIMIT, dial::connect(&controller.address)).await {
@@ -218,7 +219,12 @@ async fn have_no_quorum(config: &Config) -> Result<(), String> {
         }
     }
     let has_none = running.len() * 2 < controllers.len();
-    missing(has_none, || format!("the controllers at {} may still be running", running.join(", ")))
+    missing(has_none, || {
+        format!(
+            "a majority of the controllers must be stopped first, but those at {} may still be running",
+            running.join(", ")
+        )
+    })
 }
 
 /// Checks that no controller of an earlier attempt runs. It would bring its old metadata into the new quorum.
@@ -226,7 +232,10 @@ pub async fn none_runs(config: &Config) -> Result<(), String> {
     for controller in config.with_controllers().map(Controller::all).unwrap_or_default() {
         let answer = timeout(CONTROLLER_LIMIT, dial::connect(&controller.address)).await;
         missing(matches!(answer, Ok(Err(NoConnection::Refused))), || {
-            format!("a controller of an earlier migration attempt may still be running at {}", controller.address)
+            format!(
+                "a controller of an earlier migration attempt may still be running at {}; stop it, or make its machine reachable",
+                controller.address
+            )
         })?;
     }
     Ok(())

@@ -87,12 +87,14 @@ fn look_up(
     let (path, key) = place
         .split_once(':')
         .filter(|(path, _)| path.starts_with('/'))
-        .ok_or_else(|| format!("the reference to the config provider {name} has no absolute path"))?;
+        .ok_or_else(|| format!("the reference has no absolute path; write {name}:/PATH:KEY between its braces"))?;
     let allowed = get(&format!("config.providers.{name}.param.allowed.paths")).filter(|paths| !paths.is_empty());
     let contains =
         |allowed: &str| Path::new(path).starts_with(allowed.trim()) && !path.split('/').any(|part| part == "..");
     if allowed.is_some_and(|paths| !paths.split(',').any(contains)) {
-        return Err(format!("{path} is not in allowed.paths of the config provider {name}"));
+        return Err(format!(
+            "{path} is not in config.providers.{name}.param.allowed.paths; add it there, or correct the path"
+        ));
     }
     let mut text = |file: &Path| {
         let bytes = read(file).map_err(|error| error.to_string())?;

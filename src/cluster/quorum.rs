@@ -316,7 +316,9 @@ fn parse_quorum(reply: &[u8]) -> Result<ControllerOutcome, String> {
         fields.bytes(name, "the topic's name")?;
         let partitions = fields.compact("the list of partitions")?;
         if (topics, partitions) != (1, 1) {
-            return Err(format!("the reply has {topics} topics and {partitions} partitions instead of one each"));
+            return Err(format!(
+                "invalid reply to DescribeQuorum: {topics} topics and {partitions} partitions instead of only the metadata log"
+            ));
         }
         fields.int("the partition's index")?;
         code = fields.short("the partition's error code")?;
@@ -465,7 +467,10 @@ mod tests {
         }
         let with =
             |at: usize, bytes: &[u8]| parse_quorum(&[&LEADER[..at], bytes, &LEADER[at + bytes.len()..]].concat());
-        assert_eq!(with(11, &[3]), Err("the reply has 2 topics and 1 partitions instead of one each".into()));
+        assert_eq!(
+            with(11, &[3]),
+            Err("invalid reply to DescribeQuorum: 2 topics and 1 partitions instead of only the metadata log".into())
+        );
         assert_eq!(with(12, &[0xff; 5]), Err("an invalid number in the topic's name".into()));
         assert_eq!(with(12, &[0xff; 4]), Err("the reply ends before the topic's name is complete".into()));
     }

@@ -219,7 +219,9 @@ impl RollDoc {
                 return Err(format!("{node} has already completed its step of the rolling restart"));
             }
             (StepResult::Began | StepResult::Done, StepState::Failed { .. }) => {
-                return Err(format!("the step of {node} in the rolling restart has failed"));
+                return Err(format!(
+                    "the step of {node} in the rolling restart has already failed; see kafka-node roll status"
+                ));
             }
         };
         let mut doc = self.clone();
@@ -240,7 +242,9 @@ impl RollDoc {
         match &self.state {
             RollState::Running => Ok(RollDoc { state: RollState::Paused { by: by.to_owned() }, ..self.clone() }),
             RollState::Paused { by } => Err(format!("the rolling restart was already paused by {by}")),
-            RollState::Stopped { node, .. } => Err(format!("the rolling restart has already stopped at {node}")),
+            RollState::Stopped { node, .. } => {
+                Err(format!("the rolling restart has already stopped at {node}, whose step failed"))
+            }
             RollState::Aborted { by } => Err(format!("the rolling restart was aborted by {by}")),
             RollState::Done => Err("the rolling restart is already done".to_owned()),
         }
@@ -473,9 +477,18 @@ mod tests {
         assert_eq!(stopped.state, RollState::Stopped { node: "kafkanode1".to_owned(), reason });
         assert_eq!(tasks(&stopped), ["rest"; 3]);
         assert_eq!(refused(&stopped, 2, StepResult::Began), "the rolling restart stopped at kafkanode1: no quorum");
-        assert_eq!(refused(&stopped, 1, StepResult::Done), "the step of kafkanode1 in the rolling restart has failed");
-        assert_eq!(refused(&stopped, 1, StepResult::Began), "the step of kafkanode1 in the rolling restart has failed");
-        assert_eq!(stopped.pause("ada"), Err("the rolling restart has already stopped at kafkanode1".to_owned()));
+        assert_eq!(
+            refused(&stopped, 1, StepResult::Done),
+            "the step of kafkanode1 in the rolling restart has already failed; see kafka-node roll status"
+        );
+        assert_eq!(
+            refused(&stopped, 1, StepResult::Began),
+            "the step of kafkanode1 in the rolling restart has already failed; see kafka-node roll status"
+        );
+        assert_eq!(
+            stopped.pause("ada"),
+            Err("the rolling restart has already stopped at kafkanode1, whose step failed".to_owned())
+        );
         let resumed = stopped.resume().expect("resumed");
         assert_eq!(tasks(&resumed), ["begin", "rest", "rest"]);
         // A node that cannot even start its step also stops the roll.

@@ -70,7 +70,7 @@ pub(super) async fn log_in(link: &mut Link, login: &LoginSettings) -> Result<Opt
             }
             if iterations(answer) > MOST_ITERATIONS {
                 return Err(local(&format!(
-                    "the broker requires more SCRAM iterations than kafka-node allows ({MOST_ITERATIONS})"
+                    "the broker requires more SCRAM iterations than kafka-node allows ({MOST_ITERATIONS}); set the user's password again with fewer iterations"
                 )));
             }
             (received, lifetime) = (Some(answer.to_vec()), valid);

@@ -446,7 +446,9 @@ impl Upgrade {
         let unprepared = self.nodes.iter().filter(|progress| !progress.prepared).map(|progress| progress.node.as_str());
         let unprepared = unprepared.collect::<Vec<_>>().join(", ");
         match self.soak_before(stage) {
-            _ if !unprepared.is_empty() => format!("waiting for the class data archives on {unprepared}"),
+            _ if !unprepared.is_empty() => {
+                format!("waiting for {unprepared} to create class data archives, which shorten the JVM's start")
+            }
             _ if self.waits_for_operator(None) => {
                 "waiting for the command kafka-node upgrade resume: from this step on there is no way back to ZooKeeper"
                     .to_owned()
@@ -476,7 +478,7 @@ impl Upgrade {
             (false, _) => format!("kafka-node upgrade --back restarts each node with {}", self.from),
             (true, true) => "not possible, because Kafka cannot lower the features of a cluster".to_owned(),
             (true, false) => format!(
-                "the Kafka project does not support one after the protocol was raised, but it passed kafka-node's tests from 3.9.1 to 2.6.0. \
+                "the Kafka project does not support a downgrade after the protocol was raised, but kafka-node was tested with one from 3.9.1 to 2.6.0. \
                  kafka-node upgrade --back lowers the protocol, restarts each node twice, and returns to {}",
                 self.from
             ),

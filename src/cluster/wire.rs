@@ -81,7 +81,9 @@ pub fn is_whole(received: &[u8], cap: i32) -> Result<bool, String> {
     let Some((length, content)) = received.split_first_chunk() else { return Ok(false) };
     match i32::from_be_bytes(*length) {
         length if length < 4 => Err(format!("invalid length {length} of the reply")),
-        length if length > cap => Err(format!("the reply has {length} bytes, but kafka-node accepts at most {cap}")),
+        length if length > cap => Err(format!(
+            "the reply has {length} bytes, but kafka-node accepts at most {cap}; a wrong port or security protocol can cause this"
+        )),
         length => match content.len().checked_sub(length as usize) {
             None => Ok(false),
             Some(0) => Ok(true),

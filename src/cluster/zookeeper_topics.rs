@@ -63,7 +63,9 @@ pub(super) async fn read_topics(config: &Config, deadline: Instant, view: &mut C
     let broker = connect_to_any(config, deadline, |node| node.name == config.this_node().name).await?;
     let mut numbers = min_insync(&broker, &seen, deadline).await;
     for (name, topic) in seen.topics {
-        let number = numbers.remove(&name).ok_or_else(|| format!("the broker does not know the topic {name}"))?;
+        let number = numbers
+            .remove(&name)
+            .ok_or_else(|| format!("the broker did not return the settings of the topic {name}"))?;
         let min_insync = number.map_err(|error| format!("min.insync.replicas of {name}: {error}"))?;
         view.topics.push(TopicSeen { name, min_insync, partitions: topic.partitions });
     }

@@ -256,7 +256,7 @@ pub enum SignalReason {
     // Reasons for SIGKILL:
     #[error("shutdown timed out without progress")]
     GraceOver,
-    #[error("shutdown took too long, although it made progress")]
+    #[error("shutdown made progress, but the stop has reached its limit of twice [stop] grace")]
     StopTookTooLong,
     #[error("shutdown timed out: the broker needs a ZooKeeper quorum and there is none")]
     QuorumGone,
@@ -316,13 +316,15 @@ pub enum HangKind {
     #[error("busy, but no response for {}", Span(*.silent))]
     Unresponsive { silent: Duration },
     /// Measured as jvmquake does: GC pauses fill a bucket, and running for five times as long empties it again.
-    #[error("heap too small: the JVM spends most of its time on garbage collection (its GC pauses exceed the limit by {})", Span(*.deficit))]
+    #[error("heap too small: the JVM spends most of its time on garbage collection (at least {} of GC pauses with a full heap); increase heap in the configuration", Span(*.deficit))]
     Collecting { deficit: Duration },
     /// Clients and other brokers do not send requests to a broker that is not registered.
     #[error("running, but not registered in the cluster for {}, although there is a quorum", Span(*.since))]
     Unregistered { since: Duration },
     /// kafka-node announced the shutdown, but exited before it stopped the broker.
-    #[error("the controllers expect the broker to shut down, and keep it out of every ISR until it restarts")]
+    #[error(
+        "an interrupted stop announced the broker's shutdown to the controllers, so they keep it out of every ISR until it restarts"
+    )]
     ShutdownAnnounced,
     /// The thread that asks the controller for a change has ended. Kafka 3.9 can lose it when its controller changes between a broker and a KRaft
     /// controller: two threads replace a metric at the same time.

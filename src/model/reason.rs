@@ -27,7 +27,7 @@ pub enum WaitReason {
     /// `holder` is the process id and command, if they are visible.
     #[error("port {port} is in use by {holder}")]
     PortHeld { port: u16, holder: String },
-    #[error("a process of an earlier kafka-node is still running (pid {pid})")]
+    #[error("a JVM that an earlier kafka-node started is still running (pid {pid}); wait until it exits, or kill it")]
     EarlierRun { pid: i32 },
     /// Any other problem that the check before the start found, in the words of that check.
     #[error("{text}")]
@@ -47,7 +47,7 @@ pub enum WaitReason {
     StaleRegistration { broker: BrokerId, session: SessionId, seen_for: Duration },
     /// The session has existed for longer than any session of this node's broker could. `endpoint` is empty if it is unknown.
     #[error(
-        "broker id {broker} is already used by {} (session {session})",
+        "broker id {broker} is already used by {} (session {session}); stop that broker, or correct the duplicate id",
         if .endpoint.is_empty() { "another broker".to_owned() } else { format!("the broker at {endpoint}") }
     )]
     RegistrationTaken { broker: BrokerId, session: SessionId, endpoint: String },
@@ -126,11 +126,11 @@ pub enum WaitReason {
     #[error("SIGKILL was sent {} ago, but the process still exists: it may be blocked on a disk or NFS mount", Span(*.since))]
     KernelToEnd { since: Duration },
     #[error(
-        "the broker cannot finish its shutdown without a ZooKeeper quorum: kafka-node stops the local ZooKeeper first, then tells the broker that its session has expired"
+        "the broker cannot finish its shutdown without a ZooKeeper quorum: kafka-node stops the local ZooKeeper, then responds in its place that the session has expired"
     )]
     StopWithoutQuorum,
     #[error(
-        "no ZooKeeper quorum: kafka-node tells the broker that its session has expired, so that it finishes its shutdown within seconds"
+        "no ZooKeeper quorum: kafka-node responds in place of ZooKeeper that the session has expired, so that the broker finishes its shutdown within seconds"
     )]
     SessionExpired,
     /// This node has no ZooKeeper server, so kafka-node cannot respond to the broker in its place.
@@ -138,7 +138,7 @@ pub enum WaitReason {
     StopNeedsQuorum,
     /// Without a quorum these brokers would hang during their shutdown until they are killed.
     #[error(
-        "ZooKeeper keeps running until the brokers on {} have stopped: with the older kafka-node there, a broker needs the quorum to shut down",
+        "ZooKeeper keeps running until the brokers on {} have stopped: those nodes run an older kafka-node, which cannot stop a broker without a quorum",
         List(.nodes, ", ")
     )]
     OtherBrokers { nodes: Vec<NodeName> },

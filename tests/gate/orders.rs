@@ -50,14 +50,17 @@ fn each_place_has_its_reason() {
         placed.iter().map(|(node, why)| format!("{node} {why}")).collect()
     };
     let expected = [
-        "n4 first: its broker is out of sync in 1 partition",
-        "n5 first: its broker is not registered",
+        "n4 first, because its broker is out of sync in 1 partition",
+        "n5 first, because its broker is not registered",
         "n3 healthy; in the order of the configuration",
         "n2 it leads the quorum, so it restarts after the followers: then only one election is needed",
-        "n1 last: its broker is the active controller, so the rolling restart moves the controller only once",
+        "n1 last, because its broker is the active controller: then the controller moves only once",
     ];
     assert_eq!(said(&[]), expected);
     let ailing = said(&["node 3 absent", "node 2 unwell waits", "member 1 silent"]);
-    assert_eq!(ailing[0], "n1 first: its ZooKeeper server or controller does not respond");
-    assert_eq!(ailing[1..3], ["n2 first: unhealthy: waits", "n3 first: its kafka-node is down or unreachable"]);
+    assert_eq!(ailing[0], "n1 first, because its ZooKeeper server or controller does not respond");
+    assert_eq!(
+        ailing[1..3],
+        ["n2 first, because it is unhealthy: waits", "n3 first, because its kafka-node is down or unreachable"]
+    );
 }

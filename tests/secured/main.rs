@@ -160,14 +160,15 @@ async fn each_kind_of_failed_login_has_its_sentence() {
         let key = format!("listener.name.login.{}.sasl.jaas.config", mechanism.to_lowercase());
         let wrong = "a.LoginModule required username=\"admin\" password=\"QZQZ\";";
         let words = answer(&config(server, "LOGIN", &[(MECHANISM, mechanism), (&key, wrong)])).await;
-        let expected =
-            format!("the broker rejects the {mechanism} login of user admin: wrong password or unknown user");
+        let expected = format!(
+            "the broker rejects the {mechanism} login of user admin: wrong password or unknown user; check the login in sasl.jaas.config or the JAAS file"
+        );
         assert_eq!(words, Err(expected));
     }
     let words = answer(&config(server, "ONLY-PLAIN", &[(MECHANISM, "SCRAM-SHA-512")])).await;
     assert_eq!(
         words,
-        Err("the listener does not support the SASL mechanism SCRAM-SHA-512; supported: PLAIN".to_owned())
+        Err("the listener does not support the SASL mechanism SCRAM-SHA-512, only PLAIN; use one of these, or add it to sasl.enabled.mechanisms".to_owned())
     );
 }
 
