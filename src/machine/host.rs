@@ -219,7 +219,7 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
 pub fn suits(config: &Config, version: &str) -> Result<(), String> {
     match (major(version), config.cluster_id.is_some()) {
         (Some(4..), false) => Err("does not support ZooKeeper: use 2.6 to 3.9".to_owned()),
-        (Some(..=2), true) => Err("needs ZooKeeper, which this cluster does not have: use 3.9 or later".to_owned()),
+        (Some(..=2), true) => Err("needs ZooKeeper, but this cluster uses KRaft: use Kafka 3.9 or later".to_owned()),
         _ => Ok(()),
     }
 }

@@ -101,7 +101,7 @@ fn best(candidates: Vec<Candidate>, sasl_fails: Option<u32>, kafka: Option<&str>
             let why = match (is_java_home, kafka) {
                 (true, _) => "JAVA_HOME".to_owned(),
                 (false, Some(kafka)) => {
-                    format!("{}; Kafka {kafka} is best tested with Java {best_tested}", candidate.found)
+                    format!("found in {}; Kafka {kafka} is best tested with Java {best_tested}", candidate.found)
                 }
                 (false, None) => candidate.found.to_owned(),
             };
@@ -262,7 +262,7 @@ mod tests {
         fake(&jvm.join("java-11"), Some("11.0.24"), "");
         assert_eq!(["2.1.0", "2.8.2", "3.0.0"].map(|kafka| chosen(Some(kafka), None)), [11, 11, 17].map(Ok));
         let found = best(candidates(&root), None, Some("2.6.0")).map(|java| java.found);
-        assert_eq!(found, Ok("/usr/lib/jvm; Kafka 2.6.0 is best tested with Java 11".to_owned()));
+        assert_eq!(found, Ok("found in /usr/lib/jvm; Kafka 2.6.0 is best tested with Java 11".to_owned()));
     }
 
     #[test]

@@ -58,7 +58,7 @@ pub fn load_in_phase(source: &Source) -> Result<Config, ConfigError> {
     if migration.as_ref().is_some_and(|migration| migration.phase < MigrationPhase::Done) && config.cluster_id.is_some()
     {
         return Err(ConfigError::new(
-            "the cluster has not finished its migration from ZooKeeper, so the configuration must stay as it was before: remove [cluster] id",
+            "[cluster] id is set, but the cluster has not finished its migration from ZooKeeper: remove [cluster] id; kafka-node setup adds it after the migration",
         ));
     }
     match migration.filter(|_| config.cluster_id.is_none()) {

@@ -109,7 +109,7 @@ pub fn reboot(state_dir: &Path, programs: &mut dyn Programs) -> Result<(), Strin
         SystemOutcome::GoingDown { .. } => Ok(()),
         SystemOutcome::Staying => Err(format!("no reboot: {error}")),
         SystemOutcome::Unknown(reason) => Err(format!(
-            "unknown whether the machine reboots: {error}; {reason}\n  help: kafka-node lock show tells whether this node still has the lock that keeps other nodes from rebooting"
+            "unknown whether the machine reboots: {error}; {reason}\n  help: if the machine stays up, check systemctl list-jobs, then try again; kafka-node lock show tells whether this node still holds the maintenance lock"
         )),
     }
 }

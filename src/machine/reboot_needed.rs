@@ -47,7 +47,10 @@ pub fn look(root: &HostRoot, state_dir: &Path, jvms: &[(Role, i32)], programs: &
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
         Err(error) => {
-            needs.unknown.push(format!("cannot determine whether a rolling restart requested a reboot: {error}"))
+            let file = reboot::wanted(state_dir).display().to_string();
+            needs
+                .unknown
+                .push(format!("cannot determine whether a rolling restart requested a reboot: {file}: {error}"))
         }
     }
     needs.reasons.extend(left_by_packages(root));

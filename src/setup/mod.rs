@@ -99,7 +99,7 @@ impl<'a> Machine<'a> {
         let forbidden = survey::forbidden(self.root, self.config, self.programs);
         steps.extend(forbidden.into_iter().map(|finding| {
             let what = format!("paths that the unit blocks ({})", finding.code);
-            let why = "the service uses the paths of the configuration";
+            let why = "the service needs access to every path in its configuration";
             SetupStep::new(what, why, State::Left, format!("{}; {}", finding.text, finding.remedy))
         }));
         steps.extend(release::steps(self));
@@ -114,8 +114,10 @@ impl<'a> Machine<'a> {
         let is_there =
             |file: &&str| self.root.at(file).exists() || self.root.at(file.replacen("/usr/lib", "/etc", 1)).exists();
         let absent: Vec<&str> = PACKAGE_FILES.into_iter().filter(|file| !is_there(file)).collect();
-        let missing =
-            format!("files of the package are missing; install the package, or copy them: {}", absent.join(", "));
+        let missing = format!(
+            "files of the package are missing; install the kafka-node package, or copy them from another node: {}",
+            absent.join(", ")
+        );
         let why = "both JVMs run as kafka, never as root, with the limits of the unit";
         let step = |state, detail: String| SetupStep::new("user and files of the package", why, state, detail);
         match account {
@@ -321,10 +323,10 @@ impl<'a> Machine<'a> {
             let by_hand = format!(
                 "set [cluster] id = \"{cluster}\" in it, replace the role zookeeper by controller, and remove the properties zookeeper.*, also in the files of conf.d"
             );
-            return step(State::Left, format!("it can only be changed by hand: {by_hand}"));
+            return step(State::Left, format!("setup cannot rewrite it, so edit it by hand: {by_hand}"));
         };
         if new == text {
-            return step(State::Already, "it has the id of the cluster".to_owned());
+            return step(State::Already, "it is configured for KRaft and has [cluster] id".to_owned());
         }
         let keep = Action::run(&["cp", "--preserve", &shown, &format!("{shown}.zookeeper")]);
         let actions = vec![keep, Action::Write(file.to_owned(), [text, new])];

@@ -62,7 +62,7 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
                 let link = link.map_or(String::new(), |link| format!(", a link to {}", link.display()));
                 let chosen = chosen(machine).filter(|chosen| chosen.kafka != version);
                 let note = chosen.map_or(String::new(), |chosen| {
-                    format!("; this node runs Kafka {}, which kafka-node upgrade has chosen", chosen.kafka)
+                    format!("; not in use: kafka-node upgrade has switched this node to Kafka {}", chosen.kafka)
                 });
                 (State::Already, format!("Kafka {version}{link}{note}"))
             }
@@ -81,7 +81,7 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     let sha512 = &archive.sha512;
     let compared = match &request.sha512 {
         Some(given) if given != sha512 => {
-            let why = "the file is incomplete, or --sha512 belongs to another file";
+            let why = "the file is incomplete, or --sha512 belongs to another file; check the value, or download the file again";
             return refused(format!("its SHA-512 is {sha512}, but --sha512 is {given}: {why}"));
         }
         Some(_) => "the same as --sha512",
@@ -103,8 +103,9 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
         }
         Some(_) if is_in_home => {
             let beside = target.display();
-            let help =
-                format!("to upgrade, unpack the release into {beside} with tar; if {shown} has no Kafka, move it away");
+            let help = format!(
+                "if it has no Kafka or a damaged copy, move it away and run setup again; to keep it, unpack the release into {beside} with tar"
+            );
             step(what, State::Cannot, format!("{shown} is not a link, so setup does not replace it: {help}"))
         }
         Some([example, rest @ ..]) => {
@@ -206,8 +207,7 @@ fn forget_chosen(machine: &Machine<'_>, wanted: &str, mut step: SetupStep) -> Se
         };
         if step.state == State::Already && action.is_some() {
             (step.state, step.result) = (State::Change, Outcome::NotDone);
-            step.words =
-                "the link is correct, but the node runs the release that kafka-node upgrade has chosen".to_owned();
+            step.words = "the link is correct, but the release chosen by kafka-node upgrade overrides it".to_owned();
         }
         step.actions.extend(action);
     }
@@ -284,13 +284,19 @@ fn contents(listing: &str) -> Result<(String, BTreeMap<String, u64>), String> {
         let [mode, _owner, size, _day, _time, name, more @ ..] = fields.as_slice() else { return Err(unexpected()) };
         match mode.get(..1) {
             Some("-" | "d") => {}
-            Some("l" | "h") => return Err(format!("{name} is a link, but a Kafka release contains no links")),
+            Some("l" | "h") => {
+                return Err(format!(
+                    "{name} is a link, but a Kafka release contains no links: use the archive from kafka.apache.org"
+                ));
+            }
             _ => return Err(format!("{name} is neither a file nor a directory")),
         }
         let (first, below) = name.split_once('/').unwrap_or((name, ""));
         let is_invalid = |part: &str| part.is_empty() || part == "." || part == ".." || part.contains('\\');
         if !more.is_empty() || name.strip_suffix('/').unwrap_or(name).split('/').any(is_invalid) {
-            return Err(format!("it contains a path that is absolute, invalid or has \"..\": {name}"));
+            return Err(format!(
+                "it contains a path that is absolute, invalid or has \"..\": {name}; use the archive from kafka.apache.org"
+            ));
         }
         let top = *top.get_or_insert(first);
         if top != first {

@@ -217,11 +217,11 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
         Defect::LostSnapshot => (
             "zookeeper-data-hollow",
             format!(
-                "snapshot {first} was lost in a power failure; ZooKeeper would start with data missing and report no error"
+                "snapshot {first} is incomplete after a power failure; ZooKeeper would start with data missing and report no error"
             ),
             format!(
-                "while the other ZooKeeper servers have a quorum: mv {path}/version-2 {path}/version-2.broken; if dataLogDir is set, do the same \
-                 there; then this server copies all data from the others"
+                "only while the other ZooKeeper servers have a quorum: mv {path}/version-2 {path}/version-2.broken; if dataLogDir is set, move \
+                 its version-2 too; then this server copies all data from the others"
             ),
         ),
         Defect::DamagedEpoch => (
@@ -258,7 +258,7 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
             "quorum-changed",
             TOO_MANY_VOTERS.to_owned(),
             format!(
-                "add or remove one ZooKeeper server or controller, restart all nodes, then change the next one; only if the cluster has no \
+                "undo the change, then add or remove one ZooKeeper server or controller at a time, and restart all nodes after each; only if the cluster has no \
                  data yet: rm {names}"
             ),
         ),

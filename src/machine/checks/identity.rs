@@ -69,7 +69,7 @@ fn wrong_identity(plan: &Plan, role: Role, file: &str, bytes: &[u8]) -> Option<(
         (false, Some(_)) => (
             "identity-kraft",
             format!("{file} has no node.id: the directory belongs to a broker with ZooKeeper, but the configuration is for KRaft ([cluster] id)"),
-            "if this cluster has migrated from ZooKeeper, copy the file named release from [paths] state_dir of another node; otherwise remove \
+            "if this cluster has migrated from ZooKeeper, copy the file named release from [paths] state_dir of another node to this node; otherwise remove \
              [cluster] id: kafka-node upgrade can migrate the cluster later"
                 .to_owned(),
         ),

@@ -158,7 +158,7 @@ fn kernel(plan: &Plan, survey: &Survey, found: &mut Findings) {
     }
     if plan.config.this_node().roles.kafka {
         let segments = found.known("the number of log segments", &survey.segments).copied().unwrap_or(0);
-        let remedy = "set vm.max_map_count = 262144 or more in /etc/sysctl.d (the package does)";
+        let remedy = "set vm.max_map_count = 262144 or more in /etc/sysctl.d, then run sysctl --system";
         // A broker maps two indexes for each segment.
         match found.known("vm.max_map_count", &survey.max_map_count).copied() {
             Some(maps) if maps < segments.saturating_mul(2).saturating_add(OTHER_MAPS) => {

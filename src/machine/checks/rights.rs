@@ -18,9 +18,9 @@ pub(super) fn judge(plan: &Plan, found: &mut Findings) {
     let is_super_user = property("super.users").split(';').any(|user| user.trim() == "User:ANONYMOUS");
     let is_anonymous = node.client_listener().is_some_and(|listener| listener.protocol == "PLAINTEXT");
     if is_anonymous && !property("authorizer.class.name").is_empty() && !is_super_user {
-        let text = "authorizer.class.name is set, but User:ANONYMOUS is not in super.users: kafka-node denies every reboot, unless ACLs allow that \
+        let text = "authorizer.class.name is set, but User:ANONYMOUS is not in super.users: the safety check denies every reboot, unless ACLs allow that \
                     user to describe all topics";
-        found.add(Advise, "authorizer-rights", text, RIGHTS);
+        found.add(Advise, "authorizer-rights", text, format!("{RIGHTS} if a broker responds"));
     }
     // kafka-node logs in to ZooKeeper with the login in the broker's JAAS file.
     let logs_in = plan.config.kafka.jvm_options.iter().any(|option| option.text.starts_with(JAAS_FILE));

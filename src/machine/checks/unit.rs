@@ -39,7 +39,12 @@ pub(super) fn judge(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, f
     }
     let Some(unit) = unit else {
         let text = "kafka-node.service is not installed: the node does not start when the machine boots";
-        return found.add(Note, "unit-absent", text, "install the package; a trial does not need it");
+        return found.add(
+            Note,
+            "unit-absent",
+            text,
+            "install the kafka-node package; ignore this if you are only trying out kafka-node",
+        );
     };
     for (names, code, unset) in SETTINGS {
         if let Some(Setting { key, value, place }) = unit.last(names) {
@@ -75,11 +80,11 @@ fn broken(plan: &Plan, code: &str, value: &str) -> Option<String> {
             "systemd does not restart kafka-node after a crash, and the JVMs run unsupervised"
         }
         "unit-stop-timeout" if span == Some(Duration::MAX) => {
-            "if the value is \"infinity\", systemd 219 kills both JVMs as soon as a stop begins; for no time limit, write 0 instead"
+            "systemd 219 misreads \"infinity\" and kills both JVMs as soon as a stop begins (the value for no limit is 0)"
         }
         "unit-stop-timeout" => return too_short(plan, span),
         "unit-start-timeout" if span == Some(Duration::MAX) => {
-            "if the value is \"infinity\", systemd 219 aborts the start immediately; for no time limit, write 0 instead"
+            "systemd 219 misreads \"infinity\" and aborts the start immediately (the value for no limit is 0)"
         }
         "unit-start-timeout" if span != Some(Duration::ZERO) => {
             "a node may wait hours for a quorum, but systemd aborts the start after this time"
