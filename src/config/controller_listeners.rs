@@ -121,8 +121,8 @@ pub(super) fn validate(files: &Files<'_>, config: &Config) -> Result<(), ConfigE
     }
     let keys = [["controller", "listener"], ["controller", "second_listener"]];
     if files.line(&["cluster", "id"]).is_empty() {
-        let what = "the listeners of controllers can only be changed in a KRaft cluster, which has a [cluster] id: remove this key; a migration from ZooKeeper uses \
-                    the default listener";
+        let what = "the controllers' listeners can only be changed in a KRaft cluster, but [cluster] id is not set: remove this key (a migration to \
+                    KRaft needs the default listener)";
         return Err(files.refuse(&[&keys[0], &keys[1]], what));
     }
     if controller.second_listener.as_ref().is_some_and(|second| second.name == controller.listener.name) {

@@ -196,8 +196,8 @@ fn for_kafka_node(listeners: &[Listener], client: &KafkaClient, mechanism: &str)
     let (index, listener) = chosen;
     if listener.protocol.starts_with("SASL_") && client.properties_file.is_none() && !MECHANISMS.contains(&mechanism) {
         let what = format!(
-            "kafka-node cannot log in to the listener {} with the SASL mechanism {mechanism}, expected one of {}. Or set [kafka] \
-             client.properties_file to a file that uses one of these, or add a PLAINTEXT listener on an address that only this cluster can reach",
+            "kafka-node cannot log in to the listener {} with the SASL mechanism {mechanism}, only with {}: use one of these in \
+             \"sasl.mechanism.inter.broker.protocol\" or in the file of [kafka] client.properties_file, or add a PLAINTEXT listener on an address that only this cluster can reach",
             listener.name,
             MECHANISMS.join(", ")
         );

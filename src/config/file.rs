@@ -164,7 +164,9 @@ fn prepare(source: &str, tables: &mut DeTable<'_>) -> Result<(), InvalidValue> {
             }
             (_, DeValue::Table(_)) => {}
             (name, _) => {
-                let what = format!("{name} is not a table: write a table such as [kafka] with keys below it");
+                let what = format!(
+                    "{name} is neither a table nor in a table: write each key below a table header such as [kafka]"
+                );
                 return Err((key.span(), what));
             }
         }

@@ -63,7 +63,7 @@ fn secret(name: &str) -> Content {
     };
     let content = fs::metadata(&path).and_then(|meta| match meta.is_file() && meta.len() <= LARGEST_FILE as u64 {
         true => fs::read(&path),
-        false => Err(io::Error::other("this is not a regular file of at most a megabyte")),
+        false => Err(io::Error::other("the path must be a regular file of at most one megabyte")),
     });
     (path, content.map_err(|error| error.to_string().to_lowercase()))
 }

@@ -128,7 +128,10 @@ fn service_properties(
             }
             Some(reserved) => {
                 let table = if path[0] == "node" { "[[node]] properties" } else { &format!("[{role}.properties]") };
-                let what = format!("{table} \"{key}\" contradicts the value that kafka-node sets: {}", reserved.advice);
+                let what = format!(
+                    "{table} \"{key}\" conflicts with the settings that kafka-node generates: {}",
+                    reserved.advice
+                );
                 return Err(files.refuse(&[&path], &what));
             }
         }
@@ -330,7 +333,8 @@ fn on_zookeeper(config: &Config, node: &Node, key: &str, text: &str) -> Option<R
         "clientPortAddress" if is_loopback(text) && config.zookeeper_tls_port().is_some() => None,
         "clientPortAddress" if is_loopback(text) && text != node.address => reserved(
             [node.name.to_string()],
-            "a loopback address needs secureClientPort, and zookeeper.ssl.client.enable for the brokers (docs/zookeeper-security.md)",
+            "a loopback address is allowed only if the brokers use ZooKeeper's TLS port; remove this property, or first set secureClientPort \
+             here and zookeeper.ssl.client.enable in [kafka.properties] (docs/zookeeper-security.md)",
         ),
         "clientPortAddress" => {
             reserved([node.address.clone(), node.name.to_string()], "set the address of the [[node]] instead")

@@ -174,7 +174,7 @@ fn roles(node: &NodeTable, id: i32, is_external: bool, kraft: bool) -> Result<Ro
     }
     if roles.zookeeper && member_id(id).is_none() {
         let what = format!(
-            "{id} cannot be the myid of a ZooKeeper server: use an id between 1 and 255; broker_id can set another id for the broker"
+            "{id} cannot be the myid of a ZooKeeper server: use an id between 1 and 255; if the broker must keep its id, also set broker_id = {id}"
         );
         return refuse("id", &what);
     }
@@ -244,12 +244,12 @@ fn this_node(
     };
     tried.iter().find_map(|name| named(name)).ok_or_else(|| {
         let why = match requested {
-            Some(_) => "which is the name in --node or KAFKA_NODE_NAME",
-            None => "which is this machine's host name (--node NAME or KAFKA_NODE_NAME selects another node)",
+            Some(_) => "which is the name in --node or KAFKA_NODE_NAME, expected one of",
+            None => "which is this machine's host name: add a [[node]] for this machine, or set --node or KAFKA_NODE_NAME to one of",
         };
         let names: Vec<&str> = nodes.iter().take(20).map(|node| node.name.as_str()).collect();
         let what =
-            format!("no [[node]] is named \"{}\", {why}, expected one of {}", tried.join("\" or \""), names.join(", "));
+            format!("no [[node]] is named \"{}\", {why} {}", tried.join("\" or \""), names.join(", "));
         files.refuse(&[&["node", "0"]], &what)
     })
 }
@@ -284,7 +284,7 @@ fn times(files: &Files<'_>, config: &Config) -> Checked {
     let sum = stop.grace * 2 + gate + STOP_SLACK;
     if sum >= UNIT_STOP_TIMEOUT {
         let what = format!(
-            "a stop could take {}: twice grace ({}), gate_limit ({}) and {} for ZooKeeper; systemd kills the service after {} \
+            "a stop could take {} = 2 x grace ({}) + gate_limit ({}) + {} for ZooKeeper, but systemd kills the service after {} \
              (TimeoutStopSec): lower grace or gate_limit in [stop]",
             Span(sum),
             Span(stop.grace),
@@ -329,7 +329,7 @@ fn jvm_options(files: &Files<'_>, service: &str, heap: Heap, options: &mut [JvmO
                 .to_owned()
         } else if REFUSED.split(' ').any(|option| option == first) {
             format!(
-                "the JVM option {first} is not allowed: kafka-node selects the program that the JVM runs, and stops it with SIGTERM"
+                "the JVM option {first} is not allowed: remove it, because it can prevent the start or the clean shutdown of the service; to add jars, set class_path"
             )
         } else if heap != Heap::Auto && HeapOption::of(text).is_some() {
             format!("the JVM option {first} and [{service}] heap both set the heap: remove one of them")

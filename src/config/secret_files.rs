@@ -63,10 +63,12 @@ pub(super) fn reference(name: &str, table: &DeTable<'_>) -> Result<Option<String
     let Some((key, value)) = table.iter().next().filter(|_| table.len() == 1) else { return Ok(None) };
     let text = value.get_ref().as_str().filter(|text| !text.contains(char::is_control)).unwrap_or_default();
     let expected = match key.get_ref().as_ref() {
-        "file" | "credential" if PUBLIC.contains(&name) => "the value itself, because other nodes need it too",
+        "file" | "credential" if PUBLIC.contains(&name) => {
+            "the value itself instead of a file or credential, because other nodes need the value too"
+        }
         "file" if !text.starts_with('/') => "an absolute path, such as { file = \"/etc/kafka-node/secrets/store\" }",
         "credential" if ["", ".", ".."].contains(&text) || text.contains('/') => {
-            "the name in LoadCredential=, such as { credential = \"store\" }"
+            "only the credential's name, as in the unit's LoadCredential=, such as { credential = \"store\" }"
         }
         "file" | "credential" => return Ok(Some(unread(text))),
         _ => return Ok(None),
@@ -100,7 +102,7 @@ pub(super) fn fill(config: &mut Config, read: impl Fn(&str) -> Content) {
 fn text(content: Vec<u8>) -> Result<String, String> {
     let text = String::from_utf8(content).ok().filter(|text| !text.contains(UNREAD));
     match text.as_deref().map(|text| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])) {
-        None => Err("this is not a text file in UTF-8".to_owned()),
+        None => Err("the file must contain the value as text in UTF-8".to_owned()),
         Some("") => Err("the file is empty".to_owned()),
         Some(text) => Ok(text.to_owned()),
     }

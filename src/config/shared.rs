@@ -82,8 +82,8 @@ pub(super) fn authorize_brokers(properties: &mut Vec<Property>) {
     });
     let users: Vec<&str> =
         super_users.value.split(';').map(str::trim).filter(|user| !user.is_empty() && *user != ANONYMOUS).collect();
-    let why = "the brokers connect to the controllers without authentication. So every host that can connect to [controller] port, or to a broker's \
-               listener without TLS and SASL, can change topics and ACLs: allow only this cluster in the firewall";
+    let why = "ANONYMOUS is a super user, because the brokers connect to the controllers without authentication. Every host that can connect to \
+               [controller] port, or to a broker's listener without TLS and SASL, can change topics and ACLs: allow only this cluster in the firewall";
     let place =
         [super_users.place.as_str(), why].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("; ");
     let value = [&users[..], &[ANONYMOUS]].concat().join(";");

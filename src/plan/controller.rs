@@ -33,7 +33,11 @@ pub(super) fn properties(config: &Config, zookeeper: Option<&Config>) -> Propert
         config.controller.listeners().map(|(listener, port)| format!("{}://{}:{port}", listener.name, node.address));
     file.own("listeners", listeners.collect::<Vec<_>>().join(","), listener_reason);
     if config.controller.has_sasl() {
-        file.set_default("sasl.enabled.mechanisms", "PLAIN", "the mechanism of brokers and other controllers");
+        file.set_default(
+            "sasl.enabled.mechanisms",
+            "PLAIN",
+            "the SASL mechanism with which brokers and other controllers log in here",
+        );
     }
     file.own("log.dirs", config.controller.data_dir.display().to_string(), "[controller] data_dir");
     let replication_reason = format!(
@@ -44,7 +48,7 @@ pub(super) fn properties(config: &Config, zookeeper: Option<&Config>) -> Propert
     file.set_default("broker.session.timeout.ms", "5000", timeout_reason);
     if let Some(zookeeper) = zookeeper {
         migration(&mut file);
-        let why = "the controllers copy the metadata from this ZooKeeper ensemble, and write each change back to it until the migration ends";
+        let why = "the controllers copy the metadata from this ZooKeeper ensemble, and write each change back to it until the migration ends. This node's own server is listed several times, so that the controller usually connects to it";
         file.own("zookeeper.connect", zookeeper.zookeeper_connect(), why);
         let between = node.listeners.iter().find(|listener| listener.between_brokers);
         let why = "the controllers use this listener to send metadata to brokers that are still in ZooKeeper mode";

@@ -36,7 +36,7 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
     if kraft {
         without_zookeeper(&mut file, config);
     } else {
-        let why = "instead of the default 5000: when all nodes stop, the last brokers find no other broker for their partition leaders, and retry \
+        let why = "instead of the default 5000: when all nodes stop, the last brokers cannot move their partition leaders to another broker, and retry \
                    three times with this pause";
         file.set_default("controlled.shutdown.retry.backoff.ms", "1000", why);
     }
@@ -91,7 +91,7 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
 
 /// What a broker needs in a KRaft cluster: the controllers, and shorter timeouts for requests to them.
 fn without_zookeeper(file: &mut Properties, config: &Config) {
-    let why = "[cluster] id: a cluster without ZooKeeper; controllers run in separate JVMs";
+    let why = "this is a KRaft cluster ([cluster] id); controllers run in separate JVMs";
     file.own("process.roles", "broker", why);
     controller::quorum(file, config, controller::protocols(config.this_node()));
     let why = "with the default 60000 a broker exits during its start if the controllers have no quorum";
@@ -121,10 +121,10 @@ fn replication(file: &mut Properties, config: &Config, has_share_groups: bool) {
     set("offsets.topic.replication.factor", REPLICAS, why);
     let why = "; Kafka's example file has 1, with which a failed broker stops its transactions";
     set("transaction.state.log.replication.factor", REPLICAS, why);
-    let why = "; Kafka's example file has 1, with which transaction state can be lost with a broker";
+    let why = "; Kafka's example file has 1, with which transaction state can be lost if one broker fails";
     set("transaction.state.log.min.isr", MIN_IN_SYNC, why);
     if has_share_groups {
-        let why = "; with the default 3, one or two brokers cannot create __share_group_state";
+        let why = "; with the default 3, a cluster of one or two brokers cannot create __share_group_state";
         set("share.coordinator.state.topic.replication.factor", REPLICAS, why);
         set("share.coordinator.state.topic.min.isr", MIN_IN_SYNC, "; Kafka's default is 2");
     }

@@ -58,8 +58,8 @@ fn stock_file(file: &mut Properties, role: Role, directory: &Path) {
     );
     file.own("log4j.appender.file.MaxBackupIndex", "10", "number of older files to keep");
     file.own("log4j.appender.file.encoding", "UTF-8", "as for standard output");
-    file.own("log4j.appender.file.layout", "org.apache.log4j.PatternLayout", "as in Kafka's own file");
-    file.own("log4j.appender.file.layout.ConversionPattern", STOCK, "as in Kafka's own file");
+    file.own("log4j.appender.file.layout", "org.apache.log4j.PatternLayout", "as in Kafka's own logging configuration");
+    file.own("log4j.appender.file.layout.ConversionPattern", STOCK, "as in Kafka's own logging configuration");
 }
 
 fn stock_name(role: Role, directory: &Path) -> String {
@@ -86,11 +86,15 @@ pub(super) fn log4j2(role: Role, log_dir: Option<&Path>) -> Properties {
     );
     let marks = "level, time, logger, thread, message and stack trace, separated by control characters, which messages do not contain";
     file.own("appender.stdout.layout.pattern", PATTERN, marks);
-    file.own("rootLogger.level", "INFO", "as in Kafka's own file");
+    file.own("rootLogger.level", "INFO", "as in Kafka's own logging configuration");
     file.own("rootLogger.appenderRef.stdout.ref", "stdout", "the appender above");
     for (number, logger) in ["kafka.request.logger", "kafka.network.RequestChannel$"].into_iter().enumerate() {
-        file.own(&format!("logger.{number}.name"), logger, "as in Kafka's own file; DEBUG and TRACE log each request");
-        file.own(&format!("logger.{number}.level"), "WARN", "as in Kafka's own file");
+        file.own(
+            &format!("logger.{number}.name"),
+            logger,
+            "as in Kafka's own logging configuration; DEBUG and TRACE log each request",
+        );
+        file.own(&format!("logger.{number}.level"), "WARN", "as in Kafka's own logging configuration");
     }
     let Some(directory) = log_dir else { return file };
     let path = stock_name(role, directory);
@@ -99,8 +103,8 @@ pub(super) fn log4j2(role: Role, log_dir: Option<&Path>) -> Properties {
         ("name", "file", "rootLogger uses this name"),
         ("fileName", &path, "[paths] log_dir"),
         ("filePattern", &format!("{path}.%i"), "names of the older files, as with log4j 1"),
-        ("layout.type", "PatternLayout", "as in Kafka's own file"),
-        ("layout.pattern", STOCK, "as in Kafka's own file"),
+        ("layout.type", "PatternLayout", "as in Kafka's own logging configuration"),
+        ("layout.pattern", STOCK, "as in Kafka's own logging configuration"),
         ("policies.type", "Policies", "when a new file starts"),
         (
             "policies.size.type",
@@ -137,13 +141,13 @@ fn broker_levels(file: &mut Properties) {
             "INFO",
             "as in Kafka's own logging configuration; kafka-node follows the progress of a log recovery by these INFO messages",
         ),
-        ("org.apache.kafka", "INFO", "as in Kafka's own file"),
-        ("org.apache.zookeeper", "INFO", "as in Kafka's own file: the broker's ZooKeeper client"),
-        ("kafka.request.logger", "WARN", "as in Kafka's own file; DEBUG and TRACE log each request"),
-        ("kafka.network.RequestChannel$", "WARN", "as in Kafka's own file"),
+        ("org.apache.kafka", "INFO", "as in Kafka's own logging configuration"),
+        ("org.apache.zookeeper", "INFO", "as in Kafka's own logging configuration: the broker's ZooKeeper client"),
+        ("kafka.request.logger", "WARN", "as in Kafka's own logging configuration; DEBUG and TRACE log each request"),
+        ("kafka.network.RequestChannel$", "WARN", "as in Kafka's own logging configuration"),
         ("kafka.controller", "INFO", "Kafka's own configuration logs at TRACE, to a separate file"),
-        ("kafka.log.LogCleaner", "INFO", "as in Kafka's own file"),
-        ("state.change.logger", "INFO", "as in Kafka's own file"),
+        ("kafka.log.LogCleaner", "INFO", "as in Kafka's own logging configuration"),
+        ("state.change.logger", "INFO", "as in Kafka's own logging configuration"),
         (
             "kafka.authorizer.logger",
             "INFO",

@@ -70,7 +70,7 @@ fn java_warnings(config: &Config, facts: &HostFacts) -> Vec<ConfigWarning> {
     }
     if facts.java.major == 8 && !java_flags::exits_on_out_of_memory(&facts.java) {
         warnings.push(ConfigWarning::of_all(format!(
-            "Java {} does not exit on OutOfMemoryError, so a service without memory hangs: update to 8u92 or later",
+            "Java {} does not exit on OutOfMemoryError, so a service hangs if its heap is full: update to 8u92 or later",
             facts.java.version
         )));
     }

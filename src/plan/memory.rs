@@ -155,19 +155,19 @@ fn rule(role: Role, total: u64, roles: Roles) -> (u64, &'static str) {
     match role {
         Role::Kafka => (
             rounded((total / 4).clamp(KAFKA_FLOOR, KAFKA_CAP)),
-            "a quarter of memory, 256 MB to 6 GB: a broker needs little heap, because it reads and writes through the page cache",
+            "a quarter of memory (at least 256 MB, at most 6 GB): a broker needs little heap, because it reads and writes through the page cache",
         ),
         Role::Controller => (
             rounded((total / 10).clamp(ZOOKEEPER_BOUNDS.0, ZOOKEEPER_BOUNDS.1)),
-            "a tenth of memory, 256 MB to 1 GB: a controller keeps the cluster's metadata, which is small, in its heap",
+            "a tenth of memory (at least 256 MB, at most 1 GB): a controller keeps the cluster's metadata, which is small, in its heap",
         ),
         Role::ZooKeeper if roles.kafka => (
             rounded((total / 10).clamp(ZOOKEEPER_BOUNDS.0, ZOOKEEPER_BOUNDS.1)),
-            "a tenth of memory, 256 MB to 1 GB: ZooKeeper keeps its data tree in the heap, and Kafka stores little in it",
+            "a tenth of memory (at least 256 MB, at most 1 GB): ZooKeeper keeps its data tree in the heap, and Kafka stores little in it",
         ),
         Role::ZooKeeper => (
             rounded((total / 4).clamp(ZOOKEEPER_ALONE_BOUNDS.0, ZOOKEEPER_ALONE_BOUNDS.1)),
-            "a quarter of memory, 256 MB to 2 GB: ZooKeeper keeps its data tree in the heap, and no broker runs on this node",
+            "a quarter of memory (at least 256 MB, at most 2 GB): ZooKeeper keeps its data tree in the heap, and no broker runs on this node",
         ),
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn properties(config: &Config) -> Properties {
         "24",
         "hours between purges of old snapshots and logs; with the default 0 they fill the disk",
     );
-    let why = "four-letter words: kafka-node needs srvr, the default; the others are for operators and monitoring";
+    let why = "four-letter words: kafka-node needs srvr, the only one that ZooKeeper allows by default; the others are for operators and monitoring";
     file.set_default("4lw.commands.whitelist", "srvr,ruok,mntr,isro", why);
     // A single server is not an ensemble: without server lines ZooKeeper runs standalone, and `srvr` reports that mode.
     if members.len() > 1 {
