@@ -145,10 +145,7 @@ fn removed_properties(present: &Plan, next: &Plan, version: &str) -> Vec<String>
     let configured = &next.config.this_node().properties;
     let mut problems = Vec::new();
     if let Some(Property { place, .. }) = configured.iter().find(|property| property.key == protocol::KEY) {
-        problems.push(format!(
-            "{place}: remove {}, because the upgrade sets this property on each node when the other nodes support it",
-            protocol::KEY
-        ));
+        problems.push(format!("{place}: remove {}, because kafka-node upgrade manages this property", protocol::KEY));
     }
     // `rehearse` reports a release that does not run.
     let Ok(after) = property_names(next) else { return problems };

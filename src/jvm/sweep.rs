@@ -61,7 +61,7 @@ pub enum SweepResult {
     StillThere,
     #[error("the process could not be stopped: {0}; run kafka-node sweep as root")]
     NotAllowed(String),
-    #[error("the process was not stopped, because its state in /proc cannot be read: {0}")]
+    #[error("the process was not stopped, because its state in /proc cannot be read: {0}; check it with ps")]
     Unclear(String),
     /// The quorum member keeps running, because the broker could not be stopped.
     #[error("the process was not stopped, because Kafka is still running and needs ZooKeeper")]
@@ -154,7 +154,9 @@ impl fmt::Display for SweepReport {
         }
         if let Some(error) = &self.unreadable {
             let cause = std::error::Error::source(error).map(|cause| format!(": {cause}")).unwrap_or_default();
-            lines.push(format!("no process was stopped: failed to {error}{cause}"));
+            lines.push(format!(
+                "no process was stopped: failed to {error}{cause}; look for running JVMs with pgrep -a java"
+            ));
         }
         lines.extend(self.swept.iter().map(SweptRun::to_string));
         if let Some(error) = &self.unwritten {

@@ -113,7 +113,7 @@ fn complete_words(root: &Path, pid: i32, command: &[u8]) -> Result<Option<Vec<St
     let cgroup = fs::read_to_string(root.join(format!("proc/{pid}/cgroup"))).unwrap_or_default();
     let ServiceManager::Unit(name) = unit_of(&cgroup) else {
         return Err(format!(
-            "cannot read the settings of a JVM: the kernel shows only the first {} bytes of the command line of pid {pid}",
+            "cannot read the settings of a JVM: the kernel shows only the first {} bytes of the command line of pid {pid}; run this command as root, or start that JVM with a shorter class path",
             command.len()
         ));
     };

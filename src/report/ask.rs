@@ -208,7 +208,7 @@ async fn answer(line: &[u8], uid: u32, requests: &mpsc::Sender<ControlRequest>) 
         .map_err(|error| format!("invalid request, expected one line like {{\"verb\":\"status\"}}: {error}"))?;
     if request.version > VERSION {
         return Err(format!(
-            "the request has version {}, but this kafka-node supports only version {VERSION}",
+            "the request has version {}, but this kafka-node supports only version {VERSION}; after an update, run systemctl reload kafka-node",
             request.version
         ));
     }
@@ -398,7 +398,7 @@ mod tests {
             (&b"{\"verb\":\"dance\"}\n"[..], "unknown verb \\\"dance\\\" (known: status, stop, reboot)"),
             (
                 b"{\"verb\":\"status\",\"version\":2}\n",
-                "the request has version 2, but this kafka-node supports only version 1",
+                "the request has version 2, but this kafka-node supports only version 1; after an update, run systemctl reload kafka-node",
             ),
             (b"{\"verb\":\"status\"}\n", "kafka-node is exiting"),
             (b"{\"verb\":\"stop\"}\n", "kafka-node is exiting"),

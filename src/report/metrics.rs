@@ -138,7 +138,7 @@ pub static METRICS: [Metric; 42] = [
     ),
     gauge(
         "kafka_node_upgrade_soak_remaining_seconds",
-        "How long this node still waits (upgrade --soak) before it begins the next step of the Kafka upgrade; 0 outside that wait",
+        "Time left of upgrade --soak before this node begins the next step of the Kafka upgrade; 0 if the node is not waiting",
         |report| {
             let left = report.figures.upgrade.iter().map(|it| it.task.as_ref().map_or(0, |task| task.after_seconds));
             left.map(|seconds| (Labels::new(), seconds as f64)).collect()
@@ -206,7 +206,7 @@ pub static METRICS: [Metric; 42] = [
     ),
     gauge(
         "kafka_node_certificate_problem",
-        "1 if the certificate of a listener is invalid or not loaded, with the code of the finding in kafka-node check",
+        "1 if the certificate of a listener is invalid or not loaded; the label problem is the code that kafka-node check prints",
         |report| {
             let certificates = report.figures.certificates.iter();
             let problem = |it: &CertificateFigures| {

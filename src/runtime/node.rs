@@ -110,7 +110,7 @@ impl Node {
     ) -> Result<Node, StartError> {
         let state_dir = plan.config.paths.state_dir.clone();
         unmark_stop(&state_dir).map_err(|error| StartError::System {
-            what: "delete the file that marks the last stop in [paths] state_dir".into(),
+            what: "delete the file stop-intended in [paths] state_dir".into(),
             error,
         })?;
         let runs = Arc::new(reporter.open_record(&state_dir)?);
@@ -118,7 +118,7 @@ impl Node {
             let runs = Arc::clone(&runs);
             let found = spawn_blocking(move || find_runs(&runs)).await;
             found.map_err(|error| StartError::System {
-                what: "find the JVMs that an earlier kafka-node started".into(),
+                what: "find the JVMs that an earlier kafka-node started (internal error)".into(),
                 error: error.into(),
             })?
         };
@@ -406,7 +406,7 @@ impl Node {
                 self.write(|state_dir| {
                     let ordered = reboot::order(state_dir, "rolling restart of the cluster");
                     ordered.map_err(|error| {
-                        format!("cannot write the request to reboot in {}: {error}", state_dir.display())
+                        format!("cannot reboot: failed to write the request file in {}: {error}", state_dir.display())
                     })
                 });
             }

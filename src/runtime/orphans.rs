@@ -77,11 +77,11 @@ async fn wait_for_config(orphans: &[Orphans], check: &SuccessorCheck) -> Orphans
     let Ok(mut signals) = Signals::listen() else { return OrphansEnd::NoOrphans };
     release();
     print_stderr(
-        "kafka-node: the JVMs of this node keep running, unsupervised, until the configuration is valid; their output is still logged",
+        "kafka-node: the JVMs of this node keep running, unsupervised, until the configuration is valid; their output is still logged. Correct the configuration; supervision then resumes automatically",
     );
     let notifier = systemd::start(Arc::new(AtomicU64::new(0)));
     if let Ok(notifier) = &notifier {
-        notifier.status("invalid configuration (see the journal): the JVMs keep running, but unsupervised");
+        notifier.status("invalid configuration (see the journal): the JVMs run unsupervised until you correct it");
     }
     let _running: Vec<RunProcess> = orphans.iter().flat_map(keep_reading).collect();
     loop {

@@ -243,7 +243,7 @@ impl Probes {
                             session.unregister(broker, broker_session, PROBE_LIMIT).await
                         }
                         None if session.has_acls() => FenceOutcome::Forbidden(
-                            "Kafka protects its znodes with ACLs (zookeeper.set.acl), so the session expires only after its timeout"
+                            "with zookeeper.set.acl, kafka-node cannot close the session, so it expires only after its timeout"
                                 .to_owned(),
                         ),
                         None => session.fence(broker_session, PROBE_LIMIT).await,
@@ -317,7 +317,7 @@ impl Probes {
             journal.say(
                 Priority::Warning,
                 format!(
-                    "cannot listen on {address} in place of ZooKeeper, so the broker may not finish its shutdown: {error}"
+                    "the broker may not finish its shutdown: ZooKeeper is down, and kafka-node cannot listen on {address} to tell the broker that its session has expired: {error}"
                 ),
             );
         });
@@ -413,7 +413,10 @@ fn elect(journal: &Journal) -> bool {
         Ok(1) => (Priority::Info, "1 partition is led by its preferred replica again".to_owned()),
         Ok(moved) => (Priority::Info, format!("{moved} partitions are led by their preferred replicas again")),
         Err(error) => {
-            journal.say(Priority::Warning, format!("the preferred leaders could not be elected: {error}"));
+            journal.say(
+                Priority::Warning,
+                format!("the preferred leaders could not be elected by a child process: {error}"),
+            );
             return false;
         }
     };

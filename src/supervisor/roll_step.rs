@@ -67,7 +67,9 @@ impl Supervisor {
             RollTask::Begin { id, verb } => (id, verb, None),
             // This supervisor began the step but is not about to exit: a stop was cancelled, or the record is old.
             RollTask::Finish { id, verb, this_life: true, .. } => {
-                let reason = format!("a {verb} of this node was requested, but its stop was cancelled or never began");
+                let reason = format!(
+                    "a {verb} of this node was requested, but its stop was cancelled or never began; check journalctl -u kafka-node on that node"
+                );
                 (id, verb, Some(StepResult::Failed(reason)))
             }
             RollTask::Finish { id, verb, this_boot, tries, .. } => {
@@ -88,7 +90,9 @@ impl Supervisor {
                     Some(StepResult::Done)
                 } else if now.since(self.began) >= RETURN_LIMIT && !self.reaches(ReadinessLevel::InSync) {
                     let minutes = RETURN_LIMIT.as_secs() / 60;
-                    Some(StepResult::Failed(format!("the node was not healthy within {minutes} min after the restart")))
+                    Some(StepResult::Failed(format!(
+                        "the node was not healthy within {minutes} min after the restart; run kafka-node why on that node"
+                    )))
                 } else {
                     return;
                 };
@@ -129,7 +133,9 @@ impl Supervisor {
                     RollVerb::Reboot => {
                         "the reboot was requested but did not happen: check systemctl status kafka-node-reboot.path"
                     }
-                    RollVerb::Restart | RollVerb::Reload => "a restart of kafka-node was requested, but did not happen",
+                    RollVerb::Restart | RollVerb::Reload => {
+                        "a restart of kafka-node was requested, but did not happen; check journalctl -u kafka-node on that node"
+                    }
                 };
                 *stage = Stage::Record(StepResult::Failed(failure.to_owned()), PollTimer::due(now));
             }

@@ -98,9 +98,9 @@ impl Import<'_> {
             self.warn(foreign_entries.join(", "), why);
         } else if entries.is_empty() || !foreign_entries.is_empty() {
             let why = format!(
-                "{} does not belong to the ensemble of the ZooKeeper on this machine (clientPort {port}). If that ZooKeeper is used for something \
-                 else, import only the broker with --pid",
-                if entries.is_empty() { "an empty zookeeper.connect".to_owned() } else { foreign_entries.join(", ") }
+                "the ZooKeeper ensemble of this machine (clientPort {port}) does not include {}. If the broker uses another ensemble, \
+                 import only the broker: --pid BROKER_PID",
+                if entries.is_empty() { "this empty value".to_owned() } else { foreign_entries.join(", ") }
             );
             return self.refuse(shown("zookeeper.connect", text), why);
         }

@@ -65,12 +65,12 @@ pub(super) fn find(
     }
     let installed = installed(root, units, &running);
     if !units.is_empty() {
-        reader.errors.extend(
-            installed
-                .unclear
-                .iter()
-                .map(|unclear| format!("{}: expected a unit that starts ZooKeeper or Kafka", unclear.what)),
-        );
+        reader.errors.extend(installed.unclear.iter().map(|unclear| {
+            format!(
+                "{}: import cannot use this unit; name another, or use --server FILE and --zookeeper FILE",
+                unclear.what
+            )
+        }));
     }
     // Brokers and controllers have one script and one option for their file.
     let is_only_controller = |(key, value): &(String, String)| key == "process.roles" && value.trim() == "controller";
@@ -120,7 +120,7 @@ pub(super) fn find(
             [] => "nothing to import: ZooKeeper and Kafka do not run, no unit starts them, and /opt/kafka/config has no properties files; \
                    start them, or name the files with --server FILE and --zookeeper FILE"
                 .to_owned(),
-            pids => format!("no process of ZooKeeper or Kafka has the pid {pids:?}"),
+            pids => format!("--pid names no running ZooKeeper or Kafka process: {pids:?}"),
         });
     }
     reader.machine(&mut found);
@@ -316,9 +316,10 @@ impl Reader<'_> {
                 is_unclear = true;
                 let option = if role == Role::Kafka { "--server" } else { "--zookeeper" };
                 let remedy = format!("start {role}, or name its properties file with {option} FILE");
-                self.errors.push(format!("{what}: import cannot interpret this; {remedy}"));
+                self.errors.push(format!("{what}: import cannot interpret this way of starting {role}; {remedy}"));
             } else {
-                let why = format!("import cannot interpret this, and ignores it for {role}");
+                let why =
+                    format!("import cannot interpret this command and ignores it: check whether it starts {role}");
                 self.warnings.push((what.clone(), why));
             }
         }

@@ -70,7 +70,7 @@ pub(super) fn installed(root: &Path, given: &[PathBuf], running: &[Jvm]) -> Inst
                 installed.services.push((jvm.with_role(root), needs));
                 continue;
             }
-            Starts::Service(_) => "a service, but the unit is a template without an enabled instance".to_owned(),
+            Starts::Service(_) => "only as an instance, but no instance is enabled".to_owned(),
             Starts::Unclear(command) => masked(&command),
             Starts::Other if !given.is_empty() => "neither ZooKeeper nor Kafka".to_owned(),
             Starts::Other => continue,

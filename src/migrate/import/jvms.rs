@@ -120,7 +120,7 @@ impl Import<'_> {
         match role {
             Role::Controller => self.warn(
                 what,
-                "not imported: [controller] has no key for this setting. Check that the controller works without it, with the jars of [kafka] home and class_path",
+                "not imported, because [controller] has no such key: check that the controller works without it. The controller uses the jars of [kafka] home and [kafka] class_path",
             ),
             Role::ZooKeeper | Role::Kafka => self.note(NoteKind::Taken, "", what, place),
         }
@@ -194,7 +194,10 @@ impl Import<'_> {
         };
         let (left, kept): (Vec<_>, Vec<_>) = options.into_iter().partition(is_left);
         if let Some(word) = kept.iter().find(|word| !word.starts_with(['-', '@'])) {
-            let what = format!("{} among the options of {role}", masked_command([word.as_str()].into_iter()));
+            let what = format!(
+                "the JVM options of {role} contain the stray word {}",
+                masked_command([word.as_str()].into_iter())
+            );
             let why = "the service cannot start, because Java reads this word as the main class: remove the space from the option. The start scripts split options at \
                        spaces, even within quotes";
             self.refuse(what, why);

@@ -186,7 +186,7 @@ impl<'a> Import<'a> {
                 self.note(NoteKind::Taken, key, what, why);
             } else {
                 let why = format!(
-                    "the broker used this value, Kafka's default; kafka-node writes {lower}, the number of brokers in the configuration"
+                    "the broker used this default of Kafka; kafka-node lowers it to {lower}, because the configuration has too few brokers. If the cluster has more, set the old value in [kafka.properties]"
                 );
                 self.note(NoteKind::Dangerous, key, what, why);
             }
@@ -262,7 +262,7 @@ impl<'a> Import<'a> {
             {
                 let value = format!("{value},srvr");
                 self.draft.set_nested(role.as_str(), "properties", key, value.trim_start_matches(','));
-                let why = "imported with srvr added, which kafka-node needs to query ZooKeeper";
+                let why = "replaced by the same list plus srvr, which kafka-node needs to query ZooKeeper";
                 (NoteKind::LeftOut, why.to_owned())
             }
             _ => return self.set_nested(role, (key, value), value, me, key == "broker.rack" && role == Role::Kafka),

@@ -190,7 +190,7 @@ impl Import<'_> {
             let what = broker.map_or("no broker on this node".to_owned(), |id| {
                 format!("broker {id} with {member} {}", own_member.id)
             });
-            let why = "import assumes that the other nodes have the same setting; to verify it, run kafka-node import --join with their files";
+            let why = "import guesses the roles and broker ids of the other nodes from this node; to verify them, run kafka-node import --join with their files";
             self.note(NoteKind::ByNode, "", what, why);
         }
         if !found.is_mine(&me.name) {
@@ -313,7 +313,7 @@ impl Import<'_> {
         let address = listeners.and_then(|text| hosts(text).next());
         let address = address.filter(|host| *host != name && !is_wildcard(host) && is_plain(host));
         let (name, address) = (name.to_owned(), address.map(str::to_owned));
-        let why = "the files of this node do not name the other brokers: import on all nodes, and merge the files with kafka-node import --join";
+        let why = "the only broker in the configuration, because its files do not name the other brokers: import on all nodes, and merge the files with kafka-node import --join";
         self.note(NoteKind::ByNode, "", &name, why);
         let node = DraftNode { name, id, address, roles: vec![Role::Kafka], ..DraftNode::default() };
         self.draft.node.push(node.clone());

@@ -217,7 +217,7 @@ pub fn read_record(state_dir: &Path) -> Result<Vec<OldService>, String> {
     if meta.uid() != geteuid().as_raw() || meta.mode() & 0o022 != 0 {
         let (path, owner, mode) = (path.display(), meta.uid(), meta.mode() & 0o777);
         return Err(format!(
-            "{path} was not written by kafka-node takeover: its owner is uid {owner}, and its mode is {mode:o}"
+            "{path} was not written by kafka-node takeover: its owner is uid {owner}, and its mode is {mode:o}. takeover --back runs the commands in this file as root: if you trust them, chown root and chmod 600 the file"
         ));
     }
     let mut text = Vec::new();
