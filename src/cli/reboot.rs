@@ -14,7 +14,7 @@ use crate::cluster::shared::Store;
 use crate::config::Config;
 use crate::machine::host::{HostRoot, as_root};
 use crate::machine::programs::{Programs, SystemPrograms};
-use crate::machine::reboot::{local_time, reboot as reboot_machine};
+use crate::machine::reboot::{RebootError, local_time, reboot as reboot_machine};
 use crate::machine::reboot_needed::{RebootNeeds, look};
 use crate::model::{Denial, GateOutcome, LockSeen, Priority, Role, Span, TokenOutcome};
 use crate::report::ask;
@@ -160,18 +160,23 @@ fn reboot_if_allowed(config: &Config, args: &RebootArgs, window: &Window) -> Exi
 }
 
 fn start_reboot(config: &Config) -> Exit {
+    exit_of(request_reboot(config))
+}
+
+fn exit_of(requested: Result<(), RebootError>) -> Exit {
+    requested.map_or_else(|error| fail(Exit::No, &error.to_string()), |()| Exit::Yes)
+}
+
+fn request_reboot(config: &Config) -> Result<(), RebootError> {
     print_or_log(
         Priority::Info,
         "rebooting: systemd stops the services of this node cleanly first. Other nodes can reboot when this one is healthy again",
     );
-    match reboot_machine(&config.paths.state_dir, &mut SystemPrograms(PROGRAM_LIMIT)) {
-        Ok(()) => Exit::Yes,
-        Err(error) => fail(Exit::No, &error),
-    }
+    reboot_machine(&config.paths.state_dir, &mut SystemPrograms(PROGRAM_LIMIT))
 }
 
-/// Runs the safety check, takes the maintenance lock and runs the check again, as a supervisor does. If the machine does not reboot, the lock is
-/// released, unless this node had it before.
+/// Runs the safety check, takes the maintenance lock and runs the check again, as a supervisor does. If the machine certainly stays up, the lock
+/// is released, unless this node had it before.
 async fn reboot_without_supervisor(config: &Config, store: &Store) -> Exit {
     let identity = match NodeIdentity::here(config, String::new()) {
         Ok(identity) => identity,
@@ -200,8 +205,10 @@ async fn reboot_without_supervisor(config: &Config, store: &Store) -> Exit {
         end = steps => end,
         signal = interrupted() => Err(fail(Exit::TryLater, &format!("no reboot: interrupted by {signal}"))),
     };
-    let exit = end.map_or_else(|exit| exit, |()| start_reboot(config));
-    if exit != Exit::Yes
+    let requested = end.map(|()| request_reboot(config));
+    let stays = matches!(requested, Err(_) | Ok(Err(RebootError::Stays(_))));
+    let exit = requested.map_or_else(|exit| exit, exit_of);
+    if stays
         && lock_requested.get()
         && !had_lock
         && let Err(error) = store.release_lock(&identity, REQUEST_TIMEOUT).await

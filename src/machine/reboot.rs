@@ -10,6 +10,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use thiserror::Error;
+
 use crate::model::SystemOutcome;
 
 use super::programs::{Programs, SystemPrograms};
@@ -93,24 +95,35 @@ pub fn order(state_dir: &Path, reason: &str) -> io::Result<()> {
     fs::rename(temporary, wanted(state_dir))
 }
 
+/// Why a reboot was not confirmed.
+#[derive(Debug, PartialEq, Eq, Error)]
+pub enum RebootError {
+    #[error("no reboot: {0}")]
+    Stays(String),
+    /// The machine may still go down.
+    #[error(
+        "unknown whether the machine reboots: {0}\n  help: if the machine stays up, check systemctl list-jobs, then try again; kafka-node lock show \
+         tells whether this node still holds the maintenance lock"
+    )]
+    Unknown(String),
+}
+
 /// Tells systemd to reboot, and does not wait: with systemd 219, root's `systemctl` without `--no-block` waits until the shutdown kills it. The
 /// order of a rolling restart is removed first, so that it is not executed twice. A failure of `systemctl` is no error if systemd reports that the
-/// machine is going down. The error says whether the machine stays up, and why.
-pub fn reboot(state_dir: &Path, programs: &mut dyn Programs) -> Result<(), String> {
+/// machine is going down.
+pub fn reboot(state_dir: &Path, programs: &mut dyn Programs) -> Result<(), RebootError> {
     let order = wanted(state_dir);
     match fs::remove_file(&order) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(format!("no reboot: cannot remove {}: {error}", order.display()));
+            return Err(RebootError::Stays(format!("cannot remove {}: {error}", order.display())));
         }
         _ => {}
     }
     let Err(error) = programs.stdout_of(&["systemctl", "--no-block", "reboot"]) else { return Ok(()) };
     match going_down(programs) {
         SystemOutcome::GoingDown { .. } => Ok(()),
-        SystemOutcome::Staying => Err(format!("no reboot: {error}")),
-        SystemOutcome::Unknown(reason) => Err(format!(
-            "unknown whether the machine reboots: {error}; {reason}\n  help: if the machine stays up, check systemctl list-jobs, then try again; kafka-node lock show tells whether this node still holds the maintenance lock"
-        )),
+        SystemOutcome::Staying => Err(RebootError::Stays(error)),
+        SystemOutcome::Unknown(reason) => Err(RebootError::Unknown(format!("{error}; {reason}"))),
     }
 }
 
@@ -248,13 +261,10 @@ mod tests {
             |code, state| reboot(dir.path(), &mut machine((Some(1), state), (code, "denied"), (code, "denied")));
         assert_eq!(ordered(None, "stopping"), Ok(()));
         assert_eq!(ordered(Some(1), "stopping"), Ok(()));
-        let error = "no reboot: systemctl --no-block reboot: exit code 1: denied";
-        assert_eq!(ordered(Some(1), "running"), Err(error.to_owned()));
-        let error = ordered(None, "").expect_err("nothing is known");
-        assert!(
-            error.starts_with("unknown whether the machine reboots") && error.contains("killed by a signal"),
-            "{error}"
-        );
+        let denied = "systemctl --no-block reboot: exit code 1: denied".to_owned();
+        assert_eq!(ordered(Some(1), "running"), Err(RebootError::Stays(denied)));
+        let error = ordered(None, "");
+        assert!(matches!(&error, Err(RebootError::Unknown(text)) if text.contains("killed by a signal")), "{error:?}");
     }
 
     #[test]
