@@ -31,7 +31,7 @@ const PRIVATE: u32 = 0o600;
 const KEPT: Duration = Duration::from_secs(30 * 86_400);
 
 /// Why an operator cannot return from a migration.
-pub(super) const NO_WAY_BACK: &str = "there is no way back to ZooKeeper any more, because the migration has begun a step that cannot be undone\n  help: continue the migration: kafka-node upgrade --to 4.4.0";
+pub(super) const NO_WAY_BACK: &str = "there is no way back to ZooKeeper any more, because the migration has begun a step that cannot be undone\n  help: continue the migration: kafka-node upgrade --to VERSION";
 
 /// The upgrade from ZooKeeper to a release without it, if every node can run that release and the one in between. `last` is the last upgrade.
 pub(super) async fn plan_migration(
@@ -63,8 +63,7 @@ pub(super) fn plan_withdrawal(
     undone: Option<&Upgrade>,
 ) -> Result<Upgrade, Exit> {
     let Some(undone) = undone else {
-        let help =
-            "continue the migration: kafka-node upgrade --to 4.4.0; or return to ZooKeeper: kafka-node upgrade --back";
+        let help = "continue the migration: kafka-node upgrade --to VERSION; or return to ZooKeeper: kafka-node upgrade --back";
         return Err(fail(
             Exit::No,
             &format!("the cluster is in the middle of its migration from ZooKeeper to KRaft\n  help: {help}"),
@@ -96,6 +95,10 @@ fn same_way(answers: &[CheckAnswer]) -> Result<(), Exit> {
 
 /// The release between the present one and `to`, and the id of the cluster.
 async fn way(config: &Config, to: &str) -> Result<(String, String), Exit> {
+    if config.ensemble.is_external {
+        let reason = "kafka-node cannot migrate a cluster whose ZooKeeper runs elsewhere ([zookeeper] connect)";
+        return Err(fail(Exit::No, &format!("cannot upgrade to Kafka {to}: {reason}; stay on Kafka 3.9 or older")));
+    }
     let Some(bridge) = bridge_version(config) else {
         let help = "unpack Kafka 3.9 on every node, as root: kafka-node setup --kafka kafka_2.13-3.9.1.tgz";
         let reason = "only Kafka 3.9 can migrate from ZooKeeper, but Kafka 3.9 is not unpacked on this node";

@@ -273,7 +273,7 @@ fn enabled() -> Result<(), String> {
     }
     match programs.run(&["systemctl", "is-enabled", UNIT]) {
         Ok(answer) if ["disabled", "masked"].contains(&answer.out.trim()) => Err(format!(
-            "{UNIT} is {} and would not start after the reboot; first run: systemctl enable {UNIT}",
+            "{UNIT} is {} and would not start after the reboot; first run: systemctl unmask {UNIT}; systemctl enable {UNIT}",
             answer.out.trim()
         )),
         // With any other state, something else may start the unit.

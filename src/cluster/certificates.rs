@@ -189,7 +189,7 @@ async fn served(address: &str, identity: Option<&Identity>) -> Option<Certificat
 /// Lets the broker or controller on this node load the certificate in the key store of a listener. Returns after a handshake has shown the new certificate.
 ///
 /// # Errors
-/// The reason why the broker still serves the old certificate, as text.
+/// What went wrong, and what the operator can do.
 pub async fn reload(config: &Config, certificate: &ListenerCertificate) -> Result<(), String> {
     if let Some(problem) = certificate.problem.as_ref().filter(|_| !certificate.is_usable()) {
         return Err(problem.about(certificate.role));
@@ -206,9 +206,11 @@ pub async fn reload(config: &Config, certificate: &ListenerCertificate) -> Resul
     // Also after an error: Kafka may have saved the setting nevertheless.
     let deleted = alter(config, role, &key, None).await;
     match (set, loaded, deleted) {
-        (Err(error), ..) => Err(error),
+        (Err(error), ..) => {
+            Err(format!("the {service} could not switch to the new certificate: {error}; restart the {service}"))
+        }
         (Ok(()), false, _) => Err(format!(
-            "the {service} did not load the new certificate within {} s; see the {service}'s log",
+            "the {service} did not load the new certificate within {} s; see its log, or restart the {service}",
             RELOAD.as_secs()
         )),
         (Ok(()), true, Err(error)) => Err(format!(

@@ -173,6 +173,9 @@ impl ExitCause {
             }
             ExitCause::Signal(6 | 11) => "look for an hs_err_pid file in the service's working directory",
             ExitCause::Signal(_) => "find out who sent the signal",
+            ExitCause::Health(HangKind::Collecting { .. }) => {
+                "raise heap in the service's section of the configuration"
+            }
             ExitCause::Health(HangKind::Frozen { .. }) => "find out who suspended the JVM",
             ExitCause::Health(HangKind::ShutdownAnnounced | HangKind::IsrFrozen) => READ_LOG,
             ExitCause::Health(_) => {

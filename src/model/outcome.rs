@@ -251,7 +251,9 @@ impl SpawnFailure {
         match self {
             SpawnFailure::Missing(_) => "install Java again, or set [java] home",
             SpawnFailure::NotAllowed(_) => "make the program executable for the user that runs kafka-node",
-            SpawnFailure::Files(_) => "make space in [paths] runtime_dir, or correct its owner",
+            SpawnFailure::Files(_) => {
+                "check the file that the error names: its content, its owner, and the free space on its disk"
+            }
             SpawnFailure::Resources(_) => "raise LimitNPROC and TasksMax, or free memory",
             SpawnFailure::Other(_) => "fix the cause that the error message names; kafka-node retries the start",
         }

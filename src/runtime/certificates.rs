@@ -67,10 +67,7 @@ impl WatchedCertificates {
                     self.journal.say(Priority::Info, format!("{place}: the {service} has loaded the new certificate"));
                 }
                 Err(error) => {
-                    let text = format!(
-                        "{place}: the {service} could not switch to the new certificate: {error}; restart the {service}"
-                    );
-                    self.journal.say(Priority::Warning, text);
+                    self.journal.say(Priority::Warning, format!("{place}: {error}"));
                 }
             }
         }

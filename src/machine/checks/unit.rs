@@ -48,8 +48,7 @@ pub(super) fn judge(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, f
     };
     for (names, code, unset) in SETTINGS {
         if let Some(Setting { key, value, place }) = unit.last(names) {
-            let remedy =
-                "remove the line, then systemctl daemon-reload (systemctl cat kafka-node shows the whole unit)";
+            let remedy = "remove the line from its drop-in or correct its value, then systemctl daemon-reload (systemctl cat kafka-node shows the whole unit)";
             if let Some(effect) = broken(plan, code, value) {
                 found.add(Warn, code, format!("{place}: {key}={value}: {effect}"), remedy);
             }
