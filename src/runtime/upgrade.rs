@@ -77,7 +77,12 @@ impl UpgradeFollower {
 
     fn work(&self, work: UpgradeWork) {
         let answer = run_self(&[VERB], LIMIT);
-        let result = answer.and_then(|output| if output.is_ok() { Ok(output.out) } else { Err(output.summary()) });
+        let result = answer.and_then(|output| match output.code {
+            Some(0) => Ok(output.out),
+            // The task has said what it waits for.
+            Some(1) if !output.err.trim().is_empty() => Err(output.err.trim().replace('\n', "; ")),
+            Some(_) | None => Err(output.summary()),
+        });
         let mut known = self.known();
         known.is_working = false;
         match result {
