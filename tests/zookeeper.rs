@@ -23,3 +23,5 @@ mod roll;
 mod server_jvm;
 #[path = "zookeeper/token.rs"]
 mod token;
+#[path = "zookeeper/withdrawal.rs"]
+mod withdrawal;

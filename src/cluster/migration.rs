@@ -7,7 +7,7 @@
 //! If `/migration` is left from an earlier attempt whose controllers still have their data, these controllers delete all topics that they do not know. So
 //! [`clear`] deletes both znodes while no controller runs, and only then may a controller start, on an empty disk (`machine::former_attempt`).
 //!
-//! Effects: sends requests to brokers, controllers and ZooKeeper, and deletes two znodes.
+//! Effects: sends requests to brokers, controllers and ZooKeeper; deletes these two znodes, and raises `/controller_epoch`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,6 +29,7 @@ use super::view::time_left;
 use super::zookeeper::ZooKeeperSession;
 
 const CONTROLLER: &str = "/controller";
+const CONTROLLER_EPOCH: &str = "/controller_epoch";
 const MIGRATION: &str = "/migration";
 const CLUSTER_ID: &str = "/cluster/id";
 /// The feature that every KRaft cluster has.
@@ -167,13 +168,29 @@ pub async fn clear(config: &Config, limit: Duration) -> Result<(), String> {
     have_no_quorum(config).await?;
     with_session(config, async |session| {
         let controller: Option<ControllerZnode> = read(session, CONTROLLER, limit).await?;
-        if controller.is_some_and(|it| it.is_kraft()) {
+        if let Some(epoch) = controller.filter(|it| it.is_kraft()).and_then(|it| it.epoch) {
+            raise_controller_epoch(session, epoch, limit).await?;
             let is_kraft = |data: &[u8]| serde_json::from_slice(data).is_ok_and(|it: ControllerZnode| it.is_kraft());
             delete(session, CONTROLLER, is_kraft, limit).await?;
         }
         delete(session, MIGRATION, |_| true, limit).await
     })
     .await
+}
+
+/// Raises `/controller_epoch` to the last epoch of the KRaft controllers. They write their own epoch into the state of each partition that they change
+/// (`ZkTopicMigrationClient`), and it is usually the higher one. A broker that is the controller elects no leader for a partition whose epoch is
+/// higher than its own (`ZkPartitionStateMachine`), so the partition would be offline whenever its leader is down.
+async fn raise_controller_epoch(session: &ZooKeeperSession, epoch: i64, limit: Duration) -> Result<(), String> {
+    let raised = session.ask(limit, |client| async move {
+        let (data, stat) = client.get_data(CONTROLLER_EPOCH).await?;
+        // With the version, a late request cannot depose a broker that has become the controller meanwhile.
+        if serde_json::from_slice(&data).is_ok_and(|current: i64| current < epoch) {
+            client.set_data(CONTROLLER_EPOCH, epoch.to_string().as_bytes(), Some(stat.version)).await?;
+        }
+        Ok(())
+    });
+    raised.await.map_err(|error| format!("{CONTROLLER_EPOCH} in ZooKeeper: {error}"))
 }
 
 fn missing(is_true: bool, what: impl FnOnce() -> String) -> Result<(), String> {

@@ -19,6 +19,8 @@ const SMALL_CONTROLLER: &str = r#"mkdir -p /etc/kafka-node/conf.d && printf '%s\
 /// A firewall that drops connections to the port of the controllers.
 const CLOSE_PORT: &str = "nft 'add table inet closed; add chain inet closed input { type filter hook input priority 0; }; \
                           add rule inet closed input tcp dport 9093 drop'";
+/// Counts how often a broker, as the controller, took the state of a partition for the work of a later controller.
+const REFUSED_ELECTIONS: &str = "journalctl -t kafka --no-pager | grep -c 'written by another controller' || true";
 const TOPICS: &str = "kafka.admin.TopicCommand";
 /// The stages of the plan that the scenarios look for, by their number.
 const ENABLED: u64 = 2;
@@ -134,6 +136,11 @@ pub fn back(bed: &Bed<'_>) -> Result<String> {
         reached(bed, phase)?;
         begin(bed, &["--back"])?;
         ended(bed)?;
+        bed.on_all_nodes(|node| {
+            let refused = node.command(&["sh", "-c", REFUSED_ELECTIONS])?;
+            ensure!(refused.trim() == "0", "the controller refused {} changes of partitions", refused.trim());
+            Ok(())
+        })?;
         runs(bed, &from).with_context(|| format!("after the way back from stage {phase}"))
     });
     let cost = bed.finish_load(load, done)?;
