@@ -27,6 +27,8 @@ const LOGINS: [&str; 2] = ["-Djava.security.auth.login.config=", "-Dzookeeper."]
 const PORT: Duration = Duration::from_secs(3);
 /// The directory in `state_dir` with copies of ZooKeeper's data. Only the user of the service can read them, because they contain credentials.
 const COPIES: &str = "zookeeper-copies";
+/// Time limit for a copy, which takes three requests for each partition.
+const COPY_LIMIT: Duration = Duration::from_secs(300);
 const PRIVATE: u32 = 0o600;
 const KEPT: Duration = Duration::from_secs(30 * 86_400);
 
@@ -213,7 +215,7 @@ pub(super) fn delete_old_zookeeper_copies(config: &Config) {
 
 /// Writes a copy of ZooKeeper's data to `state_dir`.
 async fn keep_copy(config: &Config, stage: &str) -> Result<(), String> {
-    let copy = inventory::copy(config, CLUSTER_TIMEOUT).await?;
+    let copy = inventory::copy(config, COPY_LIMIT).await?;
     let directory = config.paths.state_dir.join(COPIES);
     // One file for each stage: a stage that cannot begin is tried again every few seconds.
     let path = directory.join(format!("{stage}.json"));

@@ -26,6 +26,8 @@ const CONFIG: &str = "/config";
 const BROKER_CONFIGS: &str = "/config/brokers";
 /// Topics in one request.
 const BATCH: usize = 50;
+/// Znodes that are requested at once. With 1,000 pending requests a server stops reading from its clients, the brokers included.
+const AT_ONCE: usize = 200;
 
 /// What ZooKeeper has about a topic.
 #[derive(Debug, Default, Deserialize)]
@@ -170,32 +172,33 @@ pub async fn copy(config: &Config, limit: Duration) -> Result<String, String> {
     serde_json::to_string_pretty(&znodes.await?).map_err(|error| error.to_string())
 }
 
-/// All znodes below `above`, level by level. The root is an empty text.
+/// All znodes below `above`. The root is an empty text.
 async fn tree(client: &Client, above: &str) -> Result<BTreeMap<String, String>, StoreError> {
-    let (mut all, mut level) = (BTreeMap::new(), vec![above.to_owned()]);
-    while !level.is_empty() {
-        let lists: Vec<_> = level
-            .into_iter()
-            .map(|path| (client.list_children(if path.is_empty() { "/" } else { &path }), path))
-            .collect();
-        let mut below = Vec::new();
+    let (mut all, mut parents) = (BTreeMap::new(), vec![above.to_owned()]);
+    while !parents.is_empty() {
+        let some = parents.split_off(parents.len().saturating_sub(AT_ONCE));
+        let lists: Vec<_> =
+            some.iter().map(|path| (client.list_children(if path.is_empty() { "/" } else { path }), path)).collect();
+        let mut children = Vec::new();
         for (list, path) in lists {
             match list.await {
-                Ok(names) => below.extend(names.into_iter().map(|name| format!("{path}/{name}"))),
+                Ok(names) => children.extend(names.into_iter().map(|name| format!("{path}/{name}"))),
                 Err(Error::NoNode) => {} // deleted meanwhile
                 Err(error) => return Err(error.into()),
             }
         }
-        below.retain(|path| path != "/zookeeper");
-        let reads: Vec<_> = below.iter().map(|path| (client.get_data(path), path.clone())).collect();
-        for (read, path) in reads {
-            match read.await {
-                Ok((data, _)) => drop(all.insert(path, String::from_utf8_lossy(&data).into_owned())),
-                Err(Error::NoNode) => {}
-                Err(error) => return Err(error.into()),
+        children.retain(|path| path != "/zookeeper");
+        for some in children.chunks(AT_ONCE) {
+            let reads: Vec<_> = some.iter().map(|path| (client.get_data(path), path)).collect();
+            for (read, path) in reads {
+                let (data, stat) = match read.await {
+                    Err(Error::NoNode) => continue,
+                    read => read?,
+                };
+                all.insert(path.clone(), String::from_utf8_lossy(&data).into_owned());
+                parents.extend((stat.num_children > 0).then(|| path.clone()));
             }
         }
-        level = below;
     }
     Ok(all)
 }

@@ -1,5 +1,8 @@
-//! What the way back from a migration to KRaft leaves in ZooKeeper for the broker that becomes the controller.
+//! The way back from a migration to KRaft: what it leaves in ZooKeeper for the broker that becomes the controller, and the copy of all znodes.
 
+use std::collections::BTreeMap;
+
+use kafka_node::cluster::inventory;
 use kafka_node::cluster::migration::clear;
 use kafka_node::config::{self, Config};
 use kafka_node::model::MigrationPhase;
@@ -39,4 +42,18 @@ async fn the_next_controller_gets_a_higher_epoch_than_the_kraft_controllers_had(
     let before = epoch().await;
     assert_eq!(clear(&config, LIMIT).await, Ok(()));
     assert!(epoch().await == before && room.stat(CONTROLLER).await.is_some());
+}
+
+#[tokio::test]
+async fn the_copy_has_every_znode_of_a_tree_that_is_read_in_parts() {
+    let room = Room::new("copy").await;
+    let persistent = CreateMode::Persistent.with_acls(Acls::anyone_all());
+    let state = |index| format!("/brokers/topics/t/partitions/{index}/state");
+    for index in 0..450 {
+        room.hand.mkdir(&state(index), &persistent).await.expect("a partition");
+    }
+    let copy = inventory::copy(&withdrawn(&room), LIMIT).await.expect("a copy");
+    let copy: BTreeMap<String, String> = serde_json::from_str(&copy).expect("JSON");
+    assert!((0..450).all(|index| copy.contains_key(&state(index))), "{:?}", copy.keys());
+    assert_eq!(copy[CONTROLLER_EPOCH], "1");
 }
