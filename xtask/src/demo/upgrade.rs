@@ -55,7 +55,8 @@ fn migrate(task: &Task, cluster: &Cluster) -> Result<()> {
     wait(LIMIT, "the upgrade to finish", || {
         sleep(STATUS_INTERVAL)?;
         let answer = cluster.run_command(0, 30, &["upgrade", "status"])?;
-        let done: Vec<&str> = answer.out.lines().filter(|line| line.ends_with(": done")).collect();
+        // The first line is the summary.
+        let done: Vec<&str> = answer.out.lines().skip(1).filter(|line| line.ends_with(": done")).collect();
         done.iter().skip(shown).for_each(|line| task.print(format!("demo: {line}")));
         shown = shown.max(done.len());
         let summary = answer.out.lines().next().unwrap_or_default();
