@@ -19,6 +19,7 @@ use super::migration::with_session;
 use super::quorum::{self, Controller};
 use super::shared::StoreError;
 use super::view::{connect_to_any, time_left};
+use super::znodes::{AT_ONCE, read_all};
 use super::zookeeper::ZooKeeperSession;
 
 const TOPICS: &str = "/brokers/topics";
@@ -26,8 +27,6 @@ const CONFIG: &str = "/config";
 const BROKER_CONFIGS: &str = "/config/brokers";
 /// Topics in one request.
 const BATCH: usize = 50;
-/// Znodes that are requested at once. With 1,000 pending requests a server stops reading from its clients, the brokers included.
-const AT_ONCE: usize = 200;
 
 /// What ZooKeeper has about a topic.
 #[derive(Debug, Default, Deserialize)]
@@ -128,18 +127,10 @@ pub(super) async fn topics(
             Err(Error::NoNode) => Vec::new(), // no broker has ever registered in this cluster
             names => names?,
         };
-        // All requests are sent at once.
-        let reads: Vec<_> =
-            names.into_iter().map(|name| (client.get_data(&format!("{TOPICS}/{name}")), name)).collect();
-        let mut topics = BTreeMap::new();
-        for (read, name) in reads {
-            match read.await {
-                Ok((data, _)) => drop(topics.insert(name, serde_json::from_slice(&data).unwrap_or_default())),
-                Err(Error::NoNode) => {} // deleted meanwhile
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(topics)
+        let paths: Vec<String> = names.iter().map(|name| format!("{TOPICS}/{name}")).collect();
+        let existing =
+            names.into_iter().zip(read_all(&client, &paths).await?).filter(|(_, znode)| znode.stat.is_some());
+        Ok(existing.map(|(name, znode)| (name, serde_json::from_slice(&znode.data).unwrap_or_default())).collect())
     });
     topics.await.map_err(|error| error.to_string())
 }
@@ -188,16 +179,10 @@ async fn tree(client: &Client, above: &str) -> Result<BTreeMap<String, String>, 
             }
         }
         children.retain(|path| path != "/zookeeper");
-        for some in children.chunks(AT_ONCE) {
-            let reads: Vec<_> = some.iter().map(|path| (client.get_data(path), path)).collect();
-            for (read, path) in reads {
-                let (data, stat) = match read.await {
-                    Err(Error::NoNode) => continue,
-                    read => read?,
-                };
-                all.insert(path.clone(), String::from_utf8_lossy(&data).into_owned());
-                parents.extend((stat.num_children > 0).then(|| path.clone()));
-            }
+        for (znode, path) in read_all(client, &children).await?.into_iter().zip(children) {
+            let Some(stat) = znode.stat else { continue }; // deleted meanwhile
+            parents.extend((stat.num_children > 0).then(|| path.clone()));
+            all.insert(path, String::from_utf8_lossy(&znode.data).into_owned());
         }
     }
     Ok(all)

@@ -5,22 +5,21 @@
 //! would take a replica that has left the ISR for one that can take over, and would wait 8 s for a replica that is back in sync. In a KRaft cluster,
 //! the metadata is always the current ISR.
 //!
-//! Effects: sends requests to a broker and ZooKeeper.
+//! Effects: sends requests to a broker and ZooKeeper; the clock for time limits.
 
 use std::time::Duration;
 
 use serde::Deserialize;
+use tokio::time::Instant;
 
 use crate::model::{BrokerId, Hidden, InSyncOutcome};
 
 use super::PartitionSeen;
 use super::broker::BrokerProber;
 use super::shared::StoreError;
-use super::znodes::read;
+use super::view::time_left;
+use super::znodes::{AT_ONCE, read_all};
 use super::zookeeper::ZooKeeperSession;
-
-/// The number of znodes that are requested at once.
-const AT_ONCE: usize = 500;
 
 /// Whether `broker` is in the ISR of all its partitions. Its own metadata is read first, within `limit`. If that says no, ZooKeeper is read through
 /// `session`, within a quarter of `limit`: a server replies within milliseconds, or has no quorum. If an authorizer hides partitions of the broker,
@@ -61,16 +60,10 @@ impl ZooKeeperSession {
     ) -> Result<Vec<Option<Vec<BrokerId>>>, StoreError> {
         let answer = self.ask(limit, |client| async move {
             client.sync("/brokers/topics").await?;
-            let mut isrs = Vec::with_capacity(partitions.len());
-            for batch in partitions.chunks(AT_ONCE) {
-                let path = |(topic, index): &(&str, i32)| format!("/brokers/topics/{topic}/partitions/{index}/state");
-                let asked: Vec<_> = batch.iter().map(|partition| read(&client, &path(partition))).collect();
-                for state in asked {
-                    let state = serde_json::from_slice(&state.await?.data).ok();
-                    isrs.push(state.map(|State { isr }| isr.into_iter().map(BrokerId).collect()));
-                }
-            }
-            Ok(isrs)
+            let path = |(topic, index): &(&str, i32)| format!("/brokers/topics/{topic}/partitions/{index}/state");
+            let znodes = read_all(&client, &partitions.iter().map(path).collect::<Vec<_>>()).await?;
+            let states = znodes.into_iter().map(|znode| serde_json::from_slice(&znode.data).ok());
+            Ok(states.map(|state| state.map(|State { isr }| isr.into_iter().map(BrokerId).collect())).collect())
         });
         answer.await
     }
@@ -82,9 +75,10 @@ impl ZooKeeperSession {
         partitions: &[(String, i32)],
         limit: Duration,
     ) -> Result<bool, StoreError> {
+        let deadline = Instant::now() + limit;
         for batch in partitions.chunks(AT_ONCE) {
             let batch: Vec<_> = batch.iter().map(|(topic, index)| (topic.as_str(), *index)).collect();
-            let isrs = self.isrs(&batch, limit).await?;
+            let isrs = self.isrs(&batch, time_left(deadline)).await?;
             if isrs.iter().any(|isr| isr.as_ref().is_none_or(|isr| !isr.contains(&broker))) {
                 return Ok(true);
             }

@@ -55,6 +55,9 @@ pub(super) async fn protect(client: &Client) {
     }
 }
 
+/// Znodes that are requested at once. With 1,000 pending requests a server stops reading from its clients, the brokers included.
+pub(super) const AT_ONCE: usize = 200;
+
 #[derive(Clone, Debug)]
 pub(super) struct Znode {
     pub data: Vec<u8>,
@@ -322,6 +325,18 @@ pub(super) fn read(client: &Client, path: &str) -> impl Future<Output = Result<Z
             Err(error) => Err(error),
         }
     }
+}
+
+/// Reads these znodes, [`AT_ONCE`] at a time, and returns them in the same order.
+pub(super) async fn read_all(client: &Client, paths: &[String]) -> Result<Vec<Znode>, Error> {
+    let mut all = Vec::with_capacity(paths.len());
+    for some in paths.chunks(AT_ONCE) {
+        let pending: Vec<_> = some.iter().map(|path| read(client, path)).collect();
+        for znode in pending {
+            all.push(znode.await?);
+        }
+    }
+    Ok(all)
 }
 
 pub(super) async fn make(client: &Client, path: &str, protects: bool) -> Result<(), Error> {

@@ -20,15 +20,13 @@ use crate::model::BrokerId;
 use super::kafka_topics::{ClusterMetadata, Topic};
 use super::shared::StoreError;
 use super::view::{ELECTED_AT_ONCE, NEW_LEADER_LIMIT, connect_to_any, min_insync, time_left};
-use super::znodes::{created, read};
+use super::znodes::{created, read, read_all};
 use super::zookeeper::ZooKeeperSession;
 use super::{ClusterView, PartitionSeen, TopicSeen};
 
 const TOPICS: &str = "/brokers/topics";
 /// The controller elects the preferred leaders of the partitions in this znode, and then deletes it.
 const ELECTION: &str = "/admin/preferred_replica_election";
-/// The number of znodes that are requested at once.
-const AT_ONCE: usize = 500;
 /// The pause between two checks whether an election is complete. It also gives the new leaders time before the next election.
 const ELECTION_PAUSE: Duration = Duration::from_millis(100);
 
@@ -142,15 +140,9 @@ fn partitions(assignment: &Assignment, states: &mut impl Iterator<Item = State>)
 }
 
 async fn documents<T: DeserializeOwned>(client: &Client, paths: Vec<String>) -> Result<Vec<T>, StoreError> {
-    let mut all = Vec::with_capacity(paths.len());
-    for some in paths.chunks(AT_ONCE) {
-        let asked: Vec<_> = some.iter().map(|path| (path, read(client, path))).collect();
-        for (path, znode) in asked {
-            let document = serde_json::from_slice(&znode.await?.data);
-            all.push(document.map_err(|_| StoreError::Failed(format!("{path} is missing or invalid")))?);
-        }
-    }
-    Ok(all)
+    let invalid = |path| StoreError::Failed(format!("{path} is missing or invalid"));
+    let znodes = read_all(client, &paths).await?.into_iter().zip(paths);
+    znodes.map(|(znode, path)| serde_json::from_slice(&znode.data).map_err(|_| invalid(path))).collect()
 }
 
 #[cfg(test)]
