@@ -356,7 +356,8 @@ impl Node {
         match action {
             Action::Spawn { role, run } => self.children.spawn(role, run),
             Action::Terminate { role, run } => {
-                let epoch = self.children.session(run).filter(|_| role == Role::Kafka);
+                let announces = role == Role::Kafka && !self.plan.config.broker_announces_shutdown();
+                let epoch = self.children.session(run).filter(|_| announces);
                 let stop = self.children.deferred_order(role, run, Order::Terminate);
                 match (self.probes.controllers(), epoch) {
                     (Some(controllers), Some(epoch)) => {

@@ -85,3 +85,12 @@ fn timeouts_for_zookeeper_apply_until_the_broker_uses_the_controllers() {
     let read = config::read(&[("a".to_owned(), new)], Some("kafkanode1"), &[]).expect("a configuration");
     assert_eq!(read.this_node().properties.len(), 1);
 }
+
+#[test]
+fn a_broker_announces_its_own_shutdown_only_while_leaders_may_use_zookeeper() {
+    let node = "[[node]]\nname = \"kafkanode1\"\nid = 1\n";
+    let phases = [MigrationPhase::Copying, MigrationPhase::Brokers, MigrationPhase::Finalized, MigrationPhase::Done];
+    assert_eq!(phases.map(|phase| in_phase(node, phase).broker_announces_shutdown()), [false, true, false, false]);
+    let disabled = format!("{node}[kafka.properties]\ncontrolled.shutdown.enable = false\n");
+    assert!(!in_phase(&disabled, MigrationPhase::Brokers).broker_announces_shutdown());
+}
