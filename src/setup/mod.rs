@@ -32,9 +32,10 @@ pub use step::{Outcome, SetupStep, State};
 use step::Action;
 
 /// The files that the package installs, apart from the user. The operator may have their own version below `/etc` instead.
-const PACKAGE_FILES: [&str; 3] = [
+const PACKAGE_FILES: [&str; 4] = [
     "/usr/lib/systemd/system/kafka-node.service",
     "/usr/lib/tmpfiles.d/kafka-node.conf",
+    "/usr/lib/sysctl.d/00-kafka-node.conf",
     "/usr/lib/sysctl.d/60-kafka-node.conf",
 ];
 /// Groups whose members can become root.

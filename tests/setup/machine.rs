@@ -30,6 +30,7 @@ pub fn root() -> (TempDir, HostRoot) {
     let files = [
         ("etc/passwd", user.as_str()),
         ("etc/group", &group),
+        ("usr/lib/sysctl.d/00-kafka-node.conf", ""),
         ("usr/lib/sysctl.d/60-kafka-node.conf", ""),
         ("usr/lib/tmpfiles.d/kafka-node.conf", ""),
         ("usr/lib/systemd/system/kafka-node.service", ""),
