@@ -11,7 +11,7 @@ use super::{Exit, print, print_error};
 /// Arguments of `kafka-node import`.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct ImportArgs {
-    /// Properties file of the broker [default: the file that the running broker or its unit uses, else /opt/kafka/config/server.properties]
+    /// Properties file of the broker, or of a KRaft controller [default: the file that the running broker or its unit uses, else /opt/kafka/config/server.properties]
     #[arg(long, value_name = "FILE")]
     server: Option<PathBuf>,
     /// Properties file of ZooKeeper [default: the file that the running ZooKeeper or its unit uses, else /opt/kafka/config/zookeeper.properties]

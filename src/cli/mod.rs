@@ -117,7 +117,7 @@ Exit codes:
   1   Java or Kafka is missing or unsuitable; with --diff: a restart would change something
   69  with --diff: the running JVMs could not be compared")]
     Plan {
-        /// Print only what a restart would change: the configuration file compared with the running JVMs, and which changes Kafka accepts without a restart
+        /// Print only what a restart would change: command lines and properties of the running JVMs (not their environment), and what Kafka accepts without a restart
         #[arg(long)]
         diff: bool,
     },
@@ -143,7 +143,7 @@ Exit codes:
         /// Print the whole report as JSON
         #[arg(long)]
         json: bool,
-        /// Refresh every second, until interrupted
+        /// Refresh every second, until interrupted; not with --cluster
         #[arg(long)]
         watch: bool,
     },
@@ -182,7 +182,7 @@ Any other exit code is that of journalctl.")]
     Logs(logs::LogsArgs),
     /// Test the cluster: write records through each broker and read them through the other replicas
     ///
-    /// Uses a topic of its own, which it deletes at the end.
+    /// Uses a topic of its own, which it deletes at the end. It writes no topic if kafka-node can log in only to its own broker (GSSAPI, OAUTHBEARER).
     #[command(after_help = "\
 Exit codes:
   0   all checks passed
@@ -220,7 +220,7 @@ Exit codes:
     Takeover(takeover::TakeoverArgs),
     /// Run the safety check: can this node stop or reboot now without harm to the cluster? Changes nothing
     ///
-    /// Checks all ZooKeeper servers or controllers, all partitions, and what kafka-node reports on the other nodes. Prints every reason why the node is not safe to stop. If something cannot be read, the answer is no.
+    /// Checks the quorum if this node has a vote in it, all partitions, and what kafka-node reports on the other nodes. Prints every reason why the node is not safe to stop. If something cannot be read, the answer is no; during kafka-node stop --cluster it is always yes.
     #[command(after_help = "\
 Exit codes:
   0   yes, the node is safe to stop
@@ -259,7 +259,7 @@ Exit codes:
     /// healthy again within 30 minutes.
     #[command(after_help = "\
 Exit codes:
-  0   done
+  0   done; with --detach: started
   1   stopped at a node, aborted, or could not start
   69  status: no response from ZooKeeper or, with KRaft, from the brokers
   75  interrupted; the rolling restart continues")]
@@ -267,22 +267,23 @@ Exit codes:
     /// Upgrade Kafka on all nodes, one after the other, or return to the previous release
     ///
     /// Works on any node. First, every node checks whether it can run the new release. Then the command prints all steps and asks for confirmation. The
-    /// nodes do the rest: they restart with the new release, run it for the soak time (--soak), and then raise the inter-broker protocol. So Ctrl-C only
-    /// ends the display; to show it again: kafka-node upgrade status --watch. Without options, the command shows the last upgrade.
+    /// nodes do the rest: they restart with the new release, run it for the soak time (--soak), and then raise the inter-broker protocol or, with KRaft,
+    /// the features. So Ctrl-C only ends the display; to show it again: kafka-node upgrade status --watch. Without options, the command shows the last
+    /// upgrade.
     #[command(after_help = "\
 Exit codes:
-  0   done, or waiting for the end of the soak time or for upgrade resume
+  0   done, or waiting for the end of the soak time or for upgrade resume; with --detach or status also: in progress
   1   a node cannot run the release, the check was interrupted, or the upgrade stopped or was aborted
   2   no terminal to ask for confirmation, and no --yes
   69  no response from ZooKeeper or, with KRaft, from the brokers
-  75  interrupted, and the upgrade continues; or try again when all controllers have stopped")]
+  75  interrupted, and the upgrade continues; or refused for some seconds, while a return to ZooKeeper stops the controllers")]
     Upgrade(upgrade::UpgradeArgs),
     /// Do this node's next task in an upgrade of Kafka; only kafka-node itself runs this command
     #[command(hide = true)]
     UpgradeWork,
     /// Stop this node, or with --cluster all nodes, until the next start or boot
     ///
-    /// Like systemctl stop kafka-node, but the user that runs kafka-node can do it too, not only root.
+    /// Like systemctl stop kafka-node, but the user that runs kafka-node can do it too, not only root. Waits for the safety check only if [stop] gate is "always".
     #[command(after_help = "\
 Exit codes:
   0   stopped; with --cluster: the request to stop all nodes was stored

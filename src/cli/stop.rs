@@ -44,7 +44,7 @@ pub(super) struct StopArgs {
     /// Stop all nodes of the cluster, without the safety check
     #[arg(long)]
     cluster: bool,
-    /// Reason for --cluster, for the journal; only --withdraw needs none
+    /// Reason, for the journal; --cluster requires it, except with --withdraw
     #[arg(long, value_name = "TEXT", requires = "cluster")]
     because: Option<String>,
     /// With --cluster: withdraw the request to stop all nodes; nodes that have already stopped stay down

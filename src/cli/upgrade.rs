@@ -43,7 +43,7 @@ pub(super) struct UpgradeArgs {
     /// Return to the release before the last upgrade; also possible while that upgrade is in progress
     #[arg(long, conflicts_with = "to")]
     back: bool,
-    /// First unpack this release on this node, as setup --kafka does; not with --dry-run
+    /// First unpack this release on this node, as setup --kafka does; ignored with --dry-run
     #[arg(long, value_name = "FILE", requires = "to")]
     kafka: Option<PathBuf>,
     /// How long all nodes run the new release before the inter-broker protocol or the features are raised; Kafka supports no way back after that
@@ -73,8 +73,8 @@ enum UpgradeVerb {
     Status(StatusArgs),
     /// Pause the upgrade: the current node finishes, and no other node restarts until upgrade resume
     Pause,
-    /// Continue an upgrade that was paused or has stopped at a node; a node whose restart failed is restarted again. In a migration from ZooKeeper to Kafka 4,
-    /// also begin the first step that cannot be undone
+    /// Continue an upgrade that was paused or has stopped at a node; a node whose restart failed is restarted again. If a migration from ZooKeeper to Kafka 4
+    /// waits before its first step that cannot be undone, begin that step
     Resume {
         /// Do not ask for confirmation before the first step that cannot be undone
         #[arg(long, short = 'y')]
