@@ -78,7 +78,7 @@ The configuration is the same on every node: `/etc/kafka-node/kafka-node.toml`, 
 overrides an earlier one key by key. A list is one value; properties are merged one by one. A file with a `[[node]]` replaces the whole list of nodes.
 
 To change a key, edit the file and copy it to every node. `kafka-node roll reload` applies the settings of kafka-node itself; a changed `state_dir` makes it fail. A change for ZooKeeper or Kafka, such
-as `heap` or a listener, takes effect when the JVM restarts: `kafka-node roll restart`. `kafka-node plan --diff` shows what a restart would change. For example, a larger heap for Kafka:
+as `heap` or a listener, takes effect when the JVM restarts: `kafka-node roll restart`. `kafka-node plan --diff` shows what a restart would change, except in `environment`. For example, a larger heap for Kafka:
 
 ```toml
 [kafka]
@@ -100,7 +100,7 @@ const TAIL: &str = "
 
 kafka-node passes the properties in `[zookeeper.properties]`, `[controller.properties]` and `[kafka.properties]` on, and they override its own defaults.
 Exceptions are the properties in this table. A different value for one of them is an error (for `peerType` and `reconfigEnabled` only a warning); the same
-value causes a warning. Each node compares the properties for all nodes only with its own values, because other machines can have files of their own.
+value causes a warning. A node checks these three tables only against its own values, because other machines may have different files.
 
 | property | set by |
 | --- | --- |
