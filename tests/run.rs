@@ -139,6 +139,12 @@ fn a_broken_configuration_costs_no_jvm_of_a_dead_supervisor() {
         || node.log(),
     );
     assert!(is_running(jvm));
+    std::fs::write(node.path("kafka-node.toml"), good.replace("/state\"", "/moved\"")).expect("written");
+    until(
+        "the refusal of another state_dir",
+        || node.log().contains("state_dir has changed").then_some(()),
+        || node.log(),
+    );
     std::fs::write(node.path("kafka-node.toml"), &good).expect("written");
     let mended = node.status_with("ready again", |status| status["node"]["ready"] == true);
     assert_eq!(node.jvm(&mended), jvm, "another JVM: {mended}");

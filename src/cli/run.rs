@@ -1,7 +1,6 @@
 //! `kafka-node run`: loads the configuration, checks the machine, and runs the supervisor. It exits with 78 if the node can never work like this. If
 //! something may still become available, the supervisor waits for it and reports that in the status.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::cluster::{next_start, providers};
@@ -12,7 +11,7 @@ use crate::machine::reboot::wall;
 use crate::machine::{NodeLock, StartError, host, jvm_options, last_broker, preflight};
 use crate::model::{Priority, WaitReason};
 use crate::plan::{self, Plan};
-use crate::runtime::{self, Before, NodeEnd, OrphansEnd, STATE_DIR_CHANGED, SuccessorCheck};
+use crate::runtime::{self, Before, NodeEnd, OrphansEnd, SuccessorCheck};
 
 use super::check::option_findings;
 use super::common::{fail, print_error, print_remark, shortened};
@@ -113,17 +112,20 @@ fn successor_check(source: &SourceArgs) -> SuccessorCheck {
             return Err(TOO_MANY_VOTERS.to_owned());
         }
         host::facts(&config, &host::HostRoot::machine()).map_err(|error| error.to_string())?;
-        Ok(config.paths.state_dir)
+        // The next supervisor would not find the running JVMs, and they hang when no process reads their output.
+        let in_use = tagged_state_dirs(&source.tag());
+        if !in_use.is_empty() && !in_use.contains(&config.paths.state_dir) {
+            return Err(
+                "[paths] state_dir has changed: stop this node, move the directory, and start the node".to_owned()
+            );
+        }
+        Ok(())
     })
 }
 
 /// `check --reload`, which systemd runs before a reload. Systemd only reports "Job failed", so the reason is also sent to all terminals.
 pub(super) fn check_reload(source: &SourceArgs) -> Exit {
-    let keeps_jvms = |state_dir: PathBuf| {
-        let in_use = tagged_state_dirs(&source.tag());
-        (in_use.is_empty() || in_use.contains(&state_dir)).then_some(()).ok_or_else(|| STATE_DIR_CHANGED.to_owned())
-    };
-    let Err(error) = successor_check(source)(Before::Reload).and_then(keeps_jvms) else { return Exit::Yes };
+    let Err(error) = successor_check(source)(Before::Reload) else { return Exit::Yes };
     print_error(&error);
     if is_for_the_journal() {
         let text =

@@ -9,7 +9,7 @@
 
 use std::fs;
 use std::future::pending;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -43,11 +43,8 @@ const EVENT_QUEUE: usize = 64;
 /// Interval between two safety checks (the gate) for the metrics. Each check starts a process that reads the state of the whole cluster.
 const GATE_INTERVAL: Duration = Duration::from_secs(300);
 
-pub const STATE_DIR_CHANGED: &str =
-    "[paths] state_dir has changed: stop this node, move the directory, and start the node";
-
-/// Checks whether the next program version can run with the present configuration. Returns its `state_dir`, or the reason as text.
-pub type SuccessorCheck = Arc<dyn Fn(Before) -> Result<PathBuf, String> + Send + Sync>;
+/// Checks whether the next program version can run with the present configuration. The error is the reason as text.
+pub type SuccessorCheck = Arc<dyn Fn(Before) -> Result<(), String> + Send + Sync>;
 
 /// What follows a [`SuccessorCheck`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -312,11 +309,6 @@ impl Node {
         let check = Arc::clone(&self.check);
         let checked =
             spawn_blocking(move || check(Before::Reload)).await.unwrap_or_else(|error| Err(error.to_string()));
-        // The next supervisor would not find the running JVMs, and they hang when no process reads their output.
-        let checked = checked.and_then(|state_dir| match state_dir == self.plan.config.paths.state_dir {
-            true => Ok(()),
-            false => Err(STATE_DIR_CHANGED.to_owned()),
-        });
         let (severity, text) = match &checked {
             Ok(()) => {
                 (Priority::Info, "reloading the configuration and the program; both JVMs keep running".to_owned())

@@ -84,6 +84,7 @@ async fn wait_for_config(orphans: &[Orphans], check: &SuccessorCheck) -> Orphans
         notifier.status("invalid configuration (see the journal): the JVMs run unsupervised until you correct it");
     }
     let _running: Vec<RunProcess> = orphans.iter().flat_map(keep_reading).collect();
+    let mut last_error = None;
     loop {
         tokio::select! {
             request = signals.next() => if let SignalRequest::Stop(cause) = request {
@@ -92,8 +93,10 @@ async fn wait_for_config(orphans: &[Orphans], check: &SuccessorCheck) -> Orphans
             },
             () = sleep(CHECK_INTERVAL) => {
                 let check = Arc::clone(check);
-                if let Ok(Ok(_)) = spawn_blocking(move || check(Before::Reload)).await {
-                    return OrphansEnd::ConfigValid;
+                let Ok(checked) = spawn_blocking(move || check(Before::Reload)).await else { continue };
+                let Err(error) = checked else { return OrphansEnd::ConfigValid };
+                if last_error.replace(error.clone()).is_none_or(|last| last != error) {
+                    print_stderr(&format!("kafka-node: the JVMs still run unsupervised: {error}"));
                 }
             }
         }

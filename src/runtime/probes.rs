@@ -211,7 +211,7 @@ impl Probes {
             }
             Probe::Successor { ask } => {
                 let check = Arc::clone(&self.check);
-                self.begin_blocking(kind, move || Event::Successor { ask, outcome: check(Before::RollStep).map(drop) });
+                self.begin_blocking(kind, move || Event::Successor { ask, outcome: check(Before::RollStep) });
             }
             Probe::Progress { role, run } => {
                 // /proc responds at once, but the JVM's counters are a file in /tmp, whose disk may hang.
