@@ -161,6 +161,24 @@ fn a_broken_configuration_costs_no_jvm_of_a_dead_supervisor() {
 }
 
 #[test]
+fn secrets_stay_hidden_in_the_output_of_a_jvm_while_the_configuration_is_broken() {
+    let mut node = Node::new(72, "");
+    let secrets =
+        "[zookeeper]\njvm_options = [\"-Dmy.password=in-option\"]\nproperties.\"my.secret\" = \"in-property\"\n";
+    let good = std::fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
+    std::fs::write(node.path("kafka-node.toml"), good.replace("[zookeeper]\n", secrets)).expect("written");
+    node.run();
+    let jvm = node.jvm(&node.status_with("ready", |status| status["node"]["ready"] == true));
+    node::kill(node.pid(), "KILL");
+    std::fs::write(node.path("kafka-node.toml"), "nonsense").expect("written");
+    node.end_by_signal();
+    node.run();
+    std::fs::write(format!("/proc/{jvm}/fd/1"), "I know in-option and in-property\n").expect("its output");
+    until("the line to be logged", || node.log().contains("I know ").then_some(()), || node.log());
+    assert!(node.log().contains("I know … and …"), "{}", node.log());
+}
+
+#[test]
 fn systemd_is_told_the_status_ready_and_stopping() {
     let mut node = Node::new(7, "");
     let socket = node.path("notify.sock");

@@ -33,7 +33,7 @@ pub use loopback::{LOGIN_KEY, PLANNED_LOGIN, PLANNED_USER};
 pub use migration::{Migrating, rewritten};
 pub use notation::{WindowTimes, window_times};
 pub use rules::UNIT_STOP_TIMEOUT;
-pub use secret::{HIDDEN, is_secret, masked, masked_command};
+pub use secret::{HIDDEN, is_secret, masked, masked_command, secret_values};
 pub use secret_files::{FROM_FILE, SecretFile, Secrets, unread, why_unread};
 pub use valid::{
     CONTROLLERS, Config, ConfigWarning, ControllerConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice, JvmOption,

@@ -149,16 +149,17 @@ impl Config {
                 found.add(&property.value);
             }
         }
-        for option in Role::ALL.into_iter().flat_map(|role| self.jvm(role).1) {
-            match option.text.split_once('=') {
-                Some((key, value)) => found.pair(key, value),
-                None => found.within(&option.text),
-            }
-        }
-        found.values.sort_by(|one, other| other.len().cmp(&one.len()).then_with(|| one.cmp(other)));
-        found.values.dedup();
-        found.values
+        Role::ALL.into_iter().flat_map(|role| self.jvm(role).1).for_each(|option| found.option(&option.text));
+        found.longest_first()
     }
+}
+
+/// Like [`Config::secret_values`], for a JVM whose configuration cannot be read: from its properties, and from its arguments and variables.
+pub fn secret_values<'a>(properties: &[(String, String)], options: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let mut found = FoundSecrets::default();
+    properties.iter().for_each(|(key, value)| found.pair(key, value));
+    options.for_each(|option| found.option(option));
+    found.longest_first()
 }
 
 #[derive(Debug, Default)]
@@ -167,6 +168,19 @@ struct FoundSecrets {
 }
 
 impl FoundSecrets {
+    fn longest_first(mut self) -> Vec<String> {
+        self.values.sort_by(|one, other| other.len().cmp(&one.len()).then_with(|| one.cmp(other)));
+        self.values.dedup();
+        self.values
+    }
+
+    fn option(&mut self, text: &str) {
+        match text.split_once('=') {
+            Some((key, value)) => self.pair(key, value),
+            None => self.within(text),
+        }
+    }
+
     fn pair(&mut self, key: &str, value: &str) {
         let harmless = key.starts_with(ENCODER) && !key.ends_with("secret");
         // JSON has no `name=value` pairs, so the whole text is hidden.

@@ -4,11 +4,12 @@
 //! `cli::run` calls this module, which reads the output, reports the problem, and waits until the configuration is valid. It starts no JVM and makes no
 //! decisions about them. After a SIGTERM it stops the JVMs in the normal order.
 //!
-//! Effects: runs its own loop, reads pipes, writes to stderr.
+//! Effects: runs its own loop, reads pipes and `/proc`, writes to stderr.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::io::Write;
+use std::fs;
+use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -19,10 +20,13 @@ use tokio::net::unix::pipe;
 use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{sleep, timeout};
 
+use crate::config::secret_values;
 use crate::jvm::{RunFile, RunProcess, SweepReport, adopt, alive, sweep, tagged_state_dirs};
 use crate::logs::{Framer, Lines, LogRecord, QUIET, RecordHandler, readable};
 use crate::machine::node_lock::{NodeLock, mark_stop, unmark_stop};
+use crate::machine::processes::command_line;
 use crate::model::Role;
+use crate::plan::properties::parse;
 
 use super::node::{Before, SuccessorCheck};
 use super::signal::{SignalRequest, Signals, release};
@@ -110,15 +114,26 @@ fn keep_reading(orphans: &Orphans) -> Vec<RunProcess> {
         records.runs.iter().filter_map(|record| adopt(&orphans.state_dir, record).ok().map(|run| (record.role, run)));
     adopted
         .map(|(role, mut running)| {
+            let secrets = secrets_of(running.id.pid);
             if let Some(pipe) = running.stdout.take() {
-                tokio::spawn(log_output(role, pipe, Framer::stdout()));
+                tokio::spawn(log_output(role, pipe, Framer::stdout().masking(secrets.clone())));
             }
             if let Some(pipe) = running.stderr.take() {
-                tokio::spawn(log_output(role, pipe, Framer::stderr()));
+                tokio::spawn(log_output(role, pipe, Framer::stderr().masking(secrets)));
             }
             running
         })
         .collect()
+}
+
+/// The secrets that a JVM was started with: in its arguments, its environment, and the properties file that its last argument names.
+fn secrets_of(pid: i32) -> Vec<Vec<u8>> {
+    let process = PathBuf::from(format!("/proc/{pid}"));
+    let text = |bytes: io::Result<Vec<u8>>| String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned();
+    let (arguments, environment) = (text(command_line(&process)), text(fs::read(process.join("environ"))));
+    let file = arguments.split_terminator('\0').next_back().and_then(|path| fs::read(path).ok());
+    let options = arguments.split('\0').chain(environment.split('\0'));
+    secret_values(&parse(&file.unwrap_or_default()), options).into_iter().map(String::into_bytes).collect()
 }
 
 async fn log_output(role: Role, mut pipe: pipe::Receiver, mut framer: Framer) {
