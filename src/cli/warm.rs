@@ -1,9 +1,10 @@
 //! `kafka-node warm`: creates the class data archives of all services now.
 //!
-//! Effects: runs Java, writes below `cache_dir`.
+//! Effects: runs Java, writes below `cache_dir`, as the owner of that directory.
 
 use crate::config::Config;
 use crate::jvm::archive::{Archive, OLDEST_JAVA};
+use crate::machine::host::become_owner_of;
 
 use super::Exit;
 use super::common::{fail, print, print_error};
@@ -14,6 +15,13 @@ pub(super) fn warm(config: Config) -> Exit {
         Ok(plan) => plan,
         Err(error) => return fail(Exit::No, &error),
     };
+    let cache = &plan.config.paths.cache_dir;
+    if let Err(error) = become_owner_of(cache) {
+        return fail(
+            Exit::No,
+            &format!("cannot run as the owner of {}: {error}; run this command as that user", cache.display()),
+        );
+    }
     let is_cancelled = || false;
     let mut exit = Exit::Yes;
     for service in &plan.services {

@@ -1,16 +1,18 @@
 //! Facts about this machine: memory, cores, Java, installed releases, the current user. Commands call [`facts`] before they make a plan.
 //!
-//! Effects: reads `/proc`, `/sys` and the environment.
+//! Effects: reads `/proc`, `/sys` and the environment; [`become_owner_of`] changes the user of this process.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use std::ffi::CString;
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
-use nix::unistd::{User, geteuid};
+use nix::unistd::{Gid, Uid, User, geteuid, initgroups, setgid, setuid};
 use thiserror::Error;
 
 use crate::config::Config;
@@ -283,6 +285,19 @@ fn starts_with_digit(text: &str) -> bool {
 fn is_release(version: &str) -> bool {
     let classifiers = ["-sources", "-javadoc", "-scaladoc", "-test", "-tests", "-test-sources"];
     starts_with_digit(version) && !classifiers.iter().any(|classifier| version.ends_with(classifier))
+}
+
+/// If this process runs as root, continues as the owner of `directory`, so that the owner can change what this process creates there.
+pub fn become_owner_of(directory: &Path) -> io::Result<()> {
+    let (true, Ok(meta)) = (geteuid().is_root(), fs::metadata(directory)) else { return Ok(()) };
+    let (owner, group) = (Uid::from_raw(meta.uid()), Gid::from_raw(meta.gid()));
+    if owner.is_root() {
+        return Ok(());
+    }
+    let name = User::from_uid(owner)?.map(|user| user.name).unwrap_or_default();
+    initgroups(&CString::new(name)?, group)?;
+    setgid(group)?;
+    Ok(setuid(owner)?)
 }
 
 #[cfg(test)]

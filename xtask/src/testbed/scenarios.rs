@@ -41,7 +41,7 @@ pub type Scenario = (&'static str, u64, fn(&Bed<'_>) -> Result<String>);
 const ALL: [Scenario; 42] = [
     ("install", 420, unit::install),
     ("status", 180, unit::status),
-    ("start", 240, unit::start),
+    ("start", 600, unit::start),
     ("killed", 240, unit::killed),
     ("hangs", 240, unit::hangs),
     ("reload", 240, unit::reload),

@@ -60,11 +60,18 @@ pub fn status(bed: &Bed<'_>) -> Result<String> {
     Ok(format!("STATUS of kafkanode1: {}; exposure {exposure}", bed.node(1).unit()?.status))
 }
 
-/// Stops and starts one node.
+/// Stops one node, creates its class data archives as root, and starts it.
 pub fn start(bed: &Bed<'_>) -> Result<String> {
     let node = bed.node(1);
     let stop = node.systemctl("stop")?;
     node.stopped_cleanly()?;
+    node.shell("cd /var/cache/kafka-node/classes && rm -f *.jsa *.lock")?;
+    node.command(&["kafka-node", "warm"])?;
+    let foreign = node.shell("find /var/cache/kafka-node ! -user kafka")?;
+    ensure!(
+        foreign.trim().is_empty(),
+        "`kafka-node warm` as root left files that the service cannot change: {foreign}"
+    );
     let start = node.systemctl("start")?;
     node.shell("kafka-node status")?;
     node.verified()?;
