@@ -97,7 +97,7 @@ pub fn machine_off(bed: &Bed<'_>) -> Result<String> {
     lose_each_node(bed, |node| node.cut(), |node| node.on())
 }
 
-/// Unplugs the cable of each node in turn. Its broker must register again automatically, in the same JVM.
+/// Unplugs the cable of each node in turn. Its broker must register again automatically.
 pub fn cable_out(bed: &Bed<'_>) -> Result<String> {
     lose_each_node(bed, |node| network::plug(node, false), |node| network::plug(node, true))
 }
