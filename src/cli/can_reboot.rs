@@ -88,7 +88,9 @@ pub(super) async fn ask_gate(
             Ok(lock) => {
                 lock.held_by(machine, config.this_node().name.as_str()).err().map(|holder| Denial::LockTaken { holder })
             }
-            Err(error) => Some(Denial::ViewUnread { what: format!("the maintenance lock: {error}") }),
+            Err(error) => {
+                Some(Denial::ViewUnread { what: format!("the state of the maintenance lock is unknown: {error}") })
+            }
         });
     }
     verdict
@@ -98,7 +100,7 @@ pub(super) async fn ask_gate(
 pub(super) fn help(denial: &Denial) -> &'static str {
     match denial {
         Denial::ViewUnread { .. } => {
-            "fix the error above; to stop all nodes without this check: kafka-node stop --cluster --because TEXT"
+            "check that the brokers and the ZooKeeper servers or controllers respond: kafka-node status --cluster; to stop all nodes without this check: kafka-node stop --cluster --because TEXT"
         }
         Denial::BrokersMissing { .. } => {
             "start these brokers first; if one does not start, run on its node: kafka-node why"
@@ -114,7 +116,7 @@ pub(super) fn help(denial: &Denial) -> &'static str {
             "wait until the replicas are in sync; if that takes long, check the brokers that have them"
         }
         Denial::UnderMinIsr { .. } => {
-            "wait until more replicas are in sync; or lower min.insync.replicas of these topics, or lower [reboot] headroom"
+            "wait until more replicas are in sync; or lower min.insync.replicas of these topics, or [reboot] headroom (the extra in-sync replicas that must remain)"
         }
         Denial::Reassigning { .. } => "wait until the reassignment is complete: kafka-reassign-partitions --list",
         Denial::NoSpareReplica { .. } => {

@@ -162,7 +162,8 @@ fn java_for_next_release(plan: &Plan, root: &HostRoot) -> Option<Finding> {
     let next =
         host::releases(&plan.config).into_iter().max_by_key(|it| numbers(it)).filter(|it| numbers(it) > current)?;
     let remedy = java::find(&plan.config, root, Some(&next)).err()?;
-    let text = format!("Kafka {next} is unpacked, but this node needs another Java version to run that release");
+    let text =
+        format!("Kafka {next} is unpacked, but this node needs another Java version before an upgrade to Kafka {next}");
     Some(Finding::new(Weight::Advise, "java-for-upgrade", text, remedy))
 }
 

@@ -24,7 +24,7 @@ pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {
                 found.push(Finding::new(Weight::Refuse, UNREADABLE, problem.clone(), CREATE_REMEDY))
             }
             (Some(problem), true) => {
-                let remedy = "check that a drop-in of the unit has LoadCredential= for this file; systemd provides a credential only while the unit runs";
+                let remedy = "check that a drop-in of kafka-node.service has LoadCredential= for this file; systemd provides a credential only while the unit runs";
                 found.push(Finding::new(Weight::Warn, UNREADABLE, problem.clone(), remedy));
             }
             (None, false) => drop(files.insert(file.path.clone())),

@@ -59,7 +59,9 @@ pub(super) fn import(args: ImportArgs) -> Exit {
             true => drop(print(&as_json(&outcome))),
             false => print_error(&outcome.to_string()),
         }
-        print_error("no configuration was written: first change the settings that cannot be imported");
+        print_error(
+            "no configuration was written: fix the settings listed under \"cannot be imported\", then import again",
+        );
         return Exit::No;
     };
     if let Some(out) = &args.out

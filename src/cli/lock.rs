@@ -69,13 +69,18 @@ fn describe(lock: &LockDoc, here: Option<&NodeIdentity>) -> String {
     for holder in &lock.holders {
         let suffix = match here {
             Some(identity) if !holder.is(Some(&identity.machine), identity.node.as_str()) => "",
-            Some(identity) if holder.boot == identity.boot => ", this node",
-            Some(_) => ", this node; it has rebooted since then, and will release the lock when it is healthy",
+            Some(identity) if holder.boot == identity.boot => ", which is this node",
+            Some(_) => {
+                ", which is this node; the node has rebooted since then, and will release the lock when it is healthy"
+            }
             None => "",
         };
-        text.push_str(&format!("held by {holder}{suffix}\n"));
-        let roll = if holder.roll.is_empty() { String::new() } else { format!("  rolling restart {}", holder.roll) };
-        text.push_str(&format!("  by {}  machine {}  boot {}{roll}\n", holder.by, holder.machine, holder.boot));
+        text.push_str(&format!("the maintenance lock is held by {holder}{suffix}\n"));
+        let roll = if holder.roll.is_empty() { String::new() } else { format!(", rolling restart {}", holder.roll) };
+        text.push_str(&format!(
+            "  requested by {}, machine id {}, boot id {}{roll}\n",
+            holder.by, holder.machine, holder.boot
+        ));
     }
     text
 }
@@ -90,8 +95,8 @@ async fn release(config: &Config, store: &Store, holder: &str, because: &str, ye
         && !yes
     {
         let message = format!(
-            "nothing was changed: kafka-node runs on {holder} ({}), and releases its lock automatically when that node is healthy\n  \
-             help: wait until that node is healthy; --yes releases the lock now, but then a second node may go down at the same time",
+            "nothing was changed: kafka-node still runs on {holder}, and releases the lock automatically when {holder} is healthy; its state is now: {}\n  \
+             help: wait until {holder} is healthy; --yes releases the lock now, but then a second node may go down at the same time",
             alive.seen.status
         );
         return fail(Exit::No, &message);

@@ -90,9 +90,13 @@ fn same_way(answers: &[CheckAnswer]) -> Result<(), Exit> {
     if most < Some(MigrationPhase::Copying) {
         return Ok(());
     }
-    let help = "copy the file named release from [paths] state_dir of another node to that node, and run there: systemctl restart kafka-node";
+    let node = &lost.node;
+    let help = format!(
+        "copy the file \"release\", which records the phase of the migration, from [paths] state_dir of another node to {node}; \
+         then run on {node}: systemctl restart kafka-node"
+    );
     let reason = "does not know that the cluster is migrating from ZooKeeper; was its machine replaced?";
-    Err(fail(Exit::No, &format!("{} {reason}\n  help: {help}", lost.node)))
+    Err(fail(Exit::No, &format!("{node} {reason}\n  help: {help}")))
 }
 
 /// The release between the present one and `to`, and the id of the cluster.
@@ -125,17 +129,17 @@ pub(super) fn untested(after: &Config) -> Vec<String> {
     // The controllers have neither the broker's login for ZooKeeper nor its certificates. `[kafka.properties]` for ZooKeeper are refused before.
     let login = after.kafka.jvm_options.iter().find(|option| LOGINS.iter().any(|of| option.text.starts_with(of)));
     let login = login.map(|it| {
-        format!("{}: kafka-node cannot migrate clusters to KRaft yet if their brokers log in to ZooKeeper; stay on Kafka 3.9 or older", it.place)
+        format!("{}: the brokers log in to ZooKeeper, and kafka-node cannot migrate such a cluster to KRaft yet; stay on Kafka 3.9 or older", it.place)
     });
     let authorizer = node.properties.iter().find(|property| property.key == "authorizer.class.name");
     let authorizer = authorizer.map(|property| {
-        format!("{}: kafka-node cannot migrate clusters to KRaft yet if they have an authorizer; stay on Kafka 3.9 or older", property.place)
+        format!("{}: the brokers have an authorizer, and kafka-node cannot migrate such a cluster to KRaft yet; stay on Kafka 3.9 or older", property.place)
     });
     let secure = node.listeners.iter().find(|listener| listener.between_brokers && listener.protocol != "PLAINTEXT");
     let secure = secure.map(|listener| {
         let (name, protocol) = (&listener.name, &listener.protocol);
         format!(
-            "listener {name}: kafka-node cannot migrate clusters to KRaft yet if their brokers use {protocol} between each other; stay on Kafka 3.9 or older"
+            "listener {name}: the brokers use {protocol} between each other, and kafka-node cannot migrate such a cluster to KRaft yet; stay on Kafka 3.9 or older"
         )
     });
     authorizer.into_iter().chain(secure).chain(login).collect()
@@ -151,8 +155,8 @@ pub(super) async fn unreachable_controllers(config: &Config) -> Vec<String> {
         if !matches!(answer, Ok(Ok(_) | Err(NoConnection::Refused))) {
             let name = &node.name;
             problems.push(format!(
-                "cannot reach {address}, where the future controller of {name} will listen: \
-                 to open this port, run on {name} as root: kafka-node setup"
+                "cannot reach {address}, where the KRaft controller of {name} will listen; \
+                 open this port in the firewall. For firewalld, run on {name} as root: kafka-node setup"
             ));
         }
     }
@@ -224,5 +228,7 @@ async fn keep_copy(config: &Config, stage: &str) -> Result<(), String> {
         write_whole(&path, copy.as_bytes(), PRIVATE, Durability::PowerCut)
     };
     let written = spawn_blocking(write).await.map_err(|error| error.to_string())?;
-    written.map_err(|error| format!("cannot save a copy of ZooKeeper's data to {COPIES} in [paths] state_dir: {error}"))
+    written.map_err(|error| {
+        format!("cannot save a copy of ZooKeeper's data in the directory {COPIES} of [paths] state_dir: {error}")
+    })
 }

@@ -184,11 +184,11 @@ fn describe(found: &[Difference]) -> String {
         ),
         (
             UpdateMode::ClusterWide,
-            "apply these with a restart, or without one for all brokers: kafka-configs --alter --entity-type brokers --entity-default --add-config KEY=VALUE",
+            "apply these with a restart, or to all running brokers at once: kafka-configs --alter --entity-type brokers --entity-default --add-config KEY=VALUE",
         ),
         (
             UpdateMode::PerBroker,
-            "apply these with a restart, or without one for each broker: kafka-configs --alter --entity-type brokers --entity-name ID --add-config KEY=VALUE",
+            "apply these with a restart, or to each running broker separately: kafka-configs --alter --entity-type brokers --entity-name ID --add-config KEY=VALUE",
         ),
     ];
     for (mode, head) in groups {

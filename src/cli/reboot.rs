@@ -72,7 +72,7 @@ async fn dry_run_report(config: &Config, args: &RebootArgs, window: &Window, sto
     line(
         "window",
         match (&needs.ordered, &window) {
-            (Some(_), _) => "not checked: this reboot belongs to a rolling restart",
+            (Some(_), _) => "ignored: [reboot] window does not apply to kafka-node roll reboot",
             (None, Ok(text) | Err(text)) => text,
         },
     );
@@ -153,7 +153,10 @@ fn reboot_if_allowed(config: &Config, args: &RebootArgs, window: &Window) -> Exi
     match ask::reboot(&config.paths.runtime_dir) {
         Ok(outcome) => print_verdict(config, outcome).map_or_else(|exit| exit, |()| start_reboot(config)),
         Err(failure) => {
-            print_remark(Priority::Info, &format!("note: {failure}; this command runs the safety check instead"));
+            print_remark(
+                Priority::Info,
+                &format!("note: {failure}; so this command checks directly whether the node is safe to stop"),
+            );
             with_store(config, async |store| reboot_without_supervisor(config, store).await)
         }
     }
@@ -197,7 +200,9 @@ async fn reboot_without_supervisor(config: &Config, store: &Store) -> Exit {
         let denial = match store.take_lock(&identity, "reboot", "", REQUEST_TIMEOUT).await {
             TokenOutcome::Held => return safety_check().await,
             TokenOutcome::Taken(holder) => Denial::LockTaken { holder },
-            TokenOutcome::Unreadable(what) => Denial::ViewUnread { what: format!("the maintenance lock: {what}") },
+            TokenOutcome::Unreadable(what) => {
+                Denial::ViewUnread { what: format!("the state of the maintenance lock is unknown: {what}") }
+            }
         };
         print_verdict(config, GateOutcome::Denied(vec![denial.message()]))
     };

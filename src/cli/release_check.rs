@@ -32,7 +32,7 @@ pub(super) async fn ask_nodes(
     let asked =
         store.change_upgrade(REQUEST_TIMEOUT, |doc| Ok(UpgradeDoc { check: Some(check.clone()), ..doc.clone() })).await;
     asked.map_err(|error| {
-        fail(Exit::Unavailable, &format!("cannot ask the nodes whether they can run this release: {error}"))
+        fail(Exit::Unavailable, &format!("cannot ask the nodes whether they can run Kafka {kafka}: {error}"))
     })?;
     print(&format!("every node checks whether it can run Kafka {kafka}"));
     let names: Vec<&str> = config.nodes.iter().map(|node| node.name.as_str()).collect();
@@ -43,7 +43,8 @@ pub(super) async fn ask_nodes(
             let Some(stored) = doc.check.filter(|stored| stored.id == check.id) else {
                 return Err(fail(
                     Exit::No,
-                    "another kafka-node upgrade was started meanwhile; to see it: kafka-node upgrade status",
+                    "this command started no upgrade, because another kafka-node upgrade command ran at the same time; \
+                     if kafka-node upgrade status shows no upgrade in progress, run this command again",
                 ));
             };
             for answer in stored.answers.iter().filter(|answer| !answered.contains(&answer.node)) {
@@ -80,7 +81,7 @@ async fn cannot_answer(store: &Store, silent: &[&str]) -> Option<String> {
     let old = |version: &str| numbers(version) < vec![0, 2];
     let old = online.iter().flatten().find(|it| silent.contains(&it.node.as_str()) && old(&it.seen.version))?;
     Some(format!(
-        "{} runs kafka-node {}, which cannot upgrade Kafka: upgrade kafka-node there first",
+        "{} runs kafka-node {}, which cannot upgrade Kafka: first update the kafka-node package on that node",
         old.node, old.seen.version
     ))
 }
@@ -93,8 +94,8 @@ pub(super) fn obstacles(answers: &[CheckAnswer]) -> Vec<String> {
     if unpacked.windows(2).any(|pair| pair[0].files != pair[1].files) {
         let files = unpacked.iter().map(|answer| format!("{} has {}", answer.node, answer.files));
         obstacles.push(format!(
-            "the release does not have the same files on all nodes ({}); \
-             move the incomplete copy away, and unpack it again: kafka-node setup --kafka FILE",
+            "the jars of this Kafka version differ between the nodes ({}); \
+             on the node with the incomplete copy, move the directory of this version away, and run as root: kafka-node setup --kafka FILE",
             files.collect::<Vec<_>>().join(", ")
         ));
     }

@@ -225,7 +225,7 @@ async fn show(store: &Store, id: Option<&str>) -> Exit {
                 return fail(
                     Exit::No,
                     &format!(
-                        "another rolling restart has replaced this one: roll {}, started by {}",
+                        "another rolling restart has replaced this one: roll {}, started by {}; to see it: kafka-node roll status",
                         roll.verb, roll.by
                     ),
                 );
@@ -250,11 +250,15 @@ async fn show(store: &Store, id: Option<&str>) -> Exit {
                             "the rolling restart was aborted: the remaining nodes were not restarted",
                         );
                     }
-                    RollState::Stopped { .. } => {
-                        let help = "fix that node, then continue: kafka-node roll resume; or end the rolling restart: kafka-node roll abort";
+                    RollState::Stopped { node, .. } => {
+                        let help = format!(
+                            "fix {node}, then continue: kafka-node roll resume; or end the rolling restart: kafka-node roll abort"
+                        );
                         return fail(
                             Exit::No,
-                            &format!("the rolling restart has stopped: no other node is restarted\n  help: {help}"),
+                            &format!(
+                                "the rolling restart has stopped at {node}; the remaining nodes wait\n  help: {help}"
+                            ),
                         );
                     }
                 }

@@ -86,7 +86,7 @@ fn restart_program() -> Exit {
     fail(
         Exit::No,
         &format!(
-            "cannot restart the kafka-node program: {error}; check its installation. The JVMs keep running, and the next start of kafka-node takes them over"
+            "cannot restart the kafka-node program: {error}; check that the kafka-node binary is installed and executable. The JVMs keep running, and the next start of kafka-node takes them over"
         ),
     )
 }

@@ -86,7 +86,12 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
     // Keep the lock until the last step is done. --dry-run needs none.
     let _lock = match (!args.dry_run && as_root()).then(lock).transpose() {
         Ok(lock) => lock,
-        Err(None) => return fail(Exit::TryLater, "another kafka-node setup is running on this machine"),
+        Err(None) => {
+            return fail(
+                Exit::TryLater,
+                "another kafka-node setup is running on this machine; try again when it has finished",
+            );
+        }
         Err(Some(message)) => return fail(Exit::No, &message),
     };
     let SetupArgs { sha512, release, chown, zone, migrated, .. } = args;
@@ -104,7 +109,10 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
     let steps = machine.steps();
     let any = |state| steps.iter().any(|step| step.state == state);
     let (end, message) = match (any(State::Cannot), any(State::Change)) {
-        (true, _) => (Exit::No, "nothing was changed: first fix the steps above that are not possible"),
+        (true, _) => (
+            Exit::No,
+            "nothing was changed: some steps above are marked \"not possible\"; fix their causes, then run setup again",
+        ),
         _ if args.dry_run => (Exit::Yes, "nothing was changed: --dry-run"),
         (_, false) => (Exit::Yes, "nothing to change"),
         _ if !as_root() => (Exit::No, "nothing was changed: run setup as root"),
@@ -172,11 +180,14 @@ fn summary(report: &Report) -> String {
     let count = |result: Outcome| report.steps.iter().filter(|step| step.result == result).count();
     let left = report.steps.iter().filter(|step| step.state == State::Left).count();
     let (changed, already) = (count(Outcome::Changed), count(Outcome::Nothing) - left);
-    text += &format!("{}: {changed} changed, {already} already done, {left} left unchanged", report.node);
+    text += &format!(
+        "steps on {}: {changed} changed, {already} already done, {left} that setup does not change",
+        report.node
+    );
     match (count(Outcome::Failed), count(Outcome::NotDone)) {
         (0, _) => text + "\nnext: kafka-node check; to start the node: systemctl enable --now kafka-node",
         (failed, waiting) => {
-            text += &format!(", {failed} failed, {waiting} not done");
+            text += &format!(", {failed} failed, {waiting} not started");
             text + "\nfix the cause and run the same command again; steps that are done are skipped"
         }
     }

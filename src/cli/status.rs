@@ -80,10 +80,10 @@ fn readiness(report: &StatusReport) -> Exit {
 pub(super) fn describe_control_error(error: &ControlError) -> String {
     let help = match error {
         ControlError::NotRunning { .. } => {
-            "\n  help: kafka-node does not run here, or runs with another [paths] runtime_dir: systemctl status kafka-node"
+            "\n  help: kafka-node does not run here, or runs with another [paths] runtime_dir; to check: systemctl status kafka-node"
         }
         ControlError::NoAnswer { .. } => {
-            "\n  help: kafka-node may be suspended or short of CPU time: systemctl status kafka-node"
+            "\n  help: kafka-node may also be short of CPU time; to check its process: systemctl status kafka-node"
         }
         ControlError::NotAllowed { .. } | ControlError::Refused { .. } => "",
     };

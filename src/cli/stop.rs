@@ -132,7 +132,10 @@ async fn request_cluster_stop(config: &Config, store: &Store, because: &str, yes
         let state = match online.iter().find(|online| online.node == node.name) {
             Some(online) if online.seen.healthy => "healthy".to_owned(),
             Some(online) => format!("not healthy: {}", online.seen.status),
-            None => "unreachable; if kafka-node runs on this node, run there: systemctl stop kafka-node".to_owned(),
+            None => {
+                "unreachable; if kafka-node still runs on that node, log in to it and run: systemctl stop kafka-node"
+                    .to_owned()
+            }
         };
         text.push_str(&format!("\n  {}: {state}", node.name));
     }
@@ -149,7 +152,7 @@ async fn request_cluster_stop(config: &Config, store: &Store, because: &str, yes
         }
         Err(error) => {
             let message = describe_failure("the request to stop all nodes was stored", &error);
-            let help = "to see whether the request exists: kafka-node status --cluster; if not, run this command again";
+            let help = "if kafka-node status --cluster does not show the request, run this command again";
             fail(Exit::No, &format!("{message}\n  help: {help}"))
         }
     }

@@ -67,7 +67,7 @@ pub(super) fn takeover(config: &Config, args: TakeoverArgs) -> Exit {
     if !args.back && all_run && !can_start(config, &running, &user) {
         return fail(
             Exit::No,
-            "nothing was changed, because kafka-node would not be able to start: first fix the findings above",
+            "nothing was changed, because kafka-node would not be able to start: first fix the problems above",
         );
     }
     let steps = if args.back { steps_to_old(&old) } else { steps_to_kafka_node(&old, &user) };
@@ -107,7 +107,8 @@ pub(super) fn takeover(config: &Config, args: TakeoverArgs) -> Exit {
             && let Err(error) = release_lock(config, store).await
         {
             print_error(&format!(
-                "this node may still have the maintenance lock ({error}); to see it: kafka-node lock"
+                "this node may still have the maintenance lock ({error}); to check: kafka-node lock show; \
+                 to release the lock: kafka-node lock release --holder NAME --because TEXT"
             ));
         }
         locked
@@ -146,15 +147,15 @@ fn services(config: &Config, back: bool) -> Result<(Vec<OldService>, Vec<OldServ
     let recorded = read_record(&config.paths.state_dir).map_err(unchanged)?;
     let running = old_services(config, &root, &mut SystemPrograms(CLUSTER_TIMEOUT), &user).map_err(unchanged)?;
     if recorded.is_empty() && back {
-        return Err("nothing to return to: there was no takeover on this machine".to_owned());
+        return Err("cannot return to the old services: this machine has no record of a takeover".to_owned());
     }
     // After an interrupted takeover, some services are only in its record.
     let service = |role| recorded.iter().chain(&running).find(|service| service.jvm.role == role).cloned();
     let old: Vec<OldService> = Role::ALL.into_iter().filter_map(service).collect();
     if old.is_empty() {
-        let help = format!("to start a node without old services: systemctl enable --now {UNIT}");
+        let help = format!("a new node needs no takeover; to start it: systemctl enable --now {UNIT}");
         return Err(format!(
-            "nothing to take over: no ZooKeeper or Kafka runs here, except under kafka-node\n  help: {help}"
+            "nothing to take over: no ZooKeeper or Kafka runs on this machine outside of kafka-node\n  help: {help}"
         ));
     }
     Ok((old, running, user))
@@ -254,7 +255,7 @@ async fn release_lock(config: &Config, store: &Store) -> Result<(), String> {
 async fn unless_interrupted(message: &str, work: impl Future<Output = Exit>) -> Exit {
     tokio::select! {
         exit = work => exit,
-        name = signalled() => fail(Exit::TryLater, &format!("{name}: {message}")),
+        name = signalled() => fail(Exit::TryLater, &format!("interrupted by {name}: {message}")),
     }
 }
 
@@ -263,7 +264,7 @@ fn execute(config: &Config, steps: &[Step], begun: Instant) -> bool {
     let mut progress = |text: &str| print_at(begun, text);
     let done = perform(steps, &mut Machine { grace: config.stop.grace }, &mut progress);
     if let Err(error) = &done {
-        let help = "fix the cause, then change to kafka-node: kafka-node takeover; or return to the old services: kafka-node takeover --back";
+        let help = "fix the cause, then complete the takeover: kafka-node takeover; or return to the old services: kafka-node takeover --back";
         print_error(&format!("{error}\n  help: {help}"));
     }
     done.is_ok()
@@ -337,7 +338,7 @@ fn return_to_old(config: &Config, steps: &[Step], begun: Instant) -> Exit {
             }
         };
         unless_interrupted(
-            "the old services run, but the maintenance lock is still taken: run the same command again to release it",
+            "the old services run, but this node still has the maintenance lock; to release it: kafka-node takeover --back",
             follow,
         )
         .await

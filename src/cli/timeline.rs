@@ -55,7 +55,9 @@ pub(super) fn timeline(node: &str, state_dir: &Path, config: Option<&Config>, ar
                 show(
                     found,
                     node,
-                    &format!("the history of this node has no such {wanted}; to see all entries: kafka-node history"),
+                    &format!(
+                        "the history of this node does not contain the requested {wanted}; to see all entries: kafka-node history"
+                    ),
                     args,
                 )
             }

@@ -223,7 +223,7 @@ async fn await_no_node_stopping(store: &Store) -> Result<(), Exit> {
                 };
                 let Some(step) = steps.iter().find(stops) else { return Ok(()) };
                 format!(
-                    "{} must restart for the upgrade, but has not stopped yet; run there: kafka-node why",
+                    "{} must restart for the upgrade, but has not stopped yet; run on that node: kafka-node why",
                     step.node
                 )
             }
@@ -272,7 +272,7 @@ async fn plan_and_start(
     let newer = newer_than(&features, to);
     if is_downgrade && !newer.is_empty() {
         obstacles.push(format!(
-            "the cluster uses features that Kafka {to} does not support, and Kafka cannot lower them: {}; stay on a release that supports them",
+            "the cluster uses features that Kafka {to} does not support, and Kafka cannot lower feature levels: {}; stay on a release that supports them",
             newer.join(", ")
         ));
     }
@@ -411,8 +411,8 @@ async fn show(store: &Store, until_soak: bool, moved: &Cell<bool>) -> Exit {
                     );
                 }
                 Some(exit) => {
-                    let help = "fix that node, then continue: kafka-node upgrade resume; or return to the old release: kafka-node upgrade --back";
-                    return fail(exit, &format!("the upgrade has stopped: no other node is restarted\n  help: {help}"));
+                    let help = "fix the node named above, then continue: kafka-node upgrade resume; or return to the old release: kafka-node upgrade --back";
+                    return fail(exit, &format!("the upgrade has stopped; the remaining nodes wait\n  help: {help}"));
                 }
                 None if until_soak && upgrade.waits_for_operator(roll.as_ref()) => {
                     print(
@@ -424,7 +424,7 @@ async fn show(store: &Store, until_soak: bool, moved: &Cell<bool>) -> Exit {
                 }
                 None if until_soak && upgrade.soaks(roll.as_ref()) => {
                     print(
-                        "all nodes run the new release, and the soak time (--soak) has begun; after it, the upgrade continues automatically. To see the remaining steps: kafka-node upgrade status",
+                        "all nodes run the new release. The upgrade now waits for the time in --soak, then continues automatically with the step that cannot be undone. To see the remaining steps: kafka-node upgrade status",
                     );
                     return Exit::Yes;
                 }

@@ -94,7 +94,7 @@ async fn next(config: &Config, source: &SourceArgs, store: &Store) -> Result<Vec
             .await?;
             // Without an archive the node starts more slowly, but it starts.
             Ok(made.unwrap_or_else(|error| {
-                vec![format!("kafka-node could not create the class data archives for the new release (they only shorten the start): {error}")]
+                vec![format!("kafka-node could not create the class data archives for the new Kafka version; the upgrade continues, because they only shorten the start: {error}")]
             }))
         }
         (Some(UpgradeWork::Begin), _, Some(upgrade)) => begin(config, store, upgrade).await,
@@ -111,7 +111,7 @@ async fn next(config: &Config, source: &SourceArgs, store: &Store) -> Result<Vec
                 .map_err(|error| format!("cannot save which Kafka release this node will run: {error}"))?;
             change(store, upgrade, |upgrade| upgrade.enter(node)).await?;
             Ok(vec![
-                "stopping the controller of this node, because this attempt to migrate from ZooKeeper was given up"
+                "stopping the KRaft controller of this node, because kafka-node upgrade --back has cancelled the migration from ZooKeeper"
                     .to_owned(),
             ])
         }
@@ -134,7 +134,7 @@ fn answer(config: &Config, source: &SourceArgs, check: &ReleaseCheck) -> CheckAn
             }
             Err(error) => {
                 let problem = format!(
-                    "the configuration of this node would be invalid after the migration, which sets [cluster] id: {error}"
+                    "the configuration of this node would be invalid with KRaft (the migration sets [cluster] id); fix this first:\n{error}"
                 );
                 ReleaseReport { problems: vec![problem], ..ReleaseReport::default() }
             }
@@ -190,7 +190,7 @@ async fn begin(config: &Config, store: &Store, upgrade: &Upgrade) -> Result<Vec<
             Stage::Release(_) | Stage::Protocol(_) | Stage::Migration(_) => {}
         }
         change(store, upgrade, |upgrade| upgrade.complete(None, &now())).await?;
-        return Ok(vec![format!("upgrade to Kafka {}: this step is complete: {stage}", upgrade.to.kafka)]);
+        return Ok(vec![format!("upgrade to Kafka {}: completed the step \"{stage}\"", upgrade.to.kafka)]);
     }
     still_runs(store, upgrade).await?;
     let number = upgrade.done + 1;
@@ -209,7 +209,7 @@ async fn begin(config: &Config, store: &Store, upgrade: &Upgrade) -> Result<Vec<
         store.change_roll(REQUEST_TIMEOUT, stop).await?;
         return Err(TaskError::Obsolete);
     }
-    Ok(vec![format!("upgrade to Kafka {}: this step has begun: {stage}", upgrade.to.kafka)])
+    Ok(vec![format!("upgrade to Kafka {}: started the step \"{stage}\"", upgrade.to.kafka)])
 }
 
 /// Fails if an operator has paused, ended or replaced the upgrade since `present` was read.
@@ -256,7 +256,10 @@ async fn complete(
     }
     let after = upgrade.complete(roll, &now());
     if after.done == upgrade.done {
-        return Err("this step is not complete yet, because not all nodes have stopped their controllers".into());
+        return Err(format!(
+            "the step \"{stage}\" is not complete yet, because not all nodes have stopped their controllers"
+        )
+        .into());
     }
     // Without ZooKeeper brokers do not tell their release. They are in sync, which the rolling restart has checked.
     let brokers = if config.cluster_id.is_none() { ask_all(config, BROKER).await } else { Vec::new() };
@@ -265,7 +268,7 @@ async fn complete(
         let seen = seen.ok_or_else(|| format!("the broker on {node} does not respond"))?;
         if !seen.fits(&own.runs) {
             let reason = format!(
-                "the broker of that node does not run {}; fix that node, then continue: kafka-node upgrade resume",
+                "its broker should run {} by now, but does not; find the cause with kafka-node why on {node}, then continue: kafka-node upgrade resume",
                 own.runs
             );
             let stopped = RollState::Stopped { node: node.to_string(), reason };
@@ -274,7 +277,7 @@ async fn complete(
         }
     }
     change(store, upgrade, |upgrade| upgrade.complete(roll, &now())).await?;
-    Ok(vec![format!("upgrade to Kafka {}: this step is complete: {stage}", upgrade.to.kafka)])
+    Ok(vec![format!("upgrade to Kafka {}: completed the step \"{stage}\"", upgrade.to.kafka)])
 }
 
 /// Changes the upgrade, unless another node has already recorded the end of its present stage.

@@ -190,7 +190,7 @@ impl Verifier<'_> {
         if self.config.this_node().loopback_listener().is_some() {
             self.brokers.retain(|broker| broker.id == self.config.this_node().broker);
             self.broker_answers(0).await;
-            let text = "no test topic was written: that test needs all brokers, but kafka-node can log in only to the broker of its own node";
+            let text = "the checks with a test topic were skipped: they need all brokers, but kafka-node has credentials only for the broker of this node";
             return self.note("own-broker-only", text.to_owned());
         }
         for at in 0..self.brokers.len() {
@@ -266,7 +266,7 @@ impl Verifier<'_> {
                         return match lagging.is_empty() {
                             true => Ok(answer.leader),
                             false => Err(Failure::Temporary(format!(
-                                "controllers {1} have not caught up with the leader {0}; run on their nodes: kafka-node why",
+                                "these controllers have not caught up with the leader {0}: {1}; run on their nodes: kafka-node why",
                                 answer.leader,
                                 ids(&lagging)
                             ))),
@@ -303,7 +303,7 @@ impl Verifier<'_> {
             Ok(metadata) => {
                 let listed: Vec<_> = metadata.brokers.into_keys().collect();
                 Err(format!(
-                    "its id is missing from the live brokers that it reports ({}); run on that node: kafka-node why",
+                    "the broker does not list itself among the live brokers ({}); run on that node: kafka-node why",
                     ids(&listed)
                 ))
             }
@@ -317,7 +317,7 @@ impl Verifier<'_> {
     fn check<T>(&mut self, code: &'static str, text: &str, result: Result<T, impl Display>) -> Option<T> {
         let (outcome, text) = match &result {
             Ok(_) => (Outcome::Ok, text.to_owned()),
-            Err(reason) => (Outcome::Failed, format!("{text}: {reason}")),
+            Err(reason) => (Outcome::Failed, format!("the check \"{text}\" failed: {reason}")),
         };
         self.add(Check { code, outcome, text });
         result.ok()

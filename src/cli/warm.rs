@@ -28,7 +28,7 @@ pub(super) fn warm(config: Config) -> Exit {
         let role = service.role;
         let made = match Archive::of(&plan, service) {
             None if plan.facts.java.major < OLDEST_JAVA => Ok(format!(
-                "no class data archive, because Java {} cannot create one; the service only starts more slowly",
+                "no class data archive, because Java {} cannot create one; the service works without it, but starts more slowly",
                 plan.facts.java.version
             )),
             None => Ok("no class data archive, because jvm_options turn it off or select another one".to_owned()),

@@ -96,7 +96,7 @@ impl Verifier<'_> {
         let mut text = format!("test topic described through {}: all replicas in sync", self.brokers[via].name);
         if described.is_ok() {
             let leaders: Vec<_> = partitions.iter().filter_map(|partition| partition.leader).collect();
-            text += &format!(", leaders {}", ids(&leaders));
+            text += &format!("; the partition leaders are brokers {}", ids(&leaders));
         }
         if self.check("described", &text, described).is_some() {
             self.describe_configs(via, topic).await;
@@ -165,7 +165,8 @@ impl Verifier<'_> {
         match self.brokers[at].client.end_offset(topic, number, limit).await {
             Ok(end) if end == first + RECORDS as i64 => Ok(first),
             Ok(end) => Err(format!(
-                "the records begin at offset {first}, so the log end offset should be {}, but it is {end}",
+                "the records begin at offset {first}, so the log end offset should be {}, but it is {end}; \
+                 if this happens again, run on that node: kafka-node logs",
                 first + RECORDS as i64
             )),
             Err(error) => Err(error.to_string()),
@@ -186,7 +187,11 @@ impl Verifier<'_> {
         let itself = if self.brokers.len() == 1 { ", the only broker" } else { "" };
         let text = format!("read through {name}{itself} (partition {number}), all bytes identical");
         let read = self.read_back(at, topic, number, first, records.len()).await;
-        let same = read.and_then(|read| difference(&read, first, records).map_or(Ok(()), Err));
+        let same = read.and_then(|read| {
+            difference(&read, first, records).map_or(Ok(()), |found| {
+                Err(format!("{found}; to see errors of that broker, run on {name}: kafka-node logs"))
+            })
+        });
         self.check("consumed", &text, same);
     }
 
@@ -260,7 +265,9 @@ impl Verifier<'_> {
         let id = metadata.controller.ok_or_else(|| format!("{} knows no active controller", broker.name))?;
         let at = self.brokers.iter().position(|broker| broker.id == id);
         at.ok_or_else(|| {
-            format!("the controller is broker {id}, but kafka-node's configuration has no [[node]] for that broker")
+            format!(
+                "the controller is broker {id}, but kafka-node's configuration has no [[node]] for that broker: add one"
+            )
         })
     }
 
@@ -296,8 +303,12 @@ fn incomplete(partitions: &[PartitionSeen], count: usize, replicas: usize) -> Op
         if partition.replicas.len() != replicas {
             return Some(format!("partition {number} has {} replicas, not {replicas}", partition.replicas.len()));
         }
-        (partition.in_sync.len() != replicas)
-            .then(|| format!("partition {number} has only the replicas {} in sync", ids(&partition.in_sync)))
+        (partition.in_sync.len() != replicas).then(|| {
+            format!(
+                "partition {number} is in sync only on brokers {}; run on the other nodes: kafka-node why",
+                ids(&partition.in_sync)
+            )
+        })
     })
 }
 
@@ -354,7 +365,11 @@ mod tests {
         for (last, replicas, expected) in [
             (whole(2), 3, None),
             (of(2, None, &[1]), 3, Some("partition 2 has no leader")),
-            (of(2, Some(1), &[1, 3]), 3, Some("partition 2 has only the replicas 1, 3 in sync")),
+            (
+                of(2, Some(1), &[1, 3]),
+                3,
+                Some("partition 2 is in sync only on brokers 1, 3; run on the other nodes: kafka-node why"),
+            ),
             (whole(2), 2, Some("partition 0 has 3 replicas, not 2")),
         ] {
             assert_eq!(incomplete(&[whole(0), whole(1), last], 3, replicas).as_deref(), expected);
