@@ -191,7 +191,7 @@ fn without_java_run_exits_with_78_and_check_with_1() {
     let dir = configured();
     insta::assert_snapshot!(check(dir.path(), &[&["run"], &["plan"]]));
     // tests/check contains the whole outputs of a check, because the findings depend on the machine.
-    let refusal = "[java] home DIR/no-java: is not a directory: set it to a directory that contains bin/java, or to";
+    let refusal = "[java] home DIR/no-java: this path is not a directory: set [java] home to a directory that contains bin/java, or to";
     let words = shown(dir.path(), &["check"]);
     assert!(words.starts_with(&format!("$ kafka-node check\nrefused: java: {refusal} \"auto\"\n")), "{words}");
     assert!(

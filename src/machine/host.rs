@@ -180,14 +180,16 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     let kraft = config.cluster_id.is_some();
     if (roles.kafka || kraft) && kafka.is_none() {
         let release = if kraft { "Kafka 3.9 or later" } else { "kafka_2.13-2.6.0.tgz" };
-        let unpack = format!("unpack {release} there, or set [kafka] home to its directory");
+        let unpack = format!("unpack {release} there, or set [kafka] home to the directory where Kafka is installed");
         return Err(refuse(format!("{}: {unpack}", has_no("kafka_*.jar"))));
     }
     if let Some(Release { kafka: wanted, .. }) =
         chosen.as_ref().filter(|release| Some(&release.kafka) != kafka.as_ref())
     {
-        let unpack = "unpack it with kafka-node setup --kafka FILE, as root";
-        return Err(refuse(format!("does not contain Kafka {wanted}, the release chosen for this node: {unpack}")));
+        let unpack = "unpack that version with kafka-node setup --kafka FILE, as root";
+        return Err(refuse(format!(
+            "does not contain Kafka {wanted}, the version selected for this node (by kafka-node upgrade or setup --use): {unpack}"
+        )));
     }
     if let Some(version) = &kafka {
         suits(config, version).map_err(|reason| refuse(format!("contains Kafka {version}, which {reason}")))?;
@@ -200,7 +202,7 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     let zookeeper = one_version(&names, zookeeper_jar).map_err(refuse)?;
     if roles.zookeeper && zookeeper.is_none() {
         return Err(refuse(format!(
-            "{}: unpack ZooKeeper there, or set {key} to its directory",
+            "{}: unpack ZooKeeper there, or set {key} to the directory where ZooKeeper is installed",
             has_no("zookeeper-*.jar")
         )));
     }

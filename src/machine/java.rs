@@ -23,7 +23,7 @@ const VERSION_LIMIT: Duration = Duration::from_secs(10);
 /// Where distributions install Java.
 const JVM_DIRECTORY: &str = "/usr/lib/jvm";
 const INSTALL: &str = "install one (on CentOS 7: yum install java-11-openjdk-headless), or set [java] home";
-const INSTALL_17: &str = "install java-17-openjdk-headless. CentOS 7 has no such package: there, unpack a Java 17 for Linux, such as Eclipse Temurin, \
+const INSTALL_17: &str = "install java-17-openjdk-headless; on CentOS 7, which has no such package, unpack a Java 17 for Linux, such as Eclipse Temurin, \
                           into /usr/lib/jvm";
 
 /// A directory that may be a Java home, and where it was found.
@@ -44,12 +44,12 @@ pub fn find(config: &Config, root: &HostRoot, kafka: Option<&str>) -> Result<Jav
 
 fn named(home: &Path, sasl_fails: Option<u32>, kafka: Option<&str>) -> Result<Java, String> {
     let refuse = |reason: String| format!("[java] home {}: {reason}", home.display());
-    let remedy = "set it to a directory that contains bin/java, or to \"auto\"";
+    let remedy = "set [java] home to a directory that contains bin/java, or to \"auto\"";
     if !home.is_dir() {
-        return Err(refuse(format!("is not a directory: {remedy}")));
+        return Err(refuse(format!("this path is not a directory: {remedy}")));
     }
     if !home.join("bin/java").is_file() {
-        return Err(refuse(format!("has no bin/java: {remedy}")));
+        return Err(refuse(format!("this directory has no bin/java: {remedy}")));
     }
     let version = version(home).map_err(|reason| refuse(format!("{reason}: {remedy}")))?;
     let major = feature(&version).unwrap_or(0);
@@ -323,10 +323,9 @@ mod tests {
         let (_keep, root) = machine(&[]);
         let home = root.root.join("java");
         let error = |home: &Path| named(home, None, None).expect_err("it is refused");
-        assert!(
-            error(&home)
-                .ends_with("java: is not a directory: set it to a directory that contains bin/java, or to \"auto\"")
-        );
+        assert!(error(&home).ends_with(
+            "java: this path is not a directory: set [java] home to a directory that contains bin/java, or to \"auto\""
+        ));
         fs::create_dir(&home).expect("a directory");
         assert!(error(&home).contains("has no bin/java"), "{}", error(&home));
         fake(&home, None, "hello");

@@ -71,7 +71,7 @@ impl fmt::Display for StartError {
         match self {
             StartError::Directory { key, path, error } => write!(
                 f,
-                "cannot create [paths] {key} {}: {error}\n  help: create it for the user of kafka-node (install -d -o kafka, or systemd-tmpfiles --create)",
+                "cannot create [paths] {key} {}: {error}\n  help: create it for the user of kafka-node (as root: install -d -o kafka DIRECTORY, or systemd-tmpfiles --create)",
                 path.display()
             ),
             StartError::AlreadyRunning { pid, how } => {

@@ -102,7 +102,7 @@ pub enum RebootError {
     Stays(String),
     /// The machine may still go down.
     #[error(
-        "unknown whether the machine reboots: {0}\n  help: if the machine stays up, check systemctl list-jobs, then try again; kafka-node lock show \
+        "cannot determine whether the machine is rebooting: {0}\n  help: if the machine stays up, check systemctl list-jobs, then try again; kafka-node lock show \
          tells whether this node still holds the maintenance lock"
     )]
     Unknown(String),

@@ -68,7 +68,7 @@ pub fn look(root: &HostRoot, state_dir: &Path, jvms: &[(Role, i32)], programs: &
     for (role, pid) in jvms {
         if java_was_replaced(root, *pid) {
             needs.restarts.push(format!(
-                "the Java of {role} (pid {pid}) was updated; no reboot is needed: restart the services with kafka-node roll restart"
+                "Java was updated after {role} (pid {pid}) started; no reboot is needed: restart the services with kafka-node roll restart"
             ));
         }
     }
@@ -300,6 +300,6 @@ mod tests {
         let needs = machine.look();
         assert!(!needs.any(), "{needs:?}");
         assert_eq!(needs.restarts.len(), 1, "{needs:?}");
-        assert!(needs.restarts[0].starts_with("the Java of kafka (pid 71) was updated; no reboot is needed"));
+        assert!(needs.restarts[0].starts_with("Java was updated after kafka (pid 71) started; no reboot is needed"));
     }
 }

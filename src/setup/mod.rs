@@ -116,7 +116,7 @@ impl<'a> Machine<'a> {
             |file: &&str| self.root.at(file).exists() || self.root.at(file.replacen("/usr/lib", "/etc", 1)).exists();
         let absent: Vec<&str> = PACKAGE_FILES.into_iter().filter(|file| !is_there(file)).collect();
         let missing = format!(
-            "files of the package are missing; install the kafka-node package, or copy them from another node: {}",
+            "files of the package are missing; install the kafka-node package, or copy these files from another node: {}",
             absent.join(", ")
         );
         let why = "both JVMs run as kafka, never as root, with the limits of the unit";
@@ -166,13 +166,13 @@ impl<'a> Machine<'a> {
         let shell = user.get(6).filter(|shell| !shell.is_empty()).map_or("/bin/sh", String::as_str);
         if !shell.ends_with("/nologin") && !shell.ends_with("/false") {
             warnings.push(format!(
-                "user kafka has the shell {shell}, which the service does not need; to remove it: usermod --shell /sbin/nologin kafka"
+                "user kafka has the shell {shell}, which the service does not need; to disable logins: usermod --shell /sbin/nologin kafka"
             ));
         }
         let groups = self.programs.stdout_of(&["id", "-Gn", "kafka"]).unwrap_or_default();
         warnings.extend(groups.split_whitespace().filter(|name| ROOT_GROUPS.contains(name)).map(|name| {
             format!(
-                "user kafka is in group {name}, so an intruder in a broker could become root; to remove it: gpasswd --delete kafka {name}"
+                "user kafka is in group {name}, so an intruder in a broker could become root; to remove the user from the group: gpasswd --delete kafka {name}"
             )
         }));
         Ok(Account::Known { uid, gid, warnings })
@@ -322,7 +322,7 @@ impl<'a> Machine<'a> {
         let loads = |new: &String| load_as(&Source { path: self.root.at(file), ..source.clone() }, new).is_ok();
         let Some(new) = rewritten(&shown, &text, cluster).filter(loads) else {
             let by_hand = format!(
-                "set [cluster] id = \"{cluster}\" in it, replace the role zookeeper by controller, and remove the properties zookeeper.*, also in the files of conf.d"
+                "set [cluster] id = \"{cluster}\", replace the role zookeeper by controller, and remove the properties zookeeper.*, also in the files of conf.d"
             );
             return step(State::Left, format!("setup cannot rewrite it, so edit it by hand: {by_hand}"));
         };
@@ -343,7 +343,7 @@ impl<'a> Machine<'a> {
                 return step(
                     State::Left,
                     format!(
-                        "firewalld is not running; another firewall, if there is one, must allow these ports: {why}"
+                        "firewalld is not running; another firewall, if there is one, must allow this node's ports ({why})"
                     ),
                 );
             }

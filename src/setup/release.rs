@@ -62,7 +62,10 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
                 let link = link.map_or(String::new(), |link| format!(", a link to {}", link.display()));
                 let chosen = chosen(machine).filter(|chosen| chosen.kafka != version);
                 let note = chosen.map_or(String::new(), |chosen| {
-                    format!("; not in use: kafka-node upgrade has switched this node to Kafka {}", chosen.kafka)
+                    format!(
+                        "; this version is not in use: kafka-node upgrade has switched this node to Kafka {}",
+                        chosen.kafka
+                    )
                 });
                 (State::Already, format!("Kafka {version}{link}{note}"))
             }
@@ -104,7 +107,7 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
         Some(_) if is_in_home => {
             let beside = target.display();
             let help = format!(
-                "if it has no Kafka or a damaged copy, move it away and run setup again; to keep it, unpack the release into {beside} with tar"
+                "if this directory has no Kafka or a damaged copy, move it away and run setup again; to keep the directory, unpack the archive into {beside} with tar"
             );
             step(what, State::Cannot, format!("{shown} is not a link, so setup does not replace it: {help}"))
         }
@@ -151,7 +154,7 @@ fn keep_link(step: SetupStep, version: &str) -> SetupStep {
         return step;
     }
     let detail =
-        format!("{}; to change to the new release on all nodes: kafka-node upgrade --to {version}", step.words);
+        format!("{}; to switch all nodes to the new Kafka version: kafka-node upgrade --to {version}", step.words);
     SetupStep::new(step.what, step.why, State::Left, detail)
 }
 
@@ -174,7 +177,9 @@ fn switch_to(machine: &Machine<'_>, wanted: &str, link: Option<&Path>) -> SetupS
     }
     let jars = fs::read_dir(machine.root.at(&target).join("libs")).into_iter().flatten().flatten();
     if !jars.into_iter().any(|jar| jar.file_name().to_str().and_then(kafka_jar) == Some(wanted)) {
-        return cannot(format!("{shown} does not contain this release: first unpack it with setup --kafka FILE"));
+        return cannot(format!(
+            "{shown} does not contain Kafka {wanted}: first unpack that version with setup --kafka FILE"
+        ));
     }
     let step = link_step(home, link, &target);
     forget_chosen(machine, wanted, step)
@@ -195,8 +200,7 @@ fn forget_chosen(machine: &Machine<'_>, wanted: &str, mut step: SetupStep) -> Se
             }
             None => Some(Action::run(&["rm", "--force", &file])),
             Some(_) => {
-                let why =
-                    "setup cannot change the release while kafka-node upgrade migrates the cluster from ZooKeeper";
+                let why = "setup cannot change the Kafka version while kafka-node upgrade migrates the cluster from ZooKeeper";
                 return SetupStep::new(
                     step.what,
                     step.why,
@@ -207,7 +211,7 @@ fn forget_chosen(machine: &Machine<'_>, wanted: &str, mut step: SetupStep) -> Se
         };
         if step.state == State::Already && action.is_some() {
             (step.state, step.result) = (State::Change, Outcome::NotDone);
-            step.words = "the link is correct, but the release chosen by kafka-node upgrade overrides it".to_owned();
+            step.words = "the link is correct, but the node uses the Kafka version that kafka-node upgrade chose instead of the link".to_owned();
         }
         step.actions.extend(action);
     }
@@ -218,7 +222,7 @@ fn forget_chosen(machine: &Machine<'_>, wanted: &str, mut step: SetupStep) -> Se
 fn link_step(home: &Path, current_target: Option<&Path>, target: &Path) -> SetupStep {
     let name = Path::new(target.file_name().unwrap_or_default());
     let step = |state, detail: String| {
-        let why = "with this link, [kafka] home stays the same for every release";
+        let why = "with this link, [kafka] home stays the same for every Kafka version";
         SetupStep::new(format!("{} -> {}", home.display(), name.display()), why, state, detail)
     };
     let detail = match current_target {
@@ -233,7 +237,8 @@ fn link_step(home: &Path, current_target: Option<&Path>, target: &Path) -> Setup
     let ln = ["ln", "--symbolic", "--force", "--no-dereference", &name.to_string_lossy(), &new.to_string_lossy()];
     let mut step = step(State::Change, detail).actions(vec![Action::run(&ln), Action::Rename(new, home.to_path_buf())]);
     step.warnings.extend(current_target.map(|_| {
-        "running services keep their release until they restart; to change all nodes: kafka-node upgrade".to_owned()
+        "running services keep their Kafka version until they restart; to switch all nodes: kafka-node upgrade"
+            .to_owned()
     }));
     step
 }
@@ -316,9 +321,9 @@ fn contents(listing: &str) -> Result<(String, BTreeMap<String, u64>), String> {
     let version = jars().find_map(kafka_jar).map(str::to_owned);
     let with_zookeeper = version.as_deref().and_then(major).is_none_or(|major| major < 4);
     if with_zookeeper && !jars().any(|name| name.starts_with("zookeeper-") && name.ends_with(".jar")) {
-        return Err(format!("it contains no libs/zookeeper-*.jar, the program of ZooKeeper: {help}"));
+        return Err(format!("it contains no libs/zookeeper-*.jar: {help}"));
     }
-    Ok((version.ok_or_else(|| format!("it contains no libs/kafka_*.jar, the program of Kafka: {help}"))?, files))
+    Ok((version.ok_or_else(|| format!("it contains no libs/kafka_*.jar: {help}"))?, files))
 }
 
 /// Returns the programs in `files` that are missing in the directory `path` or have another size; `None` if `path` does not exist. Other files, such

@@ -134,7 +134,7 @@ fn a_directory_at_home_is_never_replaced_and_another_version_is_used_when_it_is_
         set_up(&config(""), &using, &root, &mut Fakes::new(&root)).all_changed();
         assert_eq!(target(), Path::new(&format!("kafka-{version}")));
     }
-    for (version, words) in [("2.6.2", "does not contain this release"), ("4.4.0", "does not support ZooKeeper")] {
+    for (version, words) in [("2.6.2", "does not contain Kafka 2.6.2"), ("4.4.0", "does not support ZooKeeper")] {
         let using = Request { release: Some(version.to_owned()), ..Request::default() };
         let run = set_up(&config(""), &using, &root, &mut Fakes::new(&root));
         let obstacles = run.obstacles();

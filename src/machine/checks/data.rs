@@ -70,7 +70,7 @@ pub fn offline_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<WaitRea
             None => {
                 let path = path.display();
                 let text = format!(
-                    "{key} {path} is offline in Kafka after an I/O error (see kafka-node logs), although the directory can be used again"
+                    "{key} {path} is offline in Kafka after an I/O error (see kafka-node logs); the directory works again, but Kafka uses it only after a restart"
                 );
                 (text, RESTART.to_owned())
             }
@@ -228,14 +228,14 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
             "zookeeper-epoch-damaged",
             format!("ZooKeeper does not start, because a power failure erased the epoch in {first}"),
             format!(
-                "rm -f {path}/version-2/acceptedEpoch {path}/version-2/currentEpoch: ZooKeeper creates both again from its \
-                 last transaction; if possible, do this while the other ZooKeeper servers have a quorum"
+                "if possible while the other ZooKeeper servers have a quorum, run rm -f {path}/version-2/acceptedEpoch \
+                 {path}/version-2/currentEpoch (ZooKeeper creates both files again from its last transaction)"
             ),
         ),
         Defect::DamagedCheckpoint => (
             "directory-checkpoint-damaged",
             format!("Kafka cannot use {key} {path}, because a power failure erased a checkpoint file: {first}"),
-            format!("rm {names}: Kafka creates its checkpoint files again"),
+            format!("rm {names} (Kafka creates its checkpoint files again)"),
         ),
         Defect::NotAPartition => (
             "directory-stray",
@@ -250,16 +250,16 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
                 "the controller's data is gone from {key} {path}: starting with an empty directory could damage the cluster's metadata"
             ),
             format!(
-                "check whether its disk is mounted; if the data is lost, and the other controllers have a leader (kafka-node \
-                 status there): rm {names}; then this controller copies the metadata from them"
+                "check whether its disk is mounted; if the data is lost, and the other controllers have a leader (run kafka-node \
+                 status on their nodes), allow an empty start: rm {names}; then this controller copies the metadata from them"
             ),
         ),
         Defect::ChangedVoters => (
             "quorum-changed",
             TOO_MANY_VOTERS.to_owned(),
             format!(
-                "undo the change, then add or remove one ZooKeeper server or controller at a time, and restart all nodes after each; only if the cluster has no \
-                 data yet: rm {names}"
+                "undo the change, then add or remove one ZooKeeper server or controller at a time, and restart all nodes after each step; only if the cluster has no \
+                 data yet, skip this check: rm {names}"
             ),
         ),
     };
@@ -364,8 +364,9 @@ fn file_system(plan: &Plan, disk: &DiskFacts, mount: &Mount, if_read_only: super
         let remedy = format!("find the cause (dmesg shows disk errors), then: mount -o remount,rw {point}");
         found.add(if_read_only, "mounted-read-only", format!("{at}, which is mounted read-only"), remedy);
     } else if !has("noatime") && (GOOD.contains(&kind) || REMOTE.contains(&kind)) {
-        let text = format!("{point} is mounted without noatime: each read of a log also causes a write");
-        found.add(Advise, "no-noatime", text, "add noatime to its line in /etc/fstab");
+        let text =
+            format!("{point} is mounted without noatime: reading a file can also cause a write (the access time)");
+        found.add(Advise, "no-noatime", text, "add noatime to the options of this mount in /etc/fstab");
     }
 }
 

@@ -46,7 +46,9 @@ fn wrong_identity(plan: &Plan, role: Role, file: &str, bytes: &[u8]) -> Option<(
     let meta = properties::parse(bytes);
     let value = |key| value(&meta, key).map(printable);
     let damaged = || {
-        let text = format!("{file} is damaged: its version or id is missing, so Kafka does not start");
+        let text = format!(
+            "{file} is damaged: the line with its version, broker.id or node.id is missing, so Kafka does not start"
+        );
         let next = match role {
             Role::Controller => "then kafka-node check says how to start the controller without its data",
             Role::ZooKeeper | Role::Kafka => "the next start writes it again",
@@ -68,9 +70,9 @@ fn wrong_identity(plan: &Plan, role: Role, file: &str, bytes: &[u8]) -> Option<(
         ),
         (false, Some(_)) => (
             "identity-kraft",
-            format!("{file} has no node.id: the directory belongs to a broker with ZooKeeper, but the configuration is for KRaft ([cluster] id)"),
-            "if this cluster has migrated from ZooKeeper, copy the file named release from [paths] state_dir of another node to this node; otherwise remove \
-             [cluster] id: kafka-node upgrade can migrate the cluster later"
+            format!("{file} has no node.id: the directory belongs to a broker in ZooKeeper mode, but the configuration is for KRaft ([cluster] id is set)"),
+            "if this cluster has migrated from ZooKeeper, copy the file \"release\", which records the migration, from [paths] state_dir of another \
+             node to this node; otherwise remove [cluster] id (kafka-node upgrade can migrate the cluster later)"
                 .to_owned(),
         ),
         (true, Some(_)) | (false, None) if found.trim().parse() != Ok(id) => {

@@ -90,7 +90,8 @@ pub(super) fn service_warnings(plan: &Plan, survey: &Survey, found: &mut Finding
             warn(role, "log4j-unreadable", text, "correct the path, or set log4j to \"auto\"".into());
         } else {
             let path = paths.log_dir.display();
-            let text = format!("cannot write to [paths] log_dir {path} ({reason}): the log is only in the journal");
+            let text =
+                format!("cannot write to [paths] log_dir {path} ({reason}): log messages go only to the journal");
             let remedy = format!("create the directory for the user of kafka-node: install -d -o kafka {path}");
             warn(role, "log-dir-unwritable", text, remedy);
         }
@@ -226,15 +227,26 @@ pub(super) fn versions(plan: &Plan, found: &mut Findings) {
     let (major, minor) = match line_of(kafka) {
         Some((3, 9) | (4, _)) if plan.config.cluster_id.is_some() => return,
         Some(_) if plan.config.cluster_id.is_some() => {
-            let text = format!("kafka-node was not tested with Kafka {kafka} without ZooKeeper, only with 3.9 and 4");
-            return found.add(Warn, "kafka-untried", text, "install a tested release: kafka-node setup --kafka FILE");
+            let text =
+                format!("kafka-node was not tested with Kafka {kafka} in KRaft mode, only with Kafka 3.9 and 4.x");
+            return found.add(
+                Warn,
+                "kafka-untried",
+                text,
+                "install a tested Kafka version from its .tgz: kafka-node setup --kafka FILE",
+            );
         }
         Some((2, 6..=8)) => (3, 5),
         Some((3, 0..=5)) => (3, 6),
         Some((3, 6..=9)) => (3, 8),
         Some(_) | None => {
             let text = format!("kafka-node was not tested with Kafka {kafka}, only with 2.6 to 3.9");
-            return found.add(Warn, "kafka-untried", text, "install a tested release: kafka-node setup --kafka FILE");
+            return found.add(
+                Warn,
+                "kafka-untried",
+                text,
+                "install a tested Kafka version from its .tgz: kafka-node setup --kafka FILE",
+            );
         }
     };
     if let Some(zookeeper) = install.zookeeper.as_ref().filter(|_| plan.config.zookeeper.home.is_none())
@@ -243,7 +255,12 @@ pub(super) fn versions(plan: &Plan, found: &mut Findings) {
         let text = format!(
             "Kafka's libs directory contains ZooKeeper {zookeeper}, but Kafka {kafka} was released and tested with ZooKeeper {major}.{minor}"
         );
-        found.add(Warn, "zookeeper-line", text, "unpack the release again; do not mix jars of two releases");
+        found.add(
+            Warn,
+            "zookeeper-line",
+            text,
+            "unpack Kafka again into an empty directory; do not mix jars of two Kafka versions",
+        );
     }
 }
 
@@ -258,7 +275,7 @@ pub(super) fn topics(survey: &Survey, found: &mut Findings) {
              transactions stop",
             names(&internal)
         );
-        let remedy = "give each partition three replicas with kafka-reassign-partitions.sh; offsets.topic.replication.factor and the like only affect new topics";
+        let remedy = "give each partition three replicas with kafka-reassign-partitions.sh; settings such as offsets.topic.replication.factor do not change existing topics";
         found.add(Warn, "internal-topic-one-replica", text, remedy);
     }
     if !others.is_empty() {

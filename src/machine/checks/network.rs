@@ -56,12 +56,16 @@ fn own_address(host: &str, address: &OwnAddress, found: &mut Findings) {
                 Ok(_) => format!("this machine does not have the node's own address {address}"),
                 Err(_) => format!("{host} resolves to {address}, but this machine does not have that address"),
             };
-            ("address-not-up", text, "bring up the network interface, or correct address and bind of this [[node]]")
+            (
+                "address-not-up",
+                text,
+                "bring up the network interface, or correct the keys \"address\" and \"bind\" of this [[node]]",
+            )
         }
         OwnAddress::Unresolved(reason) => (
             "address-unresolved",
             format!("the node's own address {host} does not resolve: {reason}"),
-            "add the host name to /etc/hosts or DNS, or set address of this [[node]] to an IP address",
+            "add the host name to /etc/hosts or DNS, or set the key \"address\" of this [[node]] to an IP address",
         ),
     };
     let reason = WaitReason::OwnAddress { address: host.to_owned() };
@@ -116,7 +120,8 @@ pub(super) fn ensemble(unresolved: &[NodeName], found: &mut Findings) {
     }
     let names = unresolved.iter().map(NodeName::to_string).collect::<Vec<_>>().join(", ");
     let text = format!("the addresses of these nodes do not resolve: {names}");
-    let remedy = "add them to /etc/hosts or DNS, or set address of those [[node]] to IP addresses";
+    let remedy =
+        "add their host names to /etc/hosts or DNS, or set the key \"address\" of each [[node]] to an IP address";
     let reason = WaitReason::PeerNames { names: unresolved.to_vec() };
     found.0.push(Finding::new(Wait, "peers-unresolved", text, remedy).waits_for(reason));
 }
@@ -148,7 +153,7 @@ fn own_name(plan: &Plan, key: &str, host: &str, addresses: &Fact<Vec<IpAddr>>, f
         Err(_) if key == "address" && plan.config.this_node().roles.member() => return,
         Err(reason) => {
             let text = format!(
-                "this node's host {host} (from the setting {key}) does not resolve on this machine: {reason}; the broker connects to itself by this name"
+                "this node's host {host} (configuration key: {key}) does not resolve on this machine: {reason}; the broker connects to itself by this name"
             );
             return found.add(Warn, "own-name-unresolved", text, "add the host name to /etc/hosts or DNS");
         }
@@ -161,7 +166,7 @@ fn own_name(plan: &Plan, key: &str, host: &str, addresses: &Fact<Vec<IpAddr>>, f
     let literal = |host: &str| host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
     if !literal(host) {
         let text = format!(
-            "this node's host {host} (from the setting {key}) resolves to {loopback} on this machine: other nodes cannot connect"
+            "this node's host {host} (configuration key: {key}) resolves to {loopback} on this machine: other nodes cannot connect"
         );
         let remedy = format!(
             "in /etc/hosts, remove {host} from the lines of 127.0.0.1, 127.0.1.1 and ::1, and add it with the address that other nodes use"
@@ -170,13 +175,13 @@ fn own_name(plan: &Plan, key: &str, host: &str, addresses: &Fact<Vec<IpAddr>>, f
     } else if !plan.config.nodes.iter().all(|node| literal(&node.address)) {
         // If the whole cluster uses the loopback interface, this is intended.
         let text = format!(
-            "this node's host {host} (from the setting {key}) is a loopback address: other nodes cannot connect"
+            "this node's host {host} (configuration key: {key}) is a loopback address: other nodes cannot connect"
         );
         found.add(
             Warn,
             "own-name-loopback",
             text,
-            format!("set {key} in the configuration to the address that other nodes use"),
+            format!("set the configuration key {key} to the address that other nodes use"),
         );
     }
 }
@@ -199,7 +204,7 @@ fn peer(config: &Config, ports: &[PeerPort], found: &mut Findings) {
     } else if ports.iter().any(|peer| matches!(peer.state, PortState::Silent(_))) {
         "ignore this while that node is down; otherwise check the firewalls of both nodes and the network between them"
     } else {
-        "ignore this while that node is down; otherwise run kafka-node status there"
+        "ignore this while that node is down; otherwise run kafka-node status on that node"
     };
     let text = format!("cannot connect to {}: {}", peer.node, problems.join(", "));
     found.add(Advise, "peer-unreachable", text, remedy);

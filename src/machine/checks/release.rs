@@ -34,7 +34,7 @@ pub fn protocol_unknown(release: &str, newer: &Protocol) -> Finding {
     let text = format!(
         "the other brokers use inter-broker protocol {newer}, which Kafka {release} does not support: this broker will not get in sync"
     );
-    Finding::new(Warn, "protocol-unknown", text, "install the release that the other nodes run")
+    Finding::new(Warn, "protocol-unknown", text, "install the Kafka version that the other nodes run")
 }
 
 /// Only a value that an operator has set can be newer than another broker understands.
@@ -76,7 +76,7 @@ fn next_step(run: &LastRun, newest: &Protocol) -> Option<Finding> {
     let LastRun { release, protocol } = run;
     let text = format!("the cluster uses inter-broker protocol {protocol}, but Kafka {release} supports {newest}");
     let remedy = format!(
-        "kafka-node upgrade --to {release} raises the protocol version; after that, Kafka does not support a return to the old release"
+        "kafka-node upgrade --to {release} raises the protocol version; after that, Kafka does not support a downgrade to the old Kafka version"
     );
     Some(Finding::new(Advise, "protocol-old", text, remedy))
 }

@@ -18,21 +18,21 @@ pub(super) fn judge(plan: &Plan, found: &mut Findings) {
     let is_super_user = property("super.users").split(';').any(|user| user.trim() == "User:ANONYMOUS");
     let is_anonymous = node.client_listener().is_some_and(|listener| listener.protocol == "PLAINTEXT");
     if is_anonymous && !property("authorizer.class.name").is_empty() && !is_super_user {
-        let text = "authorizer.class.name is set, but User:ANONYMOUS is not in super.users: the safety check denies every reboot, unless ACLs allow that \
-                    user to describe all topics";
+        let text = "authorizer.class.name is set, but User:ANONYMOUS is not in super.users: kafka-node cannot check that a reboot is safe and \
+                    denies every reboot, unless ACLs allow that user to describe all topics";
         found.add(Advise, "authorizer-rights", text, format!("{RIGHTS} if a broker responds"));
     }
     // kafka-node logs in to ZooKeeper with the login in the broker's JAAS file.
     let logs_in = plan.config.kafka.jvm_options.iter().any(|option| option.text.starts_with(JAAS_FILE));
     if let Some(key) = LOGIN.into_iter().find(|key| !logs_in && is_on(&plan.config, key)) {
         let text = format!(
-            "{key} makes ZooKeeper reject clients without a login, but kafka-node has none: the node never becomes ready"
+            "{key} makes ZooKeeper reject clients without a login, but kafka-node has no SASL login: the node never becomes ready"
         );
         found.add(
             Warn,
             "zookeeper-login",
             text,
-            format!("add {JAAS_FILE}FILE with a section Client to [kafka] jvm_options; or remove {key}"),
+            format!("add {JAAS_FILE}FILE with a section Client to [kafka] jvm_options (kafka-node uses the broker's login); or remove {key}"),
         );
     }
 }

@@ -48,7 +48,7 @@ pub(super) fn judge(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, f
     };
     for (names, code, unset) in SETTINGS {
         if let Some(Setting { key, value, place }) = unit.last(names) {
-            let remedy = "remove the line from its drop-in or correct its value, then systemctl daemon-reload (systemctl cat kafka-node shows the whole unit)";
+            let remedy = "remove this line from the drop-in to use the package's setting, or correct the value; then systemctl daemon-reload (systemctl cat kafka-node shows the whole unit)";
             if let Some(effect) = broken(plan, code, value) {
                 found.add(Warn, code, format!("{place}: {key}={value}: {effect}"), remedy);
             }
@@ -58,7 +58,7 @@ pub(super) fn judge(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, f
                 Warn,
                 code,
                 text,
-                "use the unit of the package: remove your own from /etc/systemd/system, then systemctl daemon-reload",
+                "use the unit of the package: remove your own kafka-node.service from /etc/systemd/system, then systemctl daemon-reload",
             );
         }
     }
@@ -92,7 +92,7 @@ fn broken(plan: &Plan, code: &str, value: &str) -> Option<String> {
             "systemd does not restart kafka-node if it hangs"
         }
         "unit-user" if ["", "root", "0"].contains(&value) => {
-            "both JVMs run as root, and their files belong to root: the service can then no longer start as the user kafka"
+            "both JVMs run as root, and their files belong to root: a later start as the user kafka fails"
         }
         "unit-type" if value != "notify" && value != "notify-reload" => {
             "systemd reports the service as started before the node is ready, and the watchdog has no effect"
