@@ -121,8 +121,7 @@ pub(super) fn validate(files: &Files<'_>, config: &Config) -> Result<(), ConfigE
     }
     let keys = [["controller", "listener"], ["controller", "second_listener"]];
     if files.line(&["cluster", "id"]).is_empty() {
-        let what = "the controllers' listeners can only be changed in a KRaft cluster, but [cluster] id is not set: remove this key (a migration to \
-                    KRaft needs the default listener)";
+        let what = "the controllers' listeners can only be set in a KRaft cluster, but [cluster] id is not set: remove this key (a migration to KRaft needs the default, CONTROLLER:PLAINTEXT)";
         return Err(files.refuse(&[&keys[0], &keys[1]], what));
     }
     if controller.second_listener.as_ref().is_some_and(|second| second.name == controller.listener.name) {
@@ -149,7 +148,7 @@ fn conflict(node: &Node, listener: &ControllerListener) -> Option<String> {
     }
     let mapped = ControllerListener::in_map(value(&node.properties, MAP)?, name).filter(|mapped| mapped != listener)?;
     Some(format!(
-        "the broker's property \"{MAP}\" has {mapped}: write {listener} there, or remove the entry for {name}"
+        "two settings disagree: [controller] has the listener {listener}, but the broker's property \"{MAP}\" has {mapped}; use the same protocol in both settings, or remove {mapped} from the property"
     ))
 }
 
@@ -176,7 +175,7 @@ fn missing(config: &Config, role: Role, listener: &ControllerListener) -> Option
     let mechanism = value(properties, CONTROLLER_MECHANISM).unwrap_or("PLAIN");
     if is_controller && mechanism.starts_with("SCRAM") {
         return Some(format!(
-            "controllers cannot log in to each other with {mechanism}, because they can read the SCRAM users only after they have elected a leader: use PLAIN in \"{CONTROLLER_MECHANISM}\", or the protocol SSL with client certificates"
+            "controllers cannot log in to each other with {mechanism}, because they can read the SCRAM users only after they have elected a leader: use PLAIN in \"{CONTROLLER_MECHANISM}\", or change this listener to SSL with client certificates"
         ));
     }
     if !MECHANISMS.contains(&mechanism) {

@@ -130,7 +130,7 @@ pub(super) fn listeners(
         let mapped = protocol(value("listener.security.protocol.map").unwrap_or(DEFAULT_PROTOCOLS), &name);
         if mapped.is_none() {
             let what = format!(
-                "the listener {name} has no security protocol: add it to \"listener.security.protocol.map\", such as \"{name}:PLAINTEXT\""
+                "the listener {name} has no security protocol: add an entry such as \"{name}:PLAINTEXT\" to \"listener.security.protocol.map\""
             );
             invalid.push(("listeners", what));
         }
@@ -157,7 +157,7 @@ pub(super) fn listeners(
     };
     if !listeners.iter().any(|listener| listener.between_brokers && is_advertised(listener)) {
         let what = format!(
-            "brokers connect to each other through the listener {inter_broker}, but no advertised listener has this name: advertise it, or name another listener in \"inter.broker.listener.name\""
+            "brokers connect to each other through the listener {inter_broker}, but no advertised listener has this name: add {inter_broker} to \"listeners\" and, if set, to \"advertised.listeners\", or name another listener in \"inter.broker.listener.name\""
         );
         invalid.push((if advertised_endpoints.is_empty() { "listeners" } else { "advertised.listeners" }, what));
     }
@@ -197,7 +197,7 @@ fn for_kafka_node(listeners: &[Listener], client: &KafkaClient, mechanism: &str)
     if listener.protocol.starts_with("SASL_") && client.properties_file.is_none() && !MECHANISMS.contains(&mechanism) {
         let what = format!(
             "kafka-node cannot log in to the listener {} with the SASL mechanism {mechanism}, only with {}: use one of these in \
-             \"sasl.mechanism.inter.broker.protocol\" or in the file of [kafka] client.properties_file, or add a PLAINTEXT listener on an address that only this cluster can reach",
+             \"sasl.mechanism.inter.broker.protocol\" or in a client configuration file ([kafka] client.properties_file), or add a PLAINTEXT listener on an address that only this cluster can reach",
             listener.name,
             MECHANISMS.join(", ")
         );

@@ -165,7 +165,7 @@ fn prepare(source: &str, tables: &mut DeTable<'_>) -> Result<(), InvalidValue> {
             (_, DeValue::Table(_)) => {}
             (name, _) => {
                 let what = format!(
-                    "{name} is neither a table nor in a table: write each key below a table header such as [kafka]"
+                    "the key \"{name}\" is not in a table: write each key below a table header in single brackets, such as [kafka]"
                 );
                 return Err((key.span(), what));
             }

@@ -143,10 +143,14 @@ pub(super) fn paths<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<PathBuf>, 
 /// two.
 pub(super) fn class_path<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<PathBuf>, D::Error> {
     let is_valid = |text: &String| is_path(text) && !text.contains(':');
-    read(from, "a list of absolute paths such as [\"/opt/agent.jar\", \"/opt/plugins/*\"]", |value| {
-        let entries = strings(value).filter(|entries| entries.iter().all(is_valid))?;
-        Some(entries.into_iter().map(PathBuf::from).collect())
-    })
+    read(
+        from,
+        "a list in which each entry is an absolute path without a colon, such as [\"/opt/agent.jar\", \"/opt/plugins/*\"]",
+        |value| {
+            let entries = strings(value).filter(|entries| entries.iter().all(is_valid))?;
+            Some(entries.into_iter().map(PathBuf::from).collect())
+        },
+    )
 }
 
 /// `None` for "auto".

@@ -115,8 +115,7 @@ fn service_properties(
             None => passed.push(Property { key: key.to_owned(), value, place: files.line(&path) }),
             Some(reserved) if reserved.same_values.iter().any(|ours| is_same_list(ours, value.trim())) => {
                 let text = format!(
-                    "kafka-node sets the property \"{key}\" to the same value: remove the property, because it becomes an error when that value \
-                     changes"
+                    "kafka-node sets the property \"{key}\" to the same value as this line: remove the property, because it becomes an error if the two values ever differ"
                 );
                 warnings.push(files.warning(&[&path], text));
             }
@@ -193,7 +192,7 @@ fn broker_listeners(
         }
         if !first_release_accepted {
             let what = format!(
-                "the property \"{property}\" and the key {key} set different values for the listener that connects the brokers: remove one of these settings"
+                "the property \"{property}\" and the key \"{key}\" (in [kafka] or the [[node]]) set different values for the listener that connects the brokers: remove one of these settings"
             );
             return Err(refuse(property, &what));
         }
@@ -333,8 +332,7 @@ fn on_zookeeper(config: &Config, node: &Node, key: &str, text: &str) -> Option<R
         "clientPortAddress" if is_loopback(text) && config.zookeeper_tls_port().is_some() => None,
         "clientPortAddress" if is_loopback(text) && text != node.address => reserved(
             [node.name.to_string()],
-            "a loopback address is allowed only if the brokers use ZooKeeper's TLS port; remove this property, or first set secureClientPort \
-             here and zookeeper.ssl.client.enable in [kafka.properties] (docs/zookeeper-security.md)",
+            "a loopback address is allowed only if the brokers use ZooKeeper's TLS port; remove this property, or first set secureClientPort in [zookeeper.properties] and zookeeper.ssl.client.enable in [kafka.properties] (docs/zookeeper-security.md)",
         ),
         "clientPortAddress" => {
             reserved([node.address.clone(), node.name.to_string()], "set the address of the [[node]] instead")
@@ -342,15 +340,17 @@ fn on_zookeeper(config: &Config, node: &Node, key: &str, text: &str) -> Option<R
         // If `peerType` contradicts the server.N lines, ZooKeeper uses the lines (QuorumPeerConfig of 3.5 to 3.9: "Defaulting to servers list").
         "peerType" if node.votes => ignored(
             Some("participant"),
-            "this ZooKeeper server has a vote; to change that, set observer in its [[node]]",
+            "this ZooKeeper server has a vote; remove the property, and if you want an observer, set observer = true in the server's [[node]]",
         ),
-        "peerType" => ignored(Some("observer"), "the [[node]] already makes this ZooKeeper server an observer"),
+        "peerType" => ignored(
+            Some("observer"),
+            "remove it, because observer = true in the [[node]] makes this ZooKeeper server an observer",
+        ),
         // ZooKeeper writes a reconfigured membership to a separate file (QuorumPeer.setQuorumVerifier of 3.5 to 3.9), but kafka-node renders the
         // original one again at each start. The old and the new members could then each elect a leader.
         "reconfigEnabled" if text.eq_ignore_ascii_case("true") => ignored(
             None,
-            "the value stays false, because kafka-node takes the ZooKeeper servers from the [[node]]s at each start; if you have changed the servers \
-             with ZooKeeper's command reconfig, change the [[node]]s in the same way before the next start",
+            "the value stays false, because kafka-node takes the ZooKeeper servers from the [[node]]s at each start; remove the property, and if you have changed the servers with ZooKeeper's command reconfig, make the same changes to the [[node]]s before the next start",
         ),
         "dynamicConfigFile" => reserved(
             [],

@@ -134,7 +134,7 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
     if let Some(index) = nodes.iter().position(|node| node.roles.kafka && is_controllers(node.broker.0)) {
         let node = &nodes[index];
         let what = format!(
-            "the broker of {} and a controller both have the id {} (controller_id is {CONTROLLERS} plus id by default): give each broker and each controller an id of its own",
+            "the broker of {} and a controller both have the id {} (controller_id is {CONTROLLERS} plus id by default): set broker_id or controller_id in a [[node]], so that each broker and each controller has an id of its own",
             node.name, node.broker
         );
         return Err(files.refuse(&[&["node", &index.to_string()]], &what));
@@ -169,7 +169,7 @@ fn roles(node: &NodeTable, id: i32, is_external: bool, kraft: bool) -> Result<Ro
         return refuse("roles", what);
     }
     if roles.zookeeper && is_external {
-        let what = "[zookeeper] connect names an external ensemble, but this node has the role \"zookeeper\": remove the role, or the external servers";
+        let what = "[zookeeper] connect names an external ensemble, but this node has the role \"zookeeper\": remove the role, or remove the servers from [zookeeper] connect";
         return refuse("roles", what);
     }
     if roles.zookeeper && member_id(id).is_none() {
@@ -181,7 +181,7 @@ fn roles(node: &NodeTable, id: i32, is_external: bool, kraft: bool) -> Result<Ro
     if node.observer && !roles.zookeeper {
         return refuse(
             "observer",
-            "only a ZooKeeper server can be an observer: add the role \"zookeeper\", or remove observer",
+            "only a ZooKeeper server can be an observer: add the role \"zookeeper\", or remove this key",
         );
     }
     let of_broker = [("broker_id", node.broker_id.is_some()), ("properties", !node.properties.is_empty())];
@@ -224,7 +224,7 @@ fn ensemble(files: &Files<'_>, config: &mut Config) -> Checked {
              ensemble in [zookeeper] connect"
         }
         false => {
-            "every ZooKeeper server is an observer: remove observer from one, three or five of them, so that they vote"
+            "every ZooKeeper server is an observer: remove observer = true from one, three or five [[node]]s, so that their servers vote"
         }
     };
     Err(files.refuse(&[&["node", "0", "roles"], &["node", "0"]], what))
@@ -244,7 +244,7 @@ fn this_node(
     };
     tried.iter().find_map(|name| named(name)).ok_or_else(|| {
         let why = match requested {
-            Some(_) => "which is the name in --node or KAFKA_NODE_NAME, expected one of",
+            Some(_) => "which is the name in --node or KAFKA_NODE_NAME: change that name to one of",
             None => "which is this machine's host name: add a [[node]] for this machine, or set --node or KAFKA_NODE_NAME to one of",
         };
         let names: Vec<&str> = nodes.iter().take(20).map(|node| node.name.as_str()).collect();
@@ -271,7 +271,7 @@ fn times(files: &Files<'_>, config: &Config) -> Checked {
             && more < less
         {
             let what = format!(
-                "{long} ({:.1}) is shorter than {short} ({:.1}), expected the same or longer",
+                "[watchdog] {long} ({:.1}) must not be shorter than {short} ({:.1}): increase {long} or decrease {short}",
                 Span(*more),
                 Span(*less)
             );
@@ -284,7 +284,7 @@ fn times(files: &Files<'_>, config: &Config) -> Checked {
     let sum = stop.grace * 2 + gate + STOP_SLACK;
     if sum >= UNIT_STOP_TIMEOUT {
         let what = format!(
-            "a stop could take {} = 2 x grace ({}) + gate_limit ({}) + {} for ZooKeeper, but systemd kills the service after {} \
+            "a stop could take {}, the sum of 2 x grace ({}), gate_limit ({}) and {} for ZooKeeper, but systemd kills the service after {} \
              (TimeoutStopSec): lower grace or gate_limit in [stop]",
             Span(sum),
             Span(stop.grace),
@@ -377,7 +377,7 @@ fn directories(files: &Files<'_>, config: &mut Config) -> Checked {
             if dir.starts_with(holder) {
                 let (data, holder) = (key_text(key), key_text(&holder_key));
                 let text = format!(
-                    "{data} {} is in {holder}, whose files may be deleted at any time: choose another directory",
+                    "the data directory {} ({data}) is inside {holder}, whose files may be deleted at any time: choose another directory",
                     dir.display()
                 );
                 config.warnings.push(files.warning(&[key, &holder_key], text));
@@ -399,11 +399,11 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
     let mut warn = |paths: &[&[&str]], text: String| config.warnings.push(files.warning(paths, text));
     let members = config.nodes.iter().filter(|node| node.votes).count();
     if members == 1 {
-        let text = "the quorum has only one member: the cluster does not work while its node is down; three members survive the loss of one";
+        let text = "the quorum has only one member (ZooKeeper server or controller): the cluster does not work while that member is down; use three members to survive the loss of one";
         warn(&[], text.to_owned());
     } else if members > 0 && members.is_multiple_of(2) {
         let text = format!(
-            "the quorum has {members} members, an even number: it survives the loss of {} of them, the same as a quorum of {}; use an odd number",
+            "the quorum has {members} members (ZooKeeper servers or controllers), an even number: it survives the loss of {} of them, the same as a quorum of {}; use an odd number",
             members / 2 - 1,
             members - 1
         );
@@ -414,18 +414,17 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
     for (at, (name, place)) in places.iter().enumerate() {
         if let Some((first, _)) = places.iter().take(at).find(|(_, other)| other == place) {
             let text = format!(
-                "with this file, the brokers of {first} and {name} both advertise {place}: in advertised.listeners, write {{name}} or {{address}} \
-                 instead of the host, or set that property for each [[node]]"
+                "according to this configuration, the brokers of {first} and {name} both advertise {place}: in advertised.listeners, write the placeholder {{name}} or {{address}} instead of the host, or set that property for each [[node]]"
             );
             warn(&[&["kafka", "properties", "advertised.listeners"], &["kafka", "advertised"]], text);
         }
     }
     match config.nodes.iter().filter(|node| node.roles.has(Role::Kafka)).count() {
         0 if config.cluster_id.is_none() => {
-            warn(&[], "no node has the role \"kafka\": this cluster has ZooKeeper servers but no broker".to_owned());
+            warn(&[], "no node has the role \"kafka\": this cluster has ZooKeeper servers but no broker; unless this is intended, add the role to a [[node]]".to_owned());
         }
-        0 => warn(&[], "no node has the role \"kafka\": this cluster has controllers but no broker".to_owned()),
-        1 => warn(&[], "the cluster has only one broker: partitions have no second replica".to_owned()),
+        0 => warn(&[], "no node has the role \"kafka\": this cluster has controllers but no broker; unless this is intended, add the role to a [[node]]".to_owned()),
+        1 => warn(&[], "the cluster has only one broker: partitions have no second replica; add brokers if the data must survive the loss of a node".to_owned()),
         _ => {}
     }
     for (table, options) in [
@@ -452,7 +451,7 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
     let local = ["127.", "localhost:", "[::1]:", "unix:"].iter().any(|prefix| listen.starts_with(prefix));
     if !(listen.is_empty() || local || config.http.expose) {
         let text = format!(
-            "other machines can read the status page at [http] listen {listen} without a password: set expose = true if this is intended"
+            "other machines can read the status page at [http] listen {listen} without a password: if this is intended, set [http] expose = true; otherwise listen on 127.0.0.1"
         );
         warn(&[&["http", "listen"]], text);
     }

@@ -28,7 +28,8 @@ pub(super) fn properties(config: &Config, zookeeper: Option<&Config>) -> Propert
     };
     file.own("node.id", node.controller.to_string(), id_reason);
     quorum(&mut file, config, if zookeeper.is_some() { protocols(node) } else { "" });
-    let listener_reason = "this node's address with [controller] port; only brokers and other controllers connect here";
+    let listener_reason =
+        "this node's address with [controller] port; only brokers and other controllers connect to this listener";
     let listeners =
         config.controller.listeners().map(|(listener, port)| format!("{}://{}:{port}", listener.name, node.address));
     file.own("listeners", listeners.collect::<Vec<_>>().join(","), listener_reason);
@@ -36,19 +37,19 @@ pub(super) fn properties(config: &Config, zookeeper: Option<&Config>) -> Propert
         file.set_default(
             "sasl.enabled.mechanisms",
             "PLAIN",
-            "the SASL mechanism with which brokers and other controllers log in here",
+            "the SASL mechanism with which brokers and other controllers log in to this controller",
         );
     }
     file.own("log.dirs", config.controller.data_dir.display().to_string(), "[controller] data_dir");
     let replication_reason = format!(
-        "min(3, {brokers} brokers), for topics created without a replication factor: the controller applies this default"
+        "the smaller of 3 and the number of brokers ({brokers}), for topics created without a replication factor: the controller applies this default"
     );
     file.set_default("default.replication.factor", brokers.clamp(1, 3).to_string(), replication_reason);
-    let timeout_reason = "instead of the default 9000: the partitions of a failed machine get new leaders only after this timeout, and Kafka 4 lets a restarted broker register only after it";
+    let timeout_reason = "instead of the default 9000: the partitions of a failed machine get new leaders only after this timeout; in Kafka 4 a restarted broker must also wait for this timeout before it can register";
     file.set_default("broker.session.timeout.ms", "5000", timeout_reason);
     if let Some(zookeeper) = zookeeper {
         migration(&mut file);
-        let why = "the controllers copy the metadata from this ZooKeeper ensemble, and write each change back to it until the migration ends. This node's own server is listed several times, so that the controller usually connects to it";
+        let why = "the controllers copy the metadata from this ZooKeeper ensemble, and write each change back to it until the migration to KRaft ends. This node's own ZooKeeper server is listed several times, so that the controller usually connects to it";
         file.own("zookeeper.connect", zookeeper.zookeeper_connect(), why);
         let between = node.listeners.iter().find(|listener| listener.between_brokers);
         let why = "the controllers use this listener to send metadata to brokers that are still in ZooKeeper mode";

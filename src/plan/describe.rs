@@ -51,7 +51,7 @@ fn head(text: &mut String, plan: &Plan) {
         line(
             text,
             &format!(
-                "          controller and ZooKeeper run from Kafka {} until the migration has ended",
+                "          the controller and ZooKeeper use the jars of Kafka {} until the migration to KRaft has ended",
                 version(&bridge.kafka)
             ),
         );
@@ -82,7 +82,7 @@ fn is_chosen(node: &Node, listener: &Listener) -> bool {
 /// Why kafka-node itself connects to this listener, and how.
 fn reason(listener: &Listener, config: &Config) -> String {
     if listener.is_loopback {
-        return "which kafka-node adds because it does not support the brokers' SASL mechanism; SASL/PLAIN with a new login at each start".to_owned();
+        return "which kafka-node adds because it does not support the brokers' SASL mechanism; SASL/PLAIN with a new user and password at each start of the broker".to_owned();
     }
     let client = &config.kafka.client;
     let why = match (&client.listener, listener.between_brokers) {

@@ -67,7 +67,9 @@ impl Zone {
         let missing = self.missing(&self.permanent, config);
         let problem = match (missing.is_empty(), self.missing(&self.present, config).is_empty()) {
             (true, true) => return None,
-            (true, false) => "has rules for some ports of this node that take effect only after firewall-cmd --reload",
+            (true, false) => {
+                "has rules for some ports of this node, but the rules take effect only after firewall-cmd --reload"
+            }
             (false, _) => "blocks some ports of this node",
         };
         Some((format!("zone {} {problem}", self.name), missing))

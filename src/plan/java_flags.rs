@@ -98,7 +98,7 @@ fn collector(inputs: &JvmInputs) -> Vec<Reasoned> {
         options.push(reasoned("-XX:MaxInlineLevel=15", why));
     }
     if major > 8 {
-        let why = "the JIT compiles a method only after three times as many calls as by default: a start takes a fifth less CPU time";
+        let why = "the JIT compiles a method only after three times as many calls as by default: the service needs a fifth less CPU time to start";
         options.push(reasoned("-XX:CompileThresholdScaling=3", why));
     }
     // The JVM refuses to start with two collectors. If the operator selects one, leave ours out.
@@ -214,7 +214,7 @@ pub fn judge_java(major: u32, sasl_fails: Option<u32>) -> JavaSupport {
     }
     if sasl_fails.is_some_and(|first| major >= first) {
         return JavaSupport::Refused(format!(
-            "SASL does not work with Java {major} and this release of Kafka, which calls Subject.getSubject (unsupported since Java {NO_SUBJECT}): use Java 8 to 21"
+            "SASL does not work with Java {major} and this Kafka version, which calls Subject.getSubject (unsupported since Java {NO_SUBJECT}): use Java 8 to 21"
         ));
     }
     if KNOWN_GOOD.contains(&major) {
@@ -222,7 +222,7 @@ pub fn judge_java(major: u32, sasl_fails: Option<u32>) -> JavaSupport {
     }
     let newest = KNOWN_GOOD.iter().max().unwrap_or(&OLDEST);
     JavaSupport::Untested(if major > *newest {
-        format!("kafka-node is not tested with Java {major}, only with releases up to {newest}")
+        format!("kafka-node is not tested with Java {major}: use Java {newest}, the newest tested version")
     } else {
         format!(
             "Java {major} is not a long-term support release, and kafka-node is not tested with it: use 8, 11, 17, 21 or 25"
@@ -244,7 +244,7 @@ pub fn judge_java_for(kafka: Option<&str>, major: u32, sasl_fails: Option<u32>) 
     let is_4 = kafka.and_then(line_of) >= Some((4, 0));
     match kafka.filter(|_| is_4 && major < OLDEST_OF_4) {
         Some(kafka) => {
-            JavaSupport::Refused(format!("Java {major} is too old: Kafka {kafka} needs Java {OLDEST_OF_4} or later"))
+            JavaSupport::Refused(format!("Java {major} is too old for Kafka {kafka}: use Java {OLDEST_OF_4} or later"))
         }
         None => judge_java(major, sasl_fails.filter(|_| kafka.is_none_or(asks_for_subject))),
     }
@@ -313,7 +313,7 @@ mod tests {
         };
         assert_eq!(text(judge_java(7, None)), "Java 7 is too old: Kafka and ZooKeeper need Java 8 or later");
         assert!(matches!(judge_java(14, None), JavaSupport::Untested(_)));
-        assert!(text(judge_java(26, None)).contains("only with releases up to 25"));
+        assert!(text(judge_java(26, None)).contains("use Java 25, the newest tested version"));
         assert!(matches!(judge_java(25, Some(23)), JavaSupport::Refused(_)));
         assert_eq!(judge_java(21, Some(23)), JavaSupport::Good);
     }

@@ -54,7 +54,7 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
         file.set_default("listeners", listeners(|it| &it.bind), "bind of the [[node]] or [kafka], and [kafka] port");
     }
     if !node.passes("advertised.listeners") {
-        let why = "the address that clients and other brokers connect to: the node's name, unless the key advertised sets another";
+        let why = "the address that clients and other brokers connect to: the node's name, unless the key \"advertised\" in [kafka] or the [[node]] sets another host";
         file.set_default("advertised.listeners", listeners(|listener| &listener.advertised), why);
     }
     if !kraft {
@@ -75,8 +75,7 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
     replication(&mut file, config, kraft && install.kafka.as_deref().and_then(line_of) >= Some((4, 0)));
     let why = "one for each core: log recovery after a crash takes a third less time than with the default 1";
     file.set_default("num.recovery.threads.per.data.dir", cores.to_string(), why);
-    let why = "instead of the default 1000: a follower that sends a fetch request before the new leader is ready waits this long, and acks=all \
-               writes wait with it";
+    let why = "instead of the default 1000: a follower that sends a fetch request before the new leader is ready waits this long, which delays acks=all writes";
     file.set_default("replica.fetch.backoff.ms", FETCH_BACKOFF_MS.to_string(), why);
     let why = "instead of the default 500: after a failover, followers fetch from the new leader only when their current fetch request has ended, so a shorter wait lets writes continue sooner";
     file.set_default("replica.fetch.wait.max.ms", FETCH_WAIT_MS.to_string(), why);
@@ -97,8 +96,7 @@ fn without_zookeeper(file: &mut Properties, config: &Config) {
     let why = "with the default 60000 a broker exits during its start if the controllers have no quorum";
     file.set_default("initial.broker.registration.timeout.ms", i32::MAX.to_string(), why);
     if !config.broker_announces_shutdown() {
-        let why = "before a stop, kafka-node asks the controllers to move the partition leaders; with true the broker would ask them itself, and wait 5 \
-               minutes if they have no quorum";
+        let why = "before a stop, kafka-node asks the controllers to move the partition leaders; with the value true, the broker itself would send that request, and wait 5 minutes if the controllers have no quorum";
         file.set_default("controlled.shutdown.enable", "false", why);
     }
     let why = "instead of the default 2000: if the active controller's machine fails, each broker must find the new active controller within \
@@ -107,8 +105,7 @@ fn without_zookeeper(file: &mut Properties, config: &Config) {
     let limit = "since Kafka 4.1 this setting also limits the time for a broker's registration: increase it if a controller's disk needs longer to sync";
     file.set_default("broker.heartbeat.interval.ms", "500", format!("{why}; {limit}"));
     file.set_default("controller.quorum.request.timeout.ms", "1000", why);
-    let why = "instead of the default 30000: if a controller's machine fails, partition leaders wait this long for its response, and writes wait \
-               with them. Requests that take longer are repeated, so a client that creates very many partitions at once may receive \
+    let why = "instead of the default 30000: if a controller's machine fails, partition leaders wait this long for that controller's response, which delays writes. Requests that take longer are repeated, so a client that creates very many partitions at once may receive \
                TopicExistsException";
     file.set_default("controller.socket.timeout.ms", "2000", why);
 }
@@ -117,11 +114,15 @@ fn without_zookeeper(file: &mut Properties, config: &Config) {
 fn replication(file: &mut Properties, config: &Config, has_share_groups: bool) {
     let brokers = config.nodes_with(Role::Kafka).count();
     let mut set = |key, most: usize, why: &str| {
-        file.set_default(key, most.min(brokers).to_string(), format!("min({most}, {brokers} brokers){why}"));
+        file.set_default(
+            key,
+            most.min(brokers).to_string(),
+            format!("the smaller of {most} and the number of brokers ({brokers}){why}"),
+        );
     };
-    let why = "; Kafka's example file has 1, with which a failed broker stops its consumer groups";
+    let why = "; Kafka's example file has 1, with which some consumer groups stop if one broker fails";
     set("offsets.topic.replication.factor", REPLICAS, why);
-    let why = "; Kafka's example file has 1, with which a failed broker stops its transactions";
+    let why = "; Kafka's example file has 1, with which some transactions stop if one broker fails";
     set("transaction.state.log.replication.factor", REPLICAS, why);
     let why = "; Kafka's example file has 1, with which transaction state can be lost if one broker fails";
     set("transaction.state.log.min.isr", MIN_IN_SYNC, why);
@@ -148,12 +149,12 @@ fn protocol(release: &str, install: &KafkaInstall) -> Option<(String, String)> {
     }
     let used = install.protocol.for_release(release).filter(|used| *used != of_release)?;
     let why = if of_release.to_string() == "2.6" {
-        "with the default 2.6 a broker keeps replicating while it shuts down, and can block writes to its partitions for \
+        "with the default protocol version 2.6, a broker keeps replicating while it shuts down, and can block writes to its partitions for \
          replica.lag.time.max.ms"
             .to_owned()
     } else {
         format!(
-            "the protocol that this cluster uses; brokers of an older release do not understand {of_release}, the default of this release (docs/upgrades.md)"
+            "the protocol version that this cluster uses; brokers with an older Kafka version do not understand {of_release}, the default of this node's Kafka (docs/upgrades.md)"
         )
     };
     Some((used.to_string(), why))

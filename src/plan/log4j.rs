@@ -54,7 +54,7 @@ fn stock_file(file: &mut Properties, role: Role, directory: &Path) {
     file.own(
         "log4j.appender.file.MaxFileSize",
         "100MB",
-        "the largest size of a file; Kafka's own configuration starts a file each hour and deletes none",
+        "the largest size of a file; Kafka's own configuration starts a new file every hour and never deletes old files",
     );
     file.own("log4j.appender.file.MaxBackupIndex", "10", "number of older files to keep");
     file.own("log4j.appender.file.encoding", "UTF-8", "as for standard output");
@@ -102,14 +102,14 @@ pub(super) fn log4j2(role: Role, log_dir: Option<&Path>) -> Properties {
         ("type", "RollingFile", "[log] files"),
         ("name", "file", "rootLogger uses this name"),
         ("fileName", &path, "[paths] log_dir"),
-        ("filePattern", &format!("{path}.%i"), "names of the older files, as with log4j 1"),
+        ("filePattern", &format!("{path}.%i"), "older log files get a number as suffix, as they do with log4j 1"),
         ("layout.type", "PatternLayout", "as in Kafka's own logging configuration"),
         ("layout.pattern", STOCK, "as in Kafka's own logging configuration"),
         ("policies.type", "Policies", "when a new file starts"),
         (
             "policies.size.type",
             "SizeBasedTriggeringPolicy",
-            "starts a new log file at a size limit; Kafka's own configuration starts a file each hour and deletes none",
+            "starts a new log file at a size limit; Kafka's own configuration starts a new file every hour and never deletes old files",
         ),
         ("policies.size.size", "100MB", "the largest size of a file"),
         ("strategy.type", "DefaultRolloverStrategy", "how older files are kept"),
@@ -124,7 +124,7 @@ pub(super) fn log4j2(role: Role, log_dir: Option<&Path>) -> Properties {
 /// In ZooKeeper 3.5.8 the only INFO line of these two classes is "Processing srvr command from ..". It appears for each probe from kafka-node and
 /// from each other node. Their warnings are still logged.
 fn quiet_probes(file: &mut Properties) {
-    let why = "at INFO this logger only prints \"Processing srvr command\", one for each probe; warnings are logged";
+    let why = "at INFO this logger only prints \"Processing srvr command\", once for each health check; warnings are still logged";
     file.own("log4j.logger.org.apache.zookeeper.server.NIOServerCnxn", "WARN", why);
     file.own(
         "log4j.logger.org.apache.zookeeper.server.NettyServerCnxn",
@@ -139,13 +139,17 @@ fn broker_levels(file: &mut Properties) {
         (
             "kafka",
             "INFO",
-            "as in Kafka's own logging configuration; kafka-node follows the progress of a log recovery by these INFO messages",
+            "as in Kafka's own logging configuration; kafka-node reads the progress of a log recovery from these INFO messages",
         ),
         ("org.apache.kafka", "INFO", "as in Kafka's own logging configuration"),
         ("org.apache.zookeeper", "INFO", "as in Kafka's own logging configuration: the broker's ZooKeeper client"),
         ("kafka.request.logger", "WARN", "as in Kafka's own logging configuration; DEBUG and TRACE log each request"),
         ("kafka.network.RequestChannel$", "WARN", "as in Kafka's own logging configuration"),
-        ("kafka.controller", "INFO", "Kafka's own configuration logs at TRACE, to a separate file"),
+        (
+            "kafka.controller",
+            "INFO",
+            "instead of TRACE, which is too much for the journal; Kafka's own configuration writes TRACE to a separate file",
+        ),
         ("kafka.log.LogCleaner", "INFO", "as in Kafka's own logging configuration"),
         ("state.change.logger", "INFO", "as in Kafka's own logging configuration"),
         (

@@ -53,7 +53,7 @@ pub fn make(mut config: Config, facts: HostFacts) -> Plan {
         let length = service.argv_length();
         if length >= ARGV_LIMIT {
             let text = format!(
-                "the command line of {} has {length} bytes, but kernels before 4.2 show only {ARGV_LIMIT}: jps may not find {}; shorten jvm_options or class_path",
+                "the command line of the {} JVM has {length} bytes, but kernels before 4.2 show only {ARGV_LIMIT}: jps may not find {}; shorten jvm_options or class_path",
                 service.role, service.main_class
             );
             warnings.push(ConfigWarning::of_all(text));
@@ -129,7 +129,7 @@ fn service(
     };
     if role == Role::Controller && bridge.is_some() && zookeeper.is_none() {
         // A controller restarts when this property changes or disappears (`runtime::node`).
-        let why = "the migration has ended; the next step of the upgrade restarts this controller with the release of the broker";
+        let why = "the migration to KRaft has ended; the next step of the upgrade restarts this controller with the Kafka version that the brokers already run";
         properties.own(MIGRATION_KEY, "false", why);
     }
     let node = config.this_node();
@@ -234,7 +234,9 @@ fn class_path(role: Role, config: &Config, facts: &HostFacts) -> Reasoned {
     let more = if role == Role::ZooKeeper { &zookeeper.class_path } else { &kafka.class_path };
     let (usual, jars, why) = match zookeeper.home.as_ref().filter(|_| role == Role::ZooKeeper) {
         Some(home) => (home.join("lib"), &install.zookeeper_jars, "[zookeeper] home"),
-        None => (kafka.home.join("libs"), &install.jars, "[kafka] home, which has the jars of both services"),
+        None => {
+            (kafka.home.join("libs"), &install.jars, "the jars in [kafka] home; before Kafka 4 they include ZooKeeper")
+        }
     };
     let jars = if jars.is_empty() { std::slice::from_ref(&usual) } else { jars };
     let entries = jars.iter().map(|directory| directory.join("*")).chain(more.iter().cloned());

@@ -93,7 +93,7 @@ pub(super) fn budget(config: &Config, facts: &HostFacts) -> (MemoryBudget, Vec<C
     let mut warnings = Vec::new();
     if shrink(&mut member, &mut kafka, total.bytes, outside_heap) {
         warnings.push(ConfigWarning::of_all(format!(
-            "{} of memory is too little for both services under load: the heaps are reduced to {} ({quorum}) and {} (kafka); give this machine 4 GB or more",
+            "{} of memory is too little for this node's JVMs under load: the heaps are reduced to {} ({quorum}) and {} (kafka); give this machine 4 GB or more",
             size(total.bytes), size(member.share.bytes), size(kafka.share.bytes)
         )));
     }
@@ -134,7 +134,7 @@ fn total(facts: &HostFacts) -> MemoryShare {
 
 fn service_heap(role: Role, config: &Config, total: u64, roles: Roles) -> ServiceHeap {
     if !roles.has(role) {
-        let share = MemoryShare { bytes: 0, why: "this node does not run this service".to_owned() };
+        let share = MemoryShare { bytes: 0, why: "this node does not have this role".to_owned() };
         return ServiceHeap { share, rule: 0, is_auto: false };
     }
     let (rule, rule_why) = rule(role, total, roles);

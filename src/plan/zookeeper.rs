@@ -7,7 +7,7 @@ use crate::model::Role;
 
 use super::properties::Properties;
 
-const SYNC_LIMIT: &str = "ticks without a response after which leader and follower disconnect; 2 as in ZooKeeper's guide. With 5 the followers need \
+const SYNC_LIMIT: &str = "leader and follower disconnect after this many ticks without a response; ZooKeeper's guide also uses 2. With 5 ticks, the followers need \
                           10 s to notice that the leader's machine failed";
 
 pub(super) fn properties(config: &Config) -> Properties {
@@ -20,7 +20,7 @@ pub(super) fn properties(config: &Config) -> Properties {
     file.set_default(
         "clientPortAddress",
         &node.address,
-        "address of the [[node]], the only one on which ZooKeeper accepts clients",
+        "address of the [[node]]; ZooKeeper accepts clients only on this address",
     );
     file.set_default(
         "maxClientCnxns",
@@ -35,7 +35,7 @@ pub(super) fn properties(config: &Config) -> Properties {
     file.set_default(
         "autopurge.purgeInterval",
         "24",
-        "hours between purges of old snapshots and logs; with the default 0 they fill the disk",
+        "hours between purges of old snapshots and logs; with the default 0, ZooKeeper never purges and the disk fills up",
     );
     let why = "four-letter words: kafka-node needs srvr, the only one that ZooKeeper allows by default; the others are for operators and monitoring";
     file.set_default("4lw.commands.whitelist", "srvr,ruok,mntr,isro", why);

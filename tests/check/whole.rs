@@ -252,7 +252,7 @@ fn the_java_that_an_unpacked_release_needs_is_named_before_the_upgrade() {
     assert_eq!(remedy(), None);
     machine.write("opt/kafka-4.4.0/libs/kafka_2.13-4.4.0.jar", "");
     let text = remedy().expect("a finding");
-    assert!(text.contains("needs Java 17") && text.contains("CentOS 7") && !text.contains("java-11-openjdk"), "{text}");
+    assert!(text.contains("use Java 17") && text.contains("CentOS 7") && !text.contains("java-11-openjdk"), "{text}");
     machine.write("usr/lib/jvm/jdk-17/bin/java", "").write("usr/lib/jvm/jdk-17/release", "JAVA_VERSION=\"17.0.15\"\n");
     assert_eq!(remedy(), None);
 }

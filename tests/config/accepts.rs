@@ -259,7 +259,7 @@ fn unwise_ensembles_are_warned_of() {
     let first = node("kafkanode1", 1, both);
     for (more, expected) in [
         (String::new(), &["only one member", "only one broker"][..]),
-        (node("b", 2, both), &["2 members, an even number"]),
+        (node("b", 2, both), &["2 members (ZooKeeper servers or controllers), an even number"]),
         (node("b", 2, both) + &node("c", 3, both), &[]),
         (node("b", 2, "\"zookeeper\"") + &node("c", 3, "\"zookeeper\""), &["only one broker"]),
     ] {

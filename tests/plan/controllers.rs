@@ -93,9 +93,9 @@ fn listeners_that_cannot_work_are_refused() {
             format!(
                 "{TLS}kafka.properties.'listener.security.protocol.map' = 'PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT'"
             ),
-            "write CONTROLLER:SSL there",
+            "two settings disagree: [controller] has the listener CONTROLLER:SSL",
         ),
-        ("cluster.id", TLS.to_owned(), "only be changed in a KRaft cluster"),
+        ("cluster.id", TLS.to_owned(), "only be set in a KRaft cluster"),
         ("keystore", TLS.to_owned(), "has no key store"),
         ("truststore", TLS.to_owned(), "has no trust store"),
         ("jaas", SASL.to_owned(), "has no login"),
