@@ -127,7 +127,7 @@ impl Children {
                 spawn_blocking(move || waitpid(Pid::from_raw(process.pid), None));
             }
             let swept = SweptRun { record, result };
-            journal.say(Priority::Info, format!("{swept}; this node no longer needs this service"));
+            journal.say(Priority::Info, format!("{swept}; the configuration no longer has this service on this node"));
             if swept.is_stopped() {
                 writer.write(move |runs| runs.remove(swept.record.role, swept.record.run));
             }
@@ -210,7 +210,10 @@ impl Children {
                     Ok(()) => {
                         format!("created a class data archive for {}; its next start is faster", service.role)
                     }
-                    Err(reason) => format!("could not create a class data archive for {}: {reason}", service.role),
+                    Err(reason) => format!(
+                        "could not create a class data archive for {} (harmless: it only speeds up starts): {reason}",
+                        service.role
+                    ),
                 };
                 journal.say(Priority::Info, text);
             }

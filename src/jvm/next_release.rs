@@ -107,9 +107,9 @@ pub fn prepare(config: &Config, version: &str) -> Result<Vec<String>, String> {
         }
         // The upgrade waits for this. With a low priority it would take many minutes on a busy node.
         lines.push(match archive.create(service, 0, || false) {
-            Ok(()) => format!("created a class data archive for {} of Kafka {version}", service.role),
+            Ok(()) => format!("created a class data archive for {} (Kafka {version})", service.role),
             Err(error) => {
-                format!("could not create a class data archive for {} of Kafka {version}: {error}", service.role)
+                format!("could not create a class data archive for {} (Kafka {version}): {error}; this only makes its start slower", service.role)
             }
         });
     }
@@ -135,7 +135,7 @@ fn old_log4j(present: &Plan, next: &Plan) -> Option<String> {
     let is_new = |plan: &Plan| plan.facts.kafka.kafka.as_deref().and_then(line_of) >= Some((4, 0));
     let log4j_file = next.config.log4j(Role::Kafka).filter(|_| is_new(next) && !is_new(present))?;
     Some(format!(
-        "[kafka] log4j: {} is for log4j 1, but Kafka 4 reads only log4j 2: remove the setting or convert the file",
+        "[kafka] log4j: {} is for log4j 1, but Kafka 4 reads only log4j 2: remove the setting or convert the file to log4j 2",
         log4j_file.display()
     ))
 }

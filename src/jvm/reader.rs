@@ -211,7 +211,7 @@ impl Reader {
         parser.guarded(OutputParser::flush);
         if let Drained::Failed(error) = drained {
             let text = format!(
-                "cannot read the output of {role} (run {run}) any more: {error}; restart this node, because {role} hangs when its output pipe is full"
+                "cannot read the output of {role} (run {run}) any more: {error}; run systemctl restart kafka-node, because {role} hangs when its output pipe is full"
             );
             journal.say(Priority::Warning, text);
         }

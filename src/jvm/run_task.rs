@@ -92,7 +92,8 @@ impl RunTask {
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut logged, true) {
-                        let text = format!("cannot take over the running {role} (run {run}) yet, retrying: {error}");
+                        let text =
+                            format!("cannot resume supervising the running {role} (run {run}) yet, retrying: {error}");
                         self.journal.say(Priority::Error, text);
                     }
                     sleep(ADOPT_AGAIN).await;
@@ -232,8 +233,10 @@ impl RunTask {
         spawn_blocking(move || {
             let file = Archive::of(&plan, &spec).map(|archive| archive.file);
             if file.is_some_and(|file| std::fs::remove_file(file).is_ok()) {
-                let text =
-                    format!("removed the class data archive of {}, because it may have crashed the JVM", spec.role);
+                let text = format!(
+                    "removed the class data archive of {}, because a damaged archive may have caused the crash; kafka-node creates a new one later",
+                    spec.role
+                );
                 journal.say(Priority::Warning, text);
             }
         });
@@ -258,7 +261,7 @@ impl RunTask {
 fn log_unsaved_protocol(journal: &Journal, saved: io::Result<()>) {
     if let Err(error) = saved {
         let text = format!(
-            "failed to save the inter-broker protocol of the broker in [paths] state_dir: {error}; check that disk"
+            "failed to save the broker's inter-broker protocol version in [paths] state_dir: {error}; check that disk"
         );
         journal.say(Priority::Warning, text);
     }

@@ -61,10 +61,14 @@ pub enum SweepResult {
     StillThere,
     #[error("the process could not be stopped: {0}; run kafka-node sweep as root")]
     NotAllowed(String),
-    #[error("the process was not stopped, because its state in /proc cannot be read: {0}; check it with ps")]
+    #[error(
+        "the process was not stopped, because its state in /proc cannot be read: {0}; check with ps whether the process still runs"
+    )]
     Unclear(String),
     /// The quorum member keeps running, because the broker could not be stopped.
-    #[error("the process was not stopped, because Kafka is still running and needs ZooKeeper")]
+    #[error(
+        "the process was not stopped, because the broker is still running and needs this service; run kafka-node sweep again after the broker has exited"
+    )]
     Left,
 }
 
@@ -170,6 +174,6 @@ impl fmt::Display for SweptRun {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let RunRecord { role, run, process, .. } = &self.record;
         let pid = process.map_or_else(|| "pid unknown".to_owned(), |process| format!("pid {}", process.pid));
-        write!(f, "{role} of an earlier kafka-node ({pid}, run {run}): {}", self.result)
+        write!(f, "{role} ({pid}, run {run}), started by an earlier kafka-node process: {}", self.result)
     }
 }

@@ -169,7 +169,8 @@ async fn handle_connection(mut stream: UnixStream, requests: &mpsc::Sender<Contr
 
 /// Allows root, the supervisor's own user and its own group. Returns the client's uid.
 fn authorize(stream: &UnixStream) -> Result<u32, String> {
-    let peer = stream.peer_cred().map_err(|error| format!("cannot determine the user of the client: {error}"))?;
+    let peer =
+        stream.peer_cred().map_err(|error| format!("cannot determine the user of the client: {error}; try again"))?;
     let (uid, gid) = (nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw());
     if peer.uid() == 0 || peer.uid() == uid || peer.gid() == gid {
         Ok(peer.uid())
@@ -208,7 +209,7 @@ async fn answer(line: &[u8], uid: u32, requests: &mpsc::Sender<ControlRequest>) 
         .map_err(|error| format!("invalid request, expected one line like {{\"verb\":\"status\"}}: {error}"))?;
     if request.version > VERSION {
         return Err(format!(
-            "the request has version {}, but this kafka-node supports only version {VERSION}; after an update, run systemctl reload kafka-node",
+            "the request has protocol version {}, but the running kafka-node supports only version {VERSION}; after a package update, run systemctl reload kafka-node",
             request.version
         ));
     }
@@ -398,7 +399,7 @@ mod tests {
             (&b"{\"verb\":\"dance\"}\n"[..], "unknown verb \\\"dance\\\" (known: status, stop, reboot)"),
             (
                 b"{\"verb\":\"status\",\"version\":2}\n",
-                "the request has version 2, but this kafka-node supports only version 1; after an update, run systemctl reload kafka-node",
+                "the request has protocol version 2, but the running kafka-node supports only version 1; after a package update, run systemctl reload kafka-node",
             ),
             (b"{\"verb\":\"status\"}\n", "kafka-node is exiting"),
             (b"{\"verb\":\"stop\"}\n", "kafka-node is exiting"),

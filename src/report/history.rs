@@ -267,7 +267,7 @@ impl StoredHistory {
             format!("{lines} unreadable (cut off by a power failure or a full disk, or not written by kafka-node)")
         });
         let later = self.later.map(|later| {
-            format!("some entries may be shown incompletely: a newer kafka-node wrote them in format version {later}, but this one reads version {VERSION}")
+            format!("some entries may be shown incompletely: a newer kafka-node wrote them in format version {later}, but this one reads version {VERSION}; use the newer kafka-node to see them in full")
         });
         let problems: Vec<String> = lines.into_iter().chain(later).collect();
         (!problems.is_empty()).then(|| problems.join("; "))

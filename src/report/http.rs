@@ -66,7 +66,7 @@ pub async fn serve(listen: String, requests: RequestSender, journal: Journal, re
             Ok(listener) => break listener,
             Err(error) if !std::mem::replace(&mut is_logged, true) => {
                 let text = format!(
-                    "cannot serve the status page and the metrics at {listen} ([http] listen), retrying: {error}"
+                    "cannot serve the status page and the metrics at {listen} ([http] listen), retrying: {error}; check that the address is local and free, or change [http] listen"
                 );
                 journal.say(Priority::Warning, text);
             }

@@ -78,7 +78,7 @@ pub static METRICS: [Metric; 42] = [
     }),
     gauge(
         "kafka_node_waiting_seconds",
-        "How long a service has waited for this reason; absent if it does not wait",
+        "How long a service has been waiting, by service and reason; absent if it is not waiting",
         |report| {
             let since = |waiting: &super::status::WaitingReport| {
                 let wait = labels(&[("service", &waiting.service), ("reason", &waiting.code)]);
@@ -101,7 +101,7 @@ pub static METRICS: [Metric; 42] = [
     ),
     gauge(
         "kafka_node_peer_up",
-        "1 if the machine of the other node responds to this node, even if no service runs there",
+        "1 if the machine named by the label peer responds to this node, even if that machine runs no service",
         |report| {
             report
                 .figures
@@ -138,7 +138,7 @@ pub static METRICS: [Metric; 42] = [
     ),
     gauge(
         "kafka_node_upgrade_soak_remaining_seconds",
-        "Time left of upgrade --soak before this node begins the next step of the Kafka upgrade; 0 if the node is not waiting",
+        "Time until this node begins the next step of the Kafka upgrade (the pause set by upgrade --soak); 0 if the node is not waiting",
         |report| {
             let left = report.figures.upgrade.iter().map(|it| it.task.as_ref().map_or(0, |task| task.after_seconds));
             left.map(|seconds| (Labels::new(), seconds as f64)).collect()
@@ -181,10 +181,10 @@ pub static METRICS: [Metric; 42] = [
     counter("kafka_node_jvm_collections", "Garbage collections that stopped all threads", |report| {
         jvms(report, |it| it.collections as f64)
     }),
-    counter("kafka_node_jvm_collecting_seconds", "Time in garbage collections that stopped all threads", |report| {
+    counter("kafka_node_jvm_collecting_seconds", "Time spent in stop-the-world garbage collections", |report| {
         jvms(report, |it| it.collecting_seconds)
     }),
-    counter("kafka_node_jvm_stopped_seconds", "Time in which all threads were stopped, for any reason", |report| {
+    counter("kafka_node_jvm_stopped_seconds", "Time spent in stop-the-world pauses of any cause", |report| {
         jvms(report, |it| it.stopped_seconds)
     }),
     gauge("kafka_node_disk_size_bytes", "Size of the file system of a data directory", |report| {

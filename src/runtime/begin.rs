@@ -127,7 +127,8 @@ pub fn exec_successor() -> io::Error {
 /// # Errors
 /// The reason why it cannot run, as text.
 pub fn successor_runs() -> Result<(), String> {
-    let program = program().map_err(|error| format!("cannot find the path of this program: {error}"))?;
+    let program =
+        program().map_err(|error| format!("cannot find the kafka-node binary through /proc/self/exe: {error}"))?;
     let ran = Command::new(&program).arg("--version").output();
     let output = ran.map_err(|error| format!("cannot run {}: {error}", program.display()))?;
     if output.status.success() {
@@ -203,7 +204,8 @@ fn denied_unread(what: String) -> GateOutcome {
 
 /// Runs this program with the command and options in `args` instead of its own command, and with the configuration and node of this process.
 pub(super) fn run_self(args: &[&str], limit: Duration) -> Result<ProgramOutput, String> {
-    let program = program().map_err(|error| format!("cannot find the path of this program: {error}"))?;
+    let program =
+        program().map_err(|error| format!("cannot find the kafka-node binary through /proc/self/exe: {error}"))?;
     let mut command = Command::new(program);
     // The child must not send notifications to systemd in the name of the unit.
     command.args(arguments(std::env::args_os().skip(1), args)).env_remove("NOTIFY_SOCKET");

@@ -399,7 +399,7 @@ impl Node {
                 self.write(|state_dir| {
                     let ordered = reboot::order(state_dir, "rolling restart of the cluster");
                     ordered.map_err(|error| {
-                        format!("cannot reboot: failed to write the request file in {}: {error}", state_dir.display())
+                        format!("cannot reboot: failed to write the reboot request to {}: {error}", state_dir.display())
                     })
                 });
             }

@@ -243,7 +243,7 @@ impl Probes {
                             session.unregister(broker, broker_session, PROBE_LIMIT).await
                         }
                         None if session.has_acls() => FenceOutcome::Forbidden(
-                            "with zookeeper.set.acl, kafka-node cannot close the session, so it expires only after its timeout"
+                            "kafka-node cannot close the session, because zookeeper.set.acl is set; the session expires after zookeeper.session.timeout.ms"
                                 .to_owned(),
                         ),
                         None => session.fence(broker_session, PROBE_LIMIT).await,
@@ -301,8 +301,8 @@ impl Probes {
                 && let Err(error) = controllers.end_epoch(epoch).await
             {
                 let text = format!(
-                    "the other controllers notice only after their timeout that the active controller has exited, because kafka-node could not \
-                     notify them: {error}"
+                    "could not notify the other controllers that the active controller has exited: {error}; they elect a new one only \
+                     after their timeout"
                 );
                 journal.say(Priority::Debug, text);
             }
@@ -317,7 +317,7 @@ impl Probes {
             journal.say(
                 Priority::Warning,
                 format!(
-                    "the broker may not finish its shutdown: ZooKeeper is down, and kafka-node cannot listen on {address} to tell the broker that its session has expired: {error}"
+                    "the broker may not finish its shutdown: ZooKeeper is down, and kafka-node cannot listen on {address} to tell the broker that its session has expired: {error}; check that port with ss -ltnp"
                 ),
             );
         });
@@ -415,7 +415,7 @@ fn elect(journal: &Journal) -> bool {
         Err(error) => {
             journal.say(
                 Priority::Warning,
-                format!("the preferred leaders could not be elected by a child process: {error}"),
+                format!("the preferred leader election failed: {error}; if leaders stay unbalanced, run kafka-leader-election.sh"),
             );
             return false;
         }

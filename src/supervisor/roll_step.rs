@@ -68,7 +68,7 @@ impl Supervisor {
             // This supervisor began the step but is not about to exit: a stop was cancelled, or the record is old.
             RollTask::Finish { id, verb, this_life: true, .. } => {
                 let reason = format!(
-                    "a {verb} of this node was requested, but its stop was cancelled or never began; check journalctl -u kafka-node on that node"
+                    "a {verb} was requested, but the node's shutdown was cancelled or never began; check journalctl -u kafka-node on the node"
                 );
                 (id, verb, Some(StepResult::Failed(reason)))
             }
@@ -82,7 +82,7 @@ impl Supervisor {
                     // A crash of the supervisor can explain one repetition. A node that goes down again and again is worse than a rolling restart
                     // that stops.
                     Some(StepResult::Failed(format!(
-                        "the node tried {tries} times to {verb}, but kept running; check journalctl -u kafka-node on that node"
+                        "the node tried {tries} times to {verb}, but kept running; check journalctl -u kafka-node on the node"
                     )))
                 } else if has_not_happened {
                     None
@@ -91,7 +91,7 @@ impl Supervisor {
                 } else if now.since(self.began) >= RETURN_LIMIT && !self.reaches(ReadinessLevel::InSync) {
                     let minutes = RETURN_LIMIT.as_secs() / 60;
                     Some(StepResult::Failed(format!(
-                        "the node was not healthy within {minutes} min after the restart; run kafka-node why on that node"
+                        "the node was not healthy within {minutes} min after the restart; run kafka-node why on the node"
                     )))
                 } else {
                     return;
@@ -134,7 +134,7 @@ impl Supervisor {
                         "the reboot was requested but did not happen: check systemctl status kafka-node-reboot.path"
                     }
                     RollVerb::Restart | RollVerb::Reload => {
-                        "a restart of kafka-node was requested, but did not happen; check journalctl -u kafka-node on that node"
+                        "a restart of kafka-node was requested, but did not happen; check journalctl -u kafka-node on the node"
                     }
                 };
                 *stage = Stage::Record(StepResult::Failed(failure.to_owned()), PollTimer::due(now));

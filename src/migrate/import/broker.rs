@@ -92,13 +92,13 @@ impl Import<'_> {
             && foreign_entries.iter().all(may_be_alias)
         {
             let why = format!(
-                "import assumes that these hosts of zookeeper.connect are the nodes {}, but /etc/hosts does not list them: check that they are",
+                "import assumes that these hosts of zookeeper.connect are the nodes {}, but /etc/hosts does not list them: check that each host is one of these nodes",
                 unlisted_nodes.join(", ")
             );
             self.warn(foreign_entries.join(", "), why);
         } else if entries.is_empty() || !foreign_entries.is_empty() {
             let why = format!(
-                "the ZooKeeper ensemble of this machine (clientPort {port}) does not include {}. If the broker uses another ensemble, \
+                "the ZooKeeper ensemble of this machine (clientPort {port}) does not include {}. Correct zookeeper.connect, or, if the broker uses another ensemble, \
                  import only the broker: --pid BROKER_PID",
                 if entries.is_empty() { "this empty value".to_owned() } else { foreign_entries.join(", ") }
             );

@@ -19,8 +19,7 @@ impl Import<'_> {
         for Service { text, properties, .. } in &self.found.services {
             let Some(name) = properties.get(NAMES) else { continue };
             if name.contains(',') {
-                let why =
-                    "import supports one listener for controllers: remove those that no node uses, and import again";
+                let why = "import supports only one controller listener: remove the listeners that no node uses, and import again";
                 return Err((text.line(NAMES), why.to_owned()));
             }
             let mapped = properties.get(MAP).and_then(|map| ControllerListener::in_map(map, name));

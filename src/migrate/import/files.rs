@@ -67,7 +67,7 @@ pub(super) fn find(
     if !units.is_empty() {
         reader.errors.extend(installed.unclear.iter().map(|unclear| {
             format!(
-                "{}: import cannot use this unit; name another, or use --server FILE and --zookeeper FILE",
+                "{}: import cannot use this unit; name another with --unit FILE, or use --server FILE and --zookeeper FILE",
                 unclear.what
             )
         }));
@@ -106,7 +106,7 @@ pub(super) fn find(
             let others = others.filter(|(jvm, _)| reader.below(&jvm.properties).exists());
             let others: Vec<Warning> = others
                 .map(|(jvm, _)| {
-                    let why = "not imported, because it does not run; to import it instead, use --unit".to_owned();
+                    let why = "not imported, because it does not run; to import it instead of the running one, name its unit file with --unit FILE".to_owned();
                     (format!("another {role}, {}", describe(jvm)), why)
                 })
                 .collect();
@@ -120,7 +120,7 @@ pub(super) fn find(
             [] => "nothing to import: ZooKeeper and Kafka do not run, no unit starts them, and /opt/kafka/config has no properties files; \
                    start them, or name the files with --server FILE and --zookeeper FILE"
                 .to_owned(),
-            pids => format!("--pid names no running ZooKeeper or Kafka process: {pids:?}"),
+            pids => format!("--pid names no running ZooKeeper or Kafka process: {pids:?}; find the pid with pgrep -a java"),
         });
     }
     reader.machine(&mut found);
@@ -286,8 +286,8 @@ impl Reader<'_> {
         let is_private = |dir: &&str| fs::canonicalize(self.below(dir)).is_ok_and(|dir| dir.starts_with(&private));
         let dirs: Vec<&str> = data(jvm.role, properties).into_iter().filter(is_private).collect();
         if !dirs.is_empty() {
-            let why = "DynamicUser= has put the data into /var/lib/private, which only root can open: stop the service, move the data to a directory of \
-                       its own, and set that as the data directory before kafka-node starts";
+            let why = "DynamicUser= has put the data into /var/lib/private, which only root can open: stop the service, move the data out of \
+                       /var/lib/private, and set the new path in the configuration before kafka-node starts";
             self.warnings.push((format!("the data of {} in {}", jvm.role, dirs.join(", ")), why.to_owned()));
         }
     }

@@ -32,7 +32,7 @@ impl NodeFile<'_> {
         let text = String::from_utf8_lossy(bytes);
         let Some(node) = listed.iter().find(|node| whose(&text) == Some(&node.name)).cloned() else {
             return Err(format!(
-                "{path}: the first line must name a [[node]] of this file: # Taken over from NAME by kafka-node import"
+                "{path}: the first line must name a [[node]] of this file, in this form: # Taken over from NAME by kafka-node import"
             ));
         };
         let mut settings = BTreeMap::new();

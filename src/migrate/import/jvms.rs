@@ -83,7 +83,7 @@ impl Import<'_> {
                     true => self.note(NoteKind::Taken, "", format!("JAVA_HOME={home} ({role})"), "[java] home"),
                     false => self.warn(
                         format!("the services have different values of JAVA_HOME, {first} and {home}"),
-                        "kafka-node runs all services with the same Java, so import wrote the first value to [java] home",
+                        "kafka-node runs all services with the same Java, so import wrote the first value to [java] home: check that all services work with that Java",
                     ),
                 }
             }
@@ -97,7 +97,7 @@ impl Import<'_> {
     fn jars(&mut self, jvm: &Jvm, broker: Option<&Path>) {
         let role = jvm.role;
         let Some((home, within, kafka)) = jars(jvm) else {
-            let why = "kafka-node runs the service from [kafka] home: check that the right release is installed there";
+            let why = "kafka-node runs the service from [kafka] home: check that this directory has the Kafka version that you want to run";
             return self.warn(format!("import cannot determine where {role} is installed"), why);
         };
         // ZooKeeper runs from Kafka's jars, unless it has its own installation.
@@ -120,7 +120,7 @@ impl Import<'_> {
         match role {
             Role::Controller => self.warn(
                 what,
-                "not imported, because [controller] has no such key: check that the controller works without it. The controller uses the jars of [kafka] home and [kafka] class_path",
+                "not imported, because [controller] has no key for this setting: check that the controller works without it. The controller uses the jars of [kafka] home and [kafka] class_path",
             ),
             Role::ZooKeeper | Role::Kafka => self.note(NoteKind::Taken, "", what, place),
         }

@@ -53,8 +53,7 @@ impl<'a> Import<'a> {
         }
         for Service { jvm, text, properties, changed, .. } in &self.found.services {
             if *changed {
-                let why =
-                    "import uses the new content, as a restart would; the running service still uses the old content";
+                let why = "import uses the new content, as a restart would; the running service still uses the old content: check that the changes are intended";
                 self.warn(format!("{} was modified after the start of its service", text.path), why);
             }
             let mut earlier_values = Effective::new();
@@ -186,7 +185,7 @@ impl<'a> Import<'a> {
                 self.note(NoteKind::Taken, key, what, why);
             } else {
                 let why = format!(
-                    "the broker used this default of Kafka; kafka-node lowers it to {lower}, because the configuration has too few brokers. If the cluster has more, set the old value in [kafka.properties]"
+                    "the broker used this default of Kafka; kafka-node lowers it to {lower}, because the configuration has too few brokers. If the cluster has more, add the line above to [kafka.properties]"
                 );
                 self.note(NoteKind::Dangerous, key, what, why);
             }
@@ -299,7 +298,7 @@ impl<'a> Import<'a> {
             if !explained && planned.get(key).is_none_or(|planned| normalized(key, planned) != normalized(key, value)) {
                 let now = planned.get(key).map_or("nothing".to_owned(), |planned| shown(key, planned));
                 let why = format!(
-                    "kafka-node would write {now} without a reason: this is a bug in kafka-node, please report it"
+                    "kafka-node would write {now} instead, and import cannot explain the difference: this is a bug in kafka-node, please report it"
                 );
                 self.refuse(shown(key, value), why);
             }
@@ -311,7 +310,7 @@ impl<'a> Import<'a> {
             planned.keys().filter(|key| !file.contains_key(*key) && !key.starts_with("server.") && !is_reported(key));
         let new: Vec<&str> = new.map(String::as_str).collect();
         if !new.is_empty() {
-            let why = "kafka-node adds these properties; kafka-node plan shows the values with their reasons";
+            let why = "not in the old file: kafka-node sets these properties itself; kafka-node plan shows the values with their reasons";
             self.note(NoteKind::LeftOut, "", format!("new properties ({role}): {}", new.join(", ")), why);
         }
     }

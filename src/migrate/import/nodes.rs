@@ -203,7 +203,7 @@ impl Import<'_> {
             let served = file.get(key).map_or("all addresses", String::as_str);
             if !found.same_host(address, served) && !found.same_host(&me.name, served) {
                 let why = format!(
-                    "kafka-node lets ZooKeeper listen only on {address}: clients on this machine that connect to localhost must use that address"
+                    "kafka-node lets ZooKeeper listen only on {address}: change clients that connect to another address, such as localhost"
                 );
                 self.note(NoteKind::Dangerous, key, format!("ZooKeeper listened for clients on {served}"), why);
             }
@@ -237,7 +237,7 @@ impl Import<'_> {
         if members.is_empty() {
             self.warn(
                 "no server.N line: a single ZooKeeper server",
-                "while this machine is down, the whole cluster is down",
+                "while this machine is down, the whole cluster is down; to avoid that, run three ZooKeeper servers",
             );
             let id = my_id.or(broker.filter(is_id)).unwrap_or(1);
             let (text, host) = (String::new(), host_name.to_owned());
@@ -263,7 +263,7 @@ impl Import<'_> {
             let what = written.map(|(text, id)| format!("{} contains {id}", text.path));
             let server_keys: Vec<String> = members.iter().map(|member| format!("server.{}", member.id)).collect();
             let why = format!(
-                "{} lists {}: write the number of this machine's server into myid, because ZooKeeper cannot start without it",
+                "{} lists {}: write the number of this machine's server into myid, because ZooKeeper starts only if myid has one of these numbers",
                 text.path,
                 server_keys.join(", ")
             );
@@ -298,7 +298,7 @@ impl Import<'_> {
             Some(id) => self.draft.set("cluster.id", id),
             None => self.refuse(
                 "no meta.properties in log.dirs has a cluster.id",
-                "format the directory with kafka-storage.sh format; Kafka does not start without that",
+                "Kafka cannot start without a cluster id: check that log.dirs is correct and mounted; if this node is new, run kafka-storage.sh format",
             ),
         }
         Ok((members, own_index))
@@ -313,7 +313,7 @@ impl Import<'_> {
         let address = listeners.and_then(|text| hosts(text).next());
         let address = address.filter(|host| *host != name && !is_wildcard(host) && is_plain(host));
         let (name, address) = (name.to_owned(), address.map(str::to_owned));
-        let why = "the only broker in the configuration, because its files do not name the other brokers: import on all nodes, and merge the files with kafka-node import --join";
+        let why = "the only broker in the configuration, because this machine's properties files do not name the other brokers: import on all nodes, and merge the files with kafka-node import --join";
         self.note(NoteKind::ByNode, "", &name, why);
         let node = DraftNode { name, id, address, roles: vec![Role::Kafka], ..DraftNode::default() };
         self.draft.node.push(node.clone());
@@ -348,7 +348,7 @@ fn ports(members: &[Member]) -> Result<((u16, u16), Option<u16>), ImportError> {
     match members.iter().find(|member| ports(member) != first) {
         Some(other) => import_error(
             &other.text,
-            "this entry has different ports from the first one, but kafka-node needs the same ports on every node: change the ports first",
+            "this entry has different ports from the first entry of the list, but kafka-node needs the same ports on every node: make them the same, and import again",
         ),
         None => Ok(first),
     }

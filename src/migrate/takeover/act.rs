@@ -76,7 +76,7 @@ fn service(
     let enable = match &jvm.manager {
         ServiceManager::Other(parent) => {
             return Err(format!(
-                "{parent} runs {0} (pid {1}) and would restart it after a stop: disable {0} in that program, then run: systemctl enable --now {UNIT}",
+                "{parent} runs {0} (pid {1}) and would restart it after a stop: disable {0} in that process manager, then run: systemctl enable --now {UNIT}",
                 jvm.role, jvm.pid
             ));
         }
@@ -97,7 +97,7 @@ fn service(
         let list =
             |paths: &[PathBuf]| paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
         return Err(format!(
-            "the data of {jvm} is in {}, but {key} is {}: correct the key, or create the configuration with kafka-node import",
+            "the data of {jvm} is in {}, but {key} is {}: correct {key}, or create the configuration with kafka-node import",
             list(&data),
             list(&expected)
         ));

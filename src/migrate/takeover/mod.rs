@@ -150,7 +150,11 @@ impl fmt::Display for Step {
             Step::Stop(service) => match service.unit() {
                 Some(unit) => write!(f, "$ systemctl stop {unit}"),
                 None => {
-                    write!(f, "$ kill -TERM {}  # {}, and wait until it has exited", service.jvm.pid, service.jvm.role)
+                    write!(
+                        f,
+                        "$ kill -TERM {}  # stop {}, and wait until it has exited",
+                        service.jvm.pid, service.jvm.role
+                    )
                 }
             },
             Step::Start(service) => match service.unit() {

@@ -207,7 +207,7 @@ fn the_deeds_are_shown_as_one_would_type_them() {
         lines(steps_to_kafka_node(&by_hand, "kafka")),
         [
             "$ systemctl enable kafka-node.service",
-            "$ kill -TERM 812  # kafka, and wait until it has exited",
+            "$ kill -TERM 812  # stop kafka, and wait until it has exited",
             "$ chown --recursive --no-dereference kafka:kafka /data/a",
             "$ chown --recursive --no-dereference kafka:kafka /data/b",
             "$ systemctl start --no-block kafka-node.service",
