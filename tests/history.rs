@@ -116,7 +116,7 @@ fn what_a_notice_leaves_is_this() {
         ),
         (
             Notice::Kills { role, run, reason: SignalReason::GraceOver },
-            r#""kind":"kill","service":"kafka","run":"a1","cause":"grace-over","text":"sending SIGKILL to kafka (run a1): shutdown timed out without progress""#,
+            r#""kind":"kill","service":"kafka","run":"a1","cause":"grace-over","text":"sending SIGKILL to kafka (run a1): the shutdown timed out and was making no progress""#,
         ),
         (
             Notice::StopBegins { cause: StopCause::Command { uid: 0 } },

@@ -454,7 +454,10 @@ mod broker {
             reply[at..at + 4].copy_from_slice(&bytes);
             invalid(reply)
         };
-        assert_eq!(change(4, 9_i32.to_be_bytes()), "the reply belongs to request 9, not to 2");
+        assert_eq!(
+            change(4, 9_i32.to_be_bytes()),
+            "the reply has the correlation id 9 instead of 2; check which process listens on this port"
+        );
         assert_eq!(change(0, (-1_i32).to_be_bytes()), "invalid length -1 of the reply");
         assert_eq!(
             change(0, i32::MAX.to_be_bytes()),
@@ -510,7 +513,9 @@ mod broker {
             })
         };
         assert_eq!(kind(SHORT, None), KafkaErrorKind::TimedOut(SHORT));
-        let foreign = KafkaErrorKind::Invalid("the reply belongs to request 7, not to 2".into());
+        let foreign = KafkaErrorKind::Invalid(
+            "the reply has the correlation id 7 instead of 2; check which process listens on this port".into(),
+        );
         assert_eq!(kind(AMPLE, Some(LIVENESS.to_vec())), foreign);
         let huge =
             KafkaErrorKind::Invalid("the reply has 2147483647 bytes, but kafka-node accepts at most 16777216; a wrong port or security protocol can cause this".into());

@@ -114,7 +114,7 @@ fn what_a_killed_supervisor_left_is_adopted_by_the_next_and_swept_by_hand() {
     node.run();
     let ready = node.status_with("ready", |status| status["node"]["ready"] == true);
     assert_eq!(node.jvm(&ready), stray, "another JVM in place of the one that lived: {ready}");
-    let adopted = format!("took over the running zookeeper of the previous kafka-node (pid {stray}");
+    let adopted = format!("took over the running zookeeper process (pid {stray}");
     assert!(ready["events"].to_string().contains(&adopted), "{ready}");
     node::kill(node.pid(), "KILL");
     node.end_by_signal();

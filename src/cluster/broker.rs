@@ -415,13 +415,16 @@ mod tests {
             "the reply has 2147483647 bytes, but kafka-node accepts at most 1048576; a wrong port or security protocol can cause this"
         );
         assert_eq!(with(0, 8), "74 unexpected bytes after the reply");
-        assert_eq!(with(4, 6), "the reply belongs to request 6, not to 7");
+        assert_eq!(
+            with(4, 6),
+            "the reply has the correlation id 6 instead of 7; check which process listens on this port"
+        );
         assert_eq!(with(8, -2), "invalid length -2 of the list of brokers");
         // With one broker fewer than there are, the parser takes its id and host for the controller and a number of topics.
         assert_eq!(with(8, 2), "the reply ends before a topic's name is complete");
         assert_eq!(metadata(&LIVENESS[..14], ASKED, 1).unwrap_err(), "the reply ends before a broker's id is complete");
         let longer = [LIVENESS, &[0]].concat();
-        assert_eq!(metadata(&longer, ASKED, 1).unwrap_err(), "1 unexpected bytes at the end of the reply");
+        assert_eq!(metadata(&longer, ASKED, 1).unwrap_err(), "the reply ends with 1 unexpected bytes");
     }
 
     #[test]

@@ -215,7 +215,7 @@ pub async fn reload(config: &Config, certificate: &ListenerCertificate) -> Resul
         )),
         (Ok(()), true, Err(error)) => Err(format!(
             "the {service} serves the new certificate, but kafka-node could not delete the dynamic setting {key} ({error}); delete it with \
-             kafka-configs.sh --delete-config, or it overrides the configuration at the next start"
+             kafka-configs.sh --delete-config, because it would override the configuration at the next start"
         )),
         (Ok(()), true, Ok(())) => Ok(()),
     }

@@ -209,7 +209,7 @@ impl Connector {
 fn on_loopback(listener: &Listener, address: &str) -> Result<String, AccessError> {
     match [&listener.bind, &listener.advertised].iter().any(|at| at.to_string() == address) {
         true => Ok(listener.bind.to_string()),
-        false => Err(AccessError::Settings("kafka-node can log in only to the broker of its own node".to_owned())),
+        false => Err(AccessError::Settings("kafka-node can log in only to the broker of its own node, because it supports neither GSSAPI nor OAUTHBEARER (see docs/secrets.md)".to_owned())),
     }
 }
 
@@ -239,7 +239,7 @@ async fn shake_hands(
         Err(error) => match tls::reason(&error, has_identity) {
             Some(reason) => Err(reason.into()),
             None => Err(Failure::Broken(
-                "the server closed the connection during the TLS handshake, perhaps because the listener does not use TLS; see its log",
+                "the server closed the connection during the TLS handshake, perhaps because the listener does not use TLS; see the server's log",
             )),
         },
     }

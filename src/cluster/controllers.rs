@@ -127,7 +127,7 @@ impl Controllers {
                          controllers, or restart this node"
                     ),
                     None => {
-                        "no controller is active, so it is unknown whether the broker has current metadata".to_owned()
+                        "no controller is active, so it is unknown whether the broker has current metadata; check the quorum with kafka-node status --cluster".to_owned()
                     }
                 };
                 return InSyncOutcome::Unreadable(reason);

@@ -146,7 +146,7 @@ async fn close_session(server: &str, session: SessionId) -> io::Result<FenceOutc
             "ZooKeeper requires a login to close a session (sessionRequireClientSASLAuth or enforce.auth.enabled), so the session expires only after \
              its timeout".into(),
         )),
-        _ => Err(io::Error::other("another client has taken over the session")),
+        _ => Err(io::Error::other("the server refused to close the session, probably because another client connected to that session at the same time")),
     }
 }
 

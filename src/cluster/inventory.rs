@@ -104,8 +104,8 @@ pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
         theirs.keys().filter(|name| !ours.contains_key(*name)).for_each(|name| surplus.add(name));
     }
     match (absent.is_empty(), surplus.is_empty(), different.is_empty()) {
-        (false, _, _) => Err(format!("metadata that the controllers have not copied from ZooKeeper yet: {absent}")),
-        (_, false, _) => Err(format!("metadata that the controllers have not written to ZooKeeper yet: {surplus}")),
+        (false, _, _) => Err(format!("the controllers have not copied this metadata from ZooKeeper yet: {absent}")),
+        (_, false, _) => Err(format!("the controllers have not written this metadata to ZooKeeper yet: {surplus}")),
         (_, _, false) => Err(format!("ZooKeeper and the controllers have different values for {different}")),
         (true, true, true) => Ok(()),
     }

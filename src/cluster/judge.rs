@@ -333,7 +333,8 @@ fn ensemble(view: &ClusterView, policy: &GatePolicy, verdict: &mut Verdict) {
     let silent = named(&|state| *state == MemberState::Silent);
     let not_serving = named(&|state| *state != MemberState::Silent && !serves(state));
     let has_leader = voters.iter().any(|member| member.state.role() == Some(QuorumRole::Leader));
-    let leaderless = "no quorum member reports that it is the leader".to_owned();
+    let leaderless =
+        "no quorum member reports that it is the leader; check the quorum with kafka-node status --cluster".to_owned();
     let epoch_and_counter = epoch_and_counter(&voters);
     let lagging = named(&|state| {
         let behind = |(epoch, counter): (u32, u32)| {
@@ -424,7 +425,7 @@ fn rank_and_reason(view: &ClusterView, node: &NodeName) -> (u8, String) {
         (_, _, Some(MemberState::Serving { role: QuorumRole::Leader, .. }), _) => {
             return (
                 2,
-                "it leads the quorum, so it restarts after the followers: then only one election is needed".to_owned(),
+                "after the followers, because it leads the quorum: then only one election is needed".to_owned(),
             );
         }
         _ => return (1, "healthy; in the order of the configuration".to_owned()),

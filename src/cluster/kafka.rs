@@ -67,7 +67,7 @@ fn supported(versions: Option<(i16, i16)>) -> String {
     match versions {
         Some((low, high)) => {
             format!(
-                "the broker supports versions {low} to {high} of this request, but kafka-node does not; install a kafka-node that supports this Kafka release"
+                "the broker supports versions {low} to {high} of this request, but kafka-node supports none of them; install a kafka-node that supports this Kafka release"
             )
         }
         None => "the broker does not support this request".to_owned(),
@@ -220,7 +220,10 @@ impl BrokerClient {
         let header = ResponseHeader::decode(&mut answer, A::header_version(version)).map_err(invalid)?;
         match header.correlation_id {
             got if got == self.correlation => A::decode(&mut answer, version).map_err(invalid),
-            got => Err(invalid(format!("the reply belongs to request {got}, not to {}", self.correlation))),
+            got => Err(invalid(format!(
+                "the reply has the correlation id {got} instead of {}; check which process listens on this port",
+                self.correlation
+            ))),
         }
     }
 }

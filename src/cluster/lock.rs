@@ -57,7 +57,9 @@ impl LockDoc {
         }
         let LockDoc { slots, holders: listed } = document::parse(bytes, WHAT)?;
         if !(1..=MAX_HOLDERS).contains(&slots) {
-            return Err(ParseError(format!("`slots` in {WHAT} is not a number from 1 to {MAX_HOLDERS}")));
+            return Err(ParseError(format!(
+                "`slots` in {WHAT} (how many nodes may hold it at the same time) is not a number from 1 to {MAX_HOLDERS}"
+            )));
         }
         check_length(&listed, "holders", MAX_HOLDERS, WHAT)?;
         let mut holders: Vec<Holder> = Vec::new();

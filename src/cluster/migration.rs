@@ -227,7 +227,7 @@ async fn follow(config: &Config, role: Role, id: impl Fn(&Node) -> i32, deadline
 async fn have_no_quorum(config: &Config) -> Result<(), String> {
     let known = config.with_controllers().map(Controller::all);
     let controllers =
-        known.ok_or("this node does not take part in the migration; waiting for another node to do this step")?;
+        known.ok_or("this node does not take part in the migration, so another node must do this step")?;
     let mut running = Vec::new();
     for controller in &controllers {
         match timeout(CONTROLLER_LIMIT, dial::connect(&controller.address)).await {
@@ -262,7 +262,7 @@ pub async fn none_runs(config: &Config) -> Result<(), String> {
 async fn is_copied(session: &ZooKeeperSession, limit: Duration) -> Result<(), String> {
     let controller: Option<ControllerZnode> = read(session, CONTROLLER, limit).await?;
     let leads = controller.is_some_and(|it| it.is_kraft());
-    missing(leads, || "the active controller is still a broker, not a KRaft controller".to_owned())?;
+    missing(leads, || "no KRaft controller has taken over as the active controller yet".to_owned())?;
     let copied: Option<MigrationZnode> = read(session, MIGRATION, limit).await?;
     let is_copied =
         |it: MigrationZnode| it.kraft_metadata_offset >= 0 && it.kraft_metadata_epoch == it.kraft_controller_epoch;
@@ -291,8 +291,10 @@ pub async fn can_be_copied(config: &Config, limit: Duration) -> Result<(), Strin
     let known: BTreeSet<i32> = config.nodes_with(Role::Kafka).map(|node| node.broker.0).collect();
     let of = |topic: &TopicZnode| topic.partitions.values().flatten().copied().find(|broker| !known.contains(broker));
     if let Some((name, broker)) = topics.iter().find_map(|(name, topic)| Some((name, of(topic)?))) {
-        let help = "move them to other brokers with kafka-reassign-partitions.sh, or delete the topic";
-        return Err(format!("{name} has replicas on broker {broker}, which is not in the configuration: {help}"));
+        let help = "move these replicas to other brokers with kafka-reassign-partitions.sh, or delete the topic";
+        return Err(format!(
+            "the topic {name} has replicas on broker {broker}, which is not in the configuration: {help}"
+        ));
     }
     missing(passwords.is_empty(), || {
         let help =

@@ -34,8 +34,9 @@ pub fn check_key_stores(config: &Config) -> Result<(), String> {
 fn check(role: Role, listener: &Listener, settings: &Settings<'_>) -> Result<(), AccessError> {
     let trusted = content(settings, "truststore")?.unwrap_or_default().trusted;
     let Some(key_store) = content(settings, "keystore")? else { return Ok(()) };
-    let identity =
-        key_store.identity.ok_or_else(|| AccessError::Settings("the key store has no private key".to_owned()))?;
+    let identity = key_store.identity.ok_or_else(|| {
+        AccessError::Settings("the key store has no private key; replace the key store file".to_owned())
+    })?;
     let host = Some(listener.advertised.host.trim_matches(['[', ']'])).filter(|_| settings.checks_names() == Ok(true));
     let problem = tls::judge(&identity, &trusted, host, UnixTime::now()).err();
     problem.filter(|problem| is_fatal(problem, role, listener)).map_or(Ok(()), Err)

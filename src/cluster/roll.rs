@@ -219,9 +219,7 @@ impl RollDoc {
                 return Err(format!("{node} has already completed its step of the rolling restart"));
             }
             (StepResult::Began | StepResult::Done, StepState::Failed { .. }) => {
-                return Err(format!(
-                    "the step of {node} in the rolling restart has already failed; see kafka-node roll status"
-                ));
+                return Err(format!("the rolling restart has already failed on {node}; see kafka-node roll status"));
             }
         };
         let mut doc = self.clone();
@@ -479,11 +477,11 @@ mod tests {
         assert_eq!(refused(&stopped, 2, StepResult::Began), "the rolling restart stopped at kafkanode1: no quorum");
         assert_eq!(
             refused(&stopped, 1, StepResult::Done),
-            "the step of kafkanode1 in the rolling restart has already failed; see kafka-node roll status"
+            "the rolling restart has already failed on kafkanode1; see kafka-node roll status"
         );
         assert_eq!(
             refused(&stopped, 1, StepResult::Began),
-            "the step of kafkanode1 in the rolling restart has already failed; see kafka-node roll status"
+            "the rolling restart has already failed on kafkanode1; see kafka-node roll status"
         );
         assert_eq!(
             stopped.pause("ada"),

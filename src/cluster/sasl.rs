@@ -49,7 +49,7 @@ pub(super) async fn log_in(link: &mut Link, login: &LoginSettings) -> Result<Opt
         let mut message = Vec::new();
         let state = session.step(received.as_deref(), &mut message).map_err(|error| match error {
             SessionError::MutualAuthenticationFailed => {
-                local(&"the server cannot prove that it knows the password, so it may not be the broker")
+                local(&"the server cannot prove that it knows the password, so it may not be the broker; check which process listens on this port")
             }
             error => local(&error),
         })?;
@@ -66,7 +66,7 @@ pub(super) async fn log_in(link: &mut Link, login: &LoginSettings) -> Result<Opt
             })?;
             // rsasl 2.3 panics on a field without room for its name and the equals sign.
             if mechanism != "PLAIN" && answer.split(|byte| *byte == b',').any(|field| field.len() < 2) {
-                return Err(local(&"the broker sent an incomplete SCRAM message"));
+                return Err(local(&"the broker sent an incomplete SCRAM message; see the broker's log"));
             }
             if iterations(answer) > MOST_ITERATIONS {
                 return Err(local(&format!(

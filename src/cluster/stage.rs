@@ -68,7 +68,9 @@ impl Stage {
     /// What proves that the stage is complete.
     pub(super) fn proof(&self) -> &'static str {
         match self {
-            Stage::Release(_) => "all replicas are in sync and all brokers report the API versions of this release",
+            Stage::Release(_) => {
+                "all replicas are in sync and all brokers report the API versions of this Kafka release"
+            }
             Stage::Protocol(_) => "all replicas are in sync and all brokers report this inter-broker protocol",
             Stage::Documents => "each node reads the maintenance lock and this plan from the topic",
             Stage::Features(_) => "a broker reports the new feature levels",
@@ -84,7 +86,7 @@ impl Stage {
                     "the controllers have copied all metadata from ZooKeeper and know all brokers"
                 }
                 Some(MigrationPhase::Brokers) => {
-                    "all replicas are in sync and all brokers report the features of the cluster"
+                    "all replicas are in sync and all brokers report a metadata.version, so they use the controllers"
                 }
                 Some(MigrationPhase::Finalized) => "no controller reports that a migration is in progress",
                 Some(MigrationPhase::Done) => "all replicas are in sync and all controllers follow the active one",

@@ -19,7 +19,7 @@ pub(super) enum StoreError {
     Password,
     #[error("the file is damaged or incomplete")]
     Damaged,
-    #[error("this is neither a JKS nor a PKCS12 store nor a PEM file")]
+    #[error("the file is not in the format JKS, PKCS12 or PEM")]
     Unknown,
     #[error("the format JCEKS is not supported; convert the store with keytool -importkeystore -deststoretype pkcs12")]
     Jceks,

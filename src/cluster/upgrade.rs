@@ -195,13 +195,13 @@ impl Upgrade {
             };
             let complete = match (stage, steps.len()) {
                 (Stage::Release(_), 1) => {
-                    "all replicas are in sync and the broker reports the API versions of this release"
+                    "all replicas are in sync and the broker reports the API versions of this Kafka release"
                 }
                 _ => stage.proof(), // any: for several brokers
             };
             let soak = match self.soak_before(number) {
                 0 => String::new(),
-                soak => format!("when the new release has run for {}: ", Span(Duration::from_secs(soak))),
+                soak => format!("when the new Kafka release has run for {}: ", Span(Duration::from_secs(soak))),
             };
             text += &format!("{:>2}. {soak}{stage}: {restarts}\n    complete when {complete}\n", number + 1);
             if let (Stage::Migration(release), Some(MigrationPhase::Brokers)) = (stage, stage.phase())
@@ -455,7 +455,10 @@ impl Upgrade {
             }
             soak @ 1.. => {
                 let soak = Span(Duration::from_secs(soak));
-                format!("begins when the new release has run for {soak}; running since {}", with_age(&self.at, now))
+                format!(
+                    "begins when the new Kafka release has run for {soak}; it has run since {}",
+                    with_age(&self.at, now)
+                )
             }
             _ => "begins now".to_owned(),
         }
@@ -476,9 +479,9 @@ impl Upgrade {
         }
         match (self.has_raised(roll), features) {
             (false, _) => format!("kafka-node upgrade --back restarts each node with {}", self.from),
-            (true, true) => "not possible, because Kafka cannot lower the features of a cluster".to_owned(),
+            (true, true) => "not possible, because Kafka cannot lower the feature levels again".to_owned(),
             (true, false) => format!(
-                "the Kafka project does not support a downgrade after the protocol was raised, but kafka-node was tested with one from 3.9.1 to 2.6.0. \
+                "the Kafka project does not support a downgrade after the protocol was raised, but kafka-node was tested with a downgrade from 3.9.1 to 2.6.0. \
                  kafka-node upgrade --back lowers the protocol, restarts each node twice, and returns to {}",
                 self.from
             ),

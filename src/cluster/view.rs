@@ -193,9 +193,9 @@ pub(super) async fn connect(config: &Config, deadline: Instant) -> Result<Broker
     let divisor = if config.controller.listener.has_tls() { FIRST_REPLY_DIVISOR / 2 } else { FIRST_REPLY_DIVISOR };
     let leader = quorum::leader(&Controller::all(config), time_left(deadline) / divisor).await;
     let (_, state) =
-        leader.ok_or("no controller is active, so it is unknown which brokers have up-to-date metadata")?;
+        leader.ok_or("no controller is active, so it is unknown which brokers have up-to-date metadata; check the quorum with kafka-node status --cluster")?;
     if !config.nodes_with(Role::Kafka).any(|node| state.is_fresh(node.broker.0)) {
-        return Err("no broker has current metadata, according to the active controller".to_owned());
+        return Err("no broker has current metadata, according to the active controller; check that the brokers are running and can reach the controllers".to_owned());
     }
     connect_to_any(config, deadline, |node| state.is_fresh(node.broker.0)).await
 }
@@ -289,7 +289,7 @@ async fn read_topics(config: &Config, deadline: Instant, view: &mut ClusterView)
     }
     for (what, failed) in [("metadata", no_metadata), (MIN_INSYNC, no_min_insync)] {
         if !failed.topics.is_empty() {
-            view.unread.push(format!("{what} of {}: {}", failed.topics, failed.error));
+            view.unread.push(format!("the {what} of {} could not be read: {}", failed.topics, failed.error));
         }
     }
     live

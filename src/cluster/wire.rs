@@ -106,7 +106,9 @@ impl<'a> Fields<'a> {
         fields.int("its length")?;
         match fields.int("its correlation id")? {
             got if got == correlation => Ok(fields),
-            got => Err(format!("the reply belongs to request {got}, not to {correlation}")),
+            got => Err(format!(
+                "the reply has the correlation id {got} instead of {correlation}; check which process listens on this port"
+            )),
         }
     }
 
@@ -181,11 +183,7 @@ impl<'a> Fields<'a> {
     }
 
     pub fn end(self) -> Result<(), String> {
-        if self.0.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("{} unexpected bytes at the end of the reply", self.0.len()))
-        }
+        if self.0.is_empty() { Ok(()) } else { Err(format!("the reply ends with {} unexpected bytes", self.0.len())) }
     }
 }
 

@@ -171,7 +171,7 @@ impl ZooKeeperSession {
                 }
             }
             Err(StoreError::Failed(format!(
-                "another client changed {path} during each of {TRIES} attempts to write it"
+                "another client changed {path} during each of {TRIES} attempts to write it; try again"
             )))
         });
         answer.await

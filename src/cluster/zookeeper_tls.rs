@@ -71,7 +71,7 @@ fn explained(error: &AccessError) -> String {
             format!("is not valid for {expected}, because it names {presented}; issue a certificate for {expected}")
         }
         AccessError::ClientCertificateRequired | AccessError::ClientCertificateRejected(_) => {
-            return "the ZooKeeper server requires a client certificate that it trusts; set zookeeper.ssl.keystore.location to a key store with one"
+            return "the ZooKeeper server requires a client certificate that it trusts; set zookeeper.ssl.keystore.location to a key store with such a certificate"
                 .to_owned();
         }
         AccessError::InvalidCertificate(problem) => format!("is invalid: {problem}"),

@@ -64,7 +64,8 @@ pub(super) async fn read_topics(config: &Config, deadline: Instant, view: &mut C
         let number = numbers
             .remove(&name)
             .ok_or_else(|| format!("the broker did not return the settings of the topic {name}"))?;
-        let min_insync = number.map_err(|error| format!("min.insync.replicas of {name}: {error}"))?;
+        let min_insync =
+            number.map_err(|error| format!("min.insync.replicas of the topic {name} is unknown: {error}"))?;
         view.topics.push(TopicSeen { name, min_insync, partitions: topic.partitions });
     }
     Ok(())

@@ -36,10 +36,10 @@ pub enum Denial {
     #[error("the quorum would be lost: {}, {needed} needed{}", members_ready(*.serving), no_response(.silent))]
     NoMajority { serving: usize, needed: usize, silent: Vec<NodeName> },
     /// The quorum members (ZooKeeper servers or controllers) are starting, or have lost the quorum.
-    #[error("quorum members that are running but not ready: {}", List(.nodes, ", "))]
+    #[error("these quorum members are running but not ready: {}", List(.nodes, ", "))]
     MembersNotServing { nodes: Vec<NodeName> },
     /// The quorum members follow another epoch than the leader's, or are far behind the leader.
-    #[error("quorum members that are behind the leader: {}", List(.nodes, ", "))]
+    #[error("these quorum members are behind the leader: {}", List(.nodes, ", "))]
     MembersLagging { nodes: Vec<NodeName> },
     #[error("{} without a leader: {partitions}", .partitions.total())]
     Offline { partitions: Counted },
@@ -75,9 +75,9 @@ pub enum Denial {
 pub enum GateRemark {
     #[error("{} will be read-only, offline or down to one copy while this node is down (too few replicas): {partitions}", .partitions.total())]
     NoSpareReplica { partitions: Counted },
-    #[error("no quorum while this node is down: a quorum of {members} cannot lose a member")]
+    #[error("there will be no quorum while this node is down: a quorum of {members} cannot lose a member")]
     NoSpareMember { members: usize },
-    #[error("the configuration on this node differs from that on {}", List(.nodes, ", "))]
+    #[error("the configuration on this node differs from that on {}; copy the same file to every node, then reload kafka-node", List(.nodes, ", "))]
     ConfigurationsDiffer { nodes: Vec<NodeName> },
     /// The node does not wait for other nodes.
     #[error("the whole cluster is being stopped: {text}")]

@@ -155,7 +155,7 @@ impl ExitCause {
                 "expect a log recovery at the next start; the journal shows what delayed the shutdown"
             }
             ExitCause::OutOfMemory => {
-                "add memory, lower heap in the configuration of a service, or stop other processes on this machine; journalctl -k \
+                "add memory, lower the key heap of a service in the configuration, or stop other processes on this machine; journalctl -k \
                  shows the memory use of each process"
             }
             ExitCause::Crashed { .. } => {
@@ -174,7 +174,7 @@ impl ExitCause {
             ExitCause::Signal(6 | 11) => "look for an hs_err_pid file in the service's working directory",
             ExitCause::Signal(_) => "find out who sent the signal",
             ExitCause::Health(HangKind::Collecting { .. }) => {
-                "raise heap in the service's section of the configuration"
+                "raise the key heap in the service's section of the configuration"
             }
             ExitCause::Health(HangKind::Frozen { .. }) => "find out who suspended the JVM",
             ExitCause::Health(HangKind::ShutdownAnnounced | HangKind::IsrFrozen) => READ_LOG,
@@ -245,9 +245,9 @@ pub enum SignalReason {
     // Reasons for SIGTERM:
     #[error("the node is stopping")]
     Stop,
-    #[error("the node is stopping, and the start of the broker makes no progress")]
+    #[error("the node is stopping, and does not wait for the starting broker, because the broker makes no progress")]
     StartMadeNoProgress,
-    #[error("the node is stopping, and the broker is still starting after [stop] grace")]
+    #[error("the node is stopping, and the broker did not finish its start within the time in [stop] grace")]
     StartTookTooLong,
     #[error("a second stop request stops the broker at once, even while it is starting")]
     SecondRequest,
@@ -257,11 +257,11 @@ pub enum SignalReason {
     #[error("{0}")]
     Health(HangKind),
     // Reasons for SIGKILL:
-    #[error("shutdown timed out without progress")]
+    #[error("the shutdown timed out and was making no progress")]
     GraceOver,
-    #[error("shutdown made progress, but the stop has reached its limit of twice [stop] grace")]
+    #[error("the shutdown was making progress, but a stop may take at most twice the time in [stop] grace")]
     StopTookTooLong,
-    #[error("shutdown timed out: the broker needs a ZooKeeper quorum and there is none")]
+    #[error("the shutdown timed out: the broker needs a ZooKeeper quorum and there is none")]
     QuorumGone,
     #[error("the broker has closed its logs, but the process does not exit; no log recovery is needed")]
     LogsClosed,
@@ -311,22 +311,22 @@ fn sender(pid: Option<i32>, uid: Option<u32>) -> String {
 /// Why kafka-node restarts a JVM that is still running: it no longer does its work, and only a restart can fix that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum HangKind {
-    #[error("suspended by a signal such as SIGSTOP, no response for {}", Span(*.silent))]
+    #[error("the JVM is suspended by a signal such as SIGSTOP, and has not responded for {}", Span(*.silent))]
     Frozen { silent: Duration },
-    #[error("no response, no CPU time and no disk I/O for {}", Span(*.silent))]
+    #[error("the JVM has not responded for {}, and uses neither CPU nor disk", Span(*.silent))]
     Deadlocked { silent: Duration },
     /// By now every client has given up waiting for a response.
-    #[error("busy, but no response for {}", Span(*.silent))]
+    #[error("the JVM is busy, but has not responded for {}", Span(*.silent))]
     Unresponsive { silent: Duration },
     /// Measured as jvmquake does: GC pauses fill a bucket, and running for five times as long empties it again.
-    #[error("heap too small: the JVM spends most of its time on garbage collection (at least {} of GC pauses with a full heap); increase heap in the configuration", Span(*.deficit))]
+    #[error("the heap is too small: the JVM spends most of its time on garbage collection (at least {} of GC pauses with a full heap); increase heap in the configuration", Span(*.deficit))]
     Collecting { deficit: Duration },
     /// Clients and other brokers do not send requests to a broker that is not registered.
-    #[error("running, but not registered in the cluster for {}, although there is a quorum", Span(*.since))]
+    #[error("the broker is running, but has not been registered in the cluster for {}, although there is a quorum", Span(*.since))]
     Unregistered { since: Duration },
     /// kafka-node announced the shutdown, but exited before it stopped the broker.
     #[error(
-        "an interrupted stop announced the broker's shutdown to the controllers, so they keep it out of every ISR until it restarts"
+        "an earlier kafka-node announced the broker's shutdown, but exited before it stopped the broker; the controllers keep the broker out of every ISR until it restarts"
     )]
     ShutdownAnnounced,
     /// The thread that asks the controller for a change has ended. Kafka 3.9 can lose it when its controller changes between a broker and a KRaft

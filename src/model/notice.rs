@@ -117,7 +117,7 @@ pub enum Notice {
     #[error("{role} is running as pid {pid} (run {run})")]
     Spawned { role: Role, run: RunId, pid: i32 },
     #[error(
-        "could not check within {} whether the broker id is in use; starting Kafka anyway, which exits if another broker has this id",
+        "kafka-node could not check within {} whether the broker id is in use; starting Kafka anyway, which exits if another broker has this id",
         Span(*.waited)
     )]
     StartsUnread { waited: Duration },
@@ -142,13 +142,13 @@ pub enum Notice {
     Node { state: NodeState },
     #[error("stop requested by {cause}")]
     StopBegins { cause: StopCause },
-    #[error("another stop request by {cause}: stopping now, without the safety check")]
+    #[error("stop requested again, by {cause}: the node is stopping now, without the safety check")]
     StopAgain { cause: StopCause },
     #[error("{}", WaitReason::StopDeferred { recovering: *recovering })]
     StopDeferred { recovering: bool },
     #[error("sending SIGTERM to {role} (run {run}): {reason}")]
     Terminates { role: Role, run: RunId, reason: SignalReason },
-    #[error("{role} is still shutting down after [stop] grace; SIGKILL delayed by {}", Span(*.by))]
+    #[error("{role} is still shutting down after the time in [stop] grace, but makes progress; SIGKILL is delayed by {}", Span(*.by))]
     GraceProlonged { role: Role, by: Duration },
     #[error("sending SIGKILL to {role} (run {run}): {reason}")]
     Kills { role: Role, run: RunId, reason: SignalReason },
@@ -162,7 +162,7 @@ pub enum Notice {
         last_lines: Vec<String>,
     },
     /// The supervisor continues to supervise the running process, without restarting it.
-    #[error("took over the running {role} of the previous kafka-node (pid {pid}, run {run}, up {})", Span(*.lived))]
+    #[error("kafka-node took over the running {role} process (pid {pid}, run {run}, up {}), which an earlier kafka-node started", Span(*.lived))]
     Adopted { role: Role, run: RunId, pid: i32, lived: Duration },
     #[error("{whose}: its {} was closed in {:.2}; other brokers take over its partitions", .session.named(*.quorum), Span(*.after))]
     Fenced { quorum: Role, whose: FencedBroker, session: SessionId, after: Duration },
@@ -177,7 +177,7 @@ pub enum Notice {
     Hangs { role: Role, run: RunId, kind: HangKind },
     #[error("{role} (run {run}) responds again; it is not restarted")]
     HangPassed { role: Role, run: RunId },
-    #[error("requested a thread dump of {role} (run {run}): see its next log lines")]
+    #[error("kafka-node requested a thread dump of {role} (run {run}): see the next log lines of {role}")]
     Dumps { role: Role, run: RunId },
     #[error(
         "restart token acquired: only this node may restart a hung service now; other nodes wait until it releases the token"
@@ -191,7 +191,7 @@ pub enum Notice {
     GateOpens { kind: DownKind, waited: Duration, remarks: Vec<GateMessage> },
     /// The node has waited for the longest time that is allowed.
     #[error(
-        "this node has waited for {} and stops now, although it is not safe for the cluster{}",
+        "the safety check did not pass within {}; this node stops now, although that is not safe for the cluster{}",
         Span(*.waited),
         list(.denials)
     )]

@@ -13,14 +13,16 @@ use super::{BrokerId, DownKind, ExitCause, GateMessage, HangKind, NodeName, Role
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum WaitReason {
-    #[error("checking this machine before the start")]
+    #[error("kafka-node is checking this machine before the start")]
     Preflight,
-    #[error("the node's address {address} does not resolve, or this machine does not have it yet")]
+    #[error(
+        "the node's address {address} does not resolve, or this machine does not have it yet; check DNS, /etc/hosts and the network interface"
+    )]
     OwnAddress { address: String },
     /// ZooKeeper resolves these names only once, when it starts.
-    #[error("host names that do not resolve yet: {}", List(.names, ", "))]
+    #[error("these host names do not resolve yet: {}; check DNS or /etc/hosts", List(.names, ", "))]
     PeerNames { names: Vec<NodeName> },
-    #[error("{path} is not mounted, although /etc/fstab lists it or it was mounted at an earlier start")]
+    #[error("{path} is not mounted, although /etc/fstab lists it or it was mounted at an earlier start; mount it")]
     Mount { path: String },
     #[error("{path} {what}")]
     Directory { path: String, what: String },
@@ -41,9 +43,9 @@ pub enum WaitReason {
     #[error(fmt = quorum)]
     Quorum { role: Role, silent: Vec<NodeName>, not_serving: Vec<NodeName> },
     /// `error` is empty while the registration is being read.
-    #[error("{}", checking_or_failed(.error, "checking whether the broker id is in use", "cannot check whether the broker id is in use"))]
+    #[error("{}", checking_or_failed(.error, "kafka-node is checking whether the broker id is in use", "kafka-node cannot check whether the broker id is in use"))]
     RegistrationUnread { error: String },
-    #[error("the old ZooKeeper session {session} of broker {broker} has not expired yet ({} so far)", Span(*.seen_for))]
+    #[error("the old ZooKeeper session {session} of broker {broker} has not expired yet ({} so far); Kafka starts when it has expired", Span(*.seen_for))]
     StaleRegistration { broker: BrokerId, session: SessionId, seen_for: Duration },
     /// The session has existed for longer than any session of this node's broker could. `endpoint` is empty if it is unknown.
     #[error(
@@ -66,7 +68,7 @@ pub enum WaitReason {
     /// The process has certainly exited, and kafka-node is removing its registration.
     #[error(fmt = fencing)]
     Fencing { role: Role, session: SessionId, error: String },
-    #[error("the JVM is busy, but has not responded for {}; kafka-node restarts it after [watchdog] slow_after", Span(*.since))]
+    #[error("the JVM is busy, but has not responded for {}; kafka-node restarts it after the time in [watchdog] slow_after", Span(*.since))]
     Slow { since: Duration },
     #[error(
         "the JVM has not responded for {}, but kafka-node itself was delayed by {:.1}: this machine is short of CPU",
@@ -83,7 +85,7 @@ pub enum WaitReason {
     #[error("{kind}; {}", restart_token(.holder))]
     RestartToken { kind: HangKind, holder: Option<Result<String, String>> },
     /// Without a quorum a restart would not help.
-    #[error("{kind}; not restarted while there is no {} quorum", quorum_of(*.role))]
+    #[error("{kind}; the service is not restarted while there is no {} quorum", quorum_of(*.role))]
     HungWithoutQuorum { role: Role, kind: HangKind },
     #[error("the broker is running but {}", match .role {
         Role::Controller => "not registered with the controllers",
@@ -99,24 +101,24 @@ pub enum WaitReason {
     /// The broker continues to run with its other log directories.
     #[error("a log directory has failed: {text}; its partitions are offline on this broker; help: {remedy}")]
     LogDirectory { text: String, remedy: String },
-    #[error("not in sync yet: {behind} of {replicas} replicas are behind")]
+    #[error("the broker is not in sync yet: {behind} of {replicas} replicas are behind")]
     BehindInSync { behind: u32, replicas: u32 },
     /// `error` is empty while the broker is being queried.
-    #[error("{}", checking_or_failed(.error, "checking whether the broker is in sync", "cannot check whether the broker is in sync"))]
+    #[error("{}", checking_or_failed(.error, "kafka-node is checking whether the broker is in sync", "kafka-node cannot check whether the broker is in sync"))]
     InSyncUnread { error: String },
     #[error("{}: {cause}; restarts in {}", .cause.verb(), Span(whole_seconds(*.left)))]
     Backoff { left: Duration, cause: ExitCause },
     #[error("{}", if *.recovering {
-        "stop delayed until the broker has recovered its logs (at most [stop] grace): an earlier stop would lose the recovery"
+        "the stop is delayed until the broker has recovered its logs (at most for the time in [stop] grace): otherwise the recovery would start over"
     } else {
-        "stop delayed until the broker has started (at most [stop] grace): an earlier stop would be unclean"
+        "the stop is delayed until the broker has started (at most for the time in [stop] grace): an earlier stop would be unclean"
     })]
     StopDeferred { recovering: bool },
     /// If `denials` is empty, the safety check is still running. After `left` the node stops in any case.
     #[error(fmt = gate)]
     Gate { kind: DownKind, denials: Vec<GateMessage>, left: Option<Duration> },
     /// This node keeps the maintenance lock, because it was down or may have been down.
-    #[error("this node holds the maintenance lock, and has been healthy for {} of the required {}; then it releases the lock, so that the next node can restart", Span(whole_seconds(*.healthy_for)), Span(*.settle))]
+    #[error("this node holds the maintenance lock until it has been healthy for {} ({} so far); then the next node can restart", Span(*.settle), Span(whole_seconds(*.healthy_for)))]
     LockHeld { healthy_for: Duration, settle: Duration },
     /// SIGTERM was sent. The broker is moving its partition leaderships to other brokers and closing its logs.
     #[error("the broker is shutting down ({} so far{})", Span(*.since), still_leads(*.drain))]
@@ -126,15 +128,17 @@ pub enum WaitReason {
     #[error("SIGKILL was sent {} ago, but the process still exists: it may be blocked on a disk or NFS mount", Span(*.since))]
     KernelToEnd { since: Duration },
     #[error(
-        "the broker cannot finish its shutdown without a ZooKeeper quorum: kafka-node stops the local ZooKeeper, then responds in its place that the session has expired"
+        "the broker cannot finish its shutdown without a ZooKeeper quorum: kafka-node stops the local ZooKeeper, then tells the broker that its ZooKeeper session has expired"
     )]
     StopWithoutQuorum,
     #[error(
-        "no ZooKeeper quorum: kafka-node responds in place of ZooKeeper that the session has expired, so that the broker finishes its shutdown within seconds"
+        "there is no ZooKeeper quorum, so kafka-node tells the broker that its ZooKeeper session has expired; the broker then finishes its shutdown within seconds"
     )]
     SessionExpired,
     /// This node has no ZooKeeper server, so kafka-node cannot respond to the broker in its place.
-    #[error("the broker cannot finish its shutdown without a ZooKeeper quorum; it is killed after [stop] grace")]
+    #[error(
+        "the broker cannot finish its shutdown without a ZooKeeper quorum; start ZooKeeper on the other nodes, or the broker will be killed after the time in [stop] grace"
+    )]
     StopNeedsQuorum,
     /// Without a quorum these brokers would hang during their shutdown until they are killed.
     #[error(
@@ -233,26 +237,31 @@ fn checking_or_failed(error: &str, asking: &str, failed: &str) -> String {
 fn fencing(role: &Role, session: &SessionId, error: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let session = session.named(*role);
     match error {
-        "" => write!(f, "closing the crashed broker's {session}, so that other brokers take over its partitions"),
-        _ => write!(f, "cannot close the crashed broker's {session} yet: {error}"),
+        "" => write!(
+            f,
+            "kafka-node is closing the crashed broker's {session}, so that other brokers take over its partitions"
+        ),
+        _ => write!(f, "kafka-node cannot close the crashed broker's {session} yet: {error}"),
     }
 }
 
 fn restart_token(holder: &Option<Result<String, String>>) -> String {
     match holder {
-        None => "restart delayed while kafka-node checks that no other node is restarting a hung service".to_owned(),
+        None => {
+            "the restart is delayed while kafka-node checks that no other node is restarting a hung service".to_owned()
+        }
         Some(Ok(node)) => {
-            format!("restart delayed until {node} has restarted its own hung service (one node at a time)")
+            format!("the restart is delayed until {node} has restarted its own hung service (one node at a time)")
         }
         Some(Err(error)) => format!(
-            "restart delayed: nodes restart hung services one at a time, and this node cannot ask for its turn: {error}; check the quorum with kafka-node status --cluster"
+            "the restart is delayed: nodes restart hung services one at a time, and this node cannot ask for its turn: {error}; check the quorum with kafka-node status --cluster"
         ),
     }
 }
 
 fn gate(kind: &DownKind, denials: &[GateMessage], left: &Option<Duration>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     if denials.is_empty() {
-        return write!(f, "checking whether it is safe to {kind}");
+        return write!(f, "kafka-node is checking whether it is safe to {kind}");
     }
     write!(f, "not safe to {kind} yet: {}", List(denials, "; "))?;
     left.map_or(Ok(()), |left| write!(f, "; stops anyway in {}", Span(whole_seconds(left))))

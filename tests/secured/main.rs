@@ -179,7 +179,7 @@ async fn unusable_stores_are_named() {
         ("trust.jks", "wrong-one", "the password is wrong, or the file is damaged"),
         ("trust.p12", "wrong-one", "the password is wrong, or the file is damaged"),
         ("missing.p12", "changeit", "No such file or directory"),
-        ("zoo.cfg", "changeit", "this is neither a JKS nor a PKCS12 store nor a PEM file"),
+        ("zoo.cfg", "changeit", "the file is not in the format JKS, PKCS12 or PEM"),
     ] {
         let text = format!("ssl.truststore.location=DIR/{file}\nssl.truststore.password={password}\n");
         let words = answer(&config_with_file(server, "TLS", &text)).await.expect_err(file);
