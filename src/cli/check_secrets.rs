@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::machine::checks::{Finding, Weight};
 
 const UNREADABLE: &str = "secret-unreadable";
-const CREATE_REMEDY: &str = "create or correct the file, and let the user of the service read it; if only you may not read it, run this check with sudo";
+const CREATE_REMEDY: &str = "create or correct the file, and let the user of the service read it; if the service may read it but your user may not, run this check with sudo";
 
 /// Checks every file with a secret that the configuration names. `user` is the user that runs the service.
 pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {

@@ -129,7 +129,7 @@ pub(super) fn untested(after: &Config) -> Vec<String> {
     // The controllers have neither the broker's login for ZooKeeper nor its certificates. `[kafka.properties]` for ZooKeeper are refused before.
     let login = after.kafka.jvm_options.iter().find(|option| LOGINS.iter().any(|of| option.text.starts_with(of)));
     let login = login.map(|it| {
-        format!("{}: the brokers log in to ZooKeeper, and kafka-node cannot migrate such a cluster to KRaft yet; stay on Kafka 3.9 or older", it.place)
+        format!("{}: with this JVM option the broker may log in to ZooKeeper, and kafka-node cannot migrate such a cluster to KRaft yet; remove the option if the broker does not need it, or stay on Kafka 3.9 or older", it.place)
     });
     let authorizer = node.properties.iter().find(|property| property.key == "authorizer.class.name");
     let authorizer = authorizer.map(|property| {

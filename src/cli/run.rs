@@ -116,7 +116,7 @@ fn successor_check(source: &SourceArgs) -> SuccessorCheck {
         let in_use = tagged_state_dirs(&source.tag());
         if !in_use.is_empty() && !in_use.contains(&config.paths.state_dir) {
             return Err(
-                "[paths] state_dir has changed: stop this node, move the directory, and start the node".to_owned()
+                "[paths] state_dir has changed: stop this node, move the old directory to the new path, and start the node".to_owned()
             );
         }
         Ok(())

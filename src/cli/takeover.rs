@@ -332,7 +332,7 @@ fn return_to_old(config: &Config, steps: &[Step], begun: Instant) -> Exit {
                 Err(error) => fail(
                     Exit::No,
                     &format!(
-                        "the old services are in sync, but the maintenance lock was not released: {error}\n  help: fix the cause, then run again: kafka-node takeover --back"
+                        "the old services are in sync, but releasing the maintenance lock or removing the record of the takeover failed: {error}\n  help: fix the cause, then run again: kafka-node takeover --back"
                     ),
                 ),
             }

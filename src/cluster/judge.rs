@@ -428,7 +428,9 @@ fn rank_and_reason(view: &ClusterView, node: &NodeName) -> (u8, String) {
                 "after the followers, because it leads the quorum: then only one election is needed".to_owned(),
             );
         }
-        _ => return (1, "healthy; in the order of the configuration".to_owned()),
+        _ => {
+            return (1, "it is healthy, so it restarts in the order of the configuration".to_owned());
+        }
     };
     (0, format!("first, because {problem}"))
 }

@@ -178,7 +178,7 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     let kafka = one_version(&names, kafka_jar).map_err(refuse)?;
     let has_no = |jar| format!("has no {jar} in libs, lib, share/java/kafka or the directory itself");
     let kraft = config.cluster_id.is_some();
-    if (roles.kafka || kraft) && kafka.is_none() {
+    if (roles.kafka || kraft) && kafka.is_none() && chosen.is_none() {
         let release = if kraft { "Kafka 3.9 or later" } else { "kafka_2.13-2.6.0.tgz" };
         let unpack = format!("unpack {release} there, or set [kafka] home to the directory where Kafka is installed");
         return Err(refuse(format!("{}: {unpack}", has_no("kafka_*.jar"))));

@@ -166,7 +166,7 @@ fn gc_log(inputs: &JvmInputs, directory: &Path) -> Vec<Reasoned> {
     if inputs.java.major >= 9 {
         let text =
             format!("-Xlog:gc*:file={}:time,tags:filecount={GC_LOG_FILES},filesize={GC_LOG_BYTES}", path.display());
-        let why = "GC log of the last days, 100 MB at most";
+        let why = "GC log of the last days, 110 MB at most";
         return vec![reasoned(&text, why)];
     }
     let rotation = "keeps 100 MB of GC log at most; a restart overwrites the GC log of the previous JVM";
@@ -225,7 +225,7 @@ pub fn judge_java(major: u32, sasl_fails: Option<u32>) -> JavaSupport {
         format!("kafka-node is not tested with Java {major}: use Java {newest}, the newest tested version")
     } else {
         format!(
-            "Java {major} is not a long-term support release, and kafka-node is not tested with it: use 8, 11, 17, 21 or 25"
+            "Java {major} is not a long-term support release, and kafka-node is not tested with it: use a long-term support release, such as 17 or 21"
         )
     })
 }

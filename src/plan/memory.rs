@@ -92,9 +92,12 @@ pub(super) fn budget(config: &Config, facts: &HostFacts) -> (MemoryBudget, Vec<C
 
     let mut warnings = Vec::new();
     if shrink(&mut member, &mut kafka, total.bytes, outside_heap) {
+        let heaps = [(quorum, member.share.bytes), (Role::Kafka, kafka.share.bytes)].into_iter();
+        let heaps: Vec<String> =
+            heaps.filter(|(_, bytes)| *bytes > 0).map(|(role, bytes)| format!("{} ({role})", size(bytes))).collect();
         warnings.push(ConfigWarning::of_all(format!(
-            "{} of memory is too little for this node's JVMs under load: the heaps are reduced to {} ({quorum}) and {} (kafka); give this machine 4 GB or more",
-            size(total.bytes), size(member.share.bytes), size(kafka.share.bytes)
+            "{} of memory is too little for this node's JVMs under load: the heaps are reduced to {}; give this machine 4 GB or more",
+            size(total.bytes), heaps.join(" and ")
         )));
     }
     let heaps = member.share.bytes.saturating_add(kafka.share.bytes);

@@ -111,9 +111,11 @@ pub static METRICS: [Metric; 42] = [
                 .collect()
         },
     ),
-    gauge("kafka_node_reboot_allowed", "1 if it is safe to stop this node; checked every 5 minutes", |report| {
-        report.figures.gate.iter().map(|gate| (Labels::new(), f64::from(gate.denials.is_empty()))).collect()
-    }),
+    gauge(
+        "kafka_node_reboot_allowed",
+        "1 if it is safe to stop this node; checked after a scrape, at most every 5 minutes",
+        |report| report.figures.gate.iter().map(|gate| (Labels::new(), f64::from(gate.denials.is_empty()))).collect(),
+    ),
     gauge("kafka_node_reboot_denied", "1 for each reason why this node is not safe to stop", |report| {
         let denials = report.figures.gate.iter().flat_map(|gate| &gate.denials);
         let codes: BTreeSet<&str> = denials.map(|denial| denial.code.as_str()).collect();

@@ -169,7 +169,7 @@ impl Reporter {
             }
             Err(error) => {
                 let cause = std::error::Error::source(&error).map(ToString::to_string).unwrap_or_default();
-                let error = std::io::Error::other(format!("{error}: {cause}"));
+                let error = std::io::Error::other(format!("failed to {error}: {cause}"));
                 Err(StartError::System { what: "use [paths] state_dir".into(), error })
             }
         }

@@ -93,7 +93,9 @@ impl fmt::Display for Action {
         };
         match self {
             Action::Run(argv) => write!(f, "$ {}", argv.iter().map(quoted).collect::<Vec<_>>().join(" ")),
-            Action::Compare(archive, _) => write!(f, "compare the SHA-512 of {} again", archive.display()),
+            Action::Compare(archive, _) => {
+                write!(f, "check that {} has not changed since its SHA-512 was verified", archive.display())
+            }
             Action::Write(path, [old, new]) => {
                 write!(f, "change {}:", path.display())?;
                 let lacks = |text: &str, line: &str| !text.lines().any(|other| other == line);

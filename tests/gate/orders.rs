@@ -52,7 +52,7 @@ fn each_place_has_its_reason() {
     let expected = [
         "n4 first, because its broker is out of sync in 1 partition",
         "n5 first, because its broker is not registered",
-        "n3 healthy; in the order of the configuration",
+        "n3 it is healthy, so it restarts in the order of the configuration",
         "n2 after the followers, because it leads the quorum: then only one election is needed",
         "n1 last, because its broker is the active controller: then the controller moves only once",
     ];

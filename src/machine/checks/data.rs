@@ -330,7 +330,12 @@ pub(super) fn disks(plan: &Plan, survey: &Survey, found: &mut Findings) {
     for (key, path) in other_paths.into_iter().flatten() {
         if let Some(below) = temporary(&path) {
             let text = format!("{key} {} is under {below}: the system deletes files there", path.display());
-            found.add(Warn, "path-temporary", text, "choose a directory under /var or on a disk of its own");
+            found.add(
+                Warn,
+                "path-temporary",
+                text,
+                "choose a directory under /var/lib or /var/log, or on a disk of its own",
+            );
         }
     }
 }

@@ -165,7 +165,7 @@ impl<'a> Import<'a> {
             self.verify(role, file, &planned);
         }
         for warning in plan.warnings.iter().skip(plan.config.warnings.len()) {
-            self.warn("memory", &warning.text);
+            self.warn("this machine", &warning.text);
         }
     }
 
