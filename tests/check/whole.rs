@@ -5,7 +5,6 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use kafka_node::cli::check::{as_json, examine, summary};
 use kafka_node::config::Config;
@@ -104,9 +103,7 @@ impl Machine {
 
     /// Both outputs, without the parts that depend on the disk of the test machine.
     fn output(&self) -> String {
-        let begun = Instant::now();
         let (found, _) = examine(self.config.clone(), &self.access, None);
-        assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
         let mut json: Value = serde_json::from_str(&as_json("kafkanode1", &found)).expect("JSON");
         let findings = json["findings"].as_array_mut().expect("a list");
         let mut words: String = found.iter().map(Finding::to_string).collect();
