@@ -211,7 +211,7 @@ fn forget_chosen(machine: &Machine<'_>, wanted: &str, mut step: SetupStep) -> Se
         };
         if step.state == State::Already && action.is_some() {
             (step.state, step.result) = (State::Change, Outcome::NotDone);
-            step.words = "the link is correct, but the node uses the Kafka version that kafka-node upgrade chose instead of the link".to_owned();
+            step.words = "the link is correct, but a file in state_dir overrides it with the Kafka version that kafka-node upgrade chose; setup removes that file".to_owned();
         }
         step.actions.extend(action);
     }

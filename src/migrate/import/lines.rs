@@ -298,7 +298,7 @@ impl<'a> Import<'a> {
             if !explained && planned.get(key).is_none_or(|planned| normalized(key, planned) != normalized(key, value)) {
                 let now = planned.get(key).map_or("nothing".to_owned(), |planned| shown(key, planned));
                 let why = format!(
-                    "kafka-node would write {now} instead, and import cannot explain the difference: this is a bug in kafka-node, please report it"
+                    "kafka-node would write {now} instead, because of a bug in import: please report it. Meanwhile, import a copy of the file without this line, and add the property to the configuration by hand"
                 );
                 self.refuse(shown(key, value), why);
             }
