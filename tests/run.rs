@@ -179,6 +179,14 @@ fn secrets_stay_hidden_in_the_output_of_a_jvm_while_the_configuration_is_broken(
 }
 
 #[test]
+fn a_sweep_before_the_first_start_leaves_no_file() {
+    let node = Node::new(73, "");
+    std::fs::create_dir(node.path("state")).expect("made");
+    assert_eq!(node.cli(&["sweep", "--now"]).2, 0);
+    assert_eq!(std::fs::read_dir(node.path("state")).expect("a directory").count(), 0);
+}
+
+#[test]
 fn systemd_is_told_the_status_ready_and_stopping() {
     let mut node = Node::new(7, "");
     let socket = node.path("notify.sock");

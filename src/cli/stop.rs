@@ -15,6 +15,7 @@ use crate::cluster::OnlineNode;
 use crate::cluster::shared::Store;
 use crate::config::{Config, Node};
 use crate::jvm;
+use crate::machine::node_lock::was_locked;
 use crate::machine::{NodeLock, stop_was_intended};
 use crate::model::{Presence, Priority};
 use crate::report::ask::{self, ControlError};
@@ -204,7 +205,8 @@ async fn withdraw(config: &Config, store: &Store) -> Exit {
 
 pub(super) fn sweep(config: &Config, now: bool) -> Exit {
     let state_dir = &config.paths.state_dir;
-    if !state_dir.exists() {
+    // As root this command would create the file of the lock, which the service could then not open.
+    if !was_locked(state_dir) && jvm::RunFile::read(state_dir).is_ok_and(|file| file.runs.is_empty()) {
         print_or_log(Priority::Info, "nothing to stop: kafka-node never ran here");
         return Exit::Yes;
     }

@@ -86,6 +86,13 @@ impl fmt::Display for StartError {
 
 /// The name of the lock file in `state_dir`.
 const LOCK_NAME: &str = "supervisor.lock";
+/// The name of the only file in `state_dir` that must belong to root: the commands that start the services from before a takeover.
+pub const TAKEOVER_RECORD: &str = "takeover.json";
+
+/// Whether a supervisor has ever locked this node.
+pub fn was_locked(state_dir: &Path) -> bool {
+    state_dir.join(LOCK_NAME).exists()
+}
 
 /// The lock of this node; dropping this value releases it. The JVMs do not inherit it, because Rust opens every file with close-on-exec.
 #[derive(Debug)]

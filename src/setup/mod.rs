@@ -21,6 +21,7 @@ use nix::fcntl::{Flock, FlockArg};
 use crate::config::{Config, Source, load_as, rewritten};
 use crate::machine;
 use crate::machine::host::HostRoot;
+use crate::machine::node_lock::TAKEOVER_RECORD;
 use crate::machine::preflight::unmounted;
 use crate::machine::programs::Programs;
 use crate::machine::survey;
@@ -268,7 +269,8 @@ impl<'a> Machine<'a> {
         while let Some(folder) = folders.pop() {
             for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
                 // If the directory is a mount point, lost+found belongs to the file system.
-                let Some(meta) = entry.metadata().ok().filter(|_| entry.path() != place.join("lost+found")) else {
+                let is_of_root = ["lost+found", TAKEOVER_RECORD].iter().any(|name| entry.path() == place.join(name));
+                let Some(meta) = entry.metadata().ok().filter(|_| !is_of_root) else {
                     continue;
                 };
                 if meta.is_dir() && meta.dev() == device {

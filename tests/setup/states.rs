@@ -183,6 +183,14 @@ fn chown_is_done_where_it_is_asked_for_and_not_over_hard_links() {
 }
 
 #[test]
+fn the_record_of_a_takeover_stays_with_root() {
+    let case = done().but(|case| {
+        case.write("var/lib/kafka-node/takeover.json", "[]");
+    });
+    assert_eq!(case.shown(), done().shown());
+}
+
+#[test]
 fn a_directory_of_the_system_is_never_given_away() {
     let steps = done().but(|case| case.config = config("[kafka]\nlog_dirs = [\"/srv\"]\n")).steps();
     assert!(steps[2].state == State::Cannot && steps[2].words.contains("is a system directory"), "{:?}", steps[2]);

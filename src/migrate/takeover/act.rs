@@ -23,6 +23,7 @@ use crate::config::Config;
 use crate::jvm::{Durability, NODE_TAG, is_running, write_whole};
 use crate::machine::checks::{data_directories, data_log_dir};
 use crate::machine::host::HostRoot;
+use crate::machine::node_lock::TAKEOVER_RECORD;
 use crate::machine::programs::{Programs, SystemPrograms};
 use crate::migrate::command::{Jvm, ServiceManager};
 use crate::migrate::import::{self, effective};
@@ -31,8 +32,6 @@ use crate::model::Role;
 
 use super::{Executor, OldService, UNIT};
 
-/// The file name of the record in `state_dir`.
-const RECORD: &str = "takeover.json";
 /// Only root may read the record: the environment variables and options of a JVM may contain secrets.
 const MODE: u32 = 0o600;
 /// Timeout of a program. The slowest one is `systemctl stop`, and systemd kills the unit after 30 minutes at most.
@@ -195,7 +194,7 @@ impl Executor for Machine {
 /// # Errors
 /// The path and the reason why it cannot be written.
 pub fn write_record(state_dir: &Path, old: &[OldService]) -> Result<(), String> {
-    let path = state_dir.join(RECORD);
+    let path = state_dir.join(TAKEOVER_RECORD);
     let text = serde_json::to_vec_pretty(old).unwrap_or_default();
     write_whole(&path, &text, MODE, Durability::PowerCut)
         .map_err(|error| format!("cannot write {}: {error}", path.display()))
@@ -207,7 +206,7 @@ pub fn write_record(state_dir: &Path, old: &[OldService]) -> Result<(), String> 
 /// The record cannot be read or cannot be trusted. Root starts the programs in the record, but its directory belongs to the user of kafka-node. So
 /// the file must belong to root, and only root may write to it.
 pub fn read_record(state_dir: &Path) -> Result<Vec<OldService>, String> {
-    let path = state_dir.join(RECORD);
+    let path = state_dir.join(TAKEOVER_RECORD);
     let describe = |error: std::io::Error| format!("cannot read {}: {error}", path.display());
     let mut file = match File::options().read(true).custom_flags(OFlag::O_NOFOLLOW.bits()).open(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -230,7 +229,7 @@ pub fn read_record(state_dir: &Path) -> Result<Vec<OldService>, String> {
 /// # Errors
 /// The path and the reason why it cannot be deleted.
 pub fn delete_record(state_dir: &Path) -> Result<(), String> {
-    let path = state_dir.join(RECORD);
+    let path = state_dir.join(TAKEOVER_RECORD);
     fs::remove_file(&path).map_err(|error| format!("cannot delete {}: {error}", path.display()))
 }
 
@@ -286,9 +285,9 @@ mod tests {
         let old = [OldService { jvm: jvm(dir.path()), enable: Some("kafka.service".to_owned()), data: vec![] }];
         write_record(dir.path(), &old).expect("written");
         assert_eq!(read_record(dir.path()).as_deref(), Ok(&old[..]));
-        let text = fs::read_to_string(dir.path().join(RECORD)).expect("text");
+        let text = fs::read_to_string(dir.path().join(TAKEOVER_RECORD)).expect("text");
         assert!(text.contains("\"keeper\": \"Nobody\""), "other versions cannot read {text}");
-        let path = dir.path().join(RECORD);
+        let path = dir.path().join(TAKEOVER_RECORD);
         fs::set_permissions(&path, fs::Permissions::from_mode(0o620)).expect("opened");
         assert!(read_record(dir.path()).is_err_and(|error| error.contains("was not written by")));
         fs::rename(&path, dir.path().join("other")).expect("renamed");
