@@ -179,6 +179,21 @@ fn secrets_stay_hidden_in_the_output_of_a_jvm_while_the_configuration_is_broken(
 }
 
 #[test]
+fn a_supervisor_that_cannot_open_its_socket_keeps_reading_the_output_of_the_jvm() {
+    let mut node = Node::new(74, "");
+    node.run();
+    let jvm = node.jvm(&node.status_with("ready", |status| status["node"]["ready"] == true));
+    node::kill(node.pid(), "KILL");
+    node.end_by_signal();
+    let socket = node.path("run/control.sock");
+    std::fs::remove_file(&socket).and_then(|()| std::fs::create_dir(&socket)).expect("a directory in its place");
+    node.run();
+    until("the JVM to be kept", || node.log().contains("keep running, unsupervised").then_some(()), || node.log());
+    std::fs::remove_dir(&socket).expect("removed");
+    assert_eq!(node.jvm(&node.status_with("ready again", |status| status["node"]["ready"] == true)), jvm);
+}
+
+#[test]
 fn a_sweep_before_the_first_start_leaves_no_file() {
     let node = Node::new(73, "");
     std::fs::create_dir(node.path("state")).expect("made");

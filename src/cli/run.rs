@@ -30,7 +30,10 @@ pub(super) fn run(source: &SourceArgs) -> Exit {
         Ok(NodeEnd::Unclean | NodeEnd::Failed) => Exit::No,
         Ok(NodeEnd::StayDown) => Exit::StayDown,
         Ok(NodeEnd::HandedOver) => restart_program(),
-        Err(error) => fail_to_start(&error),
+        Err(error) => match fail_to_start(&error) {
+            Exit::BadConfig => keep_jvms(source),
+            exit => exit,
+        },
     }
 }
 
