@@ -3,12 +3,13 @@
 //! A reboot removes every reason that is reported here, so that unattended reboots cannot repeat forever: a kernel counts only if it was installed
 //! since the last boot. Not checked: libraries that a JVM has open (`needs-restarting` examines the whole machine, as root).
 //!
-//! Effects: reads files, and runs programs of the system.
+//! Effects: reads files and the clock, and runs programs of the system.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use crate::model::{Counted, Role};
 
@@ -16,6 +17,9 @@ use super::host::HostRoot;
 use super::processes::boot_time;
 use super::programs::Programs;
 use super::{numbers, reboot};
+
+/// A reboot order skips the safety check, so it must expire before the supervisor gives up the step and releases the lock (`REBOOT_PATIENCE`).
+const ORDER_LIFE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RebootNeeds {
@@ -40,7 +44,14 @@ impl RebootNeeds {
 /// database of all packages.
 pub fn look(root: &HostRoot, state_dir: &Path, jvms: &[(Role, i32)], programs: &mut dyn Programs) -> RebootNeeds {
     let mut needs = RebootNeeds::default();
-    match fs::read_to_string(root.at(reboot::wanted(state_dir))) {
+    let order = root.at(reboot::wanted(state_dir));
+    let is_recent = || {
+        fs::metadata(&order)
+            .and_then(|meta| meta.modified())
+            .is_ok_and(|at| at.elapsed().is_ok_and(|age| age < ORDER_LIFE))
+    };
+    match fs::read_to_string(&order) {
+        Ok(_) if !is_recent() => needs.unknown.push("an old reboot request of a rolling restart is ignored".to_owned()),
         Ok(text) => {
             let line = text.lines().next().unwrap_or_default().trim();
             needs.ordered = Some(if line.is_empty() { "no reason is given".to_owned() } else { line.to_owned() });
@@ -225,6 +236,9 @@ mod tests {
         assert_eq!(machine.look().ordered.as_deref(), Some("roll 7 of root on kafkanode2"));
         fs::write(&path, "").expect("emptied");
         assert!(machine.look().any());
+        let file = fs::File::options().write(true).open(&path).expect("the order");
+        file.set_modified(std::time::SystemTime::now() - ORDER_LIFE).expect("aged");
+        assert!(!machine.look().any(), "the safety check that allowed this order is out of date");
     }
 
     #[test]
