@@ -496,7 +496,8 @@ fn a_session_is_closed_before_it_is_known_how_its_broker_died() {
     driver.tell(Event::Session { run: driver.kafka, session: SessionId(0xa) });
     driver.done.clear();
     driver.tell(Event::Died { role: Role::Kafka, run: driver.kafka });
-    let fences = |action: &Action| matches!(action, Action::Probe(Probe::Fence { session: SessionId(0xa), .. }));
+    let fences =
+        |action: &Action| matches!(action, Action::Probe(Probe::Fence { session: SessionId(0xa), exited: true, .. }));
     assert!(driver.done.iter().any(fences), "{:?}", driver.done);
     driver.tell(Event::Fence { ask: driver.fence, outcome: FenceOutcome::Closed });
     driver.done.clear();

@@ -375,7 +375,6 @@ impl Node {
             Action::Probe(probe) => {
                 let (pid, reported) = match &probe {
                     Probe::Progress { role, run } => self.children.progress(*role, *run),
-                    Probe::Fence { .. } => (self.children.pid(Role::Kafka), Progress::default()),
                     _ => (None, Progress::default()), // any: no other probe reads a process
                 };
                 self.probes.start(probe, pid, reported);

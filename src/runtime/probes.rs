@@ -117,8 +117,7 @@ impl Probes {
         }
     }
 
-    /// Starts a probe. For [`Probe::Progress`], `reported` is the progress that the run's output reports, and `pid` is its process. For
-    /// [`Probe::Fence`], `pid` is the broker on this node, if it runs.
+    /// Starts a probe. For [`Probe::Progress`], `reported` is the progress that the run's output reports, and `pid` is its process.
     pub fn start(&mut self, probe: Probe, pid: Option<i32>, reported: Progress) {
         let role = match probe {
             Probe::Preflight { role } | Probe::Progress { role, .. } | Probe::QuorumMember { role, .. } => Some(role),
@@ -233,13 +232,13 @@ impl Probes {
                     Event::Registration { ask, outcome }
                 });
             }
-            Probe::Fence { ask, session: broker_session } => {
+            Probe::Fence { ask, session: broker_session, exited } => {
                 let (session, controllers) = (Arc::clone(&self.session), self.controllers.clone());
                 let broker = self.plan.config.this_node().broker;
                 self.begin(kind, late, async move {
                     let outcome = match controllers {
                         Some(controllers) => controllers.fence(broker_session).await,
-                        None if session.has_acls() && pid.is_none() => {
+                        None if session.has_acls() && exited => {
                             session.unregister(broker, broker_session, PROBE_LIMIT).await
                         }
                         None if session.has_acls() => FenceOutcome::Forbidden(

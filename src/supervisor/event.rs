@@ -126,8 +126,8 @@ pub enum Probe {
     Ensemble,
     /// Read `/brokers/ids/N` through the supervisor's own ZooKeeper session.
     Registration { ask: u64 },
-    /// Close this ZooKeeper session of a broker that is gone.
-    Fence { ask: u64, session: SessionId },
+    /// Close this ZooKeeper session of a broker that is gone. `exited`: it is this node's broker, and its process has certainly exited.
+    Fence { ask: u64, session: SessionId, exited: bool },
     /// Check whether the machine of each other node responds in any way.
     Machines,
     /// Acquire the cluster's restart token, or confirm that this node still holds it.

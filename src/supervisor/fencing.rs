@@ -106,10 +106,11 @@ impl Fencing {
     }
 
     pub(super) fn tick(&mut self, now: Moment, out: &mut Context) {
-        let Some(session) = self.pending.first().map(|entry| entry.session) else { return };
+        let Some(entry) = self.pending.first() else { return };
+        let (session, exited) = (entry.session, matches!(entry.whose, FencedBroker::Crashed(_)));
         if let Some(ask) = self.timer.ask(now, out) {
             self.asked = Some(session);
-            out.probe(Probe::Fence { ask, session });
+            out.probe(Probe::Fence { ask, session, exited });
         }
     }
 

@@ -23,7 +23,7 @@ impl World {
     pub fn probe(&mut self, node: usize, probe: Probe) {
         let now = self.now;
         let event = match probe {
-            Probe::Fence { ask, session } => return self.ask_fence(node, ask, session.0),
+            Probe::Fence { ask, session, .. } => return self.ask_fence(node, ask, session.0),
             Probe::Token { ask, .. } => return self.ask_token(node, ask),
             Probe::Preflight { role } if now < self.nodes[node].preflight_held => {
                 let reason = WaitReason::PortHeld { port: 2181, holder: String::from("nc") };
