@@ -20,6 +20,7 @@
 
 use std::time::Duration;
 
+use crate::config::Gate;
 use crate::model::{
     CLUSTER_STOP, Denial, DownKind, GateMessage, GateOutcome, GateRemark, LOCK_FOR_POWER_OFF, LockSeen, Moment, Notice,
     RollVerb, StepResult, StopCause, SystemOutcome, TokenOutcome, WaitReason,
@@ -160,8 +161,9 @@ impl Supervisor {
 
     /// Handles the answer to whether the whole system is shutting down.
     pub(super) fn handle_system(&mut self, now: Moment, ask: u64, outcome: &SystemOutcome) {
+        let gate = self.out.policy.gate;
         let Some(request) = self.request_in(Phase::System, ask) else { return };
-        if *outcome == SystemOutcome::Staying {
+        if *outcome == SystemOutcome::Staying && gate != Gate::Always {
             return self.go_down(now);
         }
         // If the node cannot tell, it asks the gate: at worst it waits in vain, which does no harm.

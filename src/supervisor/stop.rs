@@ -100,8 +100,8 @@ impl Supervisor {
         match (cause, self.out.policy.gate) {
             (StopCause::ClusterStop | StopCause::Roll, _) | (_, Gate::Never) => None,
             (StopCause::Command { .. }, Gate::Shutdown) => None,
-            (StopCause::Signal { .. }, Gate::Shutdown) => Some(Phase::System),
-            (StopCause::Signal { .. } | StopCause::Command { .. }, Gate::Always) => Some(Phase::Gate),
+            (StopCause::Signal { .. }, Gate::Shutdown | Gate::Always) => Some(Phase::System),
+            (StopCause::Command { .. }, Gate::Always) => Some(Phase::Gate),
         }
     }
 
