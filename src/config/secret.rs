@@ -141,9 +141,9 @@ impl Config {
         let mut found = FoundSecrets::default();
         let node = self.this_node();
         let variables = self.kafka.environment.iter().chain(&self.zookeeper.environment);
-        for property in
-            node.properties.iter().chain(&node.member_properties).chain(variables).chain(&self.secrets.provided)
-        {
+        let other_member = self.other_member().into_iter().flat_map(|other| &other.this_node().member_properties);
+        let members = node.member_properties.iter().chain(other_member);
+        for property in node.properties.iter().chain(members).chain(variables).chain(&self.secrets.provided) {
             found.pair(&property.key, &property.value);
             if property.place.contains(FROM_FILE) {
                 found.add(&property.value);

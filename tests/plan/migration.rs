@@ -94,3 +94,12 @@ fn a_broker_announces_its_own_shutdown_only_while_leaders_may_use_zookeeper() {
     let disabled = format!("{node}[kafka.properties]\ncontrolled.shutdown.enable = false\n");
     assert!(!in_phase(&disabled, MigrationPhase::Brokers).broker_announces_shutdown());
 }
+
+#[test]
+fn the_secrets_of_both_quorum_members_are_hidden() {
+    let text = "[[node]]\nname = \"kafkanode1\"\nid = 1\n[zookeeper.properties]\n\"my.secret\" = \"of-zookeeper\"\n\
+                [controller.properties]\n\"my.secret\" = \"of-controller\"\n";
+    for phase in [MigrationPhase::Copying, MigrationPhase::Brokers] {
+        assert_eq!(in_phase(text, phase).secret_values(), ["of-controller", "of-zookeeper"]);
+    }
+}
