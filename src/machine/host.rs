@@ -35,6 +35,14 @@ pub struct HostRoot {
 }
 
 impl HostRoot {
+    /// Where `path` leads if it is a symbolic link, else `path`. `chown --recursive` does not follow a link.
+    pub fn behind_link(&self, path: &Path) -> PathBuf {
+        let target =
+            Some(self.at(path)).filter(|place| place.is_symlink()).and_then(|link| fs::canonicalize(link).ok());
+        let below_root = target.as_deref().and_then(|target| target.strip_prefix(self.at("/")).ok());
+        below_root.map_or_else(|| path.to_owned(), |below| Path::new("/").join(below))
+    }
+
     pub fn machine() -> HostRoot {
         let names = ["JAVA_HOME", "PATH", "LANG", "LC_ALL", "TZ"];
         let environment = names.into_iter().filter_map(|key| Some((key.to_string(), std::env::var(key).ok()?)));

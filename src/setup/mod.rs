@@ -304,7 +304,8 @@ impl<'a> Machine<'a> {
                 step(State::Cannot, format!("{} {why}", path.display()))
             }
             None => {
-                let chown = Action::run(&["chown", "--recursive", "--no-dereference", "kafka:kafka", &shown]);
+                let directory = self.root.behind_link(path).display().to_string();
+                let chown = Action::run(&["chown", "--recursive", "--no-dereference", "kafka:kafka", &directory]);
                 step(State::Change, detail).actions(vec![chown])
             }
         })

@@ -183,6 +183,18 @@ fn chown_is_done_where_it_is_asked_for_and_not_over_hard_links() {
 }
 
 #[test]
+fn chown_changes_the_directory_behind_a_link() {
+    let case = done().but(|case| {
+        case.request.chown = true;
+        case.write("data/kafka/a-0", "");
+        fs::rename(case.at("data/kafka"), case.at("data/disk")).expect("moved");
+        symlink("disk", case.at("data/kafka")).expect("linked");
+    });
+    let shown = case.shown();
+    assert!(shown.contains("--no-dereference kafka:kafka /data/disk\n"), "{shown}");
+}
+
+#[test]
 fn the_record_of_a_takeover_stays_with_root() {
     let case = done().but(|case| {
         case.write("var/lib/kafka-node/takeover.json", "[]");

@@ -102,7 +102,7 @@ fn service(
         ));
     }
     configured.extend(data_log_dir(config).filter(|_| jvm.role == Role::ZooKeeper));
-    let data = configured.into_iter().map(|(_, path)| path).filter(|_| jvm.user != user).collect();
+    let data = configured.into_iter().map(|(_, path)| root.behind_link(&path)).filter(|_| jvm.user != user).collect();
     Ok(OldService { jvm, enable, data })
 }
 
