@@ -79,7 +79,10 @@ impl DeniedRights {
             )
         };
         let commands: Vec<String> = resources.into_iter().map(command).collect();
-        format!("add this user to super.users, or run: {}", commands.join("; "))
+        format!(
+            "add this user to super.users; or, unless your clients rely on allow.everyone.if.no.acl.found, run: {}",
+            commands.join("; ")
+        )
     }
 }
 

@@ -135,7 +135,7 @@ fn old_log4j(present: &Plan, next: &Plan) -> Option<String> {
     let is_new = |plan: &Plan| plan.facts.kafka.kafka.as_deref().and_then(line_of) >= Some((4, 0));
     let log4j_file = next.config.log4j(Role::Kafka).filter(|_| is_new(next) && !is_new(present))?;
     Some(format!(
-        "[kafka] log4j: {} is for log4j 1, but Kafka 4 reads only log4j 2: remove the setting or convert the file to log4j 2",
+        "[kafka] log4j: {} is for log4j 1, but Kafka 4 reads only log4j 2: remove the setting; after the upgrade it can name a file for log4j 2",
         log4j_file.display()
     ))
 }

@@ -177,7 +177,9 @@ impl ExitCause {
                 "raise the key heap in the service's section of the configuration"
             }
             ExitCause::Health(HangKind::Frozen { .. }) => "find out who suspended the JVM",
-            ExitCause::Health(HangKind::ShutdownAnnounced | HangKind::IsrFrozen) => READ_LOG,
+            ExitCause::Health(HangKind::ShutdownAnnounced | HangKind::IsrFrozen | HangKind::Unregistered { .. }) => {
+                READ_LOG
+            }
             ExitCause::Health(_) => {
                 "read the thread dump in the service's log (kafka-node logs) to see where the JVM hung"
             }

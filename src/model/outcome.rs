@@ -105,7 +105,7 @@ impl fmt::Display for Hidden {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FencedBroker {
     /// This node's broker. The process has exited.
-    #[error("broker crashed (run {0})")]
+    #[error("broker exited (run {0})")]
     Crashed(RunId),
     /// This node's broker. The process still exists.
     #[error("broker does not respond (run {0})")]

@@ -239,9 +239,9 @@ fn fencing(role: &Role, session: &SessionId, error: &str, f: &mut fmt::Formatter
     match error {
         "" => write!(
             f,
-            "kafka-node is closing the crashed broker's {session}, so that other brokers take over its partitions"
+            "kafka-node is closing the exited broker's {session}, so that other brokers take over its partitions"
         ),
-        _ => write!(f, "kafka-node cannot close the crashed broker's {session} yet: {error}"),
+        _ => write!(f, "kafka-node cannot close the exited broker's {session} yet: {error}"),
     }
 }
 

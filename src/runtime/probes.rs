@@ -345,7 +345,8 @@ impl Probes {
 
     /// The response times of both services so far.
     pub fn response_times(&self) -> Vec<ResponseTimes> {
-        self.response_times.lock().unwrap_or_else(PoisonError::into_inner).to_vec()
+        let runs = |times: &&ResponseTimes| self.plan.services.iter().any(|it| it.role.as_str() == times.service);
+        self.response_times.lock().unwrap_or_else(PoisonError::into_inner).iter().filter(runs).cloned().collect()
     }
 
     /// Cancels the probes in progress and closes the ZooKeeper session. Called when the node ends.

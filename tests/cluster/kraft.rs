@@ -48,7 +48,7 @@ fn three_nodes_without_zookeeper_start_in_any_order_outlive_a_dead_broker_share_
     let back = bed.until(killed, "ready with another broker", START, |s| ready(s) && pid_of(s, "kafka") != old);
     assert_eq!(pid_of(&back, "controller"), pid_of(&before[killed - 1], "controller"), "it runs on: {back:#}");
     let log = bed.log_text(killed);
-    let fenced = log.lines().find(|line| line.contains("broker crashed (run "));
+    let fenced = log.lines().find(|line| line.contains("broker exited (run "));
     println!("{}", fenced.unwrap_or_else(|| panic!("not fenced\n{}", bed.story(killed))));
 
     // A rolling restart uses the same code, but takes a minute longer.

@@ -258,7 +258,7 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
             "quorum-changed",
             TOO_MANY_VOTERS.to_owned(),
             format!(
-                "undo the change, then add or remove one ZooKeeper server or controller at a time, and restart all nodes after each step; only if the cluster has no \
+                "undo the change. The number of controllers is fixed; add or remove ZooKeeper servers one at a time, and restart all nodes after each step; only if the cluster has no \
                  data yet, skip this check: rm {names}"
             ),
         ),

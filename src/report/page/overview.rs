@@ -173,7 +173,12 @@ impl<'a> Overview<'a> {
     fn heads(&self) -> [&'static str; 7] {
         let is_kraft =
             self.local.services.controller.is_some() || self.cluster.nodes.iter().any(|it| it.controller.is_string());
-        let member = if is_kraft { "Controller" } else { "ZooKeeper" };
+        // During a migration a node has both, and the column shows its ZooKeeper server.
+        let member = if is_kraft && self.cluster.nodes.iter().all(|it| it.zookeeper.is_none()) {
+            "Controller"
+        } else {
+            "ZooKeeper"
+        };
         ["Node", "State", member, "Kafka", "Out of sync", "Disk free", "Version"]
     }
 
