@@ -148,8 +148,8 @@ pub fn share(bed: &Bed<'_>) -> Result<()> {
         return share_file(bed, &bed.script("install.sh")).map(|_| ());
     }
     files::copy(&bed.program, bed.share().join("kafka-node"))?;
-    for unit in ["kafka-node.service", "systemd-231.conf", "kafka-node.tmpfiles"] {
-        share_file(bed, &bed.task.root.join("units").join(unit))?;
+    for unit in files::entries(bed.task.root.join("units"))? {
+        share_file(bed, &unit)?;
     }
     files::copy(bed.script("by-hand.sh"), bed.share().join("install.sh"))
 }
