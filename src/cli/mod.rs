@@ -73,7 +73,7 @@ struct CommandLine {
 /// Selects the configuration file, and the node in it.
 #[derive(Clone, Debug, Args)]
 struct SourceArgs {
-    /// Configuration file; files in conf.d/ next to it are read after it [env: KAFKA_NODE_CONFIG=] [default: /etc/kafka-node/kafka-node.toml]
+    /// Configuration file; conf.d/*.toml next to it are read after it [env: KAFKA_NODE_CONFIG=] [default: /etc/kafka-node/kafka-node.toml]
     #[arg(long, global = true, value_name = "PATH")]
     config: Option<PathBuf>,
     /// Name of this machine in the configuration ([[node]] name), if it differs from the host name [env: KAFKA_NODE_NAME=]
@@ -85,7 +85,7 @@ struct SourceArgs {
 enum Command {
     /// Run this node in the foreground; the systemd unit does this
     ///
-    /// Starts ZooKeeper or the controller, waits for its quorum, starts Kafka, and restarts a service that crashes or hangs. SIGTERM and SIGINT stop Kafka first; a second signal skips the safety check, and does not wait for a broker that is still starting.
+    /// Starts ZooKeeper or the controller, waits for its quorum, starts Kafka, and restarts a service that crashes or hangs. SIGTERM and SIGINT stop Kafka first; after a second signal, the stop waits neither for [stop] gate nor for a broker that is still starting.
     #[command(after_help = "\
 Exit codes:
   0   stopped; both services shut down cleanly
@@ -135,7 +135,7 @@ Exit codes:
 Exit codes:
   0   the node is ready; with --cluster: all nodes are healthy and all replicas in sync
   1   not ready; with --cluster: not all healthy and in sync
-  69  kafka-node does not run here or does not respond; with --cluster: no response from ZooKeeper or, with KRaft, from controllers and brokers")]
+  69  kafka-node does not run here, does not respond, or refuses this user; with --cluster: no response from ZooKeeper or, with KRaft, from controllers and brokers")]
     Status {
         /// Show all nodes of the cluster, the maintenance lock and the rolling restart
         #[arg(long, conflicts_with = "watch")]
@@ -152,7 +152,7 @@ Exit codes:
 Exit codes:
   0   the node is ready
   1   the node is not ready
-  69  kafka-node does not run here or does not respond")]
+  69  kafka-node does not run here, does not respond, or refuses this user")]
     Why,
     /// Show past starts, crashes with their causes, kills and stops on this node
     ///
@@ -168,7 +168,7 @@ Exit codes:
     #[command(after_help = "\
 Exit codes:
   0   printed
-  1   there was no such start, stop or rolling restart
+  1   there was no such start, stop or rolling restart, or a file cannot be read or written
   69  with --roll: no response from ZooKeeper or, with KRaft, from the brokers")]
     Timeline(timeline::TimelineArgs),
     /// Show the log of ZooKeeper, Kafka and kafka-node: journalctl with the right filter
@@ -194,7 +194,7 @@ Exit codes:
     /// Prints each step with its reason and commands, and asks before it changes anything. Steps that are already done are skipped, so it can be run again, also after a failure. It does not start the service; to start it: systemctl enable --now kafka-node.
     #[command(after_help = "\
 Exit codes:
-  0   everything is done; with --dry-run: every step is possible
+  0   no step failed or is impossible; a step marked \"not changed\" may still need work by hand
   1   not root, or a step failed or is not possible
   2   no terminal to ask for confirmation, and no --yes
   75  another kafka-node setup is running")]
@@ -210,7 +210,7 @@ Exit codes:
     Import(import::ImportArgs),
     /// Replace the existing Kafka and ZooKeeper services with kafka-node, on the same data, as root; --back returns to them
     ///
-    /// Needs a configuration, which kafka-node import creates. Prints what changes and every step, and asks for confirmation. Then it waits until the node is safe to stop, stops the old services, starts kafka-node, and waits until the node is in sync. If kafka-node.service fails, the old services are started again. After an interruption, run the same command again. The old units are disabled, but their files and the properties files stay unchanged.
+    /// Needs a configuration, which kafka-node import creates. Prints what changes and every step, and asks for confirmation. Then it waits until the node is safe to stop, stops the old services, starts kafka-node, and waits until the node is in sync. If kafka-node.service fails during that wait, the old services are started again. After an interruption, run the same command again. The old units are disabled, but their files and the properties files stay unchanged.
     #[command(after_help = "\
 Exit codes:
   0   the node is in sync; with --dry-run: the takeover would start now
@@ -220,7 +220,7 @@ Exit codes:
     Takeover(takeover::TakeoverArgs),
     /// Run the safety check: can this node stop or reboot now without harm to the cluster? Changes nothing
     ///
-    /// Checks the quorum if this node has a vote in it, all partitions, and what kafka-node reports on the other nodes. Prints every reason why the node is not safe to stop. If something cannot be read, the answer is no; during kafka-node stop --cluster it is always yes.
+    /// Checks the quorum if this node has a vote in it, all partitions, the other nodes and the maintenance lock. Prints every reason why the node is not safe to stop. A topic or quorum that is too small to lose a node is only a note, unless [reboot] strict is set. If something cannot be read, the answer is no; during kafka-node stop --cluster it is always yes.
     #[command(after_help = "\
 Exit codes:
   0   yes, the node is safe to stop
@@ -236,7 +236,7 @@ Exit codes:
     /// Reboot this machine, as root, if that is safe for the cluster
     ///
     /// Checks the reboot window and whether the node is safe to stop; with --if-needed also whether a reboot is needed. Then takes the maintenance lock, so
-    /// that no other node goes down, and lets systemd reboot the machine, which stops Kafka and ZooKeeper cleanly. The node releases the lock when it is in
+    /// that other nodes wait, and lets systemd reboot the machine, which stops Kafka and ZooKeeper cleanly. The node releases the lock when it is in
     /// sync again and has been healthy for the time in [reboot] settle.
     #[command(after_help = "\
 Exit codes:
@@ -245,7 +245,7 @@ Exit codes:
   75  not now: outside the window, not safe, or another node has the lock. Try again later, as kafka-node-reboot.timer does
 --dry-run has the same exit codes.")]
     Reboot(reboot::RebootArgs),
-    /// Show or release the maintenance lock, which lets only one node at a time go down
+    /// Show or release the maintenance lock, which limits reboots and rolling restarts to one node at a time
     #[command(after_help = "\
 Exit codes:
   0   shown or released
@@ -255,8 +255,8 @@ Exit codes:
     /// Restart, reboot or reload all nodes, one after the other; or show, pause, resume or abort such a rolling restart
     ///
     /// Works on any node. The plan is stored in the cluster, and each node restarts, reboots or reloads when the safety check allows it. So Ctrl-C only
-    /// ends the display; to show it again: kafka-node roll status --watch. The rolling restart stops at the first node that cannot restart, or is not
-    /// healthy again within 30 minutes.
+    /// ends the display; to show it again: kafka-node roll status --watch. The rolling restart stops at the first node that reports that it cannot
+    /// restart, or is not healthy after 30 minutes. For a node that does not come back, it waits without a time limit.
     #[command(after_help = "\
 Exit codes:
   0   done; with --detach: started

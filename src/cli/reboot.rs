@@ -35,7 +35,7 @@ pub(super) struct RebootArgs {
     /// Reboot only if needed: after an update (needs-restarting -r, /run/reboot-required, a newer kernel), or if kafka-node roll reboot has requested it
     #[arg(long)]
     if_needed: bool,
-    /// Print what prevents a reboot now and what would happen, but change nothing; does not need root
+    /// Print what prevents a reboot now and what would happen, but change nothing; the user kafka can run it too
     #[arg(long)]
     dry_run: bool,
     /// Use this window instead of [reboot] window: "any", "02:00-05:00", "Sat,Sun 22:00-04:00"; in local time

@@ -30,7 +30,7 @@ pub(super) struct SetupArgs {
     /// Kafka release to run after the next restart, e.g. 3.9.1; unpack it with --kafka before
     #[arg(long = "use", value_name = "VERSION", value_parser = version)]
     release: Option<String>,
-    /// Change the owner of existing files in the data directories to kafka
+    /// Change the owner of existing files in the data directories and those of [paths] to kafka
     #[arg(long)]
     chown: bool,
     /// Zone of firewalld in which to open the ports [default: the zone of the interface with this node's address, else firewalld's default zone]

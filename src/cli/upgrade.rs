@@ -40,10 +40,10 @@ pub(super) struct UpgradeArgs {
     /// Version of Kafka that all nodes will run, e.g. 3.9.1
     #[arg(long, value_name = "VERSION", value_parser = version)]
     to: Option<String>,
-    /// Return to the release before the last upgrade; also possible while that upgrade is in progress
+    /// Return to the release before the last upgrade, also while that is in progress, if upgrade status shows a way back
     #[arg(long, conflicts_with = "to")]
     back: bool,
-    /// First unpack this release on this node, as setup --kafka does; ignored with --dry-run
+    /// First run all steps of setup --kafka FILE, as root and only on this node; ignored with --dry-run
     #[arg(long, value_name = "FILE", requires = "to")]
     kafka: Option<PathBuf>,
     /// How long all nodes run the new release before the inter-broker protocol or the features are raised; Kafka supports no way back after that
