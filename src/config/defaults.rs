@@ -77,8 +77,10 @@ const HEAD: &str = "\
 The configuration is the same on every node: `/etc/kafka-node/kafka-node.toml`, then `conf.d/*.toml` beside it in the order of their names. A later file
 overrides an earlier one key by key. A list is one value; properties are merged one by one. A file with a `[[node]]` replaces the whole list of nodes.
 
-To change a key, edit the file and copy it to every node. `kafka-node roll reload` applies the settings of kafka-node itself; a changed `state_dir` makes it fail. A change for ZooKeeper or Kafka, such
-as `heap` or a listener, takes effect when the JVM restarts: `kafka-node roll restart`. `kafka-node plan --diff` shows what a restart would change, except in `environment`. For example, a larger heap for Kafka:
+To change a key, edit the file and copy it to every node. `kafka-node roll reload` applies the settings of kafka-node itself; a changed `state_dir` makes it fail. Apply a change for ZooKeeper or Kafka, such
+as `heap` or a listener, with `kafka-node roll restart`. Do not reload after a change of a port or listener: the health checks would use the new one while the JVM has the old one.
+A rolling restart cannot change `peer_port`, `election_port`, or the controllers' `port` or `listener` in one step.
+`kafka-node plan --diff` shows what a restart would change in command lines and generated files. For example, a larger heap for Kafka:
 
 ```toml
 [kafka]
@@ -90,7 +92,7 @@ contradictions are errors: kafka-node then does not start (exit code 78), and a 
 
 - A *duration* has a unit, as in systemd's files: `\"500ms\"`, `\"2s\"`, `\"5m\"`, `\"1h\"`.
 - A *size* is a number with `k`, `m`, `g` or `t`, as in JVM options: `\"512m\"`, `\"2g\"`.
-- In a path, `{node}` becomes the name of the node. So one file works for several nodes on one machine.
+- In a path, `{node}` becomes the name of the node, but not in properties, `jvm_options` or `environment`.
 - In a property, `{name}` and `{address}` become those of the node, and `{id}` becomes the id of its broker, ZooKeeper server or controller:
   `\"EXTERNAL://{name}.example.com:9094\"`. `${name}` is not changed, nor are passwords, except inside `sasl.jaas.config`.
 ";
@@ -114,7 +116,7 @@ value causes a warning. A node checks these three tables only against its own va
 | Kafka: `log.dir`, `log.dirs` | `[kafka] log_dirs` |
 | Kafka: `port`, `advertised.port`, `host.name`, `advertised.host.name` | `port`, `bind`, `advertised` |
 | Kafka: `listeners`, `advertised.listeners` | you may set them instead of `port`, `bind` and `advertised` |
-| Kafka, controller: `process.roles`, `node.id` | `[cluster] id`, the roles and `id` of the `[[node]]`; for a controller `controller_id`, by default 1000 plus `id` |
+| Kafka, controller: `process.roles`, `node.id` | `[cluster] id`, the roles and `id` or `broker_id` of the `[[node]]`; for a controller `controller_id`, by default 1000 plus `id` |
 | Kafka, controller: `controller.quorum.voters`, `controller.listener.names` | the `[[node]]`s with the role `controller`; `[controller] port`, `listener` and `second_listener` |
 | Kafka, controller: `controller.quorum.bootstrap.servers`, `zookeeper.*` | not allowed in a cluster without ZooKeeper |
 | Controller: `listeners`, `advertised.listeners`, `log.dir`, `log.dirs`, `metadata.log.dir` | not allowed; set `[controller] port` and `data_dir` |
