@@ -245,7 +245,7 @@ pub static METRICS: [Metric; 42] = [
     ),
     gauge(
         "kafka_node_zookeeper_leader",
-        "1 on the node whose ZooKeeper server or controller is the leader",
+        "1 on the node whose ZooKeeper server, or without one its controller, is the leader",
         |report| {
             let role = report.services.members().next().and_then(|(_, it)| it.role.as_deref());
             role.into_iter().map(|role| (Labels::new(), f64::from(matches!(role, "leader" | "standalone")))).collect()
