@@ -116,7 +116,7 @@ pub(super) fn help(denial: &Denial) -> &'static str {
             "wait until the replicas are in sync; if that takes long, check the brokers that have them"
         }
         Denial::UnderMinIsr { .. } => {
-            "wait until more replicas are in sync; or lower min.insync.replicas of these topics, or [reboot] headroom (the extra in-sync replicas that must remain)"
+            "wait until more replicas are in sync; or lower min.insync.replicas of these topics; or lower [reboot] headroom (the extra in-sync replicas that must remain)"
         }
         Denial::Reassigning { .. } => "wait until the reassignment is complete: kafka-reassign-partitions --list",
         Denial::NoSpareReplica { .. } => {

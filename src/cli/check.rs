@@ -94,7 +94,8 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
     let mut findings = Vec::new();
     if let Some(report) = running {
         let pid = report.node.supervisor_pid;
-        let text = format!("kafka-node already runs this node (pid {pid}); the findings are about its next start");
+        let text =
+            format!("kafka-node already runs this node (pid {pid}); this check applies to the next start of the node");
         findings.push(Finding::new(Weight::Note, "running-already", text, ""));
     }
     let facts = host::facts(&config, &access.root);
@@ -163,7 +164,7 @@ fn java_for_next_release(plan: &Plan, root: &HostRoot) -> Option<Finding> {
         host::releases(&plan.config).into_iter().max_by_key(|it| numbers(it)).filter(|it| numbers(it) > current)?;
     let remedy = java::find(&plan.config, root, Some(&next)).err()?;
     let text =
-        format!("Kafka {next} is unpacked, but this node needs another Java version before an upgrade to Kafka {next}");
+        format!("Kafka {next} is unpacked, but this node's Java cannot run it; change Java before you upgrade Kafka");
     Some(Finding::new(Weight::Advise, "java-for-upgrade", text, remedy))
 }
 

@@ -142,7 +142,7 @@ impl ClusterStatus<'_> {
             let servers = self.view.members.iter().map(|member| format!("{} {}", member.node, state(member.state)));
             let servers = servers.collect::<Vec<_>>().join(", ");
             text.push_str(&format!(
-                "ZooKeeper servers outside this cluster: {servers} (\"no response\" can also mean that a server does not allow the command srvr)\n"
+                "external ZooKeeper servers: {servers} (\"no response\" can also mean that a server does not allow the command srvr)\n"
             ));
         }
         text.push_str(&match &self.lock {

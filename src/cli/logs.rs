@@ -236,7 +236,7 @@ fn access(places: &[PathBuf]) -> Access {
 }
 
 const PLAIN_TEXT_NOTE: &str = "note: [log] journal = \"stderr\" is set, so the journal has only plain text: all records have the identifier kafka-node, and \
-                     each begins with the name of its service";
+                     each begins with the name of its service, such as kafka";
 
 fn absent(choice: JournalChoice, directory: Option<&Path>, listens: bool) -> String {
     match (directory, choice, listens) {

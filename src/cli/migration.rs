@@ -33,7 +33,7 @@ const PRIVATE: u32 = 0o600;
 const KEPT: Duration = Duration::from_secs(30 * 86_400);
 
 /// Why an operator cannot return from a migration.
-pub(super) const NO_WAY_BACK: &str = "there is no way back to ZooKeeper any more, because the migration has begun a step that cannot be undone\n  help: continue the migration: kafka-node upgrade --to VERSION";
+pub(super) const NO_WAY_BACK: &str = "there is no way back to ZooKeeper any more, because the migration has begun a step that cannot be undone\n  help: continue the migration: kafka-node upgrade --to VERSION (Kafka 4.0 or later)";
 
 /// The upgrade from ZooKeeper to a release without it, if every node can run that release and the one in between. `last` is the last upgrade.
 pub(super) async fn plan_migration(
@@ -65,7 +65,7 @@ pub(super) fn plan_withdrawal(
     undone: Option<&Upgrade>,
 ) -> Result<Upgrade, Exit> {
     let Some(undone) = undone else {
-        let help = "continue the migration: kafka-node upgrade --to VERSION; or return to ZooKeeper: kafka-node upgrade --back";
+        let help = "continue the migration: kafka-node upgrade --to VERSION (Kafka 4.0 or later); or return to ZooKeeper: kafka-node upgrade --back";
         return Err(fail(
             Exit::No,
             &format!("the cluster is in the middle of its migration from ZooKeeper to KRaft\n  help: {help}"),
@@ -129,7 +129,7 @@ pub(super) fn untested(after: &Config) -> Vec<String> {
     // The controllers have neither the broker's login for ZooKeeper nor its certificates. `[kafka.properties]` for ZooKeeper are refused before.
     let login = after.kafka.jvm_options.iter().find(|option| LOGINS.iter().any(|of| option.text.starts_with(of)));
     let login = login.map(|it| {
-        format!("{}: with this JVM option the broker may log in to ZooKeeper, and kafka-node cannot migrate such a cluster to KRaft yet; remove the option if the broker does not need it, or stay on Kafka 3.9 or older", it.place)
+        format!("{}: the JVM option on this line can make the broker authenticate to ZooKeeper, and kafka-node cannot migrate such a cluster to KRaft yet; remove the option if the broker does not need it, or stay on Kafka 3.9 or older", it.place)
     });
     let authorizer = node.properties.iter().find(|property| property.key == "authorizer.class.name");
     let authorizer = authorizer.map(|property| {

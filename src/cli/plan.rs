@@ -70,7 +70,7 @@ fn diff(config: Config) -> Exit {
         }
     };
     for role in Role::ALL.into_iter().filter(|role| roles.has(*role) && !running_roles.contains(role)) {
-        print_error(&format!("{role} does not run: it will start with the current configuration"));
+        print_error(&format!("{role} is not running: it will start with the current configuration"));
     }
     if !found.is_empty() {
         print(&describe(&found));
@@ -184,11 +184,11 @@ fn describe(found: &[Difference]) -> String {
         ),
         (
             UpdateMode::ClusterWide,
-            "apply these with a restart, or to all running brokers at once: kafka-configs --alter --entity-type brokers --entity-default --add-config KEY=VALUE",
+            "apply these with a restart; or without a restart, for all brokers at once: kafka-configs --alter --entity-type brokers --entity-default --add-config KEY=VALUE",
         ),
         (
             UpdateMode::PerBroker,
-            "apply these with a restart, or to each running broker separately: kafka-configs --alter --entity-type brokers --entity-name ID --add-config KEY=VALUE",
+            "apply these with a restart; or without a restart, for each broker separately: kafka-configs --alter --entity-type brokers --entity-name ID --add-config KEY=VALUE",
         ),
     ];
     for (mode, head) in groups {

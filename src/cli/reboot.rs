@@ -155,7 +155,7 @@ fn reboot_if_allowed(config: &Config, args: &RebootArgs, window: &Window) -> Exi
         Err(failure) => {
             print_remark(
                 Priority::Info,
-                &format!("note: {failure}; so this command checks directly whether the node is safe to stop"),
+                &format!("note: {failure}; this command asks the cluster directly whether the node is safe to stop"),
             );
             with_store(config, async |store| reboot_without_supervisor(config, store).await)
         }
@@ -231,7 +231,8 @@ fn print_verdict(config: &Config, outcome: GateOutcome) -> Result<(), Exit> {
     let (end, priority, head, messages) = match outcome {
         GateOutcome::Allowed(remarks) => (Ok(()), Priority::Info, format!("{node} is safe to stop"), remarks),
         GateOutcome::Denied(denials) => {
-            let head = format!("no reboot now: {node} is not safe to stop");
+            let head =
+                format!("no reboot now: {node} is not safe to stop (to see what to do: kafka-node reboot --dry-run)");
             (Err(Exit::TryLater), Priority::Warning, head, denials)
         }
     };
@@ -246,7 +247,7 @@ fn window_now(window: &Window) -> Result<String, String> {
     if text != "any" {
         let (day, minute) = local_time(&mut SystemPrograms(PROGRAM_LIMIT)).map_err(|error| {
             format!(
-                "closed, because the local time cannot be determined: {error}; check that this command works: env date"
+                "treated as closed, because the local time is unknown ({error}); check that the program date is installed and works"
             )
         })?;
         if !window.is_open(day, minute) {

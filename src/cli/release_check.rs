@@ -32,7 +32,11 @@ pub(super) async fn ask_nodes(
     let asked =
         store.change_upgrade(REQUEST_TIMEOUT, |doc| Ok(UpgradeDoc { check: Some(check.clone()), ..doc.clone() })).await;
     asked.map_err(|error| {
-        fail(Exit::Unavailable, &format!("cannot ask the nodes whether they can run Kafka {kafka}: {error}"))
+        let help = "check that the cluster responds: kafka-node status --cluster; then run this command again";
+        fail(
+            Exit::Unavailable,
+            &format!("cannot ask the nodes whether they can run Kafka {kafka}: {error}\n  help: {help}"),
+        )
     })?;
     print(&format!("every node checks whether it can run Kafka {kafka}"));
     let names: Vec<&str> = config.nodes.iter().map(|node| node.name.as_str()).collect();

@@ -101,7 +101,7 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
     let places = order.iter().enumerate().map(|(at, (node, why))| format!("{:>2}. {node}: {why}\n", at + 1));
     print(&format!(
         "roll {verb}, {} nodes, one at a time:\n{}on each node, when it is safe for the cluster, {}; \
-         the next node follows when this node is healthy again",
+         each node waits until the previous one is healthy again",
         order.len(),
         places.collect::<String>(),
         describe_verb(verb)
@@ -150,7 +150,11 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
 async fn in_upgrade(config: &Config, store: &Store) -> Option<String> {
     let upgrade = match tokio::try_join!(store.read_upgrade(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT)) {
         Ok((doc, roll)) => doc.seen_by(&config.this_node().name, roll.as_ref())?,
-        Err(error) => return Some(format!("cannot read whether an upgrade of Kafka is in progress: {error}")),
+        Err(error) => {
+            return Some(format!(
+                "cannot read whether an upgrade of Kafka is in progress: {error}; check that the cluster responds: kafka-node status --cluster"
+            ));
+        }
     };
     let is_due = upgrade.task.as_ref().is_some_and(|task| task.after_seconds == 0);
     (upgrade.stages > 0 && is_due).then(|| {
@@ -252,7 +256,7 @@ async fn show(store: &Store, id: Option<&str>) -> Exit {
                     }
                     RollState::Stopped { node, .. } => {
                         let help = format!(
-                            "fix {node}, then continue: kafka-node roll resume; or end the rolling restart: kafka-node roll abort"
+                            "to find the cause, run on {node}: kafka-node why; fix it, then continue: kafka-node roll resume; or end the rolling restart: kafka-node roll abort"
                         );
                         return fail(
                             Exit::No,

@@ -181,7 +181,7 @@ fn summary(report: &Report) -> String {
     let left = report.steps.iter().filter(|step| step.state == State::Left).count();
     let (changed, already) = (count(Outcome::Changed), count(Outcome::Nothing) - left);
     text += &format!(
-        "steps on {}: {changed} changed, {already} already done, {left} that setup does not change",
+        "steps on {}: {changed} changed, {already} already done, {left} marked \"not changed\" above",
         report.node
     );
     match (count(Outcome::Failed), count(Outcome::NotDone)) {

@@ -83,7 +83,7 @@ pub(super) fn describe_control_error(error: &ControlError) -> String {
             "\n  help: kafka-node does not run here, or runs with another [paths] runtime_dir; to check: systemctl status kafka-node"
         }
         ControlError::NoAnswer { .. } => {
-            "\n  help: kafka-node may also be short of CPU time; to check its process: systemctl status kafka-node"
+            "\n  help: check the process: systemctl status kafka-node; if it is running, check whether the machine is overloaded"
         }
         ControlError::NotAllowed { .. } | ControlError::Refused { .. } => "",
     };

@@ -107,7 +107,7 @@ pub(super) fn takeover(config: &Config, args: TakeoverArgs) -> Exit {
             && let Err(error) = release_lock(config, store).await
         {
             print_error(&format!(
-                "this node may still have the maintenance lock ({error}); to check: kafka-node lock show; \
+                "this node may still have the maintenance lock, because releasing it failed ({error}); to check: kafka-node lock show; \
                  to release the lock: kafka-node lock release --holder NAME --because TEXT"
             ));
         }
@@ -265,7 +265,7 @@ fn execute(config: &Config, steps: &[Step], begun: Instant) -> bool {
     let done = perform(steps, &mut Machine { grace: config.stop.grace }, &mut progress);
     if let Err(error) = &done {
         let help = "fix the cause, then complete the takeover: kafka-node takeover; or return to the old services: kafka-node takeover --back";
-        print_error(&format!("{error}\n  help: {help}"));
+        print_error(&format!("a step failed, so the later steps were not run: {error}\n  help: {help}"));
     }
     done.is_ok()
 }
@@ -283,7 +283,10 @@ async fn follow(config: &Config, begun: Instant) -> Exit {
         sleep(PAUSE).await;
         match ask::status(&config.paths.runtime_dir) {
             Ok(report) if in_sync(&report) => {
-                print_at(begun, "the node is in sync; to return to the old services: kafka-node takeover --back");
+                print_at(
+                    begun,
+                    "the takeover is complete, and the node is in sync; if you need the old services again: kafka-node takeover --back",
+                );
                 return Exit::Yes;
             }
             Ok(report) if report.node.status != printed => {
