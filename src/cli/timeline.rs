@@ -52,12 +52,14 @@ pub(super) fn timeline(node: &str, state_dir: &Path, config: Option<&Config>, ar
                 let wanted = if args.stop { "stop" } else { "start" };
                 let mut found = episodes(&history.entries).into_iter().rev().filter(|it| it.kind == wanted);
                 let found = found.nth(usize::from(args.back) - 1);
+                let entries = match args.back {
+                    1 => format!("no {wanted}"),
+                    back => format!("fewer than {back} {wanted}s"),
+                };
                 show(
                     found,
                     node,
-                    &format!(
-                        "the history of this node does not contain the requested {wanted}; to see all entries: kafka-node history"
-                    ),
+                    &format!("the history of this node records {entries}; to see all entries: kafka-node history"),
                     args,
                 )
             }

@@ -94,7 +94,7 @@ async fn next(config: &Config, source: &SourceArgs, store: &Store) -> Result<Vec
             .await?;
             // Without an archive the node starts more slowly, but it starts.
             Ok(made.unwrap_or_else(|error| {
-                vec![format!("kafka-node could not create the class data archives for the new Kafka version; the upgrade continues, because they only shorten the start: {error}")]
+                vec![format!("kafka-node could not create the class data archives for the new Kafka version; the upgrade continues, but the services will start more slowly: {error}")]
             }))
         }
         (Some(UpgradeWork::Begin), _, Some(upgrade)) => begin(config, store, upgrade).await,

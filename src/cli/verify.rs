@@ -190,7 +190,7 @@ impl Verifier<'_> {
         if self.config.this_node().loopback_listener().is_some() {
             self.brokers.retain(|broker| broker.id == self.config.this_node().broker);
             self.broker_answers(0).await;
-            let text = "the checks with a test topic were skipped: they need all brokers, but kafka-node has credentials only for the broker of this node";
+            let text = "the checks with a test topic were skipped: they need all brokers, but kafka-node has credentials only for the broker of this node; to run them, give kafka-node a SCRAM login (see docs/secrets.md)";
             return self.note("own-broker-only", text.to_owned());
         }
         for at in 0..self.brokers.len() {
@@ -266,7 +266,7 @@ impl Verifier<'_> {
                         return match lagging.is_empty() {
                             true => Ok(answer.leader),
                             false => Err(Failure::Temporary(format!(
-                                "these controllers have not caught up with the leader {0}: {1}; run on their nodes: kafka-node why",
+                                "these controllers have not caught up with the leader (controller {0}): {1}; run on their nodes: kafka-node why",
                                 answer.leader,
                                 ids(&lagging)
                             ))),

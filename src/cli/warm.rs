@@ -31,7 +31,10 @@ pub(super) fn warm(config: Config) -> Exit {
                 "no class data archive, because Java {} cannot create one; the service works without it, but starts more slowly",
                 plan.facts.java.version
             )),
-            None => Ok("no class data archive, because jvm_options turn it off or select another one".to_owned()),
+            None => {
+                Ok("no class data archive, because jvm_options turn off class data sharing or select another archive"
+                    .to_owned())
+            }
             Some(archive) if archive.file.is_file() => Ok(format!("{} exists", archive.file.display())),
             Some(archive) => archive
                 .create_and_remove_outdated(service, is_cancelled)

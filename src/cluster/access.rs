@@ -24,7 +24,9 @@ pub enum AccessError {
     Store { file: String, problem: String },
     #[error("the broker's certificate has expired; renew it")]
     Expired,
-    #[error("the broker's certificate is not valid yet; check the clocks of both machines")]
+    #[error(
+        "the broker's certificate is not valid yet; correct the clock of this machine, or use a certificate with an earlier start date"
+    )]
     NotYetValid,
     #[error(
         "the broker's certificate was issued by an authority that is not in the trust store; add the certificate of that authority to \

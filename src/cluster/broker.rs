@@ -85,9 +85,10 @@ impl BrokerProber {
     /// Whether the broker is in the ISR of all its partitions according to its own metadata, within `limit` in total.
     pub async fn in_sync(&mut self, limit: Duration) -> InSyncOutcome {
         match tokio::time::timeout(limit, self.metadata(ALL_TOPICS, IN_SYNC_CAP)).await {
-            Err(_) => {
-                InSyncOutcome::Unreadable(format!("the broker sent no complete reply within {} s", limit.as_secs_f64()))
-            }
+            Err(_) => InSyncOutcome::Unreadable(format!(
+                "the broker sent no complete reply within {} s; if this continues, see the broker's log",
+                limit.as_secs_f64()
+            )),
             // The controller sends a broker the list of brokers and all partitions in one request. Before that request, there is nothing to count.
             Ok(Ok(parsed)) if !parsed.lists_me => {
                 InSyncOutcome::Unreadable("the broker has not received the cluster's metadata yet".into())

@@ -67,12 +67,15 @@ impl Store {
 /// Fails if the restart token or an order to stop all nodes exists, because the move does not copy them.
 async fn check_no_token_or_stop(client: &Client) -> Result<(), StoreError> {
     for (path, what) in [
-        (TOKEN, "the node that is restarting a hung service has finished"),
-        (CLUSTER_STOP, "the request to stop all nodes is withdrawn"),
+        (TOKEN, "a node is restarting a hung service"),
+        (
+            CLUSTER_STOP,
+            "a request to stop all nodes exists; to withdraw the request: kafka-node stop --cluster --withdraw",
+        ),
     ] {
         if read(client, path).await?.stat.is_some() {
             return Err(StoreError::NotSent(format!(
-                "kafka-node cannot move the maintenance lock and the upgrade plan to a Kafka topic until {what}"
+                "kafka-node cannot move the maintenance lock and the upgrade plan to a Kafka topic while {what}"
             )));
         }
     }

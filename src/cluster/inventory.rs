@@ -106,7 +106,9 @@ pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
     match (absent.is_empty(), surplus.is_empty(), different.is_empty()) {
         (false, _, _) => Err(format!("the controllers have not copied this metadata from ZooKeeper yet: {absent}")),
         (_, false, _) => Err(format!("the controllers have not written this metadata to ZooKeeper yet: {surplus}")),
-        (_, _, false) => Err(format!("ZooKeeper and the controllers have different values for {different}")),
+        (_, _, false) => Err(format!(
+            "ZooKeeper and the controllers have different values for {different}; if this continues, see the log of the active controller"
+        )),
         (true, true, true) => Ok(()),
     }
 }

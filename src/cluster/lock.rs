@@ -58,7 +58,7 @@ impl LockDoc {
         let LockDoc { slots, holders: listed } = document::parse(bytes, WHAT)?;
         if !(1..=MAX_HOLDERS).contains(&slots) {
             return Err(ParseError(format!(
-                "`slots` in {WHAT} (how many nodes may hold it at the same time) is not a number from 1 to {MAX_HOLDERS}"
+                "`slots` in {WHAT} (how many nodes may hold it at the same time) is not a number from 1 to {MAX_HOLDERS}; kafka-node never changes this field, so correct it with the tool that changed it"
             )));
         }
         check_length(&listed, "holders", MAX_HOLDERS, WHAT)?;

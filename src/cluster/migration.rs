@@ -226,8 +226,8 @@ async fn follow(config: &Config, role: Role, id: impl Fn(&Node) -> i32, deadline
 /// Without a majority, controllers change nothing, in ZooKeeper or elsewhere. A controller whose machine is down may start later.
 async fn have_no_quorum(config: &Config) -> Result<(), String> {
     let known = config.with_controllers().map(Controller::all);
-    let controllers =
-        known.ok_or("this node does not take part in the migration, so another node must do this step")?;
+    let controllers = known
+        .ok_or("this node does not take part in the migration, so it waits for another node to continue the upgrade")?;
     let mut running = Vec::new();
     for controller in &controllers {
         match timeout(CONTROLLER_LIMIT, dial::connect(&controller.address)).await {
@@ -238,7 +238,7 @@ async fn have_no_quorum(config: &Config) -> Result<(), String> {
     let has_none = running.len() * 2 < controllers.len();
     missing(has_none, || {
         format!(
-            "a majority of the controllers must be stopped first, but those at {} may still be running",
+            "waiting for a majority of the controllers to stop: those at {} may still be running; if this continues, run on their nodes: kafka-node why",
             running.join(", ")
         )
     })

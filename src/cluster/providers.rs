@@ -87,7 +87,7 @@ fn look_up(
     let (path, key) = place
         .split_once(':')
         .filter(|(path, _)| path.starts_with('/'))
-        .ok_or_else(|| format!("the reference has no absolute path; write {name}:/PATH:KEY between its braces"))?;
+        .ok_or_else(|| format!("the config provider reference has no absolute path; write ${{{name}:/PATH:KEY}}"))?;
     let allowed = get(&format!("config.providers.{name}.param.allowed.paths")).filter(|paths| !paths.is_empty());
     let contains =
         |allowed: &str| Path::new(path).starts_with(allowed.trim()) && !path.split('/').any(|part| part == "..");

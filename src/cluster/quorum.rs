@@ -132,7 +132,7 @@ pub async fn fence(controllers: &[Controller], broker: BrokerId, epoch: i64, lim
             let outcome = match heartbeat(controllers, broker, epoch, HeartbeatRequest::Fence).await {
                 Ok(None) => FenceOutcome::AlreadyClosed,
                 Ok(Some([_, 0, _])) => FenceOutcome::Failed(
-                    "the broker is in a controlled shutdown, so the controller fences it only after other brokers have taken over its partitions".into(),
+                    "the broker had begun a controlled shutdown, so the controller must first move its partition leaders".into(),
                 ),
                 Ok(Some(_)) => FenceOutcome::Closed,
                 Err(error) => FenceOutcome::Failed(error),
@@ -317,7 +317,7 @@ fn parse_quorum(reply: &[u8]) -> Result<ControllerOutcome, String> {
         let partitions = fields.compact("the list of partitions")?;
         if (topics, partitions) != (1, 1) {
             return Err(format!(
-                "invalid reply to DescribeQuorum: {topics} topics and {partitions} partitions instead of only the metadata log"
+                "invalid reply to DescribeQuorum: {topics} topics and {partitions} partitions instead of only the metadata log; check which process listens on this port"
             ));
         }
         fields.int("the partition's index")?;
@@ -469,7 +469,7 @@ mod tests {
             |at: usize, bytes: &[u8]| parse_quorum(&[&LEADER[..at], bytes, &LEADER[at + bytes.len()..]].concat());
         assert_eq!(
             with(11, &[3]),
-            Err("invalid reply to DescribeQuorum: 2 topics and 1 partitions instead of only the metadata log".into())
+            Err("invalid reply to DescribeQuorum: 2 topics and 1 partitions instead of only the metadata log; check which process listens on this port".into())
         );
         assert_eq!(with(12, &[0xff; 5]), Err("an invalid number in the topic's name".into()));
         assert_eq!(with(12, &[0xff; 4]), Err("the reply ends before the topic's name is complete".into()));

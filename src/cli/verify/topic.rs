@@ -305,7 +305,7 @@ fn incomplete(partitions: &[PartitionSeen], count: usize, replicas: usize) -> Op
         }
         (partition.in_sync.len() != replicas).then(|| {
             format!(
-                "partition {number} is in sync only on brokers {}; run on the other nodes: kafka-node why",
+                "partition {number} is in sync only on brokers {}; run on the nodes of the other replicas: kafka-node why",
                 ids(&partition.in_sync)
             )
         })
@@ -368,7 +368,9 @@ mod tests {
             (
                 of(2, Some(1), &[1, 3]),
                 3,
-                Some("partition 2 is in sync only on brokers 1, 3; run on the other nodes: kafka-node why"),
+                Some(
+                    "partition 2 is in sync only on brokers 1, 3; run on the nodes of the other replicas: kafka-node why",
+                ),
             ),
             (whole(2), 2, Some("partition 0 has 3 replicas, not 2")),
         ] {
