@@ -174,7 +174,9 @@ mod zookeeper {
             let seen = session.registration(BROKER, SHORT).await;
             assert_eq!(
                 seen,
-                RegistrationOutcome::Unreadable(format!("none of the ZooKeeper servers {silent} responded in time"))
+                RegistrationOutcome::Unreadable(format!(
+                    "none of the ZooKeeper servers {silent} responded in time; check their quorum and the network"
+                ))
             );
             assert!(begun.elapsed() < AMPLE, "the limit of {SHORT:?} took {:?}", begun.elapsed());
             session.close().await;
@@ -522,7 +524,9 @@ mod broker {
         assert_eq!(kind(AMPLE, Some(i32::MAX.to_be_bytes().to_vec())), huge);
         assert_eq!(
             kind(AMPLE, Some(LIVENESS[..30].to_vec())),
-            KafkaErrorKind::Broken("the connection was closed before the reply was complete".into())
+            KafkaErrorKind::Broken(
+                "the connection was closed before the reply was complete; see the server's log".into()
+            )
         );
     }
 }

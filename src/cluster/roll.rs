@@ -335,7 +335,9 @@ impl RollDoc {
     fn may_begin(&self, index: usize) -> Result<(), String> {
         match &self.state {
             RollState::Running if self.all_done(index) => Ok(()),
-            RollState::Running => Err("an earlier node in the rolling restart is not done yet".to_owned()),
+            RollState::Running => {
+                Err("this node must wait until the earlier nodes are done; see kafka-node roll status".to_owned())
+            }
             RollState::Paused { by } => Err(format!("the rolling restart was paused by {by}")),
             RollState::Stopped { node, reason } => Err(format!("the rolling restart stopped at {node}: {reason}")),
             RollState::Aborted { by } => Err(format!("the rolling restart was aborted by {by}")),
@@ -454,8 +456,14 @@ mod tests {
     #[test]
     fn results_out_of_order_are_refused() {
         let doc = plan(3);
-        assert_eq!(refused(&doc, 2, StepResult::Began), "an earlier node in the rolling restart is not done yet");
-        assert_eq!(refused(&doc, 2, failed()), "an earlier node in the rolling restart is not done yet");
+        assert_eq!(
+            refused(&doc, 2, StepResult::Began),
+            "this node must wait until the earlier nodes are done; see kafka-node roll status"
+        );
+        assert_eq!(
+            refused(&doc, 2, failed()),
+            "this node must wait until the earlier nodes are done; see kafka-node roll status"
+        );
         assert_eq!(refused(&doc, 1, StepResult::Done), "kafkanode1 has not started its step of the rolling restart");
         assert_eq!(refused(&doc, 9, StepResult::Done), "kafkanode9 is not part of this rolling restart");
         let other = doc.record(&node(1), "r2", &StepResult::Began, "boot", "life", AT);

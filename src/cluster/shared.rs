@@ -91,7 +91,9 @@ pub enum StoreError {
     #[error("{0}")]
     Failed(String),
     /// Nothing was written: the shared documents are in the topic.
-    #[error("the cluster has migrated to KRaft, and the maintenance lock has moved from ZooKeeper to a Kafka topic")]
+    #[error(
+        "the migration to KRaft has moved the maintenance lock from ZooKeeper to a Kafka topic; try again on a node that has migrated"
+    )]
     Moved,
     /// Nothing was written: a node is moving the shared documents to the topic, or has crashed meanwhile.
     #[error(

@@ -89,7 +89,9 @@ impl Stage {
                     "all replicas are in sync and all brokers report a metadata.version, so they use the controllers"
                 }
                 Some(MigrationPhase::Finalized) => "no controller reports that a migration is in progress",
-                Some(MigrationPhase::Done) => "all replicas are in sync and all controllers follow the active one",
+                Some(MigrationPhase::Done) => {
+                    "all replicas are in sync and all other controllers follow the active controller"
+                }
             },
         }
     }
@@ -114,9 +116,9 @@ impl fmt::Display for Stage {
                         "restart each broker with inter-broker protocol {protocol}, so that it is ready to migrate"
                     )
                 }
-                (Some(MigrationPhase::Copying), _) => {
-                    f.write_str("run a controller next to ZooKeeper on each node; the brokers use ZooKeeper")
-                }
+                (Some(MigrationPhase::Copying), _) => f.write_str(
+                    "run a KRaft controller next to ZooKeeper on each node, while the brokers run in ZooKeeper mode",
+                ),
                 (Some(MigrationPhase::Brokers), Release { kafka, .. }) if release.bridge().is_some() => {
                     write!(f, "restart each broker with Kafka {kafka}, which uses the controllers instead of ZooKeeper")
                 }

@@ -189,7 +189,7 @@ impl Upgrade {
             let steps = next.steps(&order);
             let restarts = match (next.verb(&steps), steps.len()) {
                 (_, 0) => "no restart".to_owned(),
-                (RollVerb::Reload, _) => "no broker restarts".to_owned(),
+                (RollVerb::Reload, _) => "the brokers keep running".to_owned(),
                 (RollVerb::Restart | RollVerb::Reboot, 1) => "1 restart".to_owned(),
                 (RollVerb::Restart | RollVerb::Reboot, all) => format!("{all} restarts"),
             };
@@ -470,9 +470,9 @@ impl Upgrade {
         let mut begun = self.stages.iter().take(self.done + usize::from(self.own_roll(roll).is_some()));
         let is_final = self.leaves_zookeeper || begun.any(|stage| *stage == Stage::Documents);
         if self.stages.contains(&Stage::Documents) && !is_final {
-            let back = "kafka-node upgrade --back undoes the completed steps, at any time before step";
+            let back = "kafka-node upgrade --back undoes the completed steps and returns to";
             let step = self.stages.iter().position(|stage| *stage == Stage::Documents).unwrap_or_default() + 1;
-            return format!("{back} {step}. Then the nodes run {}", self.from);
+            return format!("{back} {}; this is possible until step {step} begins", self.from);
         }
         if self.stages.contains(&Stage::Documents) {
             return "a return to ZooKeeper is not possible, because the controllers no longer write to it".to_owned();
@@ -481,8 +481,8 @@ impl Upgrade {
             (false, _) => format!("kafka-node upgrade --back restarts each node with {}", self.from),
             (true, true) => "not possible, because Kafka cannot lower the feature levels again".to_owned(),
             (true, false) => format!(
-                "the Kafka project does not support a downgrade after the protocol was raised, but kafka-node was tested with a downgrade from 3.9.1 to 2.6.0. \
-                 kafka-node upgrade --back lowers the protocol, restarts each node twice, and returns to {}",
+                "kafka-node upgrade --back lowers the protocol, restarts each node twice, and returns to {}. \
+                 The Kafka project does not support this downgrade, but kafka-node was tested with a downgrade from 3.9.1 to 2.6.0",
                 self.from
             ),
         }

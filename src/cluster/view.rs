@@ -69,7 +69,7 @@ pub async fn read_view(config: &Config, limit: Duration) -> ClusterView {
         }
         Err(error) => {
             let home = if config.quorum() == Role::Controller { TOPIC } else { "ZooKeeper" };
-            view.unread.push(format!("the brokers and nodes registered in {home} are unknown: {error}"));
+            view.unread.push(format!("cannot list the brokers and nodes registered in {home}: {error}"));
             // It is unknown which brokers are registered. Count all of them as registered; the text above reports the problem.
             view.brokers = brokers(config, |_| true);
         }
@@ -382,7 +382,9 @@ async fn hidden_topics(
     match (topics.is_empty(), unknown, answers) {
         (false, ..) => Some(Hidden::Topics(topics).to_string()),
         (true, true, _) => Some(Hidden::Unknown.to_string()),
-        (true, false, 0) => Some(format!("it is unknown whether an authorizer hides topics: {last_error}")),
+        (true, false, 0) => Some(format!(
+            "cannot ask the brokers whether an authorizer hides topics: {last_error}; check the brokers with kafka-node status --cluster"
+        )),
         (true, false, _) => None,
     }
 }

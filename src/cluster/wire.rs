@@ -55,7 +55,7 @@ pub async fn exchange(link: &mut Link, request: &[u8], cap: i32) -> Result<Vec<u
         if matches!(read, Ok(0) | Err(_)) {
             let text = match reply.is_empty() {
                 true => "the connection was closed without a reply",
-                false => "the connection was closed before the reply was complete",
+                false => "the connection was closed before the reply was complete; see the server's log",
             };
             return Err(broken(link, read.err(), text));
         }

@@ -265,7 +265,10 @@ impl ZooKeeperSession {
             }
         });
         let late = || {
-            StoreError::Failed(format!("none of the ZooKeeper servers {} responded in time", self.servers().join(",")))
+            StoreError::Failed(format!(
+                "none of the ZooKeeper servers {} responded in time; check their quorum and the network",
+                self.servers().join(",")
+            ))
         };
         answer.await.unwrap_or_else(|_| Err(late()))
     }

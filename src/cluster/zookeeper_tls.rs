@@ -65,13 +65,13 @@ fn explained(error: &AccessError) -> String {
         AccessError::Expired => "has expired".to_owned(),
         AccessError::NotYetValid => "is not valid yet".to_owned(),
         AccessError::UnknownAuthority => {
-            "was issued by an authority that is not in zookeeper.ssl.truststore.location; add the certificate of that authority to it".to_owned()
+            "was issued by an authority that is not in zookeeper.ssl.truststore.location; add the certificate of that authority to this trust store".to_owned()
         }
         AccessError::WrongName { expected, presented } => {
             format!("is not valid for {expected}, because it names {presented}; issue a certificate for {expected}")
         }
         AccessError::ClientCertificateRequired | AccessError::ClientCertificateRejected(_) => {
-            return "the ZooKeeper server requires a client certificate that it trusts; set zookeeper.ssl.keystore.location to a key store with such a certificate"
+            return "the ZooKeeper server requires a client certificate that it trusts; set zookeeper.ssl.keystore.location in [kafka.properties] to a key store with such a certificate"
                 .to_owned();
         }
         AccessError::InvalidCertificate(problem) => format!("is invalid: {problem}"),

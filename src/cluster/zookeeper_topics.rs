@@ -63,7 +63,7 @@ pub(super) async fn read_topics(config: &Config, deadline: Instant, view: &mut C
     for (name, topic) in seen.topics {
         let number = numbers
             .remove(&name)
-            .ok_or_else(|| format!("the broker did not return the settings of the topic {name}"))?;
+            .ok_or_else(|| format!("the broker did not return the settings of the topic {name}; try again"))?;
         let min_insync =
             number.map_err(|error| format!("min.insync.replicas of the topic {name} is unknown: {error}"))?;
         view.topics.push(TopicSeen { name, min_insync, partitions: topic.partitions });

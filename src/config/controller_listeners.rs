@@ -121,7 +121,7 @@ pub(super) fn validate(files: &Files<'_>, config: &Config) -> Result<(), ConfigE
     }
     let keys = [["controller", "listener"], ["controller", "second_listener"]];
     if files.line(&["cluster", "id"]).is_empty() {
-        let what = "the controllers' listeners can only be set in a KRaft cluster, but [cluster] id is not set: remove this key (a migration to KRaft needs the default, CONTROLLER:PLAINTEXT)";
+        let what = "this key can only be set in a KRaft cluster, but [cluster] id is not set: remove this key; a migration to KRaft always uses the listener CONTROLLER:PLAINTEXT";
         return Err(files.refuse(&[&keys[0], &keys[1]], what));
     }
     if controller.second_listener.as_ref().is_some_and(|second| second.name == controller.listener.name) {

@@ -107,8 +107,7 @@ pub(super) fn roles<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Role>, D::
         "broker" => Some(Role::Kafka),
         text => Role::ALL.into_iter().find(|role| role.as_str() == text),
     };
-    let expected =
-        "[\"zookeeper\", \"kafka\"], or with a [cluster] id [\"controller\", \"kafka\"], or only one of the two roles";
+    let expected = "[\"zookeeper\", \"kafka\"], [\"controller\", \"kafka\"], or a list with one of these roles; \"controller\" needs a [cluster] id";
     Ok(texts(from, expected, |text| role(text).is_some())?.iter().filter_map(|text| role(text)).collect())
 }
 
@@ -129,7 +128,8 @@ pub(super) fn remote_host<'de, D: Deserializer<'de>>(from: D) -> Result<Option<S
 }
 
 pub(super) fn path<'de, D: Deserializer<'de>>(from: D) -> Result<PathBuf, D::Error> {
-    let expected = "an absolute path such as \"/data/kafka\"; {node} in it becomes the name of the node";
+    let expected =
+        "an absolute path such as \"/data/kafka\"; kafka-node replaces {node} in a path with the name of the node";
     text(from, expected, is_path).map(PathBuf::from)
 }
 
@@ -195,14 +195,18 @@ pub(super) fn number<'de, const LEAST: u32, const MOST: u32, D: Deserializer<'de
 
 /// A heap size in the notation of the JVM; the unit may be upper or lower case.
 pub(super) fn heap<'de, D: Deserializer<'de>>(from: D) -> Result<Heap, D::Error> {
-    read(from, "\"auto\", or a size between \"32m\" and \"1t\", such as \"512m\" or \"2g\"", |value| {
-        let text = value.as_str()?;
-        if text == "auto" {
-            return Some(Heap::Auto);
-        }
-        let bytes = parse_size(text)?;
-        (SMALLEST_HEAP..=LARGEST_HEAP).contains(&bytes).then_some(Heap::Bytes(bytes))
-    })
+    read(
+        from,
+        "\"auto\", or a whole number with a unit, between \"32m\" and \"1t\", such as \"512m\" or \"2g\"",
+        |value| {
+            let text = value.as_str()?;
+            if text == "auto" {
+                return Some(Heap::Auto);
+            }
+            let bytes = parse_size(text)?;
+            (SMALLEST_HEAP..=LARGEST_HEAP).contains(&bytes).then_some(Heap::Bytes(bytes))
+        },
+    )
 }
 
 /// A duration between `LEAST` and `MOST` milliseconds.

@@ -363,7 +363,7 @@ fn on_zookeeper(config: &Config, node: &Node, key: &str, text: &str) -> Option<R
             let member = config.nodes_with(Role::ZooKeeper).find(|node| node.my_id.to_string() == id);
             reserved(
                 member.map(|node| config.server_line(node)),
-                "instead, change the [[node]]s with the role \"zookeeper\", or the ports in [zookeeper]",
+                "remove this property, because kafka-node takes the ZooKeeper servers from the [[node]]s and their ports from [zookeeper]",
             )
         }
     }
