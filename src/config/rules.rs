@@ -328,8 +328,10 @@ fn jvm_options(files: &Files<'_>, service: &str, heap: Heap, options: &mut [JvmO
             "this is not a single JVM option: write one option in each string, such as \"-XX:+AlwaysPreTouch\" or \"-Dname=value\""
                 .to_owned()
         } else if REFUSED.split(' ').any(|option| option == first) {
+            let names_jars = matches!(first, "-cp" | "-classpath" | "--class-path" | "-jar");
+            let hint = if names_jars { "; to add jars, set class_path" } else { "" };
             format!(
-                "the JVM option {first} is not allowed: remove it, because it can prevent the start or the clean shutdown of the service; to add jars, set class_path"
+                "the JVM option {first} is not allowed: remove it, because it can prevent the start or the clean shutdown of the service{hint}"
             )
         } else if heap != Heap::Auto && HeapOption::of(text).is_some() {
             format!("the JVM option {first} and [{service}] heap both set the heap: remove one of them")
@@ -387,7 +389,7 @@ fn directories(files: &Files<'_>, config: &mut Config) -> Checked {
     let length = paths.runtime_dir.as_os_str().len();
     if length > LONGEST_RUNTIME_DIR {
         let what = format!(
-            "the path in [paths] runtime_dir has {length} bytes, expected {LONGEST_RUNTIME_DIR} at most, because the directory contains a Unix socket"
+            "the path in [paths] runtime_dir has {length} bytes, expected {LONGEST_RUNTIME_DIR} at most: choose a shorter path, because the path of the Unix socket in this directory has a length limit"
         );
         return Err(files.refuse(&[&["paths", "runtime_dir"]], &what));
     }

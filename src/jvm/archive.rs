@@ -110,7 +110,7 @@ impl Archive {
     pub fn create(&self, service: &ServiceSpec, nice: u8, is_cancelled: impl Fn() -> bool) -> Result<(), String> {
         let failed = |what: &Path, error: &dyn ToString| format!("{}: {}", what.display(), error.to_string());
         if !self.class_list.is_file() {
-            return Err("the class data archive needs a class list, which the JVM writes when it runs: start the node once, then try again".to_owned());
+            return Err("cannot create the class data archive (it only speeds up starts) before the JVM has run and listed its classes: start the node once, then try again".to_owned());
         }
         let lock = self.class_list.with_file_name(format!("{}.lock", service.role));
         let file = File::create(&lock).map_err(|error| failed(&lock, &error))?;

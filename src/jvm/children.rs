@@ -226,7 +226,7 @@ impl Children {
         spawn_blocking(move || {
             if let Err(error) = sync_snapshots(&data) {
                 let text =
-                    format!("failed to sync ZooKeeper's snapshots in {}: {error}; check that disk", data.display());
+                    format!("failed to fsync ZooKeeper's snapshots in {}: {error}; check that disk", data.display());
                 journal.say(Priority::Warning, text);
             }
         });

@@ -109,7 +109,7 @@ pub fn prepare(config: &Config, version: &str) -> Result<Vec<String>, String> {
         lines.push(match archive.create(service, 0, || false) {
             Ok(()) => format!("created a class data archive for {} (Kafka {version})", service.role),
             Err(error) => {
-                format!("could not create a class data archive for {} (Kafka {version}): {error}; this only makes its start slower", service.role)
+                format!("could not create a class data archive for {} (Kafka {version}): {error}; this is harmless: the archive only speeds up starts", service.role)
             }
         });
     }
@@ -135,7 +135,7 @@ fn old_log4j(present: &Plan, next: &Plan) -> Option<String> {
     let is_new = |plan: &Plan| plan.facts.kafka.kafka.as_deref().and_then(line_of) >= Some((4, 0));
     let log4j_file = next.config.log4j(Role::Kafka).filter(|_| is_new(next) && !is_new(present))?;
     Some(format!(
-        "[kafka] log4j: {} is for log4j 1, but Kafka 4 reads only log4j 2: remove the setting; after the upgrade it can name a file for log4j 2",
+        "[kafka] log4j: {} is for log4j 1, but Kafka 4 reads only log4j 2: remove [kafka] log4j; after the upgrade, you can set it to a log4j 2 file",
         log4j_file.display()
     ))
 }

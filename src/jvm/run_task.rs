@@ -234,7 +234,7 @@ impl RunTask {
             let file = Archive::of(&plan, &spec).map(|archive| archive.file);
             if file.is_some_and(|file| std::fs::remove_file(file).is_ok()) {
                 let text = format!(
-                    "removed the class data archive of {}, because a damaged archive may have caused the crash; kafka-node creates a new one later",
+                    "the JVM of {} crashed; kafka-node removed its class data archive, which may be damaged, and creates a new one later",
                     spec.role
                 );
                 journal.say(Priority::Warning, text);

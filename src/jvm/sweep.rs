@@ -67,7 +67,7 @@ pub enum SweepResult {
     Unclear(String),
     /// The quorum member keeps running, because the broker could not be stopped.
     #[error(
-        "the process was not stopped, because the broker is still running and needs this service; run kafka-node sweep again after the broker has exited"
+        "the process was not stopped, because the broker is still running and needs the quorum; run kafka-node sweep again after the broker has exited"
     )]
     Left,
 }
@@ -164,7 +164,7 @@ impl fmt::Display for SweepReport {
         }
         lines.extend(self.swept.iter().map(SweptRun::to_string));
         if let Some(error) = &self.unwritten {
-            lines.push(format!("failed to write the list of running JVMs: {error}"));
+            lines.push(format!("failed to write the list of running JVMs in [paths] state_dir: {error}; check that directory and its disk"));
         }
         f.write_str(&lines.join("\n"))
     }

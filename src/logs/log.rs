@@ -222,7 +222,9 @@ impl<Journald: FnMut(&Entry) -> Result<(), String>> Writer<Journald> {
             }
             Err(error) => {
                 if self.refused_at.replace(Instant::now()).is_none() {
-                    let text = format!("journald does not accept log records, so they go to stderr: {error}");
+                    let text = format!(
+                        "journald does not accept log records, so they go to stderr: {error}; check systemctl status systemd-journald"
+                    );
                     self.stderr.put(&Entry::own(Priority::Warning, text));
                 }
                 self.stderr.put(entry);
@@ -279,7 +281,7 @@ mod tests {
         read.read_to_string(&mut text).expect("text");
         assert_eq!(
             text,
-            "<4>kafka-node: WARN journald does not accept log records, so they go to stderr: connection refused\n\
+            "<4>kafka-node: WARN journald does not accept log records, so they go to stderr: connection refused; check systemctl status systemd-journald\n\
              <6>kafka: line 0\n<6>kafka: line 1\n<6>kafka: line 2\n"
         );
     }

@@ -70,7 +70,7 @@ pub fn offline_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<WaitRea
             None => {
                 let path = path.display();
                 let text = format!(
-                    "{key} {path} is offline in Kafka after an I/O error (see kafka-node logs); the directory works again, but Kafka uses it only after a restart"
+                    "{key} {path} had an I/O error (see kafka-node logs); the directory is accessible now, but stays offline until Kafka restarts"
                 );
                 (text, RESTART.to_owned())
             }
@@ -166,7 +166,7 @@ fn directory(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
             ("directory-denied", what, remedy)
         }
         DirectoryState::Failed(reason) => {
-            let remedy = "check dmesg for disk errors, and remount or replace the disk; if it is read-only, the cause may be ProtectHome= or \
+            let remedy = "check dmesg for disk errors, and remount or replace the disk; if the directory is read-only on a healthy disk, check ProtectHome= and \
                           ProtectSystem= in the unit";
             ("directory-failed", format!("cannot be read and written: {reason}"), remedy.to_owned())
         }
@@ -202,7 +202,9 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
     let (code, text, remedy) = match defect {
         Defect::Denied => (
             "directory-foreign",
-            format!("user {user} has no permission for {first} in {key}: the service ran as another user before"),
+            format!(
+                "user {user} has no permission for files in {key} ({first}): the service ran as another user before"
+            ),
             format!("stop the service, then as root: chown -R {user} {path}"),
         ),
         Defect::EmptyLog => (
@@ -220,16 +222,17 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
                 "snapshot {first} is incomplete after a power failure; ZooKeeper would start with data missing and report no error"
             ),
             format!(
-                "only while the other ZooKeeper servers have a quorum: mv {path}/version-2 {path}/version-2.broken; if dataLogDir is set, move \
-                 its version-2 too; then this server copies all data from the others"
+                "make sure that the other ZooKeeper servers have a quorum, and only then run mv {path}/version-2 {path}/version-2.broken; if dataLogDir is set, move \
+                 its version-2 too; this server then copies all data from the leader"
             ),
         ),
         Defect::DamagedEpoch => (
             "zookeeper-epoch-damaged",
             format!("ZooKeeper does not start, because a power failure erased the epoch in {first}"),
             format!(
-                "if possible while the other ZooKeeper servers have a quorum, run rm -f {path}/version-2/acceptedEpoch \
-                 {path}/version-2/currentEpoch (ZooKeeper creates both files again from its last transaction)"
+                "run rm -f {path}/version-2/acceptedEpoch \
+                 {path}/version-2/currentEpoch (ZooKeeper creates both files again from its last transaction); if you can, first \
+                 make sure that the other ZooKeeper servers have a quorum"
             ),
         ),
         Defect::DamagedCheckpoint => (
@@ -258,7 +261,7 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
             "quorum-changed",
             TOO_MANY_VOTERS.to_owned(),
             format!(
-                "undo the change. The number of controllers is fixed; add or remove ZooKeeper servers one at a time, and restart all nodes after each step; only if the cluster has no \
+                "undo the change; add or remove ZooKeeper servers one at a time, and restart all nodes after each step (KRaft controllers cannot be added or removed); only if the cluster has no \
                  data yet, skip this check: rm {names}"
             ),
         ),

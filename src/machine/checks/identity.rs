@@ -66,7 +66,7 @@ fn wrong_identity(plan: &Plan, role: Role, file: &str, bytes: &[u8]) -> Option<(
         (true, None) => (
             "identity-kraft",
             format!("{file} has node.id={found}: the directory was formatted for KRaft, but the configuration is for ZooKeeper (no [cluster] id)"),
-            format!("set {key} to directories of a broker that runs with ZooKeeper, or to empty ones"),
+            format!("if this cluster uses KRaft, set [cluster] id to the cluster.id in that file; otherwise set {key} to directories of a broker that runs with ZooKeeper, or to empty ones"),
         ),
         (false, Some(_)) => (
             "identity-kraft",
