@@ -188,7 +188,9 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     let kraft = config.cluster_id.is_some();
     if (roles.kafka || kraft) && kafka.is_none() && chosen.is_none() {
         let release = if kraft { "Kafka 3.9 or later" } else { "kafka_2.13-2.6.0.tgz" };
-        let unpack = format!("unpack {release} there, or set [kafka] home to the directory where Kafka is installed");
+        let unpack = format!(
+            "unpack {release} into this directory, or set [kafka] home to the directory where Kafka is installed"
+        );
         return Err(refuse(format!("{}: {unpack}", has_no("kafka_*.jar"))));
     }
     if let Some(Release { kafka: wanted, .. }) =
@@ -210,7 +212,7 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     let zookeeper = one_version(&names, zookeeper_jar).map_err(refuse)?;
     if roles.zookeeper && zookeeper.is_none() {
         return Err(refuse(format!(
-            "{}: unpack ZooKeeper there, or set {key} to the directory where ZooKeeper is installed",
+            "{}: unpack ZooKeeper into this directory, or set {key} to the directory where ZooKeeper is installed",
             has_no("zookeeper-*.jar")
         )));
     }
@@ -266,7 +268,9 @@ fn one_version(names: &[String], version: fn(&str) -> Option<&str>) -> Result<Op
     match found.as_slice() {
         [] => Ok(None),
         [one] => Ok(Some((*one).to_string())),
-        several => Err(format!("contains jars of several versions ({}): remove all but one", several.join(", "))),
+        several => {
+            Err(format!("contains jars of several versions ({}): remove all but one version", several.join(", ")))
+        }
     }
 }
 
@@ -330,7 +334,7 @@ mod tests {
         let jars = names(&["kafka_2.13-2.6.0.jar", "kafka-clients-2.6.0.jar", "kafka_2.13-2.6.0-sources.jar"]);
         assert_eq!(one_version(&jars, kafka_jar), Ok(Some("2.6.0".into())));
         let jars = names(&["kafka_2.13-2.6.0.jar", "kafka_2.12-2.8.1.jar"]);
-        let expected = Err("contains jars of several versions (2.6.0, 2.8.1): remove all but one".to_string());
+        let expected = Err("contains jars of several versions (2.6.0, 2.8.1): remove all but one version".to_string());
         assert_eq!(one_version(&jars, kafka_jar), expected);
     }
 

@@ -51,7 +51,9 @@ pub fn look(root: &HostRoot, state_dir: &Path, jvms: &[(Role, i32)], programs: &
             .is_ok_and(|at| at.elapsed().is_ok_and(|age| age < ORDER_LIFE))
     };
     match fs::read_to_string(&order) {
-        Ok(_) if !is_recent() => needs.unknown.push("an old reboot request of a rolling restart is ignored".to_owned()),
+        Ok(_) if !is_recent() => {
+            needs.unknown.push("an earlier request to reboot this node has expired and is ignored".to_owned())
+        }
         Ok(text) => {
             let line = text.lines().next().unwrap_or_default().trim();
             needs.ordered = Some(if line.is_empty() { "no reason is given".to_owned() } else { line.to_owned() });

@@ -152,7 +152,7 @@ fn kernel(plan: &Plan, survey: &Survey, found: &mut Findings) {
         if let Some(value) = found.known(name, value).filter(|value| **value < wanted) {
             let text = format!(
                 "{name} is {value}, which limits the threads of the whole machine: at the limit, a JVM cannot create a thread that it needs, and \
-                 keeps running without it"
+                 keeps running without that thread"
             );
             found.add(Warn, "kernel-threads", text, format!("set {name} = 32768 or more in /etc/sysctl.d"));
         }
@@ -204,7 +204,7 @@ fn limits(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, found: &mut
             }
             None if unit.is_some() => {
                 let text = format!(
-                    "{whose} does not set LimitNOFILE: with systemd's default, a broker runs out of files and crashes"
+                    "{whose} does not set LimitNOFILE: with systemd's default, a broker runs out of file descriptors and crashes"
                 );
                 found.add(Warn, "open-files", text, remedy);
             }
@@ -283,7 +283,7 @@ pub(super) fn topics(survey: &Survey, found: &mut Findings) {
         let text = format!(
             "{count} topics have replication factor 1 ({names}): while their broker is down, they are offline; if its disk fails, they are lost"
         );
-        let remedy = "add replicas with kafka-reassign-partitions.sh, if this is not intended; automatically created topics get default.replication.factor";
+        let remedy = "unless one replica is intended, add replicas with kafka-reassign-partitions.sh; for new topics, check default.replication.factor";
         found.add(Advise, "topic-one-replica", text, remedy);
     }
 }

@@ -18,7 +18,7 @@ pub(super) fn judge(plan: &Plan, found: &mut Findings) {
     let is_super_user = property("super.users").split(';').any(|user| user.trim() == "User:ANONYMOUS");
     let is_anonymous = node.client_listener().is_some_and(|listener| listener.protocol == "PLAINTEXT");
     if is_anonymous && !property("authorizer.class.name").is_empty() && !is_super_user {
-        let text = "authorizer.class.name is set, but User:ANONYMOUS is not in super.users: kafka-node cannot check that a reboot is safe and \
+        let text = "authorizer.class.name is set, but kafka-node's user (User:ANONYMOUS) is not in super.users: kafka-node cannot check that a reboot is safe and \
                     denies every reboot, unless ACLs allow that user to describe all topics";
         found.add(Advise, "authorizer-rights", text, format!("{RIGHTS} if a broker responds"));
     }

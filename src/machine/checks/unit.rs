@@ -86,7 +86,7 @@ fn broken(plan: &Plan, code: &str, value: &str) -> Option<String> {
             "systemd 219 misreads \"infinity\" and aborts the start immediately (the value for no limit is 0)"
         }
         "unit-start-timeout" if span != Some(Duration::ZERO) => {
-            "a node may wait hours for a quorum, but systemd aborts the start after this time"
+            "a node may wait hours for a quorum, but systemd aborts the start when this timeout expires (the value for no limit is 0)"
         }
         "unit-watchdog" if value.is_empty() || span == Some(Duration::ZERO) => {
             "systemd does not restart kafka-node if it hangs"

@@ -67,7 +67,7 @@ pub(super) fn find(
     if !units.is_empty() {
         reader.errors.extend(installed.unclear.iter().map(|unclear| {
             format!(
-                "{}: import cannot use this unit; name another with --unit FILE, or use --server FILE and --zookeeper FILE",
+                "{}: import cannot derive a configuration from this unit; name another unit with --unit FILE, or replace --unit with --server FILE and --zookeeper FILE",
                 unclear.what
             )
         }));
@@ -120,7 +120,7 @@ pub(super) fn find(
             [] => "nothing to import: ZooKeeper and Kafka do not run, no unit starts them, and /opt/kafka/config has no properties files; \
                    start them, or name the files with --server FILE and --zookeeper FILE"
                 .to_owned(),
-            pids => format!("--pid names no running ZooKeeper or Kafka process: {pids:?}; find the pid with pgrep -a java"),
+            pids => format!("no running ZooKeeper or Kafka process matches --pid {pids:?}; find the pid with pgrep -a java"),
         });
     }
     reader.machine(&mut found);
@@ -258,8 +258,12 @@ impl Reader<'_> {
             Role::Kafka => ["broker.id", "zookeeper.connect", "log.dirs", "process.roles"],
         };
         if !typical_keys.iter().any(|key| properties.contains_key(*key)) {
-            let problem =
-                format!("is not a properties file of {}: it has none of {}", jvm.role, typical_keys.join(", "));
+            let option = if jvm.role == Role::ZooKeeper { "--zookeeper" } else { "--server" };
+            let problem = format!(
+                "is not the server configuration of {}: it has none of the keys {}; name the right file with {option} FILE",
+                jvm.role,
+                typical_keys.join(", ")
+            );
             self.errors.push(format!("{} {problem}", text.path));
         }
         // Start scripts add the directories of every known layout to the class path, so some of them do not exist.
@@ -315,11 +319,14 @@ impl Reader<'_> {
             if found.is_empty() && !given && (role == Role::Kafka || running.is_empty()) {
                 is_unclear = true;
                 let option = if role == Role::Kafka { "--server" } else { "--zookeeper" };
-                let remedy = format!("start {role}, or name its properties file with {option} FILE");
+                let remedy = format!(
+                    "start {role} and import again while it runs, or name its properties file with {option} FILE"
+                );
                 self.errors.push(format!("{what}: import cannot interpret this way of starting {role}; {remedy}"));
             } else {
-                let why =
-                    format!("import cannot interpret this command and ignores it: check whether it starts {role}");
+                let why = format!(
+                    "import cannot interpret this command and ignores it: if the command starts this node's {role}, start {role} that way and import again"
+                );
                 self.warnings.push((what.clone(), why));
             }
         }
