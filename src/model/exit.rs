@@ -155,7 +155,7 @@ impl ExitCause {
                 "expect a log recovery at the next start; the journal shows what delayed the shutdown"
             }
             ExitCause::OutOfMemory => {
-                "add memory, lower the key heap of a service in the configuration, or stop other processes on this machine; journalctl -k \
+                "add memory, reduce a service's heap setting in the configuration, or stop other processes on this machine; journalctl -k \
                  shows the memory use of each process"
             }
             ExitCause::Crashed { .. } => {
@@ -174,7 +174,7 @@ impl ExitCause {
             ExitCause::Signal(6 | 11) => "look for an hs_err_pid file in the service's working directory",
             ExitCause::Signal(_) => "find out who sent the signal",
             ExitCause::Health(HangKind::Collecting { .. }) => {
-                "raise the key heap in the service's section of the configuration"
+                "the heap setting is in the service's section of the configuration, such as [kafka] heap"
             }
             ExitCause::Health(HangKind::Frozen { .. }) => "find out who suspended the JVM",
             ExitCause::Health(HangKind::ShutdownAnnounced | HangKind::IsrFrozen | HangKind::Unregistered { .. }) => {
@@ -267,7 +267,7 @@ pub enum SignalReason {
     QuorumGone,
     #[error("the broker has closed its logs, but the process does not exit; no log recovery is needed")]
     LogsClosed,
-    #[error("the process still exists after an earlier SIGKILL")]
+    #[error("the process still exists after an earlier SIGKILL; check dmesg for a hung disk or NFS mount")]
     StillThere,
 }
 
@@ -328,7 +328,7 @@ pub enum HangKind {
     Unregistered { since: Duration },
     /// kafka-node announced the shutdown, but exited before it stopped the broker.
     #[error(
-        "an earlier kafka-node announced the broker's shutdown, but exited before it stopped the broker; the controllers keep the broker out of every ISR until it restarts"
+        "an earlier kafka-node process told the controllers that the broker is shutting down, but did not stop it; the broker cannot join any ISR until it restarts"
     )]
     ShutdownAnnounced,
     /// The thread that asks the controller for a change has ended. Kafka 3.9 can lose it when its controller changes between a broker and a KRaft

@@ -162,18 +162,18 @@ pub enum Notice {
         last_lines: Vec<String>,
     },
     /// The supervisor continues to supervise the running process, without restarting it.
-    #[error("kafka-node took over the running {role} process (pid {pid}, run {run}, up {}), which an earlier kafka-node started", Span(*.lived))]
+    #[error("kafka-node took over the running {role} process (pid {pid}, run {run}, up {}), which an earlier kafka-node process started", Span(*.lived))]
     Adopted { role: Role, run: RunId, pid: i32, lived: Duration },
     #[error("{whose}: its {} was closed in {:.2}; other brokers take over its partitions", .session.named(*.quorum), Span(*.after))]
     Fenced { quorum: Role, whose: FencedBroker, session: SessionId, after: Duration },
-    #[error("{whose}: its {} is still valid, so other brokers cannot take over its partitions yet: {error}", .session.named(*.quorum))]
+    #[error("{whose}: closing its {} failed, so other brokers cannot take over its partitions yet: {error}", .session.named(*.quorum))]
     FenceFailed { quorum: Role, whose: FencedBroker, session: SessionId, error: String },
     #[error(
         "the broker (run {run}) reconnected to ZooKeeper with the new session {session} after a freeze or network failure, without a restart; other \
          brokers led its partitions meanwhile"
     )]
     NewSession { run: RunId, session: SessionId },
-    #[error("{role} (run {run}) {}: {kind}", if .kind.works() { "needs a restart" } else { "is hung" })]
+    #[error("{role} (run {run}) {}: {kind}", if .kind.works() { "needs a restart, which is automatic" } else { "is hung" })]
     Hangs { role: Role, run: RunId, kind: HangKind },
     #[error("{role} (run {run}) responds again; it is not restarted")]
     HangPassed { role: Role, run: RunId },

@@ -198,7 +198,7 @@ impl Import<'_> {
                 "the JVM options of {role} contain the stray word {}",
                 masked_command([word.as_str()].into_iter())
             );
-            let why = "the service cannot start, because Java reads this word as the main class: remove the space from the option. The start scripts split options at \
+            let why = "the service cannot start, because Java reads this word as the main class: remove the space before the word. The start scripts split options at \
                        spaces, even within quotes";
             self.refuse(what, why);
         }

@@ -185,7 +185,7 @@ impl<'a> Import<'a> {
                 self.note(NoteKind::Taken, key, what, why);
             } else {
                 let why = format!(
-                    "the broker used this default of Kafka; kafka-node lowers it to {lower}, because the configuration has too few brokers. If the cluster has more, add the line above to [kafka.properties]"
+                    "the broker used this default of Kafka; kafka-node lowers it to {lower}, the number of brokers in the new configuration. If the cluster has more brokers, add the line above to [kafka.properties]"
                 );
                 self.note(NoteKind::Dangerous, key, what, why);
             }
@@ -310,7 +310,7 @@ impl<'a> Import<'a> {
             planned.keys().filter(|key| !file.contains_key(*key) && !key.starts_with("server.") && !is_reported(key));
         let new: Vec<&str> = new.map(String::as_str).collect();
         if !new.is_empty() {
-            let why = "not in the old file: kafka-node sets these properties itself; kafka-node plan shows the values with their reasons";
+            let why = "kafka-node adds these properties at each start, so the configuration does not need them; kafka-node plan shows the values with their reasons";
             self.note(NoteKind::LeftOut, "", format!("new properties ({role}): {}", new.join(", ")), why);
         }
     }

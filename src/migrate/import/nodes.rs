@@ -190,7 +190,7 @@ impl Import<'_> {
             let what = broker.map_or("no broker on this node".to_owned(), |id| {
                 format!("broker {id} with {member} {}", own_member.id)
             });
-            let why = "import guesses the roles and broker ids of the other nodes from this node; to verify them, run kafka-node import --join with their files";
+            let why = "import assumes that the other nodes have the same roles and numbering; to verify that, import on every node, and merge the files with kafka-node import --join";
             self.note(NoteKind::ByNode, "", what, why);
         }
         if !found.is_mine(&me.name) {
@@ -280,7 +280,7 @@ impl Import<'_> {
         let key = "controller.quorum.voters";
         let Some((text, voters)) = find(key).filter(|(_, voters)| !voters.is_empty()) else {
             let key = "controller.quorum.bootstrap.servers";
-            let why = "kafka-node needs the ids of all controllers: add controller.quorum.voters=ID@HOST:PORT,.. with the CurrentVoters of \
+            let why = "kafka-node needs the ids of all controllers: add controller.quorum.voters=ID@HOST:PORT,.. to this file, with the CurrentVoters of \
                        kafka-metadata-quorum.sh describe --status, and import again";
             return import_error(find(key).map_or(key.to_owned(), |(text, _)| text.line(key)), why);
         };
