@@ -85,8 +85,8 @@ pub enum Hidden {
 }
 
 /// What an operator must do if an authorizer refuses requests from kafka-node.
-pub const RIGHTS: &str = "add kafka-node's user (User:ANONYMOUS without a login) to super.users, or grant that user Describe and DescribeConfigs on \
-                          topic '*', and Describe and Alter on the cluster; kafka-node check prints the commands";
+pub const RIGHTS: &str = "add kafka-node's user (User:ANONYMOUS if it has no login) to super.users, or grant that user Describe and DescribeConfigs on \
+                          topic '*', and Describe and Alter on the cluster; kafka-node check prints the kafka-acls.sh commands for this";
 
 impl fmt::Display for Hidden {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -29,7 +29,9 @@ pub enum WaitReason {
     /// `holder` is the process id and command, if they are visible.
     #[error("port {port} is in use by {holder}")]
     PortHeld { port: u16, holder: String },
-    #[error("a JVM that an earlier kafka-node started is still running (pid {pid}); wait until it exits, or kill it")]
+    #[error(
+        "a JVM that an earlier kafka-node process started is still running (pid {pid}); wait until it exits, or kill it"
+    )]
     EarlierRun { pid: i32 },
     /// Any other problem that the check before the start found, in the words of that check.
     #[error("{text}")]
@@ -43,7 +45,11 @@ pub enum WaitReason {
     #[error(fmt = quorum)]
     Quorum { role: Role, silent: Vec<NodeName>, not_serving: Vec<NodeName> },
     /// `error` is empty while the registration is being read.
-    #[error("{}", checking_or_failed(.error, "kafka-node is checking whether the broker id is in use", "kafka-node cannot check whether the broker id is in use"))]
+    #[error(
+        "{}{}",
+        checking_or_failed(.error, "kafka-node is checking whether the broker id is in use", "kafka-node cannot check whether the broker id is in use"),
+        if .error.is_empty() { "" } else { "; after 1 minute Kafka starts without this check" }
+    )]
     RegistrationUnread { error: String },
     #[error("the old ZooKeeper session {session} of broker {broker} has not expired yet ({} so far); Kafka starts when it has expired", Span(*.seen_for))]
     StaleRegistration { broker: BrokerId, session: SessionId, seen_for: Duration },
@@ -68,16 +74,16 @@ pub enum WaitReason {
     /// The process has certainly exited, and kafka-node is removing its registration.
     #[error(fmt = fencing)]
     Fencing { role: Role, session: SessionId, error: String },
-    #[error("the JVM is busy, but has not responded for {}; kafka-node restarts it after the time in [watchdog] slow_after", Span(*.since))]
+    #[error("the JVM is busy, but has not responded for {}; kafka-node restarts it if it does not respond within [watchdog] slow_after", Span(*.since))]
     Slow { since: Duration },
     #[error(
-        "the JVM has not responded for {}, but kafka-node itself was delayed by {:.1}: this machine is short of CPU",
+        "the JVM has not responded for {}, and kafka-node itself got no CPU for {:.1}: this machine is short of CPU; check what else runs on it",
         Span(*.since),
         Span(*.late)
     )]
     Starved { since: Duration, late: Duration },
     /// The person who uses the debugger knows why.
-    #[error("the JVM has not responded for {}: a debugger has stopped it, so kafka-node does not restart it", Span(*.since))]
+    #[error("the JVM has not responded for {}: a debugger has paused it, so kafka-node does not restart it; detach the debugger", Span(*.since))]
     Traced { since: Duration },
     #[error("the service is about to be restarted: {kind}")]
     Hung { kind: HangKind },
@@ -85,7 +91,7 @@ pub enum WaitReason {
     #[error("{kind}; {}", restart_token(.holder))]
     RestartToken { kind: HangKind, holder: Option<Result<String, String>> },
     /// Without a quorum a restart would not help.
-    #[error("{kind}; the service is not restarted while there is no {} quorum", quorum_of(*.role))]
+    #[error("{kind}; the service is not restarted while there is no {} quorum; check the other nodes with kafka-node status --cluster", quorum_of(*.role))]
     HungWithoutQuorum { role: Role, kind: HangKind },
     #[error("the broker is running but {}", match .role {
         Role::Controller => "not registered with the controllers",
@@ -95,11 +101,11 @@ pub enum WaitReason {
     /// The controller sends the list of brokers to each broker over a connection of its own. It cannot connect to this broker.
     #[error(
         "the controller cannot connect to the broker at its advertised address {advertised}: add the name to DNS or /etc/hosts on every node, or \
-         correct the key advertised in [kafka] or [[node]]"
+         correct the key \"advertised\" in [kafka] or [[node]]"
     )]
     BrokerUnlisted { advertised: String },
     /// The broker continues to run with its other log directories.
-    #[error("a log directory has failed: {text}; its partitions are offline on this broker; help: {remedy}")]
+    #[error("the partitions in one log directory are offline on this broker: {text}; help: {remedy}")]
     LogDirectory { text: String, remedy: String },
     #[error("the broker is not in sync yet: {behind} of {replicas} replicas are behind")]
     BehindInSync { behind: u32, replicas: u32 },
@@ -128,7 +134,7 @@ pub enum WaitReason {
     #[error("SIGKILL was sent {} ago, but the process still exists: it may be blocked on a disk or NFS mount", Span(*.since))]
     KernelToEnd { since: Duration },
     #[error(
-        "the broker cannot finish its shutdown without a ZooKeeper quorum: kafka-node stops the local ZooKeeper, then tells the broker that its ZooKeeper session has expired"
+        "the broker cannot finish its shutdown without a ZooKeeper quorum: kafka-node stops the local ZooKeeper and uses its port to tell the broker that the session has expired, so that the broker can exit"
     )]
     StopWithoutQuorum,
     #[error(
@@ -142,7 +148,7 @@ pub enum WaitReason {
     StopNeedsQuorum,
     /// Without a quorum these brokers would hang during their shutdown until they are killed.
     #[error(
-        "ZooKeeper keeps running until the brokers on {} have stopped: those nodes run an older kafka-node, which cannot stop a broker without a quorum",
+        "ZooKeeper keeps running until the brokers on {} have finished their shutdown (at most for the time in [stop] grace): those nodes run an older kafka-node, which cannot stop a broker without a quorum",
         List(.nodes, ", ")
     )]
     OtherBrokers { nodes: Vec<NodeName> },

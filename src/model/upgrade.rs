@@ -99,7 +99,7 @@ impl MigrationPhase {
         match self {
             MigrationPhase::Withdrawn | MigrationPhase::Enabled => "with ZooKeeper and ready to migrate",
             MigrationPhase::Copying => "with ZooKeeper and controllers",
-            MigrationPhase::Brokers => "with controllers that keep ZooKeeper up to date",
+            MigrationPhase::Brokers => "with controllers that still write metadata to ZooKeeper",
             MigrationPhase::Finalized => "with controllers and an unused ZooKeeper",
             MigrationPhase::Done => "without ZooKeeper",
         }

@@ -87,7 +87,7 @@ pub(super) fn quorum(file: &mut Properties, config: &Config, protocols: &str) {
         config.controller.listeners().filter(|(it, _)| ControllerListener::in_map(protocols, &it.name).is_none());
     let map = unmapped.fold(protocols.to_owned(), |map, (listener, _)| format!("{map},{listener}"));
     if config.controller.has_sasl() {
-        let why = "instead of the default GSSAPI; SCRAM works only after the controllers have elected a leader";
+        let why = "instead of the default GSSAPI, which needs Kerberos; SCRAM is no alternative, because it works only after the controllers have elected a leader";
         file.set_default(CONTROLLER_MECHANISM, "PLAIN", why);
     }
     file.own(

@@ -82,7 +82,7 @@ fn is_chosen(node: &Node, listener: &Listener) -> bool {
 /// Why kafka-node itself connects to this listener, and how.
 fn reason(listener: &Listener, config: &Config) -> String {
     if listener.is_loopback {
-        return "which kafka-node adds because it does not support the brokers' SASL mechanism; SASL/PLAIN with a new user and password at each start of the broker".to_owned();
+        return "which kafka-node adds because it cannot log in with the brokers' SASL mechanism; this listener uses SASL/PLAIN, with a new user and password at each start of the broker".to_owned();
     }
     let client = &config.kafka.client;
     let why = match (&client.listener, listener.between_brokers) {

@@ -96,13 +96,13 @@ fn without_zookeeper(file: &mut Properties, config: &Config) {
     let why = "with the default 60000 a broker exits during its start if the controllers have no quorum";
     file.set_default("initial.broker.registration.timeout.ms", i32::MAX.to_string(), why);
     if !config.broker_announces_shutdown() {
-        let why = "before a stop, kafka-node asks the controllers to move the partition leaders; with the value true, the broker itself would send that request, and wait 5 minutes if the controllers have no quorum";
+        let why = "before a stop, kafka-node asks the controllers to move the partition leaders; with the value true, the broker would ask them itself, and would wait 5 minutes if the controllers have no quorum";
         file.set_default("controlled.shutdown.enable", "false", why);
     }
     let why = "instead of the default 2000: if the active controller's machine fails, each broker must find the new active controller within \
                broker.session.timeout.ms (5000), or it is fenced";
     // Before Kafka 4.1 the limit was half of the session timeout (`BrokerServer.scala`).
-    let limit = "since Kafka 4.1 this setting also limits the time for a broker's registration: increase it if a controller's disk needs longer to sync";
+    let limit = "since Kafka 4.1 this setting also limits the time for a broker's registration: increase it if an fsync on a controller takes longer than this";
     file.set_default("broker.heartbeat.interval.ms", "500", format!("{why}; {limit}"));
     file.set_default("controller.quorum.request.timeout.ms", "1000", why);
     let why = "instead of the default 30000: if a controller's machine fails, partition leaders wait this long for that controller's response, which delays writes. Requests that take longer are repeated, so a client that creates very many partitions at once may receive \
@@ -127,7 +127,7 @@ fn replication(file: &mut Properties, config: &Config, has_share_groups: bool) {
     let why = "; Kafka's example file has 1, with which transaction state can be lost if one broker fails";
     set("transaction.state.log.min.isr", MIN_IN_SYNC, why);
     if has_share_groups {
-        let why = "; with the default 3, a cluster of one or two brokers cannot create __share_group_state";
+        let why = "; Kafka's default is always 3, with which a cluster of one or two brokers cannot create __share_group_state";
         set("share.coordinator.state.topic.replication.factor", REPLICAS, why);
         set("share.coordinator.state.topic.min.isr", MIN_IN_SYNC, "; Kafka's default is 2");
     }
@@ -149,7 +149,7 @@ fn protocol(release: &str, install: &KafkaInstall) -> Option<(String, String)> {
     }
     let used = install.protocol.for_release(release).filter(|used| *used != of_release)?;
     let why = if of_release.to_string() == "2.6" {
-        "with the default protocol version 2.6, a broker keeps replicating while it shuts down, and can block writes to its partitions for \
+        "instead of the default 2.6, with which a broker keeps replicating while it shuts down, and can block writes to its partitions for \
          replica.lag.time.max.ms"
             .to_owned()
     } else {
