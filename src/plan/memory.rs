@@ -103,7 +103,7 @@ pub(super) fn budget(config: &Config, facts: &HostFacts) -> (MemoryBudget, Vec<C
     let heaps = member.share.bytes.saturating_add(kafka.share.bytes);
     let page_cache = MemoryShare {
         bytes: total.bytes.saturating_sub(heaps).saturating_sub(outside_heap),
-        why: format!("what is left after the heaps and {} that the JVMs use outside their heaps", size(outside_heap)),
+        why: format!("the total minus the heaps, minus {} that the JVMs use outside their heaps", size(outside_heap)),
     };
     if page_cache.bytes < total.bytes / 2 {
         warnings.push(ConfigWarning::of_all(format!(

@@ -7,7 +7,7 @@ use crate::model::Role;
 
 use super::properties::Properties;
 
-const SYNC_LIMIT: &str = "leader and follower disconnect after this many ticks without a response; ZooKeeper's guide also uses 2. With 5 ticks, the followers need \
+const SYNC_LIMIT: &str = "leader and follower disconnect after this many ticks without a response; with 5, as in ZooKeeper's sample configuration, the followers need \
                           10 s to notice that the leader's machine failed";
 
 pub(super) fn properties(config: &Config) -> Properties {

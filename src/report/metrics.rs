@@ -208,7 +208,7 @@ pub static METRICS: [Metric; 42] = [
     ),
     gauge(
         "kafka_node_certificate_problem",
-        "1 if the certificate of a listener is invalid or not loaded; the label problem is the code that kafka-node check prints",
+        "1 if the certificate of a listener is invalid or not loaded; the problem label has the code that kafka-node check prints",
         |report| {
             let certificates = report.figures.certificates.iter();
             let problem = |it: &CertificateFigures| {
@@ -245,7 +245,7 @@ pub static METRICS: [Metric; 42] = [
     ),
     gauge(
         "kafka_node_zookeeper_leader",
-        "1 on the node whose ZooKeeper server, or without one its controller, is the leader",
+        "1 if this node's ZooKeeper server is the leader; on a node without ZooKeeper, 1 if its controller is the leader",
         |report| {
             let role = report.services.members().next().and_then(|(_, it)| it.role.as_deref());
             role.into_iter().map(|role| (Labels::new(), f64::from(matches!(role, "leader" | "standalone")))).collect()

@@ -115,7 +115,7 @@ impl Node {
             let runs = Arc::clone(&runs);
             let found = spawn_blocking(move || find_runs(&runs)).await;
             found.map_err(|error| StartError::System {
-                what: "find the JVMs that an earlier kafka-node started (internal error)".into(),
+                what: "start, because the search for running JVMs failed (a bug in kafka-node; report it)".into(),
                 error: error.into(),
             })?
         };
@@ -147,7 +147,10 @@ impl Node {
             reporter.log(
                 Priority::Warning,
                 None,
-                format!("cannot remove the output pipes of JVMs that have exited: {error}"),
+                format!(
+                    "cannot remove the output pipes of exited JVMs below {}: {error}; ZooKeeper and Kafka are not affected",
+                    state_dir.display()
+                ),
             );
         }
         let policy = Policy::from_config(&plan.config, first_run);

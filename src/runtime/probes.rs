@@ -242,7 +242,7 @@ impl Probes {
                             session.unregister(broker, broker_session, PROBE_LIMIT).await
                         }
                         None if session.has_acls() => FenceOutcome::Forbidden(
-                            "kafka-node cannot close the session, because zookeeper.set.acl is set; the session expires after zookeeper.session.timeout.ms"
+                            "wait until the session expires (zookeeper.session.timeout.ms); kafka-node cannot close it, because zookeeper.set.acl is set"
                                 .to_owned(),
                         ),
                         None => session.fence(broker_session, PROBE_LIMIT).await,
@@ -407,7 +407,7 @@ fn record_response_time(response_times: &Lock<[ResponseTimes; 2]>, role: Role, b
 fn elect(journal: &Journal) -> bool {
     let (severity, text) = match begin::elect_leaders() {
         Ok(0) => {
-            journal.say(Priority::Debug, "all preferred replicas that are in sync lead their partitions");
+            journal.say(Priority::Debug, "the preferred leader election changed no leader");
             return false;
         }
         Ok(1) => (Priority::Info, "1 partition is led by its preferred replica again".to_owned()),

@@ -107,7 +107,7 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
         Some(_) if is_in_home => {
             let beside = target.display();
             let help = format!(
-                "if this directory has no Kafka or a damaged copy, move it away and run setup again; to keep the directory, unpack the archive into {beside} with tar"
+                "if {shown} has no Kafka or a damaged copy, move it away and run setup again; to keep {shown}, unpack the archive into {beside} with tar"
             );
             step(what, State::Cannot, format!("{shown} is not a link, so setup does not replace it: {help}"))
         }
@@ -211,7 +211,7 @@ fn forget_chosen(machine: &Machine<'_>, wanted: &str, mut step: SetupStep) -> Se
         };
         if step.state == State::Already && action.is_some() {
             (step.state, step.result) = (State::Change, Outcome::NotDone);
-            step.words = "the link is correct, but a file in state_dir overrides it with the Kafka version that kafka-node upgrade chose; setup removes that file".to_owned();
+            step.words = "the link is correct, but the Kafka version that kafka-node upgrade saved in state_dir takes precedence; setup makes the node use the linked version".to_owned();
         }
         step.actions.extend(action);
     }
@@ -300,7 +300,7 @@ fn contents(listing: &str) -> Result<(String, BTreeMap<String, u64>), String> {
         let is_invalid = |part: &str| part.is_empty() || part == "." || part == ".." || part.contains('\\');
         if !more.is_empty() || name.strip_suffix('/').unwrap_or(name).split('/').any(is_invalid) {
             return Err(format!(
-                "it contains a path that is absolute, invalid or has \"..\": {name}; use the archive from kafka.apache.org"
+                "it contains the invalid path {name} (absolute, or with \"./\", \"..\" or an unusual character): use the archive from kafka.apache.org"
             ));
         }
         let top = *top.get_or_insert(first);
@@ -397,8 +397,8 @@ mod tests {
         let error = |listing: &str| contents(listing).expect_err(listing);
         assert!(error("").contains("binary release"));
         assert!(error("drwxr-xr-x 0/0 0 2020-07-28 18:16 kafka-2.6.0-src/\n").contains("binary release"));
-        assert!(error(&GOOD.replace("zookeeper-", "other-")).contains("of ZooKeeper"));
-        assert!(error(&GOOD.replace("libs/kafka_", "libs/other_")).contains("of Kafka"));
+        assert!(error(&GOOD.replace("zookeeper-", "other-")).contains("no libs/zookeeper-*.jar"));
+        assert!(error(&GOOD.replace("libs/kafka_", "libs/other_")).contains("no libs/kafka_*.jar"));
     }
 
     proptest! {

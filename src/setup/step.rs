@@ -94,7 +94,7 @@ impl fmt::Display for Action {
         match self {
             Action::Run(argv) => write!(f, "$ {}", argv.iter().map(quoted).collect::<Vec<_>>().join(" ")),
             Action::Compare(archive, _) => {
-                write!(f, "check that {} has not changed since its SHA-512 was verified", archive.display())
+                write!(f, "check that {} has not changed since setup computed its SHA-512", archive.display())
             }
             Action::Write(path, [old, new]) => {
                 write!(f, "change {}:", path.display())?;
