@@ -36,7 +36,7 @@ pub(super) fn can_reboot(config: &Config, json: bool, powers_off: bool) -> Exit 
         if json {
             print(&verdict.json(node));
         } else {
-            let denials = verdict.denials.iter().map(|denial| format!("\n  {}: {denial}", denial.code()));
+            let denials = denial_lines(&verdict.denials).into_iter().map(|line| format!("\n  {line}"));
             let remarks = verdict.remarks.iter().map(|remark| format!("\n  note: {}: {remark}", remark.code()));
             print(&(head + &denials.chain(remarks).collect::<String>()));
         }
@@ -96,6 +96,15 @@ pub(super) async fn ask_gate(
     verdict
 }
 
+/// A line for each denial, and one with the help after those of the same kind.
+pub(super) fn denial_lines(denials: &[Denial]) -> Vec<String> {
+    let lines = |same: &[Denial]| {
+        let each = same.iter().map(|denial| format!("{}: {denial}", denial.code()));
+        each.chain(same.first().map(|denial| format!("  help: {}", help(denial)))).collect::<Vec<_>>()
+    };
+    denials.chunk_by(|one, next| one.code() == next.code()).flat_map(lines).collect()
+}
+
 /// What an operator can do about a denial. `docs/maintenance.md` has more, by the same code.
 pub(super) fn help(denial: &Denial) -> &'static str {
     match denial {
@@ -123,7 +132,7 @@ pub(super) fn help(denial: &Denial) -> &'static str {
             "give these topics more replicas than min.insync.replicas, or set [reboot] strict = false"
         }
         Denial::NoSpareMember { .. } => {
-            "run three or more ZooKeeper servers or controllers, or set [reboot] strict = false"
+            "run three ZooKeeper servers (controllers cannot be added), or set [reboot] strict = false"
         }
         Denial::NodesAbsent { .. } => "start kafka-node on those nodes: systemctl start kafka-node",
         Denial::NodeUnwell { .. } => {

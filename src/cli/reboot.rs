@@ -20,7 +20,7 @@ use crate::model::{Denial, GateOutcome, LockSeen, Priority, Role, Span, TokenOut
 use crate::report::ask;
 
 use super::Exit;
-use super::can_reboot::{ask_gate, help};
+use super::can_reboot::{ask_gate, denial_lines};
 use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, fail, interrupted, print_or_log, print_remark, with_store};
 use super::status::jvms;
 use clap::Args;
@@ -79,13 +79,7 @@ async fn dry_run_report(config: &Config, args: &RebootArgs, window: &Window, sto
     line("needed", if unneeded { "no" } else { &need });
     needs.restarts.iter().chain(&needs.unknown).for_each(|note| line("", &format!("note: {note}")));
     line("safe", if verdict.allows() { "yes" } else { "no:" });
-    for (at, denial) in verdict.denials.iter().enumerate() {
-        line("", &format!("{}: {denial}", denial.code()));
-        // Print the help only once for denials of the same kind.
-        if verdict.denials.get(at + 1).is_none_or(|next| next.code() != denial.code()) {
-            line("", &format!("  help: {}", help(denial)));
-        }
-    }
+    denial_lines(&verdict.denials).iter().for_each(|text| line("", text));
     verdict.remarks.iter().for_each(|remark| line("", &format!("note: {remark}")));
     line("then", &what_follows(config));
 
