@@ -97,7 +97,7 @@ async fn release(config: &Config, store: &Store, holder: &str, because: &str, ye
         let message = format!(
             "nothing was changed: kafka-node still runs on {holder}, and releases the lock automatically when {holder} is healthy; state of {holder}: {}\n  \
              help: wait until {holder} is healthy; --yes releases the lock now, but then a second node may go down at the same time",
-            alive.seen.status
+            if alive.seen.healthy { "healthy" } else { &alive.seen.status }
         );
         return fail(Exit::No, &message);
     }

@@ -92,7 +92,7 @@ pub(super) fn takeover(config: &Config, args: TakeoverArgs) -> Exit {
         });
     }
     if !args.yes
-        && let Err(exit) = confirm("start the takeover?", "nothing was changed")
+        && let Err(exit) = confirm("run these steps?", "nothing was changed")
     {
         return exit;
     }

@@ -72,7 +72,7 @@ pub fn examine(config: &Config, next: &Config, release: Release) -> ReleaseRepor
     let refusals = judge_services(&next, &preflights)
         .into_iter()
         .filter(|finding| finding.weight == Weight::Refuse && !is_port(finding));
-    report.problems.extend(refusals.map(|finding| finding.to_string()));
+    report.problems.extend(refusals.map(|it| format!("{}: {}; {}", it.code, it.text, it.remedy)));
     report.problems.extend(old_log4j(&present, &next));
     if config.this_node().roles.kafka {
         report.problems.extend(removed_properties(&present, &next, version));

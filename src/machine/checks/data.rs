@@ -158,12 +158,7 @@ fn directory(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
         }
         DirectoryState::Denied(reason) => {
             let what = format!("cannot be read and written by user {user}: {reason}");
-            let remedy = match reason.starts_with("Read-only") {
-                true => "kafka-node check shows whether a setting of the unit is the cause, dmesg shows disk errors"
-                    .to_owned(),
-                false => format!("change its owner: chown -R {user} {path}"),
-            };
-            ("directory-denied", what, remedy)
+            ("directory-denied", what, format!("change its owner: chown -R {user} {path}"))
         }
         DirectoryState::Failed(reason) => {
             let remedy = "check dmesg for disk errors, and remount or replace the disk; if the directory is read-only on a healthy disk, check ProtectHome= and \
