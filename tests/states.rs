@@ -524,7 +524,7 @@ fn an_adopted_broker_whose_shutdown_was_announced_is_restarted_and_the_reason_sa
     });
     driver.tell(Event::Token { ask: asked.expect("one node restarts at a time"), outcome: TokenOutcome::Held });
     assert!(driver.ends(Role::Kafka), "{:?}", driver.done);
-    assert!(driver.says("out of every ISR until it restarts"), "{:?}", driver.done);
+    assert!(driver.says("cannot join any ISR until it restarts"), "{:?}", driver.done);
 }
 
 #[test]

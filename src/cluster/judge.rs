@@ -203,7 +203,7 @@ pub fn outcome_from_json(bytes: &[u8]) -> Result<GateOutcome, ParseError> {
     match (allowed, denials.is_empty()) {
         (true, true) => Ok(GateOutcome::Allowed(remarks)),
         (true, false) => Err(ParseError(format!(
-            "{VERDICT} both allows and denies the stop: this is a bug in kafka-node, please report it"
+            "{VERDICT} both allows and denies the stop: this is a bug in kafka-node, please report it; kafka-node stop --now stops this node without the check"
         ))),
         (false, true) => Err(ParseError(format!("{VERDICT} denies the stop without a reason"))),
         (false, false) => Ok(GateOutcome::Denied(denials)),

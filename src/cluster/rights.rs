@@ -127,7 +127,7 @@ mod tests {
              the safety check may block every reboot"
         );
         let commands = denied.remedy();
-        let (first, second) = commands.split_once("; ").expect("two commands");
+        let (first, second) = commands.rsplit_once("; ").expect("two commands");
         assert!(
             first.ends_with("--allow-principal 'User:kafka-node' --operation Describe --operation Alter --cluster"),
             "{first}"

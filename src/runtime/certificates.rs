@@ -58,7 +58,8 @@ impl WatchedCertificates {
         let (role, service) = (certificate.role, certificate.service());
         let place = format!("{role}: certificate of the listener {} in {}", certificate.listener, certificate.file);
         if let Some(problem) = &certificate.problem {
-            self.journal.say(Priority::Warning, format!("{place}: {}", problem.about(role)));
+            self.journal
+                .say(Priority::Warning, format!("{place}: {}; for the remedy: kafka-node check", problem.about(role)));
         }
         if certificate.is_usable() && certificate.is_served == Some(false) {
             match reload(&self.plan.config, certificate).await {
