@@ -134,10 +134,13 @@ impl ClusterStatus<'_> {
         rows.extend(self.config.nodes.iter().map(|node| self.row(node)));
         let mut text = table(&rows, "");
         let partitions: usize = self.view.topics.iter().map(|topic| topic.partitions.len()).sum();
-        text.push_str(&format!(
-            "\npartitions: {partitions}, {} under-replicated, {} offline\n",
-            self.under_replicated, self.offline_partitions
-        ));
+        text.push_str(&match partitions == 0 && !self.view.unread.is_empty() {
+            true => "\npartitions: unknown\n".to_owned(),
+            false => format!(
+                "\npartitions: {partitions}, {} under-replicated, {} offline\n",
+                self.under_replicated, self.offline_partitions
+            ),
+        });
         if self.config.ensemble.is_external {
             let servers = self.view.members.iter().map(|member| format!("{} {}", member.node, state(member.state)));
             let servers = servers.collect::<Vec<_>>().join(", ");
