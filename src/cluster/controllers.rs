@@ -2,7 +2,7 @@
 //!
 //! `runtime::share` exchanges the data that supervisors share, such as the maintenance lock.
 //!
-//! Effects: TCP connections; reads a file of the controller.
+//! Effects: TCP connections; reads a file of the controller, and the release of this node.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -11,13 +11,18 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use tokio::time::sleep;
+use tokio::net::TcpStream;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
 
 use crate::config::Config;
 use crate::logs::entries::Journal;
+use crate::machine::last_broker::chosen_release;
 use crate::model::{
-    BrokerId, EnsembleView, FenceOutcome, InSyncOutcome, NodeName, PeerView, Priority, QuorumAnswer, Role, SessionId,
+    BrokerId, EnsembleView, FenceOutcome, InSyncOutcome, MigrationPhase, NodeName, PeerView, Priority, QuorumAnswer,
+    Role, SessionId,
 };
+use crate::plan::Plan;
 use crate::supervisor::PROBE_LIMIT;
 
 use super::quorum::{self, Controller, ControllerOutcome};
@@ -144,15 +149,27 @@ impl Controllers {
     /// Stops this node's broker, which is registered with this epoch: first the controller moves its partition leaders to other brokers, then `stop`
     /// is called. From the first request on, the controller lets this broker into no ISR again. So `recorded` must first write that fact to disk; if
     /// it cannot, the broker is stopped without moving its leaders.
+    ///
+    /// On the way back to ZooKeeper the order is reversed. A broker that learns the new leaders replicates from them until it exits. A leader that
+    /// uses ZooKeeper does not know that the broker is stopping: it expects the broker to join the ISR, and delays all writes for
+    /// `replica.lag.time.max.ms` (`Partition.shouldWaitForReplicaToJoinIsr`, Kafka 3.9).
     pub(crate) async fn stop_broker(
         self: Arc<Self>,
+        plan: Arc<Plan>,
         epoch: SessionId,
         recorded: impl Future<Output = bool>,
         journal: Journal,
         stop: impl FnOnce(),
     ) {
+        let announce = || quorum::announce_shutdown(&self.all, self.broker, epoch.0, ELECTION, self.grace / 2);
+        if returns_to_zookeeper(&plan).await {
+            stop();
+            let _ = timeout(ELECTION, stops_reading_metadata(&plan)).await;
+            let _ = announce().await; // otherwise the leaders move when the broker has exited
+            return;
+        }
         let announced = match recorded.await {
-            true => quorum::announce_shutdown(&self.all, self.broker, epoch.0, ELECTION, self.grace / 2).await,
+            true => announce().await,
             false => Err("kafka-node cannot record the shutdown in [paths] state_dir".to_owned()),
         };
         if let Err(error) = announced {
@@ -181,4 +198,23 @@ pub(crate) fn led_epoch(config: &Config) -> Option<i32> {
     let own_id = i64::from(config.this_node().controller);
     let epoch = state["leaderEpoch"].as_i64().filter(|_| state["leaderId"].as_i64() == Some(own_id));
     epoch.and_then(|epoch| i32::try_from(epoch).ok())
+}
+
+/// Whether this node's broker uses the controllers now, and ZooKeeper after its next start.
+async fn returns_to_zookeeper(plan: &Arc<Plan>) -> bool {
+    if plan.config.phase() != Some(MigrationPhase::Brokers) {
+        return false;
+    }
+    let plan = Arc::clone(plan);
+    let next = timeout(PROBE_LIMIT, spawn_blocking(move || chosen_release(&plan.config)?.phase())).await;
+    matches!(next, Ok(Ok(Some(phase))) if phase < MigrationPhase::Brokers)
+}
+
+/// Waits until a broker that got SIGTERM applies no more metadata. That is the step after it has closed its listeners (`BrokerServer.shutdown`).
+async fn stops_reading_metadata(plan: &Plan) {
+    let Some(broker) = plan.service(Role::Kafka) else { return };
+    while TcpStream::connect(&broker.probe_address).await.is_ok() {
+        sleep(CHECK_PAUSE / 4).await;
+    }
+    sleep(CHECK_PAUSE).await;
 }

@@ -6,7 +6,7 @@ use crate::model::{MigrationPhase, Role};
 
 use super::endpoints::Ensemble;
 use super::file::File;
-use super::valid::{Config, Tables, value};
+use super::valid::{Config, Tables};
 
 /// The broker's properties that tune its connection to ZooKeeper. They apply until the broker uses the controllers. Other `zookeeper.*` properties are
 /// about logins and TLS, with which the migration is refused.
@@ -101,16 +101,6 @@ impl Config {
     /// The phase of the migration; `None` if the node takes part in none.
     pub fn phase(&self) -> Option<MigrationPhase> {
         self.migration.as_ref().map(|migrating| migrating.phase)
-    }
-
-    /// Whether the broker asks the controllers itself to move its partition leaders before it stops; otherwise kafka-node asks for it.
-    ///
-    /// A broker that does not know that it is stopping keeps replicating. A leader that still uses ZooKeeper then takes it for a replica that is
-    /// about to join the ISR, and delays all writes for `replica.lag.time.max.ms` after it has exited (`Partition.shouldWaitForReplicaToJoinIsr`,
-    /// Kafka 3.9).
-    pub fn broker_announces_shutdown(&self) -> bool {
-        let own = value(&self.this_node().properties, "controlled.shutdown.enable");
-        self.phase() == Some(MigrationPhase::Brokers) && own.is_none_or(|value| value.eq_ignore_ascii_case("true"))
     }
 
     /// During a migration a node runs both a ZooKeeper server and a controller. Returns the configuration of the one that the node's broker does not use.

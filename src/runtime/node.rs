@@ -351,13 +351,12 @@ impl Node {
         match action {
             Action::Spawn { role, run } => self.children.spawn(role, run),
             Action::Terminate { role, run } => {
-                let announces = role == Role::Kafka && !self.plan.config.broker_announces_shutdown();
-                let epoch = self.children.session(run).filter(|_| announces);
+                let epoch = self.children.session(run).filter(|_| role == Role::Kafka);
                 let stop = self.children.deferred_order(role, run, Order::Terminate);
                 match (self.probes.controllers(), epoch) {
                     (Some(controllers), Some(epoch)) => {
                         let (recorded, journal) = (self.children.recorded(), self.reporter.journal.clone());
-                        tokio::spawn(controllers.stop_broker(epoch, recorded, journal, stop));
+                        tokio::spawn(controllers.stop_broker(Arc::clone(&self.plan), epoch, recorded, journal, stop));
                     }
                     _ => stop(),
                 }

@@ -78,7 +78,7 @@ pub enum Action {
     /// Answer a request to reboot: whether the cluster can do without this node. If so, this node holds the lock, and the machine is expected to go
     /// down within [`super::policy::REBOOT_PATIENCE`].
     AnswerReboot(GateOutcome),
-    /// Send SIGTERM to the process of `run`. For a broker with controllers, first inform them that it shuts down, unless it does that itself; `RunFact::ShutdownAnnounced` is on disk
+    /// Send SIGTERM to the process of `run`. For a broker with controllers, first inform them that it shuts down; `RunFact::ShutdownAnnounced` is on disk
     /// by then.
     Terminate { role: Role, run: RunId },
     /// Send SIGKILL to the process group of `run`.

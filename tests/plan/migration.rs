@@ -87,15 +87,6 @@ fn timeouts_for_zookeeper_apply_until_the_broker_uses_the_controllers() {
 }
 
 #[test]
-fn a_broker_announces_its_own_shutdown_only_while_leaders_may_use_zookeeper() {
-    let node = "[[node]]\nname = \"kafkanode1\"\nid = 1\n";
-    let phases = [MigrationPhase::Copying, MigrationPhase::Brokers, MigrationPhase::Finalized, MigrationPhase::Done];
-    assert_eq!(phases.map(|phase| in_phase(node, phase).broker_announces_shutdown()), [false, true, false, false]);
-    let disabled = format!("{node}[kafka.properties]\ncontrolled.shutdown.enable = false\n");
-    assert!(!in_phase(&disabled, MigrationPhase::Brokers).broker_announces_shutdown());
-}
-
-#[test]
 fn the_secrets_of_both_quorum_members_are_hidden() {
     let text = "[[node]]\nname = \"kafkanode1\"\nid = 1\n[zookeeper.properties]\n\"my.secret\" = \"of-zookeeper\"\n\
                 [controller.properties]\n\"my.secret\" = \"of-controller\"\n";
