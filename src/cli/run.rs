@@ -1,6 +1,7 @@
 //! `kafka-node run`: loads the configuration, checks the machine, and runs the supervisor. It exits with 78 if the node can never work like this. If
 //! something may still become available, the supervisor waits for it and reports that in the status.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::cluster::{next_start, providers};
@@ -25,7 +26,8 @@ pub(super) fn run(source: &SourceArgs) -> Exit {
         Err(Exit::BadConfig) => return keep_jvms(source),
         Err(exit) => return exit,
     };
-    match runtime::run(plan, lock, successor_check(source)) {
+    let check = successor_check(source, Some(plan.config.paths.state_dir.clone()));
+    match runtime::run(plan, lock, check) {
         Ok(NodeEnd::Clean) => Exit::Yes,
         Ok(NodeEnd::Unclean | NodeEnd::Failed) => Exit::No,
         Ok(NodeEnd::StayDown) => Exit::StayDown,
@@ -74,7 +76,7 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
 
 /// No service can be started. If JVMs of the previous supervisor still run, keeps them running until the configuration is valid again.
 fn keep_jvms(source: &SourceArgs) -> Exit {
-    match runtime::keep_orphans_running(&source.tag(), &successor_check(source)) {
+    match runtime::keep_orphans_running(&source.tag(), &successor_check(source, None)) {
         OrphansEnd::NoOrphans => Exit::BadConfig,
         OrphansEnd::ConfigValid => restart_program(),
         OrphansEnd::Stopped(true) => Exit::Yes,
@@ -101,8 +103,9 @@ fn has_running_jvm(plan: &Plan) -> bool {
 }
 
 /// Checks whether a reload would succeed: the installed program runs, and its configuration is valid. A rolling restart checks the same before a node
-/// goes down, so a change of the quorum that the next start would refuse is refused here too.
-fn successor_check(source: &SourceArgs) -> SuccessorCheck {
+/// goes down, so a change of the quorum that the next start would refuse is refused here too. `state_dir` is that of the running
+/// supervisor; other callers take it from the running JVMs.
+fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> SuccessorCheck {
     let source = source.clone();
     Arc::new(move |before| {
         runtime::successor_runs()?;
@@ -116,7 +119,7 @@ fn successor_check(source: &SourceArgs) -> SuccessorCheck {
         }
         host::facts(&config, &host::HostRoot::machine()).map_err(|error| error.to_string())?;
         // The next supervisor would not find the running JVMs, and they hang when no process reads their output.
-        let in_use = tagged_state_dirs(&source.tag());
+        let in_use = state_dir.clone().map_or_else(|| tagged_state_dirs(&source.tag()), |own| vec![own]);
         if !in_use.is_empty() && !in_use.contains(&config.paths.state_dir) {
             return Err(
                 "[paths] state_dir has changed: stop this node, move the old directory to the new path, and start the node".to_owned()
@@ -128,7 +131,7 @@ fn successor_check(source: &SourceArgs) -> SuccessorCheck {
 
 /// `check --reload`, which systemd runs before a reload. Systemd only reports "Job failed", so the reason is also sent to all terminals.
 pub(super) fn check_reload(source: &SourceArgs) -> Exit {
-    let Err(error) = successor_check(source)(Before::Reload) else { return Exit::Yes };
+    let Err(error) = successor_check(source, None)(Before::Reload) else { return Exit::Yes };
     print_error(&error);
     if is_for_the_journal() {
         let text =
