@@ -188,9 +188,11 @@ fn a_supervisor_that_cannot_open_its_socket_keeps_reading_the_output_of_the_jvm(
     let socket = node.path("run/control.sock");
     std::fs::remove_file(&socket).and_then(|()| std::fs::create_dir(&socket)).expect("a directory in its place");
     node.run();
-    until("the JVM to be kept", || node.log().contains("keep running, unsupervised").then_some(()), || node.log());
-    std::fs::remove_dir(&socket).expect("removed");
-    assert_eq!(node.jvm(&node.status_with("ready again", |status| status["node"]["ready"] == true)), jvm);
+    until("the JVM to be kept", || node.log().contains("until kafka-node can start").then_some(()), || node.log());
+    assert!(is_running(jvm));
+    node.terminate();
+    assert_eq!(node.end(), 0, "{}", node.log());
+    assert!(!is_running(jvm), "the JVM outlived the stop");
 }
 
 #[test]

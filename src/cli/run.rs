@@ -12,7 +12,7 @@ use crate::machine::reboot::wall;
 use crate::machine::{NodeLock, StartError, host, jvm_options, last_broker, preflight};
 use crate::model::{Priority, WaitReason};
 use crate::plan::{self, Plan};
-use crate::runtime::{self, Before, NodeEnd, OrphansEnd, SuccessorCheck};
+use crate::runtime::{self, Before, NodeEnd, Obstacle, OrphansEnd, SuccessorCheck};
 
 use super::check::option_findings;
 use super::common::{fail, print_error, print_remark, shortened};
@@ -23,7 +23,7 @@ pub(super) fn run(source: &SourceArgs) -> Exit {
     runtime::hold_signals();
     let (plan, lock) = match prepare(source) {
         Ok(prepared) => prepared,
-        Err(Exit::BadConfig) => return keep_jvms(source),
+        Err(Exit::BadConfig) => return keep_jvms(source, Obstacle::Configuration),
         Err(exit) => return exit,
     };
     let check = successor_check(source, Some(plan.config.paths.state_dir.clone()));
@@ -33,7 +33,7 @@ pub(super) fn run(source: &SourceArgs) -> Exit {
         Ok(NodeEnd::StayDown) => Exit::StayDown,
         Ok(NodeEnd::HandedOver) => restart_program(),
         Err(error) => match fail_to_start(&error) {
-            Exit::BadConfig => keep_jvms(source),
+            Exit::BadConfig => keep_jvms(source, Obstacle::Machine),
             exit => exit,
         },
     }
@@ -74,9 +74,9 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     Ok((plan, lock))
 }
 
-/// No service can be started. If JVMs of the previous supervisor still run, keeps them running until the configuration is valid again.
-fn keep_jvms(source: &SourceArgs) -> Exit {
-    match runtime::keep_orphans_running(&source.tag(), &successor_check(source, None)) {
+/// No service can be started. If JVMs of the previous supervisor still run, keeps them running until a start may succeed.
+fn keep_jvms(source: &SourceArgs, obstacle: Obstacle) -> Exit {
+    match runtime::keep_orphans_running(&source.tag(), obstacle, &successor_check(source, None)) {
         OrphansEnd::NoOrphans => Exit::BadConfig,
         OrphansEnd::ConfigValid => restart_program(),
         OrphansEnd::Stopped(true) => Exit::Yes,

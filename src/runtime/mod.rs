@@ -16,6 +16,6 @@ mod upgrade;
 
 pub use begin::{exec_successor, run, successor_runs};
 pub use node::{Before, NodeEnd, SuccessorCheck};
-pub use orphans::{OrphansEnd, keep_orphans_running};
+pub use orphans::{Obstacle, OrphansEnd, keep_orphans_running};
 pub use share::{choose, fulfil};
 pub use signal::hold as hold_signals;

@@ -1,4 +1,4 @@
-//! Keeps orphans running: JVMs of an earlier supervisor, while the configuration is invalid. Their output must be read. A pipe without
+//! Keeps orphans running: JVMs of an earlier supervisor, while no supervisor can start, usually because the configuration is invalid. Their output must be read. A pipe without
 //! a reader fills up, and then the JVM blocks in the middle of a log call: a typo in a configuration file would take down a healthy broker.
 //!
 //! `cli::run` calls this module, which reads the output, reports the problem, and waits until the configuration is valid. It starts no JVM and makes no
@@ -34,10 +34,20 @@ use super::systemd;
 
 /// Interval between two checks of the configuration.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Interval between two starts that fail for a reason which only a start can check. Each one adds two entries to the history.
+const START_INTERVAL: Duration = Duration::from_secs(300);
 /// Time between SIGTERM and SIGKILL for each JVM: the default of `[stop] grace`, because the configured value cannot be read.
 const GRACE: Duration = Duration::from_secs(300);
 /// Bytes per read.
 const CHUNK: usize = 16 * 1024;
+
+/// Why the supervisor cannot start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    Configuration,
+    /// The operating system refused something, such as the control socket.
+    Machine,
+}
 
 /// Why [`keep_orphans_running`] returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,13 +68,13 @@ struct Orphans {
 
 /// Keeps reading the output of the running JVMs of the node `node_tag`, until `check` reports that the next supervisor can start, or until a stop is
 /// requested.
-pub fn keep_orphans_running(node_tag: &str, check: &SuccessorCheck) -> OrphansEnd {
+pub fn keep_orphans_running(node_tag: &str, obstacle: Obstacle, check: &SuccessorCheck) -> OrphansEnd {
     let orphans: Vec<Orphans> = tagged_state_dirs(node_tag).into_iter().filter_map(find_orphans).collect();
     if orphans.is_empty() {
         return OrphansEnd::NoOrphans;
     }
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(wait_for_config(&orphans, check)),
+        Ok(runtime) => runtime.block_on(wait_for_config(&orphans, obstacle, check)),
         Err(_) => OrphansEnd::NoOrphans, // the process exits as if no JVM were running
     }
 }
@@ -77,15 +87,25 @@ fn find_orphans(state_dir: PathBuf) -> Option<Orphans> {
     Some(Orphans { state_dir, _lock: lock })
 }
 
-async fn wait_for_config(orphans: &[Orphans], check: &SuccessorCheck) -> OrphansEnd {
+async fn wait_for_config(orphans: &[Orphans], obstacle: Obstacle, check: &SuccessorCheck) -> OrphansEnd {
     let Ok(mut signals) = Signals::listen() else { return OrphansEnd::NoOrphans };
     release();
-    print_stderr(
-        "kafka-node: the JVMs of this node keep running, unsupervised, until the configuration is valid; their output is still logged. Correct the configuration; supervision then resumes automatically",
-    );
+    let (until, status, interval) = match obstacle {
+        Obstacle::Configuration => (
+            "until the configuration is valid; their output is still logged. Correct the configuration; supervision then resumes automatically",
+            "invalid configuration (see the journal): the JVMs run unsupervised until you correct it",
+            CHECK_INTERVAL,
+        ),
+        Obstacle::Machine => (
+            "until kafka-node can start; their output is still logged. Fix the error above; kafka-node tries again every 5 minutes",
+            "kafka-node cannot start (see the journal): the JVMs run unsupervised; it tries again every 5 minutes",
+            START_INTERVAL,
+        ),
+    };
+    print_stderr(&format!("kafka-node: the JVMs of this node keep running, unsupervised, {until}"));
     let notifier = systemd::start(Arc::new(AtomicU64::new(0)));
     if let Ok(notifier) = &notifier {
-        notifier.status("invalid configuration (see the journal): the JVMs run unsupervised until you correct it");
+        notifier.status(status);
     }
     let _running: Vec<RunProcess> = orphans.iter().flat_map(keep_reading).collect();
     let mut last_error = None;
@@ -95,7 +115,7 @@ async fn wait_for_config(orphans: &[Orphans], check: &SuccessorCheck) -> Orphans
                 print_stderr(&format!("kafka-node: stop requested by {cause}"));
                 return OrphansEnd::Stopped(stop(orphans).await);
             },
-            () = sleep(CHECK_INTERVAL) => {
+            () = sleep(interval) => {
                 let check = Arc::clone(check);
                 let Ok(checked) = spawn_blocking(move || check(Before::Reload)).await else { continue };
                 let Err(error) = checked else { return OrphansEnd::ConfigValid };
