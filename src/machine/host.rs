@@ -34,7 +34,17 @@ pub struct HostRoot {
     pub environment: Vec<(String, String)>,
 }
 
+/// System directories. kafka-node never changes their owner, whatever the configuration says.
+const SYSTEM_DIRECTORIES: &str = "/ /bin /boot /dev /etc /home /lib /lib64 /media /mnt /opt /proc /root /run /sbin /srv /sys /tmp /usr /usr/bin \
+                      /usr/lib /usr/local /usr/share /var /var/cache /var/lib /var/log /var/run /var/spool /var/tmp";
+
 impl HostRoot {
+    /// Whether `path` is a directory of the system, or a link to one.
+    pub fn is_system_directory(&self, path: &Path) -> bool {
+        let target = self.behind_link(path);
+        SYSTEM_DIRECTORIES.split_whitespace().map(Path::new).any(|system| system == path || system == target)
+    }
+
     /// Where `path` leads if it is a symbolic link, else `path`. `chown --recursive` does not follow a link.
     pub fn behind_link(&self, path: &Path) -> PathBuf {
         let target =

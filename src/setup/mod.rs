@@ -45,9 +45,6 @@ const ROOT_GROUPS: [&str; 3] = ["wheel", "sudo", "root"];
 const PRIVATE_MODE: u32 = 0o750;
 /// Mode of the runtime directory, the same as in `tmpfiles.d`. `kafka-node status` of any user must reach the control socket, which has its own mode.
 const RUNTIME_MODE: u32 = 0o755;
-/// System directories. Setup never changes their owner, whatever the configuration says.
-const SYSTEM_DIRECTORIES: &str = "/ /bin /boot /dev /etc /home /lib /lib64 /media /mnt /opt /proc /root /run /sbin /srv /sys /tmp /usr /usr/bin \
-                      /usr/lib /usr/local /usr/share /var /var/cache /var/lib /var/log /var/run /var/spool /var/tmp";
 
 /// The options of the operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -227,7 +224,7 @@ impl<'a> Machine<'a> {
         let (shown, place) = (path.display().to_string(), self.root.at(path));
         let step = |state, detail: String| SetupStep::new(format!("directory {shown}"), why, state, detail);
         let cannot = |detail| vec![step(State::Cannot, detail)];
-        if SYSTEM_DIRECTORIES.split_whitespace().any(|system| Path::new(system) == path) {
+        if self.root.is_system_directory(path) {
             return cannot(format!("{shown} is a system directory: choose a directory below it"));
         }
         if let Some(point) = unmounted(self.root, path) {

@@ -204,8 +204,14 @@ fn the_record_of_a_takeover_stays_with_root() {
 
 #[test]
 fn a_directory_of_the_system_is_never_given_away() {
-    let steps = done().but(|case| case.config = config("[kafka]\nlog_dirs = [\"/srv\"]\n")).steps();
-    assert!(steps[2].state == State::Cannot && steps[2].words.contains("is a system directory"), "{:?}", steps[2]);
+    for directory in ["/srv", "/link-to-etc"] {
+        let case = done().but(|case| {
+            symlink("etc", case.at("link-to-etc")).expect("linked");
+            case.config = config(&format!("[kafka]\nlog_dirs = [\"{directory}\"]\n"));
+        });
+        let step = &case.steps()[2];
+        assert!(step.state == State::Cannot && step.words.contains("is a system directory"), "{step:?}");
+    }
 }
 
 #[test]

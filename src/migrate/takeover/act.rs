@@ -102,6 +102,12 @@ fn service(
         ));
     }
     configured.extend(data_log_dir(config).filter(|_| jvm.role == Role::ZooKeeper));
+    if let Some((key, path)) = configured.iter().find(|(_, path)| jvm.user != user && root.is_system_directory(path)) {
+        return Err(format!(
+            "{key} {} is a system directory, whose owner takeover does not change: move the data to a directory below it",
+            path.display()
+        ));
+    }
     let data = configured.into_iter().map(|(_, path)| root.behind_link(&path)).filter(|_| jvm.user != user).collect();
     Ok(OldService { jvm, enable, data })
 }
