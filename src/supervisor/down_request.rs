@@ -10,7 +10,7 @@
 //!                                 '---- Denied: the lock is released -'
 //! ```
 //! A reboot that a user requested does not wait: the first denial cancels it.
-//! `System` is the first phase only if the gate applies to nothing but shutdowns of the whole system.
+//! `System` is the first phase of a stop by a signal. If the gate applies to every stop, `Staying` leads to `Gate` too.
 //! # Invariants
 //! - The gate's permission counts only if the node held the lock when it asked, unless the whole cluster powers down.
 //! - The node never requests the lock while the gate's last answer was a denial.

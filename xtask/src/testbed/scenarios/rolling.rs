@@ -136,7 +136,7 @@ pub fn holder_gone(bed: &Bed<'_>) -> Result<String> {
     let held = lock_held_by(gone)?;
     let denied = two.run_refused(&["kafka-node", "can-reboot"])?;
     ensure!(
-        denied.contains("lock") && denied.contains(&name),
+        denied.contains("lock-taken") && denied.contains(&name),
         "the output does not name the lock and {gone}: {denied}"
     );
     // `lock release` must fail if the operator names another node than the holder.
