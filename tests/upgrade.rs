@@ -2,7 +2,9 @@
 //! return. Some upgrades migrate the cluster from ZooKeeper to KRaft. After each event the invariants must hold. The documents and all decisions are the
 //! real ones (`cluster::upgrade`, `cluster::roll`); what brokers and controllers report follows from what the nodes run.
 
-use kafka_node::cluster::{MigrationPath, RollDoc, RollState, Stage, Upgrade, UpgradeDoc, order, target};
+use kafka_node::cluster::{
+    MigrationPath, RollDoc, RollState, Stage, Upgrade, UpgradeDoc, oldest_return, order, target,
+};
 use kafka_node::model::{MigrationPhase, NodeName, Release, Rng, RollTask, RollVerb, StepResult, UpgradeWork};
 use kafka_node::plan::protocol::Protocol;
 
@@ -432,6 +434,19 @@ fn the_fast_migration_restarts_each_broker_once_less_and_says_what_kafka_does_no
     let text = Upgrade::migrate(MigrationPath { fast: true, ..CAREFUL }, nodes, 0).plan_text();
     assert_eq!(broker_restarts(&text), 8, "{text}");
     assert_eq!(text.matches("does not test this step").count(), 1, "{text}");
+}
+
+#[test]
+fn no_way_back_leads_to_a_release_that_cannot_read_the_offsets_of_kafka_4() {
+    let back = |from: Release, fast| {
+        let upgrade = Upgrade::migrate(MigrationPath { fast, ..CAREFUL }, vec![("n1".to_owned(), from.clone())], 0);
+        let runs = upgrade.stages.iter().find(|stage| stage.phase() == Some(MigrationPhase::Brokers));
+        let Some(Stage::Migration(runs)) = runs else { panic!("{:?}", upgrade.stages) };
+        (oldest_return(&from, [runs].into_iter()), upgrade.plan_text().contains("returns only to Kafka 3.9.1"))
+    };
+    assert_eq!(back(release("2.6.0", "2.5"), true), (Some(release("3.9.1", "3.9")), true));
+    assert_eq!(back(release("2.6.0", "2.5"), false), (None, false));
+    assert_eq!(back(release("3.5.0", "3.5"), true), (None, false));
 }
 
 fn broker_restarts(plan: &str) -> u32 {

@@ -11,14 +11,16 @@ use tokio::time::timeout;
 
 use crate::cluster::dial::{self, NoConnection};
 use crate::cluster::shared::Store;
-use crate::cluster::{CheckAnswer, MigrationPath, Stage, Upgrade, inventory, migration};
+use crate::cluster::{
+    CheckAnswer, MigrationPath, Stage, UNREADABLE_OFFSETS, Upgrade, inventory, migration, oldest_return,
+};
 use crate::config::Config;
 use crate::jvm::{Durability, write_whole};
 use crate::machine::host::bridge_version;
 use crate::model::MigrationPhase;
 
 use super::Exit;
-use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, fail};
+use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, fail, print};
 use super::release_check::{ask_nodes, obstacles, refuse};
 
 /// The JVM options with which a broker can log in to ZooKeeper.
@@ -77,8 +79,12 @@ pub(super) fn plan_withdrawal(
     }
     same_way(&answers)?;
     let obstacles = obstacles(&answers);
+    let oldest = oldest_return(&undone.from, answers.iter().map(|answer| &answer.runs));
+    if let Some(oldest) = &oldest {
+        print(&format!("note: the way back ends at Kafka {}, not {to}: {UNREADABLE_OFFSETS}", oldest.kafka));
+    }
     let nodes = answers.into_iter().map(|answer| (answer.node, answer.runs)).collect();
-    let upgrade = Upgrade::withdraw(undone.from.clone(), nodes, 0);
+    let upgrade = Upgrade::withdraw(oldest.unwrap_or_else(|| undone.from.clone()), nodes, 0);
     let upgrade = upgrade.ok_or_else(|| fail(Exit::No, NO_WAY_BACK))?;
     refuse(to, &obstacles).map(|()| upgrade)
 }

@@ -66,7 +66,7 @@ pub use judge::{
 pub use lock::{Holder, LockDoc};
 pub use release_check::{CheckAnswer, ReleaseCheck};
 pub use roll::{RollDoc, RollState, Step, StepState};
-pub use stage::{MigrationPath, Stage, target};
+pub use stage::{MigrationPath, Stage, UNREADABLE_OFFSETS, oldest_return, target};
 pub use upgrade::{NodeProgress, Upgrade, UpgradeDoc};
 pub use window::Window;
 

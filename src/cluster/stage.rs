@@ -232,6 +232,26 @@ pub(super) fn migration(nodes: &[Release], path: MigrationPath<'_>) -> Vec<Stage
     stages
 }
 
+/// Why the way back may end before the release that the upgrade began with.
+pub const UNREADABLE_OFFSETS: &str = "Kafka before 3.5 cannot read the consumer offsets that Kafka 4 writes";
+
+/// The release that the way back from a migration leads to instead of `from`, if a broker among `nodes` is ahead of its quorum members. Kafka 4 writes
+/// version 4 of `OffsetCommitValue`. A coordinator before 3.5 that finds one loads no offsets at all, so consumers skip records or read them again.
+pub fn oldest_return<'a>(from: &Release, mut nodes: impl Iterator<Item = &'a Release>) -> Option<Release> {
+    let bridge = nodes.find_map(Release::bridge).filter(|_| numbers(&from.kafka) < numbers("3.5"))?;
+    let protocol = Protocol::read(bridge).map(|protocol| protocol.to_string());
+    Some(Release { kafka: bridge.to_owned(), protocol, migration: None })
+}
+
+/// What a plan with these stages must add about its way back to `from`; empty if nothing.
+pub(super) fn return_limit(from: &Release, stages: &[Stage]) -> String {
+    let releases = stages.iter().filter_map(|stage| if let Stage::Migration(to) = stage { Some(to) } else { None });
+    let limit = |oldest: Release| {
+        format!(". Once a broker has run Kafka 4, it returns only to Kafka {}: {UNREADABLE_OFFSETS}", oldest.kafka)
+    };
+    oldest_return(from, releases).map(limit).unwrap_or_default()
+}
+
 /// The stages back from a migration that is in progress to `to`, which uses ZooKeeper; `None` if there is no way back any more.
 pub(super) fn withdrawal(nodes: &[Release], to: &Release) -> Option<Vec<Stage>> {
     let farthest = nodes.iter().max_by_key(|runs| runs.phase())?;

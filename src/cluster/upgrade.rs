@@ -472,7 +472,8 @@ impl Upgrade {
         if self.stages.contains(&Stage::Documents) && !is_final {
             let back = "kafka-node upgrade --back undoes the completed steps and returns to";
             let step = self.stages.iter().position(|stage| *stage == Stage::Documents).unwrap_or_default() + 1;
-            return format!("{back} {}; this is possible until step {step} begins", self.from);
+            let limit = stage::return_limit(&self.from, &self.stages);
+            return format!("{back} {}; this is possible until step {step} begins{limit}", self.from);
         }
         if self.stages.contains(&Stage::Documents) {
             return "a return to ZooKeeper is not possible, because the controllers no longer write to it".to_owned();

@@ -21,6 +21,7 @@ const CLOSE_PORT: &str = "nft 'add table inet closed; add chain inet closed inpu
                           add rule inet closed input tcp dport 9093 drop'";
 /// Counts how often a broker, as the controller, took the state of a partition for the work of a later controller.
 const REFUSED_ELECTIONS: &str = "journalctl -t kafka --no-pager | grep -c 'written by another controller' || true";
+const UNREAD_OFFSETS: &str = "journalctl -t kafka --no-pager | grep -c 'Error loading offsets' || true";
 const TOPICS: &str = "kafka.admin.TopicCommand";
 /// The stages of the plan that the scenarios look for, by their number.
 const ENABLED: u64 = 2;
@@ -126,8 +127,9 @@ pub fn back(bed: &Bed<'_>) -> Result<String> {
     let (from, to) = prepare(bed)?;
     let load = bed.clients(PLAIN)?;
     let done = [ENABLED, COPYING, BROKERS].into_iter().try_for_each(|phase| {
-        // From the last phase the fast way has more to undo: the brokers return to an older release too.
-        let fast: &[&str] = if phase == BROKERS { &["--fast"] } else { &[] };
+        // From the last phase the fast way has more to undo: the brokers return to an older release too, but not to the first one.
+        let (fast, back): (&[&str], _) =
+            if phase == BROKERS { (&["--fast"], crate::task::name(&Kafka::Three)) } else { (&[], from.clone()) };
         begin(bed, &[&["--to", &to, "--soak", "0"], fast].concat())?;
         reached(bed, phase - 1)?;
         let one = bed.node(phase as u8 - 1);
@@ -139,11 +141,14 @@ pub fn back(bed: &Bed<'_>) -> Result<String> {
         bed.on_all_nodes(|node| {
             let refused = node.command(&["sh", "-c", REFUSED_ELECTIONS])?;
             ensure!(refused.trim() == "0", "the controller refused {} changes of partitions", refused.trim());
+            let unread = node.command(&["sh", "-c", UNREAD_OFFSETS])?;
+            ensure!(unread.trim() == "0", "the broker could not load consumer offsets {} times", unread.trim());
             Ok(())
         })?;
-        runs(bed, &from).with_context(|| format!("after the way back from stage {phase}"))
+        runs(bed, &back).with_context(|| format!("after the way back from stage {phase}"))
     });
     let cost = bed.finish_load(load, done)?;
+    testbed::recreate(bed)?;
     Ok(format!("returned from each phase; {cost}"))
 }
 
