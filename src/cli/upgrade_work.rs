@@ -14,7 +14,7 @@ use crate::cluster::protocol::ask_all;
 use crate::cluster::shared::{Store, StoreError};
 use crate::cluster::view::read_view;
 use crate::cluster::{CheckAnswer, ReleaseCheck, RollDoc, RollState, Stage, Upgrade, UpgradeDoc, order};
-use crate::config::{Config, ConfigError, load_without_zookeeper};
+use crate::config::{Config, load_without_zookeeper};
 use crate::jvm::next_release::{ReleaseReport, examine, prepare};
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::last_broker::{chosen_release, last_run, release_of};
@@ -135,7 +135,7 @@ fn answer(config: &Config, source: &SourceArgs, check: &ReleaseCheck) -> CheckAn
             Err(error) => {
                 let problem = format!(
                     "the configuration of this node would be invalid with KRaft (the migration sets [cluster] id); fix this first: {}",
-                    one_line(&error)
+                    error.one_line()
                 );
                 ReleaseReport { problems: vec![problem], ..ReleaseReport::default() }
             }
@@ -147,18 +147,6 @@ fn answer(config: &Config, source: &SourceArgs, check: &ReleaseCheck) -> CheckAn
         problems: report.problems,
         remarks: report.remarks,
         files: report.files,
-    }
-}
-
-/// The error as `file:line:column: reason`, without the quoted line of the file. A shared document replaces line breaks with `?` and truncates long
-/// texts, so the place comes first.
-fn one_line(error: &ConfigError) -> String {
-    let text = error.to_string();
-    let mut lines = text.lines().map(str::trim);
-    let reason = lines.next().unwrap_or_default().trim_start_matches("error: ");
-    match lines.next().and_then(|line| line.strip_prefix("--> ")) {
-        Some(place) => format!("{place}: {reason}"),
-        None => reason.to_owned(),
     }
 }
 
@@ -300,18 +288,4 @@ async fn change(store: &Store, present: &Upgrade, to: impl Fn(&Upgrade) -> Upgra
         Ok(same.map_or_else(|| doc.clone(), |upgrade| UpgradeDoc { upgrade: Some(to(upgrade)), ..doc.clone() }))
     });
     Ok(changed.await.map(drop)?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_configuration_error_becomes_one_line_with_its_place() {
-        assert_eq!(one_line(&ConfigError::new("a.toml is not a regular file")), "a.toml is not a regular file");
-        let error = crate::config::written::<toml::Table>("a.toml", b"a = 1\nb = ?\n").expect_err("invalid TOML");
-        let line = one_line(&error);
-        assert!(line.starts_with("a.toml:2:") && line.contains(": invalid TOML: "), "{line}");
-        assert!(!line.contains(char::is_control), "{line}");
-    }
 }

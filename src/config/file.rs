@@ -20,12 +20,21 @@ pub(super) const LARGEST_FILE: usize = 1024 * 1024;
 
 /// What is wrong with the configuration, as a text for the operator. Contains no secrets.
 #[derive(Clone, PartialEq, Eq)]
-pub struct ConfigError(String);
+pub struct ConfigError {
+    text: String,
+    summary: String,
+}
 
 impl ConfigError {
     /// An error that does not belong to a line.
     pub fn new(what: &str) -> ConfigError {
-        ConfigError(format!("error: {what}\n"))
+        let summary = what.lines().next().unwrap_or_default().trim().to_owned();
+        ConfigError { text: format!("error: {what}\n"), summary }
+    }
+
+    /// The error as `file:line:column: reason`, without the quoted line. The place comes first, because a shared document truncates long texts.
+    pub fn one_line(&self) -> &str {
+        &self.summary
     }
 
     /// An error with the line at `span` and carets below it. `shown` is the text of the file with NUL in place of secrets.
@@ -49,27 +58,28 @@ impl ConfigError {
         let width = marked.lines().next().unwrap_or("").chars().count().min(line.chars().count() - indent).max(1);
         let (line, what) = (printable(line), printable(&what.chars().take(1_000).collect::<String>()));
         let gutter = number.to_string().len();
-        ConfigError(format!(
-            "error: {what}\n{:gutter$}--> {name}:{number}:{}\n{:gutter$} |\n{number} | {line}{hides}\n{:gutter$} | {:indent$}{}\n",
+        let place = format!("{name}:{number}:{}", column + 1);
+        let text = format!(
+            "error: {what}\n{:gutter$}--> {place}\n{:gutter$} |\n{number} | {line}{hides}\n{:gutter$} | {:indent$}{}\n",
             "",
-            column + 1,
             "",
             "",
             "",
             "^".repeat(width)
-        ))
+        );
+        ConfigError { text, summary: format!("{place}: {}", what.trim()) }
     }
 }
 
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.text)
     }
 }
 
 impl fmt::Debug for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.text)
     }
 }
 
@@ -348,5 +358,19 @@ impl Files<'_> {
     pub fn warning(&self, paths: &[&[&str]], text: String) -> ConfigWarning {
         let place = paths.iter().map(|path| self.line(path)).find(|place| !place.is_empty());
         ConfigWarning { place: place.unwrap_or_default(), text }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_configuration_error_becomes_one_line_with_its_place() {
+        assert_eq!(ConfigError::new("a.toml is not a regular file").one_line(), "a.toml is not a regular file");
+        let error = crate::config::written::<toml::Table>("a.toml", b"a = 1\nb = ?\n").expect_err("invalid TOML");
+        let line = error.one_line();
+        assert!(line.starts_with("a.toml:2:") && line.contains(": invalid TOML: "), "{line}");
+        assert!(!line.contains(char::is_control), "{line}");
     }
 }
