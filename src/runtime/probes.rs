@@ -72,7 +72,7 @@ pub struct Probes {
     connections: Option<BrokerConnections>,
     pub directories: FailedDirectories,
     pub certificates: WatchedCertificates,
-    response_times: Arc<Lock<[ResponseTimes; 2]>>,
+    response_times: Arc<Lock<Vec<ResponseTimes>>>,
     tasks: JoinSet<Event>,
     in_progress: HashMap<Kind, AbortHandle>,
 }
@@ -109,7 +109,10 @@ impl Probes {
             connections: None,
             response_times: Arc::new(Lock::new(
                 [config.quorum(), Role::Kafka]
-                    .map(|role| ResponseTimes { service: role.to_string(), ..ResponseTimes::default() }),
+                    .into_iter()
+                    .filter(|role| plan.service(*role).is_some())
+                    .map(|role| ResponseTimes { service: role.to_string(), ..ResponseTimes::default() })
+                    .collect(),
             )),
             tasks: JoinSet::new(),
             in_progress: HashMap::new(),
@@ -343,10 +346,9 @@ impl Probes {
         self.upgrade.upgrade()
     }
 
-    /// The response times of both services so far.
+    /// The response times of this node's services so far.
     pub fn response_times(&self) -> Vec<ResponseTimes> {
-        let runs = |times: &&ResponseTimes| self.plan.services.iter().any(|it| it.role.as_str() == times.service);
-        self.response_times.lock().unwrap_or_else(PoisonError::into_inner).iter().filter(runs).cloned().collect()
+        self.response_times.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Cancels the probes in progress and closes the ZooKeeper session. Called when the node ends.
@@ -398,7 +400,7 @@ impl Probes {
 }
 
 /// Records the response time of a probe that started at `begun`, whether the service responded or not.
-fn record_response_time(response_times: &Lock<[ResponseTimes; 2]>, role: Role, begun: Instant) {
+fn record_response_time(response_times: &Lock<Vec<ResponseTimes>>, role: Role, begun: Instant) {
     let mut response_times = response_times.lock().unwrap_or_else(PoisonError::into_inner);
     response_times.iter_mut().filter(|of| of.service == role.as_str()).for_each(|of| of.add(begun.elapsed()));
 }
