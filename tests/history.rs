@@ -370,8 +370,7 @@ fn a_node_tells_of_a_crash_and_of_its_own_death_after_both() {
     let before = story(&node);
     let (_, _, code) = node.cli(&["run"]);
     assert_eq!((code, story(&node)), (75, before), "a second supervisor wrote into the history");
-    node::kill(node.pid(), "KILL");
-    node.end_by_signal();
+    node.crash();
     let (words, _, code) = node.cli(&["history"]);
     assert!(words.contains("SIGKILL that kafka-node did not send") && code == 0, "{words}");
     node.run();

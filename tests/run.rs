@@ -104,8 +104,7 @@ fn what_a_killed_supervisor_left_is_adopted_by_the_next_and_swept_by_hand() {
     let mut node = Node::new(6, "");
     node.run();
     let stray = node.jvm(&node.status_with("ready", |status| status["node"]["ready"] == true));
-    node::kill(node.pid(), "KILL");
-    node.end_by_signal();
+    node.crash();
     assert!(is_running(stray), "the JVM died with its supervisor");
     // Nobody requested a stop, so the unit's sweep must not kill the JVM.
     let (words, _, code) = node.cli(&["sweep"]);
@@ -116,8 +115,7 @@ fn what_a_killed_supervisor_left_is_adopted_by_the_next_and_swept_by_hand() {
     assert_eq!(node.jvm(&ready), stray, "another JVM in place of the one that lived: {ready}");
     let adopted = format!("took over the running zookeeper process (pid {stray}");
     assert!(ready["events"].to_string().contains(&adopted), "{ready}");
-    node::kill(node.pid(), "KILL");
-    node.end_by_signal();
+    node.crash();
     let (words, _, code) = node.cli(&["sweep", "--now"]);
     assert!(words.contains("after SIGTERM") && code == 0, "{words}");
     assert!(!is_running(stray));
@@ -129,9 +127,8 @@ fn a_broken_configuration_costs_no_jvm_of_a_dead_supervisor() {
     node.run();
     let jvm = node.jvm(&node.status_with("ready", |status| status["node"]["ready"] == true));
     let good = std::fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
-    node::kill(node.pid(), "KILL");
+    node.crash();
     std::fs::write(node.path("kafka-node.toml"), format!("{good}nonsense = 1\n")).expect("written");
-    node.end_by_signal();
     node.run();
     until(
         "the output of its orphans to be read",
@@ -149,9 +146,8 @@ fn a_broken_configuration_costs_no_jvm_of_a_dead_supervisor() {
     let mended = node.status_with("ready again", |status| status["node"]["ready"] == true);
     assert_eq!(node.jvm(&mended), jvm, "another JVM: {mended}");
     // A stop during the restart of the supervisor must stop the node.
-    node::kill(node.pid(), "KILL");
+    node.crash();
     std::fs::write(node.path("kafka-node.toml"), format!("{good}nonsense = 1\n")).expect("written");
-    node.end_by_signal();
     node.run();
     let cared = || (node.log().matches("until the configuration is valid").count() == 2).then_some(());
     until("the same again", cared, || node.log());
@@ -169,9 +165,8 @@ fn secrets_stay_hidden_in_the_output_of_a_jvm_while_the_configuration_is_broken(
     std::fs::write(node.path("kafka-node.toml"), good.replace("[zookeeper]\n", secrets)).expect("written");
     node.run();
     let jvm = node.jvm(&node.status_with("ready", |status| status["node"]["ready"] == true));
-    node::kill(node.pid(), "KILL");
+    node.crash();
     std::fs::write(node.path("kafka-node.toml"), "nonsense").expect("written");
-    node.end_by_signal();
     node.run();
     std::fs::write(format!("/proc/{jvm}/fd/1"), "I know in-option and in-property\n").expect("its output");
     until("the line to be logged", || node.log().contains("I know ").then_some(()), || node.log());
@@ -183,8 +178,7 @@ fn a_supervisor_that_cannot_open_its_socket_keeps_reading_the_output_of_the_jvm(
     let mut node = Node::new(74, "");
     node.run();
     let jvm = node.jvm(&node.status_with("ready", |status| status["node"]["ready"] == true));
-    node::kill(node.pid(), "KILL");
-    node.end_by_signal();
+    node.crash();
     let socket = node.path("run/control.sock");
     std::fs::remove_file(&socket).and_then(|()| std::fs::create_dir(&socket)).expect("a directory in its place");
     node.run();

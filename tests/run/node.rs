@@ -87,8 +87,9 @@ impl Node {
         self.ended().code().expect("it exits by itself")
     }
 
-    /// Waits until a signal has killed the supervisor.
-    pub fn end_by_signal(&mut self) {
+    /// Kills the supervisor with SIGKILL, and waits until it is gone.
+    pub fn crash(&mut self) {
+        kill(self.pid(), "KILL");
         assert_eq!(self.ended().code(), None);
     }
 
