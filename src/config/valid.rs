@@ -312,6 +312,14 @@ pub struct WatchdogConfig {
     pub hang_after: Duration,
     #[serde(deserialize_with = "notation::span::<1_000, HOUR, _>")]
     pub slow_after: Duration,
+    #[serde(deserialize_with = "notation::span::<2_000, HOUR, _>")]
+    pub fence_after: Duration,
+    #[serde(deserialize_with = "notation::span::<2_000, HOUR, _>")]
+    pub stalled_after: Duration,
+    #[serde(deserialize_with = "notation::number::<1, 100, _>")]
+    pub budget: u32,
+    #[serde(deserialize_with = "notation::span::<MINUTE, { 24 * HOUR }, _>")]
+    pub budget_period: Duration,
 }
 
 /// `[stop] gate`: when a stop waits until it is safe for the cluster.

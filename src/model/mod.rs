@@ -33,6 +33,7 @@ mod shared;
 mod size;
 mod time;
 mod upgrade;
+mod watchdog;
 
 pub use denial::{CLUSTER_STOP, Counted, Denial, GateMessage, GateRemark, MOST_NAMED};
 pub use exit::{Cure, Evidence, ExitCause, ExitStatus, HangKind, SignalReason, Signature, StopCause};
@@ -51,3 +52,4 @@ pub use shared::{
 pub use size::{GIB, HeapOption, MIB, jvm_size, parse_size, size};
 pub use time::{Moment, Rng, Span, since_1970, systemd_span};
 pub use upgrade::{Migration, MigrationPhase, Release, UpgradeSeen, UpgradeTask, UpgradeWork};
+pub use watchdog::{FailoverOutcome, Intervention, OffScope, Remedy, Restraint, StalledDirectory, WatchdogOff};

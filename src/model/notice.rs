@@ -9,8 +9,8 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::{
-    DownKind, ExitCause, FencedBroker, GateMessage, HangKind, NodeState, QuorumRole, Role, RollVerb, RunId, SessionId,
-    SignalReason, Span, StopCause, WaitReason,
+    DownKind, ExitCause, FencedBroker, GateMessage, HangKind, Intervention, NodeState, QuorumRole, Remedy, Restraint,
+    Role, RollVerb, RunId, SessionId, SignalReason, Span, StopCause, WaitReason, WatchdogOff,
 };
 
 /// The priorities of syslog(3); a smaller number is more urgent. Only those that log4j and kafka-node use.
@@ -97,6 +97,11 @@ impl EventId {
     pub const CLUSTER_STOP: EventId = EventId(0x0329efa0_de0b8684_3e075d32_7c0bb9b2);
     pub const RECORDS_DROPPED: EventId = EventId(0xb1532a03_888a42e6_8e2ecee8_0e1b5322);
     pub const TROUBLE: EventId = EventId(0x5c6b7038_ecbcb0b2_5603dcd4_8daa0cc2);
+    pub const WITHHELD: EventId = EventId(0xb0ab330a_31294dfb_820bf069_a72983e8);
+    pub const WATCHDOG: EventId = EventId(0x12de5b6e_c9a44249_ab68052b_7e6a40d6);
+    pub const BUDGET_EXHAUSTED: EventId = EventId(0xea5aef95_d6644ddb_8ecb3ca4_dec2bfc8);
+    pub const DISK_STALLED: EventId = EventId(0x505e6867_9fc145fb_be46a3aa_868e1352);
+    pub const DISK_RECOVERED: EventId = EventId(0xad51d921_a3aa4bba_b3e8dd92_bcd5a707);
     pub const FAULT: EventId = EventId(0x91bd4da8_42444eba_a6ba1e68_3568ea3e);
 }
 
@@ -185,6 +190,18 @@ pub enum Notice {
     TokenAcquired,
     #[error("restart token released: other nodes may restart their hung services again")]
     TokenReleased,
+    #[error("{}", WaitReason::Withheld { remedy: remedy.clone(), why: why.clone() })]
+    Withheld { remedy: Remedy, why: Restraint },
+    #[error("{}", WaitReason::WatchdogOff(off.clone()))]
+    WatchdogOff { off: WatchdogOff },
+    #[error("the watchdog is on again")]
+    WatchdogOn,
+    #[error("{}", WaitReason::BudgetExhausted { action: *action, times: *times, period: *period, left: *left })]
+    BudgetExhausted { action: Intervention, times: u32, period: Duration, left: Duration },
+    #[error("{role}: {}", WaitReason::DiskStalled { path: path.clone(), since: *since })]
+    DiskStalled { role: Role, path: String, since: Duration },
+    #[error("{role}: the disk of {path} completes writes again")]
+    DiskRecovered { role: Role, path: String },
     #[error("{}", WaitReason::Gate { kind: *kind, denials: denials.clone(), left: None })]
     GateWaits { kind: DownKind, denials: Vec<GateMessage> },
     #[error("safe to {kind}: the safety check of the cluster passed after {:.1}{}", Span(*.waited), list(.remarks))]
@@ -230,6 +247,10 @@ impl Notice {
             Notice::Terminates { reason, .. } | Notice::Kills { reason, .. } => Some(reason.code()),
             Notice::Exited { cause, .. } => Some(cause.code()),
             Notice::Hangs { kind, .. } => Some(kind.code()),
+            Notice::Withheld { .. } => Some("withheld"),
+            Notice::WatchdogOff { .. } => Some("watchdog-off"),
+            Notice::BudgetExhausted { .. } => Some("budget-exhausted"),
+            Notice::DiskStalled { .. } => Some("disk-stalled"),
             _ => None,
         }
     }
@@ -300,9 +321,7 @@ impl Notice {
             },
             Notice::Adopted { role, .. } => (Info, Some(*role), EventId::ADOPTED),
             Notice::Fenced { whose: FencedBroker::Crashed(_), .. } => (Info, KAFKA, EventId::FENCED),
-            Notice::Fenced { whose: FencedBroker::Hung(_) | FencedBroker::Unreachable(_), .. } => {
-                (Warning, KAFKA, EventId::FENCED)
-            }
+            Notice::Fenced { .. } => (Warning, KAFKA, EventId::FENCED),
             Notice::FenceFailed { .. } => (Warning, KAFKA, EventId::FENCE_FAILED),
             Notice::NewSession { .. } => (Warning, KAFKA, EventId::NEW_SESSION),
             Notice::Hangs { role, .. } => (Error, Some(*role), EventId::HANGS),
@@ -310,6 +329,12 @@ impl Notice {
             Notice::Dumps { role, .. } => (Warning, Some(*role), EventId::DUMPS),
             Notice::TokenAcquired => (Info, None, EventId::TOKEN_TAKEN),
             Notice::TokenReleased => (Info, None, EventId::TOKEN_RETURNED),
+            Notice::Withheld { remedy, .. } => (Warning, Some(remedy.role()), EventId::WITHHELD),
+            Notice::WatchdogOff { .. } => (Warning, None, EventId::WATCHDOG),
+            Notice::WatchdogOn => (Info, None, EventId::WATCHDOG),
+            Notice::BudgetExhausted { .. } => (Error, None, EventId::BUDGET_EXHAUSTED),
+            Notice::DiskStalled { role, .. } => (Error, Some(*role), EventId::DISK_STALLED),
+            Notice::DiskRecovered { role, .. } => (Info, Some(*role), EventId::DISK_RECOVERED),
             Notice::GateWaits { .. } => (Warning, None, EventId::GATE_WAITS),
             Notice::GateOpens { remarks, .. } if remarks.is_empty() => (Info, None, EventId::GATE_OPENS),
             Notice::GateOpens { .. } => (Warning, None, EventId::GATE_OPENS),

@@ -9,7 +9,10 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::denial::List;
-use super::{BrokerId, DownKind, ExitCause, GateMessage, HangKind, NodeName, Role, SessionId, Span};
+use super::{
+    BrokerId, DownKind, ExitCause, GateMessage, HangKind, Intervention, NodeName, Remedy, Restraint, Role, SessionId,
+    Span, WatchdogOff,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum WaitReason {
@@ -93,6 +96,22 @@ pub enum WaitReason {
     /// Without a quorum a restart would not help.
     #[error("{kind}; the service is not restarted while there is no {} quorum; check the other nodes with kafka-node status --cluster", quorum_of(*.role))]
     HungWithoutQuorum { role: Role, kind: HangKind },
+    #[error("kafka-node would {remedy}, but {why}")]
+    Withheld { remedy: Remedy, why: Restraint },
+    #[error("{0}; kafka-node neither fences nor restarts a running JVM")]
+    WatchdogOff(WatchdogOff),
+    #[error(
+        "kafka-node {action} {} within {} ([watchdog] budget), and does not do that again for {}; find the cause with kafka-node history",
+        if *.times == 1 { "once".to_owned() } else { format!("{times} times") },
+        Span(*.period),
+        Span(whole_seconds(*.left))
+    )]
+    BudgetExhausted { action: Intervention, times: u32, period: Duration, left: Duration },
+    #[error("the disk of {path} has completed no write for {}; check it with dmesg and iostat", Span(*.since))]
+    DiskStalled { path: String, since: Duration },
+    /// The cause is on kafka-node's side, or at least says nothing about the JVM.
+    #[error("kafka-node cannot tell whether the JVM responds, and leaves it alone: {error}")]
+    ProbeFailed { error: String },
     #[error("the broker is running but {}", match .role {
         Role::Controller => "not registered with the controllers",
         Role::ZooKeeper | Role::Kafka => "has lost its ZooKeeper session",
@@ -198,6 +217,11 @@ impl WaitReason {
             WaitReason::Hung { .. } => "hung",
             WaitReason::RestartToken { .. } => "restart-token",
             WaitReason::HungWithoutQuorum { .. } => "hung-without-quorum",
+            WaitReason::Withheld { .. } => "withheld",
+            WaitReason::WatchdogOff(_) => "watchdog-off",
+            WaitReason::BudgetExhausted { .. } => "budget-exhausted",
+            WaitReason::DiskStalled { .. } => "disk-stalled",
+            WaitReason::ProbeFailed { .. } => "probe-failed",
             WaitReason::BrokerUnregistered { .. } => "broker-unregistered",
             WaitReason::BrokerUnlisted { .. } => "broker-unlisted",
             WaitReason::LogDirectory { .. } => "log-directory",

@@ -304,6 +304,7 @@ mod tests {
             last_exit: None,
         };
         let view = NodeView {
+            watchdog: Default::default(),
             state: NodeState::Starting,
             ready: false,
             status: "zookeeper follower; kafka: broker-starting: the broker is starting".into(),

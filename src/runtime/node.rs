@@ -363,6 +363,7 @@ impl Node {
             }
             Action::Kill { role, run } => self.children.order(role, run, Order::Kill),
             Action::Dump { role, run } => self.children.order(role, run, Order::Dump),
+            Action::RecordIntervention(_) => {}
             Action::SyncSnapshots => self.children.sync_snapshots(),
             Action::RecordFact { role, run, fact } => self.children.record_fact(role, run, fact),
             Action::ForgetRun { role, run } => {

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use crate::model::{
     BrokerOutcome, BrokerReadiness, Denial, EnsembleView, Evidence, ExitCause, ExitStatus, FenceOutcome, GateOutcome,
-    HangKind, InSyncOutcome, MarkOutcome, Moment, NodeName, NodeState, Notice, Partitions, PreflightOutcome, Presence,
-    Progress, QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RunId, ServiceState, SessionId, SharedOutcome,
-    SpawnFailure, StepResult, StopCause, SystemOutcome, TokenOutcome, WaitReason,
+    HangKind, InSyncOutcome, Intervention, MarkOutcome, Moment, NodeName, NodeState, Notice, Partitions,
+    PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RunId, ServiceState,
+    SessionId, SharedOutcome, SpawnFailure, StepResult, StopCause, SystemOutcome, TokenOutcome, WaitReason,
+    WatchdogOff,
 };
 
 pub use crate::model::RunFact;
@@ -64,6 +65,10 @@ pub enum Event {
     System { ask: u64, outcome: SystemOutcome },
     /// Answer to [`Probe::Successor`].
     Successor { ask: u64, outcome: Result<(), String> },
+    /// The watchdog was switched off, or on (`None`). It is on until this event says otherwise.
+    Watchdog { off: Option<WatchdogOff> },
+    /// The automatic actions of earlier supervisors, each with its age. Sent once, at the start.
+    Recalled { spent: Vec<(Intervention, Duration)> },
     /// A user requests a reboot of the machine, if the cluster can do without this node now: answered by [`Action::AnswerReboot`].
     Reboot,
     /// The node must stop. A second request skips all waits.
@@ -93,6 +98,8 @@ pub enum Action {
     RecordFact { role: Role, run: RunId, fact: RunFact },
     /// Nothing is left to do for this dead run: the record on disk may forget it.
     ForgetRun { role: Role, run: RunId },
+    /// Write this action and its time to disk, so that it counts against the budget of the next supervisor too.
+    RecordIntervention(Intervention),
     /// Release the cluster's restart token, which lets one node at a time restart a hung JVM.
     ReleaseToken,
     /// Check or try something: answered by the event of the same name, within [`PROBE_LIMIT`].
@@ -260,12 +267,23 @@ pub struct NodeView {
     pub partitions: Option<Partitions>,
     /// Nodes whose machines do not respond to this node.
     pub silent: Vec<NodeName>,
+    pub watchdog: WatchdogView,
+}
+
+/// What keeps the watchdog from acting.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WatchdogView {
+    pub off: Option<WatchdogOff>,
+    /// The kinds of action whose budget is used up.
+    pub exhausted: Vec<Intervention>,
 }
 
 impl NodeView {
     /// Since when this node is healthy and waits for nothing: then there is time for work that can wait.
     pub fn healthy_since(&self) -> Option<Moment> {
-        let idle = self.ready && self.waiting_for.is_empty();
+        let is_remark =
+            |it: &Waiting| matches!(it.reason, WaitReason::WatchdogOff(_) | WaitReason::BudgetExhausted { .. });
+        let idle = self.ready && self.waiting_for.iter().all(is_remark);
         let since = |service: &ServiceView| (service.state == ServiceState::Ready).then_some(service.since);
         self.services.iter().map(since).try_fold(self.since, |last, since| Some(last.max(since?))).filter(|_| idle)
     }

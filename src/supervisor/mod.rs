@@ -22,9 +22,11 @@ mod service;
 mod stop;
 mod view;
 mod waiting;
+mod watchdog;
 
 pub use event::{
     Action, Event, FoundRun, FoundRuns, Liveness, NodeView, PROBE_LIMIT, Probe, RunFact, ServiceView, Waiting,
+    WatchdogView,
 };
 pub use node::Supervisor;
 pub use policy::Policy;

@@ -20,6 +20,7 @@ use super::poll_timer::{Poll, PollTimer, earliest};
 use super::restart_hung::{Suspicion, Token};
 use super::service::{Context, Level, Run, Service, State};
 use super::stop::Quorum;
+use super::watchdog::Watchdog;
 
 /// What is known of the other quorum members is valid for this long: three polls and one lost answer.
 const ENSEMBLE_VALID: Duration = Duration::from_secs(3 * ENSEMBLE_INTERVAL.as_secs() + 2 * PROBE_LIMIT.as_secs());
@@ -39,6 +40,8 @@ pub struct Supervisor {
     pub(super) kafka: Service,
     /// Closes the sessions that a dead broker run left in ZooKeeper.
     pub(super) fencing: Fencing,
+    /// The off switch and the budget of automatic actions.
+    pub(super) watchdog: Watchdog,
     /// The cluster's restart token, which lets one node at a time restart a hung JVM.
     pub(super) token: Token,
     /// Set while the broker does not respond: the supervisor may then close its ZooKeeper session.
@@ -93,6 +96,7 @@ impl Supervisor {
             other_member,
             kafka,
             fencing,
+            watchdog: Watchdog::default(),
             token: Token::default(),
             suspicion: None,
             machines: others,
@@ -174,6 +178,8 @@ impl Supervisor {
                 self.handle_gate(now, ask, outcome);
             }
             Event::Lock { ask, outcome } => self.handle_lock(now, ask, outcome),
+            Event::Watchdog { off } => self.watchdog.switch(off, &mut self.out),
+            Event::Recalled { spent } => self.watchdog.recall(now, &spent, &self.out.policy),
             Event::Reboot => self.handle_reboot(now),
             Event::Stop { cause } => self.handle_stop(now, cause),
         }
@@ -334,6 +340,7 @@ impl Supervisor {
             self.kafka.tick(now, quorum, is_fencing, &mut self.out);
             self.note_registration(now);
             self.machines.tick(now, &mut self.out);
+            self.watchdog.begin_round();
             self.suspect(now);
             self.fencing.tick(now, &mut self.out);
             self.restart_hung(now);

@@ -28,6 +28,13 @@ pub struct Policy {
     pub hang_after: Duration,
     /// A service that does not respond for this long is hung, even if it makes progress.
     pub slow_after: Duration,
+    /// A broker that does no work and leaves a probe unanswered for this long loses its leaderships.
+    pub fence_after: Duration,
+    /// A disk that completes no write for this long is stalled.
+    pub stalled_after: Duration,
+    /// How often each kind of automatic action on a running JVM may happen within `budget_period`; at least 1.
+    pub budget: u32,
+    pub budget_period: Duration,
     /// Kafka's time from SIGTERM to SIGKILL, extended while its stop progresses.
     pub grace: Duration,
     /// Which stops wait until the cluster can do without this node.
@@ -198,6 +205,10 @@ impl Policy {
             probe_interval: config.watchdog.probe_interval,
             hang_after: config.watchdog.hang_after,
             slow_after: config.watchdog.slow_after,
+            fence_after: config.watchdog.fence_after,
+            stalled_after: config.watchdog.stalled_after,
+            budget: config.watchdog.budget,
+            budget_period: config.watchdog.budget_period,
             grace: config.stop.grace,
             gate: config.stop.gate,
             gate_limit: config.stop.gate_limit,

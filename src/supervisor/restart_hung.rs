@@ -15,7 +15,8 @@
 //! - Once the node stops, hung JVMs are left to the stop, which has its own signals and timeouts.
 
 use crate::model::{
-    FencedBroker, GateOutcome, HangKind, Moment, Notice, Role, RunId, SignalReason, TokenOutcome, WaitReason,
+    FencedBroker, GateOutcome, HangKind, Intervention, Moment, Notice, Remedy, Role, RunId, SignalReason, TokenOutcome,
+    WaitReason,
 };
 
 use super::event::{Action, Probe};
@@ -49,12 +50,21 @@ impl Supervisor {
         }
         for role in [Role::Kafka, self.member.role, self.other_member.role] {
             let (verdict, permission) = self.judge_service(now, role);
+            let (action, was_running) = (Intervention::Restart(role), self.service(role).live().is_some());
+            if let (Verdict::Hung(kind), Some(why)) = (verdict, self.watchdog.restraint(now, action, &self.out.policy))
+            {
+                self.watchdog.withhold(&Remedy::Restart { role, kind }, why, &mut self.out);
+                continue;
+            }
             let service = match role {
                 Role::Kafka => &mut self.kafka,
                 role if role == self.other_member.role => &mut self.other_member,
                 Role::ZooKeeper | Role::Controller => &mut self.member,
             };
             service.restart_hung(now, verdict, permission, &mut self.token, &mut self.out);
+            if was_running && service.live().is_none() {
+                self.watchdog.spend(now, action, &mut self.out);
+            }
         }
         self.release_token_if_done(now);
         self.token.tick(now, &mut self.out);
@@ -306,6 +316,10 @@ impl Supervisor {
         if suspicion.gate.is_idle() {
             return;
         }
+        if let Some(why) = self.watchdog.restraint(now, Intervention::Fence, &self.out.policy) {
+            suspicion.gate.schedule(now);
+            return self.watchdog.withhold(&Remedy::Fence(FencedBroker::Hung(run)), why, &mut self.out);
+        }
         self.token.request(now, Role::Kafka, HangKind::Unresponsive { silent: SUSPECT_AFTER });
         if !self.token.is_held_for(now, Role::Kafka) {
             return;
@@ -327,6 +341,7 @@ impl Supervisor {
         };
         match session.filter(|_| replaceable) {
             Some(session) if self.token.is_held_for(now, Role::Kafka) => {
+                self.watchdog.spend(now, Intervention::Fence, &mut self.out);
                 self.fencing.add(now, FencedBroker::Hung(suspicion.run), session);
                 suspicion.gate.stop();
             }

@@ -2,8 +2,8 @@
 //! calls [`Supervisor::view`] for `status`, `why` and systemd's STATUS=.
 
 use crate::model::{
-    BrokerReadiness, InSyncOutcome, Moment, NodeName, NodeState, Notice, Partitions, QuorumAnswer, ReadinessLevel,
-    Role, WaitReason,
+    BrokerReadiness, InSyncOutcome, Intervention, Moment, NodeName, NodeState, Notice, Partitions, QuorumAnswer,
+    ReadinessLevel, Role, WaitReason,
 };
 
 use super::event::{Action, NodeView, ServiceView, Waiting};
@@ -30,6 +30,7 @@ impl Supervisor {
             waiting_for,
             partitions: self.kafka.live().and_then(LiveRun::partitions),
             silent: self.machines.silent(),
+            watchdog: self.watchdog.view(now, policy),
         }
     }
 
@@ -70,6 +71,8 @@ impl Supervisor {
         } else if let Some(healthy_for) = self.lock_held(now) {
             list.push(Waiting { role, reason: WaitReason::LockHeld { healthy_for, settle: self.out.policy.settle } });
         }
+        let watchdog = self.watchdog.reasons(now, role, &self.out.policy);
+        list.extend(watchdog.into_iter().map(|(role, reason)| Waiting { role, reason }));
         list
     }
 
@@ -133,6 +136,9 @@ impl Supervisor {
 
     /// What a running service waits for; `None` if it is healthy.
     fn missing(&self, role: Role, live: &LiveRun, now: Moment) -> Option<WaitReason> {
+        if self.watchdog.withholds(Intervention::Restart(role)) {
+            return None; // the watchdog's own reason names the hang
+        }
         if let Some(reason) = self.hang_reason(now, role) {
             return Some(reason);
         }

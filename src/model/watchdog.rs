@@ -1,0 +1,113 @@
+//! What the watchdog does to JVMs that are still running, and what restrains it: the off switch, the budget, and the
+//! state of the cluster. `supervisor::watchdog` decides with these types.
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use super::denial::List;
+use super::{FencedBroker, GateMessage, HangKind, Role, Span};
+
+/// Who switched the watchdog off, why, and for how long. The times are RFC 3339, and only shown to people.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WatchdogOff {
+    pub by: String,
+    pub because: String,
+    pub since: String,
+    /// `None`: until an operator switches it on.
+    pub until: Option<String>,
+    pub scope: OffScope,
+}
+
+/// Where the watchdog was switched off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OffScope {
+    /// `[watchdog] enabled = false`.
+    Configuration,
+    /// `kafka-node watchdog off`.
+    Node,
+    /// `kafka-node watchdog off --cluster`.
+    Cluster,
+}
+
+impl fmt::Display for WatchdogOff {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let place = match self.scope {
+            OffScope::Configuration => return f.write_str("the watchdog is off: [watchdog] enabled is false"),
+            OffScope::Node => "on this node",
+            OffScope::Cluster => "in the whole cluster",
+        };
+        let until = self.until.as_ref().map_or_else(String::new, |until| format!(" until {until}"));
+        write!(f, "the watchdog is off {place} since {}{until}, by {}: {}", self.since, self.by, self.because)
+    }
+}
+
+/// A kind of automatic action on a running JVM of this node. Each kind has its own budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum Intervention {
+    #[error("fenced the running broker")]
+    Fence,
+    #[error("restarted {0} because of a hang")]
+    Restart(Role),
+}
+
+/// One automatic action, with its cause. The text completes "kafka-node would ..".
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Remedy {
+    #[error("move the broker's partition leaders away ({0})")]
+    Fence(FencedBroker),
+    #[error("restart {role} ({kind})")]
+    Restart { role: Role, kind: HangKind },
+}
+
+impl Remedy {
+    pub fn intervention(&self) -> Intervention {
+        match self {
+            Remedy::Fence(_) => Intervention::Fence,
+            Remedy::Restart { role, .. } => Intervention::Restart(*role),
+        }
+    }
+
+    pub fn role(&self) -> Role {
+        match self {
+            Remedy::Fence(_) => Role::Kafka,
+            Remedy::Restart { role, .. } => *role,
+        }
+    }
+}
+
+/// Why a remedy is not applied. The text follows "but".
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Restraint {
+    #[error("the watchdog is off")]
+    Off,
+    #[error("it has reached [watchdog] budget ({times} in {})", Span(*.period))]
+    Budget { times: u32, period: Duration },
+    #[error("other brokers cannot take over safely: {}", List(.0, "; "))]
+    NoFailover(Vec<GateMessage>),
+    #[error("a new JVM would wait for the stalled disk of {path} too")]
+    StalledDisk { path: String },
+}
+
+/// Whether other brokers can take over the partitions of this node's broker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FailoverOutcome {
+    Safe,
+    /// The broker is in the ISR of no partition that has a leader.
+    Unneeded,
+    /// Contains the reasons; never empty.
+    Unsafe(Vec<GateMessage>),
+}
+
+/// A data directory in which a small synced write has not finished.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StalledDirectory {
+    /// The service that uses the directory.
+    pub role: Role,
+    pub path: String,
+    /// How long the write has waited while its device has completed no other write either.
+    pub since: Duration,
+}
