@@ -6,6 +6,7 @@ mod logs;
 pub mod roll;
 mod startup;
 pub mod stock;
+mod stress;
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -54,6 +55,8 @@ pub enum Figure {
     },
     /// Kill, freeze and partition brokers, supervisors and ZooKeeper under load: write gaps, recovery times, lost records
     Faults(faults::Options),
+    /// Slow disks, lost names, split networks and more, under kafka-node and under plain Kafka, side by side (needs root)
+    Stress(stress::Options),
     /// A rolling restart under load: gaps between acknowledged writes and between received records, lost records
     Roll(roll::Options),
     /// The path of a JVM's log line to the journal: CPU per line, a flood, and a real journald compared with other senders
@@ -71,6 +74,7 @@ pub fn run(task: &Task, figure: &Figure) -> Result<()> {
         Figure::Startup(options) => startup::run(task, options),
         Figure::Idle { seconds, java, kraft, secured } => idle(task, *seconds, *java, *kraft, *secured),
         Figure::Faults(options) => faults::run(task, options),
+        Figure::Stress(options) => stress::run(task, options),
         Figure::Roll(options) => roll::run(task, options),
         Figure::Logs(options) => logs::run(task, options),
         Figure::Size => {

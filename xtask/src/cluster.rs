@@ -30,7 +30,7 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 const PORTS: [u16; 6] = [2181, 2888, 3888, 9092, 9093, secured::PORT];
 /// Variables that systemd sets for a service. If this task itself runs in a service, a node must not report that service as ready, nor inherit its
 /// watchdog.
-const SYSTEMD_VARIABLES: [&str; 6] =
+pub const SYSTEMD_VARIABLES: [&str; 6] =
     ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_FDS", "LISTEN_PID", "KAFKA_NODE_NAME"];
 
 /// The settings in which the clusters of the demo and the benchmarks differ.

@@ -103,13 +103,8 @@ impl Load {
         mut await_in_sync: impl FnMut() -> Result<()>,
     ) -> Result<Self> {
         await_in_sync()?;
-        let config = tools.dir.join("producer.properties");
+        let Self { tools, mut clients, .. } = Self::produce(tools, throughput, settings)?;
         let login = tools.logins.as_ref().map_or("", |logins| &logins.application);
-        files::write(&config, format!("{login}{settings}"))?;
-        let (config, rate) = (config.display().to_string(), throughput.to_string());
-        let producer = ["--acks", "-1", "--throughput", &rate, "--repeating-keys", KEYS, "--producer.config", &config];
-        let mut clients = vec![Client::start(&tools, "producer", "VerifiableProducer", &producer)?];
-        await_records(&mut clients)?;
         // The defaults of Kafka 2.6's consumer. VerifiableConsumer has others: manual commits and a session timeout of 30 s.
         let consumer = ["--group-id", GROUP, "--verbose", "--enable-autocommit", "--session-timeout", "10000"];
         let config = tools.dir.join("consumer.properties").display().to_string();
@@ -125,6 +120,26 @@ impl Load {
         await_in_sync()?;
         tools.elect_preferred()?;
         Ok(Self { tools, clients, quiet: now(), from: now() })
+    }
+
+    /// Starts only the producer. The measurement starts when every partition is written to.
+    pub fn produce(tools: Tools, throughput: u32, settings: &str) -> Result<Self> {
+        let config = tools.dir.join("producer.properties");
+        let login = tools.logins.as_ref().map_or("", |logins| &logins.application);
+        files::write(&config, format!("{login}{settings}"))?;
+        let (config, rate) = (config.display().to_string(), throughput.to_string());
+        let producer = ["--acks", "-1", "--throughput", &rate, "--repeating-keys", KEYS, "--producer.config", &config];
+        let mut clients = vec![Client::start(&tools, "producer", "VerifiableProducer", &producer)?];
+        await_records(&mut clients)?;
+        Ok(Self { tools, clients, quiet: now(), from: now() })
+    }
+
+    /// Kills all clients, so that none waits for the last acknowledgements from a broken cluster.
+    pub fn kill(&mut self) {
+        for client in &mut self.clients {
+            // An error means that the client has already exited.
+            let _ = client.child.kill();
+        }
     }
 
     /// Reads new output of the clients. Fails if a client has exited.

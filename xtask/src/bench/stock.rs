@@ -1,7 +1,9 @@
 //! The stock setup that kafka-node is compared with: ZooKeeper and Kafka 2.6.0 with the command lines that their start scripts build: heap sizes,
 //! performance flags, GC log, JMX, log4j, and every jar by name. The settings are in `xtask/stock`. The scripts themselves do not run, because their
 //! own cost (0.3 CPU-s each) would make kafka-node look better. No JVM is restarted automatically.
+//! Kafka 4 runs with the same flags, and with controllers in place of ZooKeeper.
 
+use std::fmt::Display;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
@@ -21,6 +23,12 @@ use crate::task::{Task, sleep, wait};
 
 /// How long a cluster is observed after a kill: longer than the session timeout of 18 s and the move of the leaders.
 const WATCH: Duration = Duration::from_secs(40);
+
+/// The main class of a ZooKeeper server, and that of a broker or a controller.
+pub const ZOOKEEPER: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+pub const BROKER: &str = "kafka.Kafka";
+/// The id of the first node's controller, as under kafka-node.
+pub const FIRST_CONTROLLER: usize = 1001;
 
 /// The fault `kill-leader` without kafka-node: the stock command lines on the same addresses, without any restart.
 pub(super) fn kill_leader(task: &Task, runs: u32, common: &LoadOptions) -> Result<()> {
@@ -90,6 +98,78 @@ pub fn jars(fetched: &Fetched, home: &Path) -> Result<String> {
     Ok(jars.collect::<Vec<_>>().join(":"))
 }
 
+/// Writes the files of a service to `dir`, its properties to `NAME.properties`. Returns the arguments of Java.
+pub fn arguments(
+    fetched: &Fetched,
+    dir: &Path,
+    name: &str,
+    heap: &str,
+    main: &str,
+    properties: &str,
+) -> Result<Vec<String>> {
+    let (logs, log4j, file) = (dir.join("logs"), dir.join("log4j.properties"), dir.join(format!("{name}.properties")));
+    files::make_dir(&logs)?;
+    files::write(&log4j, include_str!("../../stock/log4j.properties"))?;
+    files::write(&file, properties)?;
+    let (mut arguments, jars) = (options(name, heap, &logs, &log4j), jars(fetched, &fetched.kafka_home)?);
+    if jars.contains("/log4j-core-2") {
+        let log4j2 = dir.join("log4j2.properties");
+        files::write(&log4j2, include_str!("../../stock/log4j2.properties"))?;
+        arguments.retain(|option| !option.starts_with("-Dlog4j.configuration="));
+        arguments.push(format!("-Dlog4j2.configurationFile=file:{}", log4j2.display()));
+    }
+    arguments.extend(["-cp".to_owned(), jars, main.to_owned(), file.display().to_string()]);
+    Ok(arguments)
+}
+
+/// Creates the data directory of the ZooKeeper server on `hosts[n]`, and returns its properties.
+pub fn zookeeper_properties(data: &Path, hosts: &[impl Display], n: usize) -> Result<String> {
+    files::make_dir(data)?;
+    files::write(data.join("myid"), format!("{}\n", n + 1))?;
+    let mut text = include_str!("../../stock/zookeeper.properties").to_owned();
+    text.push_str(&format!("dataDir={}\nclientPortAddress={}\n", data.display(), hosts[n]));
+    text.extend(hosts.iter().zip(1..).map(|(host, id)| format!("server.{id}={host}:2888:3888\n")));
+    Ok(text)
+}
+
+/// The properties of a broker, to which [`with_zookeeper`] or [`with_controllers`] adds its id and its quorum.
+pub fn broker_properties(data: &Path, host: &str) -> String {
+    format!(
+        "{}listeners=PLAINTEXT://{host}:9092\nadvertised.listeners=PLAINTEXT://{host}:9092\nlog.dirs={}\n",
+        include_str!("../../stock/server.properties"),
+        data.display(),
+    )
+}
+
+/// The properties of the broker with the index `n` for the ensemble on these hosts.
+pub fn with_zookeeper(hosts: &[impl Display], n: usize) -> String {
+    let ensemble: Vec<String> = hosts.iter().map(|host| format!("{host}:2181")).collect();
+    format!("broker.id={}\nzookeeper.connect={}\n", n + 1, ensemble.join(","))
+}
+
+/// The properties of a `broker` or a `controller` for the controllers on these hosts.
+pub fn with_controllers(hosts: &[impl Display], role: &str, id: usize) -> String {
+    let voters = hosts.iter().zip(FIRST_CONTROLLER..).map(|(host, id)| format!("{id}@{host}:9093"));
+    format!(
+        "process.roles={role}\nnode.id={id}\ncontroller.quorum.voters={}\ncontroller.listener.names=CONTROLLER\n",
+        voters.collect::<Vec<_>>().join(",")
+    )
+}
+
+/// The properties of the controller on `hosts[n]`, which has a JVM of its own.
+pub fn controller_properties(data: &Path, hosts: &[impl Display], n: usize) -> String {
+    let quorum = with_controllers(hosts, "controller", FIRST_CONTROLLER + n);
+    format!("{quorum}listeners=CONTROLLER://{}:9093\nlog.dirs={}\n", hosts[n], data.display())
+}
+
+/// Formats the directories that a KRaft service's properties name, as `kafka-storage.sh format` does.
+pub fn format_storage(fetched: &Fetched, properties: &Path, cluster: &str) -> Result<()> {
+    let mut tool = Command::new(fetched.java("java"));
+    tool.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]).arg(fetched.kafka_home.join("libs/*"));
+    tool.args(["kafka.tools.StorageTool", "format", "--cluster-id", cluster, "--config"]).arg(properties);
+    process::output(&mut tool).map(|_| ())
+}
+
 /// A cluster with the stock setup. Dropping it stops its JVMs.
 #[derive(Debug)]
 pub struct Stock<'a> {
@@ -137,29 +217,15 @@ impl<'a> Stock<'a> {
     }
 
     fn zookeeper(&self, n: usize) -> Result<Child> {
-        let data = self.node(n).join("zookeeper");
-        files::make_dir(&data)?;
-        files::write(data.join("myid"), format!("{}\n", n + 1))?;
-        let mut text = include_str!("../../stock/zookeeper.properties").to_owned();
-        text.push_str(&format!("dataDir={}\nclientPortAddress={}\n", data.display(), self.addresses[n]));
-        let servers = self.addresses.iter().zip(1..);
-        text.extend(servers.map(|(address, id)| format!("server.{id}={address}:2888:3888\n")));
-        self.jvm(n, "zookeeper", self.heaps.0, "org.apache.zookeeper.server.quorum.QuorumPeerMain", &text)
+        let text = zookeeper_properties(&self.node(n).join("zookeeper"), self.addresses, n)?;
+        self.jvm(n, "zookeeper", self.heaps.0, ZOOKEEPER, &text)
     }
 
     /// Starts only the broker, as a start script would.
     fn broker(&self, n: usize) -> Result<Child> {
-        let ensemble: Vec<String> = self.addresses.iter().map(|member| format!("{member}:2181")).collect();
-        let text = format!(
-            "{}broker.id={}\nlisteners=PLAINTEXT://{address}:9092\nadvertised.listeners=PLAINTEXT://{address}:9092\n\
-             log.dirs={}\nzookeeper.connect={}\n",
-            include_str!("../../stock/server.properties"),
-            n + 1,
-            self.node(n).join("kafka").display(),
-            ensemble.join(","),
-            address = self.addresses[n],
-        );
-        self.jvm(n, "kafkaServer", self.heaps.1, "kafka.Kafka", &text)
+        let data = self.node(n).join("kafka");
+        let text = broker_properties(&data, &self.addresses[n].to_string()) + &with_zookeeper(self.addresses, n);
+        self.jvm(n, "kafkaServer", self.heaps.1, BROKER, &text)
     }
 
     fn node(&self, n: usize) -> PathBuf {
@@ -168,14 +234,8 @@ impl<'a> Stock<'a> {
 
     fn jvm(&self, n: usize, name: &str, heap: &str, main: &str, properties: &str) -> Result<Child> {
         let dir = self.node(n);
-        let (logs, log4j, file) =
-            (dir.join("logs"), dir.join("log4j.properties"), dir.join(format!("{name}.properties")));
-        files::make_dir(&logs)?;
-        files::write(&log4j, include_str!("../../stock/log4j.properties"))?;
-        files::write(&file, properties)?;
-        let jars = jars(self.fetched, &self.fetched.kafka_home)?;
         let mut command = Command::new(&self.java[0]);
-        command.args(&self.java[1..]).args(options(name, heap, &logs, &log4j)).arg("-cp").arg(jars).arg(main).arg(file);
+        command.args(&self.java[1..]).args(arguments(self.fetched, &dir, name, heap, main, properties)?);
         process::spawn_into(&mut command, files::append(dir.join(format!("{name}.out")))?)
     }
 }

@@ -1,6 +1,8 @@
 //! Checks from outside whether ZooKeeper and Kafka are ready: ZooKeeper's `srvr` must show a mode, and the broker must answer a Metadata request and
 //! list itself. kafka-node's own probes are not used, so that the benchmarks measure kafka-node and the stock command lines in the same way.
 
+pub mod requests;
+
 use std::io::{self, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
@@ -15,12 +17,17 @@ const CREATE_TOPICS: &[u8] = b"\0\x13\0\x02\0\0\0\x07\0\x05bench";
 
 /// Returns `true` if the ZooKeeper server at this address is ready.
 pub fn zookeeper_serves(address: Ipv4Addr) -> bool {
+    zookeeper_mode(address).is_some()
+}
+
+/// The mode of a ready ZooKeeper server, such as `leader`.
+pub fn zookeeper_mode(address: Ipv4Addr) -> Option<String> {
     // Send no newline: ZooKeeper 3.5 closes a connection that has unread bytes, and then the response may be lost.
     let answer = connect(address, 2181).and_then(|mut stream| {
         stream.write_all(b"srvr")?;
         io::read_to_string(stream)
     });
-    answer.is_ok_and(|text| text.lines().any(|line| line.starts_with("Mode: ")))
+    answer.ok()?.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
 }
 
 /// Returns `true` if the broker with this id is ready at this address.

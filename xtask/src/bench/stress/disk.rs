@@ -1,0 +1,100 @@
+//! The disk of a broker: ext4 on a loop device, which can stall or be slow.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use nix::sys::stat::{major, minor};
+
+use crate::files;
+use crate::process;
+
+/// The image is sparse.
+const SIZE: u64 = 8 << 30;
+/// Keeps a file system frozen until stdin is closed. The kernel closes it even if the benchmark is killed.
+const FREEZE: &str = r#"trap '' HUP INT TERM PIPE; fsfreeze -f "$0" || exit; echo frozen; read -r _; fsfreeze -u "$0""#;
+
+/// A mounted disk. Drop it after the processes that use it have exited.
+#[derive(Debug)]
+pub struct Disk {
+    mount: PathBuf,
+    /// The process that keeps the file system frozen.
+    freezer: Option<Child>,
+    /// The cgroup that limits the writes, once the disk has been slow.
+    cgroup: Option<PathBuf>,
+}
+
+impl Disk {
+    /// Creates a disk and mounts it at `dir/disk`. The kernel frees the loop device with the mount.
+    pub fn create(dir: &Path) -> Result<Self> {
+        let (image, mount) = (dir.join("disk.img"), dir.join("disk"));
+        files::make_dir(&mount)?;
+        files::create(&image)?.set_len(SIZE)?;
+        let lazy = "lazy_itable_init=1,lazy_journal_init=1,nodiscard";
+        process::output(Command::new("mkfs.ext4").args(["-q", "-F", "-E", lazy]).arg(&image))?;
+        process::output(Command::new("mount").args(["-o", "loop,noinit_itable"]).arg(&image).arg(&mount))?;
+        let disk = Self { mount, freezer: None, cgroup: None };
+        files::make_dir(disk.log_dir()).map(|()| disk)
+    }
+
+    /// The broker's log directory.
+    pub fn log_dir(&self) -> PathBuf {
+        self.mount.join("kafka")
+    }
+
+    /// Blocks every write until [`Disk::heal`].
+    pub fn stall(&mut self) -> Result<()> {
+        let mut command = Command::new("sh");
+        command.args(["-c", FREEZE]).arg(&self.mount).stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
+        let out = self.freezer.insert(command.spawn().context("run sh")?).stdout.take();
+        let said = out.and_then(|out| BufReader::new(out).lines().next()).transpose()?;
+        ensure!(said.is_some(), "fsfreeze failed for {}", self.mount.display());
+        Ok(())
+    }
+
+    /// Allows these processes and their future children this many writes a second, until [`Disk::heal`].
+    pub fn slow_down(&mut self, pids: &[u32], writes: u32) -> Result<()> {
+        let top = ["/sys/fs/cgroup/blkio", "/sys/fs/cgroup"].map(Path::new);
+        let top = top.iter().find(|top| top.join("cgroup.procs").exists()).context("find the cgroups for block I/O")?;
+        let cgroup = self.cgroup.insert(top.join(format!("kafka-node-stress-{}", std::process::id())));
+        files::make_dir(&cgroup)?;
+        pids.iter().try_for_each(|pid| files::write(cgroup.join("cgroup.procs"), pid.to_string()))?;
+        self.limit(Some(writes))
+    }
+
+    /// Lets the disk work at full speed.
+    pub fn heal(&mut self) -> Result<()> {
+        if let Some(mut freezer) = self.freezer.take() {
+            // `wait` closes stdin first.
+            ensure!(freezer.wait()?.success(), "fsfreeze failed for {}", self.mount.display());
+        }
+        self.limit(None)
+    }
+
+    fn limit(&self, writes: Option<u32>) -> Result<()> {
+        let Some(cgroup) = &self.cgroup else { return Ok(()) };
+        let device = fs::metadata(&self.mount)?.dev();
+        let device = format!("{}:{}", major(device), minor(device));
+        let version_1 = cgroup.join("blkio.throttle.write_iops_device");
+        if version_1.exists() {
+            return files::write(version_1, format!("{device} {}", writes.unwrap_or(0)));
+        }
+        let writes = writes.map_or_else(|| "max".to_owned(), |writes| writes.to_string());
+        files::write(cgroup.join("io.max"), format!("{device} wiops={writes}"))
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        let healed = self.heal();
+        let unmounted = process::output(Command::new("umount").arg("--lazy").arg(&self.mount)).map(|_| ());
+        let remove = |cgroup: &PathBuf| fs::remove_dir(cgroup).with_context(|| format!("remove {}", cgroup.display()));
+        if let Err(failure) = healed.and(unmounted).and(self.cgroup.as_ref().map_or(Ok(()), remove)) {
+            eprintln!("xtask: {failure:#}");
+        }
+    }
+}

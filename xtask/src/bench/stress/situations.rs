@@ -1,0 +1,264 @@
+//! The situations. Each function causes one, observes the cluster meanwhile, and ends it. After an error the whole
+//! cluster is removed, so nothing needs to be undone then.
+
+use std::net::TcpStream;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use nix::sys::signal::Signal;
+
+use super::machines::{self, ADDRESSES, NAMES};
+use super::nodes::{Layout, MAX_CONNECTIONS};
+use super::trial::Trial;
+use crate::cluster::wire::{self, requests};
+use crate::cluster::{HEALTHY_LIMIT, STOP_LIMIT};
+use crate::files;
+use crate::load::PLAIN;
+use crate::process;
+use crate::task::seconds;
+
+/// A producer that looks for another leader after 5 s without a response, and gives up a record after 30 s. With the
+/// default of 30 s for a request, it would not notice that the leaders have moved earlier.
+const IMPATIENT: &str = "retries=2147483647\nrequest.timeout.ms=5000\ndelivery.timeout.ms=30000\n";
+const PAUSES: u32 = 6;
+const PAUSE: Duration = Duration::from_secs(4);
+/// The slow disk: its writes a second, the producers that overload it, and their topic.
+const SLOW_WRITES: u32 = 10;
+const CROWD: usize = 60;
+const CROWD_TOPIC: &str = "crowd";
+/// The time that each of these producers waits for a response, as Kafka's client does, and between two records.
+const CROWD_TIMEOUT: Duration = Duration::from_secs(30);
+const CROWD_PAUSE: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Clone, Copy)]
+pub struct Situation {
+    /// The name for `--only`.
+    pub name: &'static str,
+    title: &'static str,
+    /// The layouts in which it applies.
+    layouts: &'static [Layout],
+    /// Its duration, and that with `--short`.
+    seconds: (u64, u64),
+    /// The settings of the producer whose writes are measured.
+    pub producer: &'static str,
+    pub act: fn(&mut Trial<'_, '_>) -> Result<()>,
+}
+
+const BOTH: &[Layout] = &[Layout::ZooKeeper, Layout::Kraft];
+const KRAFT: &[Layout] = &[Layout::Kraft];
+const EXTERNAL: &[Layout] = &[Layout::External];
+
+/// All situations in the order in which they run. kafka-node acts on a node only twice an hour, so the pauses hit one
+/// node and the disks another.
+pub const SITUATIONS: [Situation; 10] = [
+    situation("typo", "a typing error in one node's file, no reload", KRAFT, (30, 20), typo),
+    situation("no-route", "one node has no route to another", BOTH, (15, 10), no_route),
+    situation("names", "host names do not resolve", BOTH, (100, 70), names),
+    situation("pauses", "six pauses of 4 s in one broker", BOTH, (72, 54), pauses),
+    situation("stalled-disk", "one broker's disk stalls", BOTH, (85, 40), stalled_disk),
+    situation("port", "the brokers' port changed in the file, then a reload", BOTH, (75, 70), port),
+    // The broker needs more than 5 s for every request.
+    Situation {
+        producer: PLAIN,
+        ..situation("slow-disk", "a disk with 10 writes a second, and 60 producers", BOTH, (90, 70), slow_disk)
+    },
+    situation("power-off", "a power-off while another node is down, power cut", BOTH, (90, 45), power_off),
+    situation("max-connections", "a broker at max.connections, external ensemble", EXTERNAL, (60, 45), max_connections),
+    situation("split", "two sites lose their link, external ensemble", EXTERNAL, (60, 30), split),
+];
+
+const fn situation(
+    name: &'static str,
+    title: &'static str,
+    layouts: &'static [Layout],
+    seconds: (u64, u64),
+    act: fn(&mut Trial<'_, '_>) -> Result<()>,
+) -> Situation {
+    Situation { name, title, layouts, seconds, producer: IMPATIENT, act }
+}
+
+impl Situation {
+    /// The layout in which the situation runs, or `None` if it does not apply.
+    pub fn layout(&self, kraft: bool) -> Option<Layout> {
+        self.layouts.iter().copied().find(|layout| (*layout == Layout::Kraft) == kraft)
+    }
+
+    pub fn time(&self, short: bool) -> Duration {
+        Duration::from_secs(if short { self.seconds.1 } else { self.seconds.0 })
+    }
+
+    pub fn title(&self, short: bool) -> String {
+        format!("{} ({} s)", self.title, self.time(short).as_secs())
+    }
+}
+
+/// Misspells a key in the file of one node, and runs the safety check on another.
+fn typo(trial: &mut Trial<'_, '_>) -> Result<()> {
+    let ([victim, _], asked) = (trial.victims(), trial.witness);
+    let is_safe = |trial: &mut Trial<'_, '_>| {
+        trial.pass(Duration::from_secs(1))?;
+        Ok(trial.nodes.ask(asked, &["can-reboot"])?.is_none_or(|said| said.status.success()))
+    };
+    ensure!(trial.until(HEALTHY_LIMIT, is_safe)?, "the safety check says no in a healthy cluster");
+    let file = trial.nodes.file(victim);
+    let text = files::read(&file)?;
+    files::write(&file, text.replace("log_dirs", "log_drs").replace("log.dirs", "log.drs"))?;
+    trial.pass(trial.time)?;
+    if let Some(said) = trial.nodes.ask(asked, &["can-reboot"])? {
+        let answer = if said.status.success() { "yes".to_owned() } else { trial.quote(&said.summary()) };
+        trial.notes.push(format!("safety check of another node: {answer}"));
+    }
+    files::write(&file, text)
+}
+
+/// Withdraws the route between the two followers of the quorum, and counts the connections to its leader.
+fn no_route(trial: &mut Trial<'_, '_>) -> Result<()> {
+    if trial.nodes.layout == Layout::ZooKeeper {
+        let leads = |address: &_| wire::zookeeper_mode(*address).is_some_and(|mode| mode == "leader");
+        trial.witness = ADDRESSES.iter().position(leads).context("ZooKeeper has no leader")?;
+    }
+    let [from, to] = trial.victims();
+    let rate = |trial: &mut Trial<'_, '_>, time: Duration| -> Result<f64> {
+        let (accepted, own) = (machines::accepted(trial.witness)?, trial.own_connections);
+        trial.pass(time)?;
+        let others = (machines::accepted(trial.witness)? - accepted).saturating_sub(trial.own_connections - own);
+        Ok(others as f64 / time.as_secs_f64())
+    };
+    let before = rate(trial, Duration::from_secs(4))?;
+    machines::set_route(from, to, false)?;
+    let during = rate(trial, trial.time)?;
+    trial.notes.push(format!("connections a second to the third node: {during:.1}, before {before:.1}"));
+    machines::set_route(from, to, true)
+}
+
+fn names(trial: &mut Trial<'_, '_>) -> Result<()> {
+    machines::set_names(false)?;
+    trial.pass(trial.time)?;
+    trial.note_down();
+    machines::set_names(true)
+}
+
+/// Stops a broker with SIGSTOP, as a long garbage collection does.
+fn pauses(trial: &mut Trial<'_, '_>) -> Result<()> {
+    let [victim, _] = trial.victims();
+    for _ in 0..PAUSES {
+        let broker = trial.nodes.broker(victim)?;
+        broker.signal(Signal::SIGSTOP);
+        trial.pass(PAUSE)?;
+        broker.signal(Signal::SIGCONT);
+        trial.pass((trial.time / PAUSES).saturating_sub(PAUSE))?;
+    }
+    Ok(())
+}
+
+fn stalled_disk(trial: &mut Trial<'_, '_>) -> Result<()> {
+    let [_, victim] = trial.victims();
+    trial.nodes.disks[victim].stall()?;
+    trial.pass(trial.time)?;
+    trial.note_why(victim)?;
+    trial.nodes.disks[victim].heal()
+}
+
+/// Changes the port in the files of all nodes and reloads, and in the end takes both back.
+fn port(trial: &mut Trial<'_, '_>) -> Result<()> {
+    let change = |trial: &mut Trial<'_, '_>, old: &str, new: &str| {
+        for file in (0..NAMES.len()).map(|n| trial.nodes.file(n)) {
+            let text = files::read(&file)?.replace(&format!("port = {old}"), &format!("port = {new}"));
+            files::write(&file, text.replace(&format!(":{old}"), &format!(":{new}")))?;
+        }
+        trial.nodes.reload()
+    };
+    change(trial, "9092", "9192")?;
+    trial.pass(trial.time)?;
+    trial.note_down();
+    change(trial, "9192", "9092")
+}
+
+/// Overloads one broker. The producers write to a partition that has no other replica and syncs every record, so the
+/// load stays on that broker, and its request queue is several seconds long.
+fn slow_disk(trial: &mut Trial<'_, '_>) -> Result<()> {
+    let ([_, victim], controller) = (trial.victims(), ADDRESSES[trial.witness]);
+    let exists = || wire::metadata(ADDRESSES[victim], Some(CROWD_TOPIC)).map(|seen| !seen.partitions.is_empty());
+    let replicas = [vec![i32::try_from(victim)? + 1]];
+    // A request that fails is repeated, until the metadata shows its result.
+    let created = trial.until(HEALTHY_LIMIT, |_| {
+        let asked = requests::create_assigned(controller, CROWD_TOPIC, &replicas, ("flush.messages", "1"));
+        Ok(asked.is_ok() && exists() == Some(true))
+    })?;
+    ensure!(created, "the topic {CROWD_TOPIC} was not created");
+    let pids = trial.nodes.pids(victim);
+    trial.nodes.disks[victim].slow_down(&pids, SLOW_WRITES)?;
+    let (over, written) = (AtomicBool::new(false), AtomicUsize::new(0));
+    thread::scope(|scope| {
+        for _ in 0..CROWD {
+            scope.spawn(|| write_until(&over, victim, &written));
+        }
+        let observed = trial.pass(trial.time).and_then(|()| {
+            trial.notes.push(format!("records of the {CROWD} producers: {}", written.load(Ordering::Relaxed)));
+            trial.note_why(victim)
+        });
+        over.store(true, Ordering::Relaxed);
+        observed.and(trial.nodes.disks[victim].heal())
+    })?;
+    // A partition without a spare replica would change what the safety check says in later situations.
+    let deleted = trial.until(HEALTHY_LIMIT, |_| {
+        let asked = ADDRESSES.iter().filter(|address| requests::delete_topic(**address, CROWD_TOPIC).is_ok()).count();
+        Ok(asked > 0 && exists() == Some(false))
+    })?;
+    ensure!(deleted, "the topic {CROWD_TOPIC} was not deleted");
+    Ok(())
+}
+
+/// A producer with one record in flight. It connects again after an error.
+fn write_until(over: &AtomicBool, node: usize, written: &AtomicUsize) {
+    let connect =
+        || wire::connect(ADDRESSES[node], 9092).ok().filter(|it| it.set_read_timeout(Some(CROWD_TIMEOUT)).is_ok());
+    let mut stream: Option<TcpStream> = None;
+    while !over.load(Ordering::Relaxed) {
+        stream = stream.or_else(connect).and_then(|mut stream| {
+            let acknowledged = requests::produce(&mut stream, CROWD_TOPIC).ok()?;
+            written.fetch_add(usize::from(acknowledged), Ordering::Relaxed);
+            Some(stream)
+        });
+        thread::sleep(CROWD_PAUSE);
+    }
+}
+
+/// Stops one node, then powers off another, and kills its processes if they outlast the power.
+fn power_off(trial: &mut Trial<'_, '_>) -> Result<()> {
+    let [victim, down] = trial.victims();
+    trial.is_off = true;
+    ensure!(trial.until(STOP_LIMIT, |trial| trial.nodes.stop(down))?, "{} did not stop", NAMES[down]);
+    machines::set_powering_off(true)?;
+    let begun = Instant::now();
+    let stopped = trial.until(trial.time, |trial| trial.nodes.stop(victim))?;
+    let end = if stopped { format!("off after {}", seconds(begun.elapsed())) } else { "power cut".to_owned() };
+    if !stopped {
+        trial.note_why(victim)?;
+        for pid in trial.nodes.pids(victim) {
+            process::signal(pid, Signal::SIGKILL);
+        }
+    }
+    let is_clean = trial.nodes.disks[victim].log_dir().join(".kafka_cleanshutdown").exists();
+    trial.notes.insert(0, format!("{end}, {}", if is_clean { "clean stop" } else { "no clean stop" }));
+    machines::set_powering_off(false)
+}
+
+/// Holds as many idle connections as the broker allows. It then accepts no new ones, but serves those that it has.
+fn max_connections(trial: &mut Trial<'_, '_>) -> Result<()> {
+    let [victim, _] = trial.victims();
+    let connections = (0..MAX_CONNECTIONS).map(|_| wire::connect(ADDRESSES[victim], 9092));
+    let _held = connections.collect::<Result<Vec<_>, _>>().context("connect to the broker")?;
+    trial.pass(trial.time)
+}
+
+/// Separates one node from the other two. All still reach the ensemble and the clients.
+fn split(trial: &mut Trial<'_, '_>) -> Result<()> {
+    let [other, victim] = trial.victims();
+    let site = [trial.witness, other];
+    site.iter().try_for_each(|n| machines::set_link(victim, *n, false))?;
+    trial.pass(trial.time)?;
+    site.iter().try_for_each(|n| machines::set_link(victim, *n, true))
+}

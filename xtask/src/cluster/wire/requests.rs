@@ -1,0 +1,96 @@
+//! Requests for which Kafka's own tools would start a JVM each. Every request has the oldest version that Kafka 4
+//! accepts. With ZooKeeper, changes of metadata must be sent to the controller.
+
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
+
+use super::{CREATE_TOPICS, bytes, number, send_request, skip_string, string};
+use crate::task::now;
+
+/// The headers of the requests: key, version, correlation id and the client's name.
+const PRODUCE: &[u8] = b"\0\0\0\x03\0\0\0\x07\0\x05bench";
+const DELETE_TOPICS: &[u8] = b"\0\x14\0\x01\0\0\0\x07\0\x05bench";
+const ELECT_LEADERS: &[u8] = b"\0\x2b\0\0\0\0\0\x07\0\x05bench";
+/// A whole `DescribeQuorum` request for partition 0 of the metadata log.
+const DESCRIBE_QUORUM: &[u8] = b"\0\x37\0\0\0\0\0\x07\0\x05bench\0\x02\x13__cluster_metadata\x02\0\0\0\0\0\0\0";
+/// The length of an array with one element.
+const ONE: [u8; 4] = 1_i32.to_be_bytes();
+/// The milliseconds that a broker may wait for a change: less than the time limit of the connection.
+const WAIT: [u8; 4] = 800_i32.to_be_bytes();
+
+/// Asks for a topic with these replicas of each partition, and one setting. The metadata shows the result.
+pub fn create_assigned(address: Ipv4Addr, name: &str, replicas: &[Vec<i32>], setting: (&str, &str)) -> io::Result<()> {
+    // The numbers of partitions and replicas are -1, because the assignment gives them.
+    let mut request = [CREATE_TOPICS, &ONE, &string(name), &[0xff; 6], &length(replicas)].concat();
+    for (brokers, partition) in replicas.iter().zip(0_i32..) {
+        request.extend([partition.to_be_bytes(), length(brokers)].concat());
+        request.extend(brokers.iter().flat_map(|id| id.to_be_bytes()));
+    }
+    request.extend([&ONE[..], &string(setting.0), &string(setting.1), &WAIT, &[0]].concat());
+    send_request(address, &request).map(|_| ())
+}
+
+/// Asks for the deletion of a topic. The metadata shows the result.
+pub fn delete_topic(address: Ipv4Addr, name: &str) -> io::Result<()> {
+    send_request(address, &[DELETE_TOPICS, &ONE, &string(name), &WAIT].concat()).map(|_| ())
+}
+
+/// Asks for the election of the preferred leaders of all partitions. The metadata shows the result.
+pub fn elect_preferred(address: Ipv4Addr) -> io::Result<()> {
+    send_request(address, &[ELECT_LEADERS, &[0xff; 4], &WAIT].concat()).map(|_| ())
+}
+
+/// The id of the active KRaft controller, as the broker at this address reports it.
+pub fn active_controller(address: Ipv4Addr) -> io::Result<i32> {
+    let mut answer = send_request(address, DESCRIBE_QUORUM)?;
+    bytes::<34>(&mut answer)?; // header, error, the topic with its name, the partition with its error
+    number(&mut answer)
+}
+
+/// Writes a record of 1 kB to partition 0 with acks=1. Returns `true` if the broker acknowledged it.
+pub fn produce(stream: &mut TcpStream, topic: &str) -> io::Result<bool> {
+    let batch = batch(now());
+    // No transaction, acks, timeout, one topic with partition 0.
+    let request = [PRODUCE, &[0xff, 0xff, 0, 1], &WAIT, &ONE, &string(topic), &ONE, &[0; 4], &length(&batch), &batch];
+    let request = request.concat();
+    stream.write_all(&[&length(&request)[..], &request].concat())?;
+    let mut answer = Vec::new();
+    let size = u64::try_from(number(stream)?).map_err(io::Error::other)?;
+    stream.take(size).read_to_end(&mut answer)?;
+    let answer = &mut &answer[..];
+    bytes::<8>(answer)?; // correlation id, number of topics
+    skip_string(answer)?; // topic name
+    bytes::<8>(answer)?; // number of partitions, partition
+    bytes(answer).map(|error| error == [0; 2])
+}
+
+/// A record batch of format 2 with one record that has no key and a value of 1000 bytes.
+fn batch(time: u64) -> Vec<u8> {
+    // The lengths 1007 of the record, -1 of the key and 1000 of the value are zigzag varints.
+    let record = [&[0xde, 0x0f, 0, 0, 0, 0x01, 0xd0, 0x0f][..], &[b'x'; 1000], &[0]].concat();
+    // Attributes and last offset, first and last time, no producer id, epoch or sequence.
+    let checked = [&[0; 6][..], &time.to_be_bytes(), &time.to_be_bytes(), &[0xff; 14], &ONE, &record].concat();
+    // No leader epoch, the format.
+    let rest = [&[0xff; 4][..], &[2], &crc32c(&checked).to_be_bytes(), &checked].concat();
+    [&[0; 8][..], &length(&rest), &rest].concat()
+}
+
+fn crc32c(data: &[u8]) -> u32 {
+    let shift = |crc: u32, _| (crc >> 1) ^ if crc & 1 == 1 { 0x82f6_3b78 } else { 0 };
+    !data.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift))
+}
+
+fn length<T>(items: &[T]) -> [u8; 4] {
+    i32::try_from(items.len()).unwrap_or(i32::MAX).to_be_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_has_the_checksum_and_the_size_of_its_format() {
+        assert_eq!(crc32c(b"123456789"), 0xe306_9283);
+        assert_eq!(batch(0).len(), 61 + 2 + 1007);
+    }
+}
