@@ -5,8 +5,8 @@
 #[path = "run/node.rs"]
 mod node;
 
-use std::io::{BufRead, BufReader};
-use std::net::TcpListener;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixDatagram;
 use std::process::Stdio;
 
@@ -302,6 +302,14 @@ fn a_configuration_that_broke_meanwhile_hides_nothing_of_the_node() {
         );
         assert!(out.contains(expected) && code == 0, "{verb}: {code} {out}");
     }
+    // The safety check for the metrics runs in a child process.
+    let checked = || {
+        let mut stream = TcpStream::connect((node.address().as_str(), 9645)).ok()?;
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").and_then(|()| stream.read_to_end(&mut Vec::new())).ok()?;
+        node.status()["figures"]["gate"]["denials"].as_array().map(|denials| format!("{denials:?}"))
+    };
+    let denials = until("a safety check", checked, || node.status().to_string());
+    assert!(denials.contains("no node in the configuration has a broker"), "{denials}");
     node.terminate();
     assert_eq!(node.end(), 0);
     let (_, err, code) = node.cli(&["status"]);

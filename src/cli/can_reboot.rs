@@ -1,6 +1,5 @@
-//! Commands that the supervisor runs as child processes: the safety check (`can-reboot`), which people run too; `elect-leaders`, when the node is
-//! healthy again after a restart; and `share`, which reads and writes the shared documents (maintenance lock, rolling restart, upgrade) in a cluster
-//! without ZooKeeper.
+//! `kafka-node can-reboot`: the safety check, as people and scripts run it. The supervisor runs the same check through
+//! `child`.
 //!
 //! Effects: queries brokers, ZooKeeper and the other nodes.
 
@@ -8,19 +7,17 @@ use std::time::Duration;
 
 use crate::cluster::identity::NodeIdentity;
 use crate::cluster::shared::Store;
-use crate::cluster::view::{elect_preferred, read_view};
+use crate::cluster::view::read_view;
 use crate::cluster::{GatePolicy, Verdict, judge};
 use crate::config::Config;
 use crate::model::{Denial, GateRemark};
-use crate::runtime::fulfil;
 
 use super::Exit;
-use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, block_on, fail, print, with_store};
+use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, print, with_store};
 
-/// The supervisor kills the check after 4.5 s. Stop before that, to report by name what did not respond.
+/// A supervisor of release 0.1.0 or 0.2.0 runs this command with `--json`, and kills it after 4.5 s. Stop before that,
+/// to report by name what did not respond.
 const CHILD_LIMIT: Duration = Duration::from_millis(3500);
-/// The supervisor kills the election of leaders after 8 s.
-const ELECT_LIMIT: Duration = Duration::from_secs(6);
 
 pub(super) fn can_reboot(config: &Config, json: bool, powers_off: bool) -> Exit {
     with_store(config, async |store| {
@@ -41,31 +38,6 @@ pub(super) fn can_reboot(config: &Config, json: bool, powers_off: bool) -> Exit 
             print(&(head + &denials.chain(remarks).collect::<String>()));
         }
         exit
-    })
-}
-
-/// `kafka-node elect-leaders`: moves leadership to the preferred replicas.
-pub(super) fn elect(config: &Config) -> Exit {
-    block_on(async {
-        match elect_preferred(config, ELECT_LIMIT).await {
-            Ok(moved) => {
-                print(&moved.to_string());
-                Exit::Yes
-            }
-            Err(error) => fail(Exit::No, &error.to_string()),
-        }
-    })
-}
-
-pub(super) fn share(config: &Config, request: &str) -> Exit {
-    block_on(async {
-        match fulfil(config, request).await {
-            Ok(answer) => {
-                print(&answer);
-                Exit::Yes
-            }
-            Err(error) => fail(Exit::No, &error),
-        }
     })
 }
 

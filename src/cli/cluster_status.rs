@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::cluster::shared::StoreError;
+use crate::cluster::shared::{Store, StoreError};
 use crate::cluster::view::read_view;
 use crate::cluster::{
     ClusterView, GatePolicy, LockDoc, MemberState, OnlineNode, PartitionSeen, RollDoc, UpgradeDoc,
@@ -38,36 +38,35 @@ struct ClusterStatus<'a> {
 
 pub(super) fn show(config: &Config, json: bool) -> Exit {
     with_store(config, async |store| {
-        let reports = async { if json { peers::reports(config).await } else { Vec::new() } };
-        let (view, online_nodes, lock, roll, upgrade, reports) = tokio::join!(
-            read_view(config, CLUSTER_TIMEOUT),
-            store.presences(REQUEST_TIMEOUT),
-            store.read_lock(REQUEST_TIMEOUT),
-            store.read_roll(REQUEST_TIMEOUT),
-            store.read_upgrade(REQUEST_TIMEOUT),
-            reports
-        );
-        let partitions = || view.topics.iter().flat_map(|topic| &topic.partitions);
-        let under_replicated =
-            partitions().filter(|it| it.replicas.iter().any(|broker| !it.in_sync.contains(broker))).count();
-        let offline_partitions = partitions().filter(|it| it.leader.is_none()).count();
-        let status = ClusterStatus {
-            config,
-            online_nodes,
-            lock,
-            roll,
-            upgrade,
-            under_replicated,
-            offline_partitions,
-            view,
-            reports,
-        };
+        let status = read(config, store, json, CLUSTER_TIMEOUT).await;
         print(&if json { status.json() } else { status.text() });
         for error in &status.view.unread {
             print_error(&format!("cannot read a part of the cluster's state: {error}"));
         }
         status.exit()
     })
+}
+
+/// What `--json` prints, read within `limit`.
+pub(super) async fn json(config: &Config, store: &Store, limit: Duration) -> String {
+    read(config, store, true, limit).await.json()
+}
+
+async fn read<'a>(config: &'a Config, store: &Store, with_reports: bool, limit: Duration) -> ClusterStatus<'a> {
+    let reports = async { if with_reports { peers::reports(config).await } else { Vec::new() } };
+    let (view, online_nodes, lock, roll, upgrade, reports) = tokio::join!(
+        read_view(config, limit),
+        store.presences(REQUEST_TIMEOUT),
+        store.read_lock(REQUEST_TIMEOUT),
+        store.read_roll(REQUEST_TIMEOUT),
+        store.read_upgrade(REQUEST_TIMEOUT),
+        reports
+    );
+    let partitions = || view.topics.iter().flat_map(|topic| &topic.partitions);
+    let under_replicated =
+        partitions().filter(|it| it.replicas.iter().any(|broker| !it.in_sync.contains(broker))).count();
+    let offline_partitions = partitions().filter(|it| it.leader.is_none()).count();
+    ClusterStatus { config, online_nodes, lock, roll, upgrade, under_replicated, offline_partitions, view, reports }
 }
 
 impl ClusterStatus<'_> {

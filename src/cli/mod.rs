@@ -10,6 +10,7 @@
 mod can_reboot;
 pub mod check;
 mod check_secrets;
+mod child;
 mod cluster_status;
 mod common;
 mod history;
@@ -41,6 +42,7 @@ use clap::{Args, Parser, Subcommand};
 use crate::config::{self, Config, Source};
 use crate::machine::last_broker;
 use crate::report::ask;
+use crate::runtime::child::Request;
 
 pub use common::Exit;
 
@@ -292,6 +294,9 @@ Exit codes:
   69  kafka-node does not run here; with --cluster: no response from ZooKeeper or, with KRaft, from the brokers
   75  interrupted; the stop continues")]
     Stop(stop::StopArgs),
+    /// Do the request on stdin; only kafka-node itself runs this command
+    #[command(hide = true)]
+    Child,
     /// Move leadership back to the preferred replicas
     #[command(hide = true)]
     ElectLeaders,
@@ -357,10 +362,15 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Lock(args) => with_config(&line.source, |config| lock::lock(&config, args)),
         Command::Roll(args) => with_config(&line.source, |config| roll::roll(&config, &args)),
         Command::Upgrade(args) => with_config(&line.source, |config| upgrade::upgrade(&config, &line.source, &args)),
-        Command::UpgradeWork => with_config(&line.source, |config| upgrade_work::work(&config, &line.source)),
+        Command::UpgradeWork => {
+            with_config(&line.source, |config| child::for_earlier_release(&config, Request::UpgradeWork))
+        }
         Command::Stop(args) => with_config(&line.source, |config| stop::stop(&config, &args)),
-        Command::Share { request } => with_config(&line.source, |config| can_reboot::share(&config, &request)),
-        Command::ElectLeaders => with_config(&line.source, |config| can_reboot::elect(&config)),
+        Command::Share { request } => with_config(&line.source, |config| child::share(&config, &request)),
+        Command::ElectLeaders => {
+            with_config(&line.source, |config| child::for_earlier_release(&config, Request::Elect))
+        }
+        Command::Child => child::child(),
         Command::Sweep { now } => with_config(&line.source, |config| stop::sweep(&config, now)),
     }
 }

@@ -1,4 +1,4 @@
-//! `kafka-node upgrade-work`: does what comes next in an upgrade of Kafka, as far as this node can do it. The supervisor runs it in a child process.
+//! Does what comes next in an upgrade of Kafka, as far as this node can do it. The supervisor runs it in a child process.
 //!
 //! Each task can be repeated, and two nodes may do the same one at the same time: the shared documents decide which result counts.
 //!
@@ -14,19 +14,18 @@ use crate::cluster::protocol::ask_all;
 use crate::cluster::shared::{Store, StoreError};
 use crate::cluster::view::read_view;
 use crate::cluster::{CheckAnswer, ReleaseCheck, RollDoc, RollState, Stage, Upgrade, UpgradeDoc, order};
-use crate::config::{Config, load_without_zookeeper};
+use crate::config::Config;
 use crate::jvm::next_release::{ReleaseReport, examine, prepare};
 use crate::machine::host::{HostRoot, facts};
-use crate::machine::last_broker::{chosen_release, last_run, release_of};
+use crate::machine::last_broker::{chosen_release, in_phase, last_run, release_of};
 use crate::model::{Migration, MigrationPhase, NodeName, Release, Role, UpgradeWork};
 use crate::plan::protocol::Protocol;
 use crate::report::ask;
 use crate::runtime::choose;
 
-use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, fail, now, print, with_store};
+use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, now};
 use super::migration::{may_begin, unreachable_controllers, untested};
 use super::status::jvms;
-use super::{Exit, SourceArgs};
 
 /// Timeout of one broker.
 const BROKER: Duration = Duration::from_secs(3);
@@ -45,27 +44,29 @@ impl<E: ToString> From<E> for TaskError {
     }
 }
 
-pub(super) fn work(config: &Config, source: &SourceArgs) -> Exit {
-    with_store(config, async |store| match next(config, source, store).await {
-        Ok(lines) => {
-            if !lines.is_empty() {
-                print(&lines.join("\n"));
-            }
-            Exit::Yes
-        }
-        Err(TaskError::Obsolete) => Exit::Yes,
-        Err(TaskError::Failed(error)) => fail(Exit::No, &error),
-    })
+/// Returns what happened as lines for the journal, or why the task must be repeated.
+pub(super) async fn work(config: &Config) -> Result<Vec<String>, String> {
+    // An earlier task may have chosen another phase for this node, which its supervisor enters only at its restart.
+    let config =
+        config.origin.in_phase(None).config().and_then(in_phase).map_err(|error| error.one_line().to_owned())?;
+    let store = Store::of(&config);
+    let done = next(&config, &store).await;
+    store.close().await;
+    match done {
+        Ok(lines) => Ok(lines),
+        Err(TaskError::Obsolete) => Ok(Vec::new()),
+        Err(TaskError::Failed(error)) => Err(error),
+    }
 }
 
 /// Does the next task, and returns what happened as lines for the journal.
-async fn next(config: &Config, source: &SourceArgs, store: &Store) -> Result<Vec<String>, TaskError> {
+async fn next(config: &Config, store: &Store) -> Result<Vec<String>, TaskError> {
     let (doc, roll) = tokio::try_join!(store.read_upgrade(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT))?;
     let task = doc.seen_by(&config.this_node().name, roll.as_ref()).and_then(|seen| seen.task);
     match (task.map(|task| task.work), &doc.check, &doc.upgrade) {
         (Some(UpgradeWork::Check), Some(check), _) => {
-            let (own, source, asked) = (config.clone(), source.clone(), check.clone());
-            let mut answer = spawn_blocking(move || answer(&own, &source, &asked)).await?;
+            let (own, asked) = (config.clone(), check.clone());
+            let mut answer = spawn_blocking(move || answer(&own, &asked)).await?;
             if check.cluster.is_some() {
                 answer.problems.extend(unreachable_controllers(config).await);
             }
@@ -120,12 +121,12 @@ async fn next(config: &Config, source: &SourceArgs, store: &Store) -> Result<Vec
 }
 
 /// This node's answer to the question whether it can run a release.
-fn answer(config: &Config, source: &SourceArgs, check: &ReleaseCheck) -> CheckAnswer {
+fn answer(config: &Config, check: &ReleaseCheck) -> CheckAnswer {
     let release = |migration| Release { kafka: check.kafka.clone(), protocol: None, migration };
     let report = match &check.cluster {
         // On the way back from a migration, an old release still uses ZooKeeper.
         None => examine(config, config.with_zookeeper().unwrap_or(config), release(None)),
-        Some(cluster) => match load_without_zookeeper(&source.resolve(), cluster) {
+        Some(cluster) => match config.origin.in_phase(Some((MigrationPhase::Done, cluster.clone()))).config() {
             Ok(next) => {
                 let migration = Migration { phase: MigrationPhase::Done, cluster: cluster.clone(), bridge: None };
                 let mut report = examine(config, &next, release(Some(migration)));

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use super::file::LARGEST_FILE;
 use super::secret_files::{self, Content};
-use super::{Config, ConfigError, read, read_without_zookeeper};
+use super::{Config, ConfigError, read};
 
 /// Where the configuration is, and which node this machine may be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,11 +36,6 @@ pub fn load_as(source: &Source, text: &str) -> Result<Config, ConfigError> {
     let mut files = files(source)?;
     files[0].1 = text.as_bytes().to_vec();
     read(&files, source.node.as_deref(), &source.host_names).map(with_secrets)
-}
-
-/// As [`load`], but as if the cluster had already migrated from ZooKeeper to KRaft with the id `cluster`.
-pub fn load_without_zookeeper(source: &Source, cluster: &str) -> Result<Config, ConfigError> {
-    read_without_zookeeper(&files(source)?, source.node.as_deref(), &source.host_names, cluster).map(with_secrets)
 }
 
 fn with_secrets(mut config: Config) -> Config {

@@ -15,6 +15,7 @@ mod loader;
 mod loopback;
 mod migration;
 mod notation;
+mod origin;
 mod ports;
 mod properties;
 mod rules;
@@ -28,10 +29,11 @@ pub use controller_listeners::{CONTROLLER_MECHANISM, ControllerListener};
 pub use defaults::{DEFAULT_FILE, Key, keys, reference};
 pub use endpoints::{DEFAULT_PROTOCOLS, Endpoint, Ensemble, Listener, MECHANISMS, Server};
 pub use file::ConfigError;
-pub use loader::{Source, load, load_as, load_without_zookeeper};
+pub use loader::{Source, load, load_as};
 pub use loopback::{LOGIN_KEY, PLANNED_LOGIN, PLANNED_USER};
 pub use migration::{Migrating, rewritten};
 pub use notation::{WindowTimes, window_times};
+pub use origin::Origin;
 pub use rules::UNIT_STOP_TIMEOUT;
 pub use secret::{HIDDEN, is_secret, masked, masked_command, secret_values};
 pub use secret_files::{FROM_FILE, SecretFile, Secrets, unread, why_unread};
@@ -99,5 +101,8 @@ fn read_as<T: AsRef<[u8]>>(
     }
     let mut config = rules::validate(&all, tables, node, host_names)?;
     config.fingerprint = fingerprint::fingerprint(&defaults, &all.0)?;
+    let text = |bytes: &T| String::from_utf8_lossy(bytes.as_ref()).into_owned();
+    config.origin.files = files.iter().map(|(name, bytes)| (name.clone(), text(bytes))).collect();
+    config.origin.node = config.this_node().name.to_string();
     Ok(config)
 }

@@ -96,6 +96,7 @@ pub(super) fn fill(config: &mut Config, read: impl Fn(&str) -> Content) {
             }
         }
     }
+    config.origin.secrets = contents;
 }
 
 /// The content without the byte order mark and the line ends that editors and `echo` add.

@@ -13,6 +13,7 @@ use super::controller_listeners::ControllerListener;
 use super::endpoints::{Ensemble, Listener};
 use super::migration::Migrating;
 use super::notation::{self, HOUR, MINUTE};
+use super::origin::Origin;
 use super::secret_files::Secrets;
 
 /// The tables of a file, merged with the defaults.
@@ -118,6 +119,7 @@ pub struct Config {
     pub warnings: Vec<ConfigWarning>,
     /// A hash of the files. Nodes with the same fingerprint have the same configuration.
     pub fingerprint: String,
+    pub origin: Origin,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

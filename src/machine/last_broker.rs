@@ -53,7 +53,11 @@ pub fn read_release(text: &[u8]) -> Option<Release> {
 
 /// Loads the configuration of this node as it is in its phase of the migration from ZooKeeper to KRaft.
 pub fn load_in_phase(source: &Source) -> Result<Config, ConfigError> {
-    let config = config::load(source)?;
+    in_phase(config::load(source)?)
+}
+
+/// Puts `config`, which is in no phase yet, into the phase that an upgrade has chosen for this node.
+pub fn in_phase(config: Config) -> Result<Config, ConfigError> {
     let migration = chosen_release(&config).and_then(|release| release.migration);
     if migration.as_ref().is_some_and(|migration| migration.phase < MigrationPhase::Done) && config.cluster_id.is_some()
     {
@@ -62,9 +66,7 @@ pub fn load_in_phase(source: &Source) -> Result<Config, ConfigError> {
         ));
     }
     match migration.filter(|_| config.cluster_id.is_none()) {
-        Some(Migration { phase, cluster, .. }) => {
-            Ok(Config::in_migration(phase, config, config::load_without_zookeeper(source, &cluster)?))
-        }
+        Some(Migration { phase, cluster, .. }) => config.origin.in_phase(Some((phase, cluster))).config(),
         None => Ok(config),
     }
 }

@@ -23,6 +23,8 @@ const MOST_OUTPUT: u64 = 4 << 20;
 /// Makes `systemctl reboot` reboot the machine. Without this variable, systemd 254 and later restart only user space if /run/nextroot is mounted,
 /// and the old kernel keeps running (`systemctl-logind.c`).
 const FULL_REBOOT: (&str, &str) = ("SYSTEMCTL_SKIP_AUTO_SOFT_REBOOT", "1");
+/// The smallest buffer of a pipe: so much can be written without waiting for the reader.
+const PIPE_BYTES: usize = 4096;
 /// Interval between two checks whether a program that has closed its outputs has exited.
 const PAUSE: Duration = Duration::from_millis(1);
 
@@ -52,18 +54,27 @@ impl ProgramOutput {
     }
 }
 
-/// Runs `command` until it exits, with `input`, a few lines, on its stdin. Kills the program if it does not exit within `limit`.
+/// Runs `command` until it exits, with `input` on its stdin. Kills the program if it does not exit within `limit`.
 ///
 /// # Errors
 /// The program cannot be started, prints too much, or does not exit in time.
 pub fn run(command: &mut Command, input: &str, limit: Duration) -> Result<ProgramOutput, String> {
-    let deadline = Instant::now() + limit;
     let name = Path::new(command.get_program()).file_name().unwrap_or_default().display().to_string();
+    run_as(&name, command, input, limit)
+}
+
+/// As [`run`], with this `name` for the program in errors.
+pub fn run_as(name: &str, command: &mut Command, input: &str, limit: Duration) -> Result<ProgramOutput, String> {
+    let deadline = Instant::now() + limit;
     let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let mut child = child.map_err(|error| format!("cannot start {name}: {error}"))?;
-    // A few lines fit into the pipe's buffer, so this does not block. If the program does not read them, its exit code shows whether that is an
-    // error.
-    let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
+    // If the program does not read its input, its exit code shows whether that is an error.
+    if let Some(mut stdin) = child.stdin.take() {
+        let input = input.to_owned();
+        let fits = input.len() <= PIPE_BYTES;
+        let mut write = move || drop(stdin.write_all(input.as_bytes()));
+        if fits { write() } else { drop(spawn(write)) }
+    }
     let (out, err) = (output(child.stdout.take()), output(child.stderr.take()));
     let [out, err] = [out, err].map(|output| output.wait(deadline).unwrap_or_default());
     let code = loop {
@@ -221,6 +232,9 @@ mod tests {
         let answer = SystemPrograms(LONG).feed(&["cat"], "two\nlines\n").expect("cat is there");
         assert_eq!((answer.out.as_str(), answer.is_ok()), ("two\nlines\n", true));
         assert!(SystemPrograms(LONG).feed(&["true"], "unheard").expect("true is there").is_ok());
+        let long = "x".repeat(1 << 20);
+        assert!(SystemPrograms(LONG).feed(&["cat"], &long).is_ok_and(|answer| answer.out == long));
+        assert!(SystemPrograms(Duration::from_millis(200)).feed(&["sleep", "600"], &long).is_err());
     }
 
     #[test]

@@ -27,8 +27,8 @@ const PAUSE: Duration = Duration::from_secs(3);
 const RECENT: Duration = Duration::from_secs(10);
 const WAIT: Duration = Duration::from_millis(1500);
 
-/// Runs `kafka-node status --cluster --json` and returns its output, or the reason why there is none. Blocks.
-pub type ReadCluster = fn() -> Result<String, String>;
+/// Returns what `kafka-node status --cluster --json` prints, or the reason why there is none. Blocks.
+pub type ReadCluster = Box<dyn Fn() -> Result<String, String> + Send + Sync>;
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -94,7 +94,6 @@ pub struct ClusterRead {
 }
 
 /// Reads the cluster for all viewers together.
-#[derive(Debug)]
 pub struct ClusterReader {
     read: ReadCluster,
     latest: watch::Sender<Option<(Instant, ClusterRead)>>,
@@ -160,7 +159,7 @@ mod tests {
     fn one_read_serves_all_viewers_and_without_viewers_there_is_none() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
-            let reader = ClusterReader::new(read);
+            let reader = ClusterReader::new(Box::new(read));
             let name = |seen: Option<ClusterRead>| seen.expect("a result").report.expect("a report").cluster.clone();
             assert_eq!(READS.load(Ordering::SeqCst), 0);
             let (first, second, third) = tokio::join!(reader.latest(), reader.latest(), reader.latest());
@@ -177,8 +176,8 @@ mod tests {
     fn an_answer_that_is_no_report_is_an_error() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         for (read, expected) in [
-            ((|| Err("no process".to_owned())) as ReadCluster, "no process"),
-            (|| Ok("{".to_owned()), "kafka-node status --cluster printed an invalid report"),
+            (Box::new(|| Err("no process".to_owned())) as ReadCluster, "no process"),
+            (Box::new(|| Ok("{".to_owned())), "kafka-node status --cluster printed an invalid report"),
         ] {
             let seen = runtime.block_on(async { ClusterReader::new(read).latest().await }).expect("a result");
             let error = seen.report.expect_err("no report");

@@ -1,6 +1,4 @@
-//! Starts the node of a plan for `cli::run` and, after the node has stopped, flushes logs and history before the process exits. Also runs this program as a
-//! child process, for work that must not happen in the supervisor's process: the client of the Kafka protocol allocates memory by lengths that
-//! it reads from the network, and a view of the whole cluster takes memory that a short-lived process returns when it exits.
+//! Starts the node of a plan for `cli::run` and, after the node has stopped, flushes logs and history before the process exits.
 //!
 //! The only decision here is what to do if the supervisor itself fails. After a panic in the loop, both JVMs keep running and the process
 //! exits with 1, so that systemd starts a new supervisor, which adopts them.
@@ -21,13 +19,12 @@ use std::time::{Duration, SystemTime};
 
 use tokio::runtime::Runtime;
 
-use crate::cluster::outcome_from_json;
 use crate::logs::entries::Journal;
 use crate::logs::log;
 use crate::machine::node_lock::{NodeLock, StartError};
-use crate::machine::programs::{self, ProgramOutput, journald_since};
+use crate::machine::programs::{self, journald_since};
+use crate::model::Priority;
 use crate::model::clock::rfc3339_millis;
-use crate::model::{Denial, GateOutcome, Priority};
 use crate::plan::Plan;
 use crate::report::history::History;
 
@@ -150,66 +147,17 @@ pub(super) fn program() -> io::Result<PathBuf> {
 /// The command of the supervisor process.
 const OWN_COMMAND: &str = "run";
 
-/// Time limit for the child that runs the safety check, so that its answer reaches the supervisor in time.
-const GATE_LIMIT: Duration = Duration::from_millis(4500);
-/// Time limit for the child that reads the cluster for the web page. It reports by name what did not respond within 20 s.
-const READ_LIMIT: Duration = Duration::from_secs(25);
-/// Time limit for the child that elects leaders. It moves as many partitions as it can in six seconds; the supervisor then runs it again.
-const ELECT_LIMIT: Duration = Duration::from_secs(8);
+/// Time limit for `plan --diff`.
+const DIFF_LIMIT: Duration = Duration::from_millis(4500);
 
-/// Runs the safety check (the gate): whether this node can stop without harm to the cluster. `powers_off`: the machine will power off, not reboot. Blocks.
-pub(super) fn ask_gate(powers_off: bool) -> GateOutcome {
-    let args: &[&str] =
-        if powers_off { &["can-reboot", "--json", "--powering-off"] } else { &["can-reboot", "--json"] };
-    let output = match run_self(args, GATE_LIMIT) {
-        Ok(output) => output,
-        Err(error) => return denied_unread(error),
-    };
-    let line = output.out.lines().next().unwrap_or_default();
-    match outcome_from_json(line.as_bytes()) {
-        Ok(outcome) => outcome,
-        Err(_) if line.is_empty() => denied_unread(output.summary()),
-        Err(error) => denied_unread(error.to_string()),
-    }
-}
-
-/// Whether a restart of this node's JVMs would change their options or files; `None` if that is unknown. Blocks.
+/// Whether a restart of this node's JVMs would change their options or files; `None` if that is unknown. That depends
+/// on the installed program and on the configuration files, so this is no request to a `child`. Blocks.
 pub(super) fn restart_needed() -> Option<bool> {
-    let output = run_self(&["plan", "--diff"], GATE_LIMIT).ok()?;
-    [(0, false), (1, true)].into_iter().find(|(code, _)| output.code == Some(*code)).map(|(_, needed)| needed)
-}
-
-/// The output of `kafka-node status --cluster --json`, or the reason why there is none. Blocks.
-pub(super) fn read_cluster() -> Result<String, String> {
-    let output = run_self(&["status", "--cluster", "--json"], READ_LIMIT)?;
-    // Its exit code says whether the cluster is healthy.
-    if output.out.is_empty() { Err(output.summary()) } else { Ok(output.out) }
-}
-
-/// Moves the leadership of partitions to their preferred replicas if those are in sync. Returns how many partitions changed their leader. Blocks.
-///
-/// # Errors
-/// The reason why the election failed, as text.
-pub(super) fn elect_leaders() -> Result<usize, String> {
-    let output = run_self(&["elect-leaders"], ELECT_LIMIT)?;
-    match output.out.trim().parse() {
-        Ok(moved) if output.is_ok() => Ok(moved),
-        Ok(_) | Err(_) => Err(output.summary()),
-    }
-}
-
-fn denied_unread(what: String) -> GateOutcome {
-    GateOutcome::Denied(vec![Denial::ViewUnread { what }.message()])
-}
-
-/// Runs this program with the command and options in `args` instead of its own command, and with the configuration and node of this process.
-pub(super) fn run_self(args: &[&str], limit: Duration) -> Result<ProgramOutput, String> {
-    let program =
-        program().map_err(|error| format!("cannot find the kafka-node binary through /proc/self/exe: {error}"))?;
-    let mut command = Command::new(program);
+    let mut command = Command::new(program().ok()?);
     // The child must not send notifications to systemd in the name of the unit.
-    command.args(arguments(std::env::args_os().skip(1), args)).env_remove("NOTIFY_SOCKET");
-    programs::run(&mut command, "", limit)
+    command.args(arguments(std::env::args_os().skip(1), &["plan", "--diff"])).env_remove("NOTIFY_SOCKET");
+    let output = programs::run(&mut command, "", DIFF_LIMIT).ok()?;
+    [(0, false), (1, true)].into_iter().find(|(code, _)| output.code == Some(*code)).map(|(_, needed)| needed)
 }
 
 fn arguments(parent_args: impl Iterator<Item = OsString>, args: &[&str]) -> Vec<OsString> {

@@ -4,6 +4,7 @@
 
 mod begin;
 mod certificates;
+pub mod child;
 mod directories;
 mod node;
 mod orphans;

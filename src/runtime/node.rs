@@ -161,7 +161,13 @@ impl Node {
         Ok(Node {
             supervisor,
             children,
-            probes: Probes::new(Arc::clone(&plan), Arc::clone(&check), reporter.journal.clone(), first_run.to_string()),
+            probes: Probes::new(
+                Arc::clone(&plan),
+                reporter.child.clone(),
+                Arc::clone(&check),
+                reporter.journal.clone(),
+                first_run.to_string(),
+            ),
             plan,
             reporter,
             events,
@@ -281,10 +287,10 @@ impl Node {
             return;
         }
         self.gate_queried = Some(Instant::now());
-        let gate = Arc::clone(&self.gate);
+        let (gate, child) = (Arc::clone(&self.gate), self.reporter.child.clone());
         spawn_blocking(move || {
             let at = rfc3339_millis(SystemTime::now());
-            let denials = match begin::ask_gate(false) {
+            let denials = match child.gate(false) {
                 GateOutcome::Allowed(_) => Vec::new(),
                 GateOutcome::Denied(denials) => denials,
             };

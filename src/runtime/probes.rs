@@ -39,8 +39,8 @@ use crate::plan::Plan;
 use crate::report::figures::ResponseTimes;
 use crate::supervisor::{Action, Event, PROBE_LIMIT, Probe};
 
-use super::begin;
 use super::certificates::WatchedCertificates;
+use super::child::Child;
 use super::directories::FailedDirectories;
 use super::node::{Before, SuccessorCheck};
 use super::share::{Notification, SharedDocuments};
@@ -66,6 +66,7 @@ pub struct Probes {
     new_controllers: Option<Arc<Controllers>>,
     /// How this node identifies itself to the other nodes, or the reason why that is unknown, as text.
     identity: Result<Arc<NodeIdentity>, String>,
+    child: Child,
     check: SuccessorCheck,
     upgrade: Arc<UpgradeFollower>,
     journal: Journal,
@@ -90,7 +91,7 @@ type Kind = (Discriminant<Probe>, Option<Role>);
 
 impl Probes {
     /// Starts without probes and without connections. `life` distinguishes this supervisor process from earlier ones.
-    pub fn new(plan: Arc<Plan>, check: SuccessorCheck, journal: Journal, life: String) -> Probes {
+    pub(super) fn new(plan: Arc<Plan>, child: Child, check: SuccessorCheck, journal: Journal, life: String) -> Probes {
         let config = &plan.config;
         let others = config.nodes.iter().filter(|node| node.name != config.this_node().name);
         Probes {
@@ -102,7 +103,8 @@ impl Probes {
             controllers: Controllers::of(config).map(Arc::new),
             new_controllers: config.other_member().and_then(Controllers::of).map(Arc::new),
             check,
-            upgrade: UpgradeFollower::new(journal.clone()),
+            upgrade: UpgradeFollower::new(child.clone(), journal.clone()),
+            child,
             directories: FailedDirectories::new(Arc::clone(&plan), journal.clone()),
             certificates: WatchedCertificates::new(Arc::clone(&plan), journal.clone()),
             journal,
@@ -202,11 +204,12 @@ impl Probes {
                 });
             }
             Probe::Gate { ask, powers_off } => {
-                self.begin_blocking(kind, move || Event::Gate { ask, outcome: begin::ask_gate(powers_off) });
+                let child = self.child.clone();
+                self.begin_blocking(kind, move || Event::Gate { ask, outcome: child.gate(powers_off) });
             }
             Probe::Elect { ask } => {
-                let journal = self.journal.clone();
-                self.begin_blocking(kind, move || Event::Elect { ask, moved: elect(&journal) });
+                let (child, journal) = (self.child.clone(), self.journal.clone());
+                self.begin_blocking(kind, move || Event::Elect { ask, moved: elect(&child, &journal) });
             }
             Probe::System { ask } => {
                 self.begin_blocking(kind, move || Event::System { ask, outcome: reboot::ask_going_down() });
@@ -268,7 +271,7 @@ impl Probes {
     fn shared_documents(&self) -> SharedDocuments {
         let session = with_documents(&self.plan.config).map(|_| Arc::clone(&self.session));
         let (plan, identity) = (Arc::clone(&self.plan), self.identity.clone());
-        SharedDocuments { plan, session, identity, upgrade: Arc::clone(&self.upgrade) }
+        SharedDocuments { plan, session, identity, child: self.child.clone(), upgrade: Arc::clone(&self.upgrade) }
     }
 
     /// Sends a notification to the other nodes without waiting for the result. The next probe shows its effect. If the session is unreachable,
@@ -406,8 +409,8 @@ fn record_response_time(response_times: &Lock<Vec<ResponseTimes>>, role: Role, b
 }
 
 /// Moves leaderships back to the preferred replicas and logs the result. Returns whether any moved. Blocks.
-fn elect(journal: &Journal) -> bool {
-    let (severity, text) = match begin::elect_leaders() {
+fn elect(child: &Child, journal: &Journal) -> bool {
+    let (severity, text) = match child.elect() {
         Ok(0) => {
             journal.say(Priority::Debug, "the preferred leader election changed no leader");
             return false;

@@ -28,7 +28,7 @@ use crate::report::http;
 use crate::report::status::{EventReport, NodeReport, StatusReport, TroubleReport, Waits};
 use crate::supervisor::NodeView;
 
-use super::begin::read_cluster;
+use super::child::Child;
 use super::signal::Signals;
 use super::systemd::Notifier;
 
@@ -43,6 +43,7 @@ const REQUEST_QUEUE: usize = 16;
 pub struct Reporter {
     identity: NodeReport,
     pub clock: Clock,
+    pub(super) child: Child,
     pub journal: Journal,
     history: History,
     notices: VecDeque<EventReport>,
@@ -73,7 +74,9 @@ impl Reporter {
         let control = Control::bind(&plan.config.paths.runtime_dir).await?;
         let (sender, requests) = mpsc::channel(REQUEST_QUEUE);
         let listen = plan.config.http.listen.clone();
-        tokio::spawn(http::serve(listen, sender.clone(), journal.clone(), read_cluster));
+        let child = Child::of(&plan.config);
+        let reader = child.clone();
+        tokio::spawn(http::serve(listen, sender.clone(), journal.clone(), Box::new(move || reader.read_cluster())));
         tokio::spawn(control.serve(sender));
         let mut tick = interval(HEARTBEAT);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -92,6 +95,7 @@ impl Reporter {
         Ok(Reporter {
             identity,
             clock: Clock::start(),
+            child,
             journal,
             history,
             notices: VecDeque::new(),

@@ -1,6 +1,6 @@
 //! Requests of the supervisor to the shared documents: maintenance lock, restart token (the permission to restart a hung service), rolling restart, cluster
 //! stop and presence (a node's status for the other nodes). `probes` calls this module. With ZooKeeper the supervisor sends the requests through its own
-//! session. In a cluster without ZooKeeper a child process of this program does so (`kafka-node share`), because the client of the Kafka protocol allocates
+//! session. In a cluster without ZooKeeper a child process of this program does so (`child`), because the client of the Kafka protocol allocates
 //! memory by lengths that it reads from the network.
 //!
 //! Effects: queries ZooKeeper or brokers; starts a process and waits for it; writes the release that an upgrade has chosen; reads the clock.
@@ -13,7 +13,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -29,27 +28,19 @@ use crate::model::{MarkOutcome, MigrationPhase, Presence, Release, SharedOutcome
 use crate::plan::Plan;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
 
-use super::begin::run_self;
+use super::child::{Child, OTHER_REPLY};
 use super::upgrade::UpgradeFollower;
 
-/// Time limit within the child, so that the child itself can report which broker did not respond.
-const CHILD_REQUEST: Duration = Duration::from_millis(4000);
-/// The same for the restart token, which is valid only for two seconds after the request.
-const CHILD_TOKEN_REQUEST: Duration = Duration::from_millis(1500);
-/// After this time the child is killed.
-const CHILD_LIMIT: Duration = Duration::from_millis(4500);
 /// The maximum number of attempts to send a notification from a child, and the delay between them.
 const NOTIFY_TRIES: u32 = 10;
 const NOTIFY_PAUSE: Duration = Duration::from_secs(3);
 /// Same file mode as the other records in `state_dir`.
 const FILE_MODE: u32 = 0o640;
-/// The hidden command that the child process runs.
-const VERB: &str = "share";
 
-/// A request, and its form on the command line of the child. After an upgrade, a supervisor of the earlier release starts children of the new one until
-/// it is restarted itself. So the names and fields must not change.
+/// A request. A supervisor of an earlier release puts it on the command line of `kafka-node share`, so the existing
+/// names and fields must not change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum SharedRequest {
+pub enum SharedRequest {
     #[serde(rename = "Council")]
     Exchange(Presence),
     Lock {
@@ -69,9 +60,31 @@ enum SharedRequest {
     Notify(Notification),
 }
 
+#[derive(Debug, Serialize, Deserialize)]
+pub enum SharedReply {
+    State(SharedOutcome),
+    /// For the lock and for the restart token.
+    Taken(TokenOutcome),
+    Recorded(MarkOutcome),
+    Done(Result<(), String>),
+}
+
+impl SharedReply {
+    /// The line of JSON that a supervisor of an earlier release reads.
+    pub fn line(&self) -> String {
+        let line = match self {
+            SharedReply::State(outcome) => serde_json::to_string(outcome),
+            SharedReply::Taken(outcome) => serde_json::to_string(outcome),
+            SharedReply::Recorded(outcome) => serde_json::to_string(outcome),
+            SharedReply::Done(outcome) => serde_json::to_string(outcome),
+        };
+        line.unwrap_or_default() // serializing enums and texts cannot fail
+    }
+}
+
 /// A change whose result the supervisor does not need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Notification {
+pub enum Notification {
     ReleaseToken,
     #[serde(rename = "OrderPowerDown")]
     OrderClusterStop {
@@ -90,6 +103,7 @@ pub(super) struct SharedDocuments {
     pub session: Option<Arc<ZooKeeperSession>>,
     /// The identity of this node, or the reason why it is unknown.
     pub identity: Result<Arc<NodeIdentity>, String>,
+    pub child: Child,
     pub upgrade: Arc<UpgradeFollower>,
 }
 
@@ -98,28 +112,28 @@ impl SharedDocuments {
     pub(super) async fn answer(self, probe: Probe) -> Event {
         match probe {
             Probe::SharedState { ask, presence } => {
-                let outcome = self.send(SharedRequest::Exchange(presence)).await;
-                let outcome = outcome.unwrap_or_else(SharedOutcome::Unread);
+                let outcome = match self.send(SharedRequest::Exchange(presence)).await {
+                    Ok(SharedReply::State(outcome)) => outcome,
+                    other => SharedOutcome::Unread(failure(other)),
+                };
                 if let SharedOutcome::Seen(shared) = &outcome {
                     self.upgrade.follow(shared.upgrade.clone());
                 }
                 Event::SharedState { ask, outcome }
             }
             Probe::Lock { ask, reason, roll } => {
-                let outcome = self.send(SharedRequest::Lock { reason: reason.to_owned(), roll }).await;
-                Event::Lock { ask, outcome: outcome.unwrap_or_else(TokenOutcome::Unreadable) }
+                Event::Lock { ask, outcome: self.take(SharedRequest::Lock { reason: reason.to_owned(), roll }).await }
             }
-            Probe::Unlock { ask } => {
-                let outcome = self.send(SharedRequest::Unlock).await;
-                Event::Unlock { ask, outcome: outcome.unwrap_or_else(Err) }
-            }
+            Probe::Unlock { ask } => Event::Unlock { ask, outcome: self.change(SharedRequest::Unlock).await },
             Probe::RecordStep { ask, id, result: mark } => {
-                let outcome = self.send(SharedRequest::RecordStep { id, mark }).await;
-                Event::StepRecorded { ask, outcome: outcome.unwrap_or_else(MarkOutcome::Unread) }
+                let outcome = match self.send(SharedRequest::RecordStep { id, mark }).await {
+                    Ok(SharedReply::Recorded(outcome)) => outcome,
+                    other => MarkOutcome::Unread(failure(other)),
+                };
+                Event::StepRecorded { ask, outcome }
             }
             Probe::Token { ask, role, kind } => {
-                let outcome = self.send(SharedRequest::Token { reason: format!("{role}: {kind}") }).await;
-                let outcome = match outcome.unwrap_or_else(TokenOutcome::Unreadable) {
+                let outcome = match self.take(SharedRequest::Token { reason: format!("{role}: {kind}") }).await {
                     TokenOutcome::Unreadable(_) if self.session.is_none() => {
                         token_by_clock(&self.plan.config, SystemTime::now())
                     }
@@ -136,50 +150,68 @@ impl SharedDocuments {
     pub(super) async fn notify(self, notification: Notification) {
         let tries = if self.session.is_some() { 1 } else { NOTIFY_TRIES };
         for _ in 0..tries {
-            let sent = self.send::<Result<(), String>>(SharedRequest::Notify(notification.clone())).await;
-            if matches!(sent, Ok(Ok(()))) {
+            if self.change(SharedRequest::Notify(notification.clone())).await.is_ok() {
                 break;
             }
             sleep(NOTIFY_PAUSE).await;
         }
     }
 
-    async fn send<T: DeserializeOwned>(&self, request: SharedRequest) -> Result<T, String> {
-        let mut line = None;
+    async fn take(&self, request: SharedRequest) -> TokenOutcome {
+        match self.send(request).await {
+            Ok(SharedReply::Taken(outcome)) => outcome,
+            other => TokenOutcome::Unreadable(failure(other)),
+        }
+    }
+
+    async fn change(&self, request: SharedRequest) -> Result<(), String> {
+        match self.send(request).await {
+            Ok(SharedReply::Done(outcome)) => outcome,
+            other => Err(failure(other)),
+        }
+    }
+
+    async fn send(&self, request: SharedRequest) -> Result<SharedReply, String> {
         if let Some(session) = self.session.as_ref().filter(|session| !session.is_left()) {
             let store = Store::ZooKeeper(Arc::clone(session));
-            let sent = request.clone().send(&store, &self.plan.config, self.identity.as_deref(), PROBE_LIMIT).await?;
+            let reply = request.clone().send(&store, &self.plan.config, self.identity.as_deref(), PROBE_LIMIT).await?;
             // If a migration has moved the documents out of ZooKeeper, nothing was written: they are in the topic, or a child process completes their move.
-            line = (!session.is_left()).then_some(sent);
-        }
-        let line = match line {
-            Some(line) => line,
-            None => {
-                let life = self.identity.as_ref().map(|identity| identity.life.clone()).unwrap_or_default();
-                spawn_blocking(move || send_by_child(&life, &request)).await.map_err(|error| error.to_string())??
+            if !session.is_left() {
+                return Ok(reply);
             }
-        };
-        serde_json::from_str(&line).map_err(|error| error.to_string())
+        }
+        let life = self.identity.as_ref().map(|identity| identity.life.clone()).unwrap_or_default();
+        let child = self.child.clone();
+        spawn_blocking(move || child.shared(life, request)).await.map_err(|error| error.to_string())?
     }
 }
 
+/// Why `reply` is not the one that was asked for.
+fn failure(reply: Result<SharedReply, String>) -> String {
+    reply.err().unwrap_or_else(|| OTHER_REPLY.to_owned())
+}
+
 impl SharedRequest {
-    /// Sends the request to `store` and returns the outcome as one line of JSON. `me` is the identity of this node, or the reason why it is unknown.
+    /// Sends the request to `store`. `me` is the identity of this node, or the reason why it is unknown.
     async fn send(
         self,
         store: &Store,
         config: &Config,
         me: Result<&NodeIdentity, &String>,
         limit: Duration,
-    ) -> Result<String, String> {
+    ) -> Result<SharedReply, String> {
         let node = &config.this_node().name;
-        let done = |result: Result<(), StoreError>| line(&result.map_err(|error| error.to_string()));
+        let done = |result: Result<(), StoreError>| SharedReply::Done(result.map_err(|error| error.to_string()));
         Ok(match self {
-            SharedRequest::Exchange(presence) => line(&store.exchange(me?, &presence, limit).await),
-            SharedRequest::Lock { reason, roll } => line(&store.take_lock(me?, &reason, &roll, limit).await),
+            SharedRequest::Exchange(presence) => SharedReply::State(store.exchange(me?, &presence, limit).await),
+            SharedRequest::Lock { reason, roll } => {
+                SharedReply::Taken(store.take_lock(me?, &reason, &roll, limit).await)
+            }
             SharedRequest::Unlock => done(store.release_lock(me?, limit).await),
-            SharedRequest::RecordStep { id, mark } => line(&record_step(store, config, me?, &id, &mark, limit).await),
-            SharedRequest::Token { reason } => line(&store.take_token(node, &reason, limit).await),
+            SharedRequest::RecordStep { id, mark } => {
+                SharedReply::Recorded(record_step(store, config, me?, &id, &mark, limit).await)
+            }
+            SharedRequest::Token { reason } => SharedReply::Taken(store.take_token(node, &reason, limit).await),
             SharedRequest::Notify(Notification::ReleaseToken) => done(store.release_token(node, limit).await),
             SharedRequest::Notify(Notification::OrderClusterStop { by, because }) => {
                 done(store.order_cluster_stop(&by, &because, limit).await.map(drop))
@@ -238,27 +270,15 @@ pub async fn choose(config: &Config, release: Option<Release>) -> io::Result<()>
     spawn_blocking(write).await?
 }
 
-fn line(outcome: &impl Serialize) -> String {
-    // Serializing enums and texts cannot fail.
-    serde_json::to_string(outcome).unwrap_or_default()
-}
-
-/// Runs a child process that sends the request. `life` identifies this supervisor process. Blocks.
-fn send_by_child(life: &str, request: &SharedRequest) -> Result<String, String> {
-    let argument = serde_json::to_string(&(life, request)).map_err(|error| error.to_string())?;
-    let answer = run_self(&[VERB, &argument], CHILD_LIMIT)?;
-    if answer.is_ok() { Ok(answer.out) } else { Err(answer.summary()) }
-}
-
-/// Runs in the child process: sends the request from its command line. Returns the line that the supervisor reads.
-pub async fn fulfil(config: &Config, argument: &str) -> Result<String, String> {
-    let (life, request): (String, SharedRequest) = serde_json::from_str(argument).map_err(|error| error.to_string())?;
-    let me = NodeIdentity::here(config, life);
-    let limit = if matches!(request, SharedRequest::Token { .. }) { CHILD_TOKEN_REQUEST } else { CHILD_REQUEST };
-    let store = Store::of(config);
-    let outcome = request.send(&store, config, me.as_ref(), limit).await;
-    store.close().await;
-    outcome
+/// Runs in the child process: sends the request of the supervisor whose process `life` identifies.
+pub async fn fulfil(
+    config: &Config,
+    store: &Store,
+    life: String,
+    request: SharedRequest,
+    limit: Duration,
+) -> Result<SharedReply, String> {
+    request.send(store, config, NodeIdentity::here(config, life).as_ref(), limit).await
 }
 
 /// Decides about the restart token if the shared topic is unavailable, for example because the hung broker leads it. Each node has the
@@ -316,7 +336,7 @@ mod tests {
             upgrade: None,
         };
         let reply = r#"{"Seen":{"lock":"Free","roll":"Rest","power_down":null,"witnesses":[]}}"#;
-        assert_eq!(serde_json::to_string(&SharedOutcome::Seen(state)).ok().as_deref(), Some(reply));
+        assert_eq!(SharedReply::State(SharedOutcome::Seen(state)).line(), reply);
     }
 
     #[test]

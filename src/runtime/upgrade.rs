@@ -1,4 +1,4 @@
-//! Does this node's part of an upgrade of Kafka, in a child process (`kafka-node upgrade-work`): the upgrade itself decides what comes next
+//! Does this node's part of an upgrade of Kafka, in a child process: the upgrade itself decides what comes next
 //! (`cluster::upgrade`), and the child does it. A task that fails or is interrupted is repeated, by this node or by another.
 //!
 //! Effects: a thread and a process for each task; the clock.
@@ -12,16 +12,12 @@ use std::time::{Duration, Instant};
 use crate::logs::entries::Journal;
 use crate::model::{Priority, UpgradeSeen, UpgradeTask, UpgradeWork};
 
-use super::begin::run_self;
+use super::child::Child;
 use super::signal;
-
-/// Time limit for one task. The class data archives of both JVMs take a minute on a busy node.
-const LIMIT: Duration = Duration::from_secs(900);
-/// The hidden verb of the child process.
-const VERB: &str = "upgrade-work";
 
 #[derive(Debug)]
 pub(super) struct UpgradeFollower {
+    child: Child,
     journal: Journal,
     known: Mutex<Known>,
 }
@@ -37,8 +33,8 @@ struct Known {
 }
 
 impl UpgradeFollower {
-    pub(super) fn new(journal: Journal) -> Arc<UpgradeFollower> {
-        Arc::new(UpgradeFollower { journal, known: Mutex::default() })
+    pub(super) fn new(child: Child, journal: Journal) -> Arc<UpgradeFollower> {
+        Arc::new(UpgradeFollower { child, journal, known: Mutex::default() })
     }
 
     /// The upgrade that is in progress, as last read. Its task has the time that is left until it begins.
@@ -76,24 +72,16 @@ impl UpgradeFollower {
     }
 
     fn work(&self, work: UpgradeWork) {
-        let answer = run_self(&[VERB], LIMIT);
-        let result = answer.and_then(|output| match output.code {
-            Some(0) => Ok(output.out),
-            // The task has said what it waits for.
-            Some(1) if !output.err.trim().is_empty() => Err(output.err.trim().replace('\n', "; ")),
-            Some(_) | None => Err(output.summary()),
-        });
+        let result = self.child.upgrade_work().map_err(|error| error.trim().replace('\n', "; "));
         let mut known = self.known();
         known.is_working = false;
         match result {
-            Ok(text) => {
+            Ok(lines) => {
                 known.error.clear();
                 if work == UpgradeWork::Withdraw {
                     signal::reload(); // the next supervisor stops the controller
                 }
-                text.lines()
-                    .filter(|line| !line.is_empty())
-                    .for_each(|line| self.journal.say(Priority::Info, line.to_owned()));
+                lines.into_iter().for_each(|line| self.journal.say(Priority::Info, line));
             }
             Err(error) if error != known.error => {
                 self.journal.say(Priority::Warning, format!("upgrade of Kafka: {error}; retrying"));

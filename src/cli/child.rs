@@ -1,0 +1,81 @@
+//! `kafka-node child`: does one request of the supervisor (`runtime::child`), with the supervisor's configuration.
+//!
+//! A supervisor of release 0.1.0 or 0.2.0 starts the installed program with `elect-leaders`, `share` or `upgrade-work`
+//! instead, until it is reloaded. These commands read the configuration files, and print what that supervisor expects.
+//!
+//! Effects: stdin and stdout; queries brokers, ZooKeeper and the other nodes.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use crate::cluster::identity::NodeIdentity;
+use crate::cluster::outcome_from_json;
+use crate::cluster::shared::Store;
+use crate::cluster::view::elect_preferred;
+use crate::config::Config;
+use crate::runtime::child::{Call, Reply, Request};
+use crate::runtime::fulfil;
+
+use super::can_reboot::ask_gate;
+use super::common::{block_on, fail, print};
+use super::{Exit, cluster_status, upgrade_work};
+
+pub(super) fn child() -> Exit {
+    // The kernel has named this process after /proc/self/exe.
+    let _ = nix::sys::prctl::set_name(c"kafka-node");
+    let call: Call = match serde_json::from_reader(std::io::stdin().lock()) {
+        Ok(call) => call,
+        // The error could quote a secret.
+        Err(_) => return fail(Exit::Usage, "stdin has no request: only kafka-node itself runs this command"),
+    };
+    block_on(async {
+        let reply = match call.origin.config() {
+            Ok(config) => answer(&config, call.request).await,
+            Err(error) => Reply::Failed(error.one_line().to_owned()),
+        };
+        print(&serde_json::to_string(&reply).unwrap_or_default());
+        Exit::Yes
+    })
+}
+
+async fn answer(config: &Config, request: Request) -> Reply {
+    let (store, limit) = (Store::of(config), request.limit());
+    let reply = match request {
+        Request::Gate { powers_off } => {
+            let me = NodeIdentity::here(config, String::new()).ok();
+            let verdict = ask_gate(config, &store, me.as_ref(), powers_off, limit).await.json(&config.this_node().name);
+            // The parser shortens the texts and replaces control characters: other machines wrote parts of them.
+            outcome_from_json(verdict.as_bytes()).map(Reply::Gate).map_err(|error| error.to_string())
+        }
+        Request::Shared { life, request } => fulfil(config, &store, life, request, limit).await.map(Reply::Shared),
+        Request::Elect => elect_preferred(config, limit).await.map(Reply::Elected),
+        Request::ReadCluster => Ok(Reply::Cluster(cluster_status::json(config, &store, limit).await)),
+        Request::UpgradeWork => upgrade_work::work(config).await.map(Reply::UpgradeWork),
+    };
+    store.close().await;
+    reply.unwrap_or_else(Reply::Failed)
+}
+
+/// `kafka-node share`, for a supervisor of an earlier release.
+pub(super) fn share(config: &Config, argument: &str) -> Exit {
+    match serde_json::from_str(argument) {
+        Ok((life, request)) => for_earlier_release(config, Request::Shared { life, request }),
+        Err(error) => fail(Exit::No, &error.to_string()),
+    }
+}
+
+/// Does `request`, and prints the reply as a supervisor of an earlier release reads it.
+pub(super) fn for_earlier_release(config: &Config, request: Request) -> Exit {
+    block_on(async {
+        let text = match answer(config, request).await {
+            Reply::Shared(reply) => reply.line(),
+            Reply::Elected(moved) => moved.to_string(),
+            Reply::UpgradeWork(lines) => lines.join("\n"),
+            Reply::Failed(reason) => return fail(Exit::No, &reason),
+            _ => String::new(), // any: earlier releases have no other request
+        };
+        if !text.is_empty() {
+            print(&text);
+        }
+        Exit::Yes
+    })
+}

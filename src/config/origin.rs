@@ -1,0 +1,83 @@
+//! Everything that a [`Config`] was made from. A supervisor sends it to its child processes, which make the same
+//! configuration from it, whatever has become of the files since.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::MigrationPhase;
+
+use super::secret_files::{self, Content};
+use super::{Config, ConfigError, read_as};
+
+/// The texts of a configuration. It contains secrets, so `Debug` shows nothing of it.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Origin {
+    /// Names and texts of the main file and its drop-ins.
+    pub(super) files: Vec<(String, String)>,
+    pub(super) node: String,
+    /// The files and credentials that properties refer to, by the name that the property gives them.
+    pub(super) secrets: BTreeMap<String, Content>,
+    /// The node's phase in the migration to KRaft, and the id of the cluster.
+    pub(super) migration: Option<(MigrationPhase, String)>,
+}
+
+impl fmt::Debug for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Origin")
+    }
+}
+
+/// Two configurations with the same values are equal, however they were written.
+impl PartialEq for Origin {
+    fn eq(&self, _: &Origin) -> bool {
+        true
+    }
+}
+
+impl Origin {
+    /// The configuration that these texts describe.
+    pub fn config(&self) -> Result<Config, ConfigError> {
+        let config = self.read(None)?;
+        let config = match &self.migration {
+            Some((phase, cluster)) => Config::in_migration(*phase, config, self.read(Some(cluster))?),
+            None => config,
+        };
+        Ok(Config { origin: self.clone(), ..config })
+    }
+
+    /// The same texts for a node in this phase of the migration to the KRaft cluster with this id.
+    pub fn in_phase(&self, migration: Option<(MigrationPhase, String)>) -> Origin {
+        Origin { migration, ..self.clone() }
+    }
+
+    fn read(&self, cluster: Option<&str>) -> Result<Config, ConfigError> {
+        let mut config = read_as(&self.files, Some(&self.node), &[], cluster)?;
+        let unread = |name: &str| (name.into(), Err("it was not read with the configuration".to_owned()));
+        secret_files::fill(&mut config, |name| self.secrets.get(name).cloned().unwrap_or_else(|| unread(name)));
+        Ok(config)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_child_gets_the_same_configuration_with_its_secrets_and_its_phase() {
+        let text = "[[node]]\nname = \"a\"\nid = 1\n[kafka.properties]\n\"x.password\" = { file = \"/s/{node}\" }\n";
+        let mut config = crate::config::read(&[("a.toml".to_owned(), text)], None, &["a".to_owned()]).expect("valid");
+        secret_files::fill(&mut config, |name| (name.into(), Ok(b"QZ\n".to_vec())));
+        let sent = |origin: &Origin| {
+            let line = serde_json::to_string(origin).expect("JSON");
+            serde_json::from_str::<Origin>(&line).expect("an origin").config().expect("valid")
+        };
+        assert_eq!(sent(&config.origin), config);
+        assert!(!format!("{config:?}").contains("QZ"));
+        let origin = config.origin.in_phase(Some((MigrationPhase::Brokers, "MkU3OEVBNTcwNTJENDM2Qg".to_owned())));
+        let migrating = sent(&sent(&origin).origin);
+        assert_eq!(migrating.phase(), Some(MigrationPhase::Brokers));
+        assert!(migrating.this_node().properties.iter().any(|property| property.value == "QZ"));
+    }
+}

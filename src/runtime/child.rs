@@ -1,0 +1,153 @@
+//! Asks a child process (`kafka-node child`) for work that must not happen in the supervisor's process: the client of
+//! the Kafka protocol allocates memory by lengths that it reads from the network, and a view of the whole cluster takes
+//! memory that a short-lived process returns when it exits. `cli::child` answers.
+//!
+//! The child reads a [`Call`] from stdin, with the supervisor's configuration, and prints a [`Reply`]. It never reads
+//! the configuration files. It is the program that the supervisor itself runs, even after a package update has replaced
+//! the file, so these types may change in any release.
+//!
+//! Effects: starts a process and waits for it.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::{Config, Origin};
+use crate::machine::programs;
+use crate::model::{Denial, GateOutcome};
+
+use super::share::{SharedReply, SharedRequest};
+
+/// The hidden command of the child.
+const COMMAND: &str = "child";
+/// The child is killed this long after the limit of its request. Until then it can name what did not respond.
+const MARGIN: Duration = Duration::from_secs(1);
+
+/// What a child can do. A new request needs a limit, a [`Reply`], a method of [`Child`] and an arm in `cli::child`.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Request {
+    /// The safety check. `powers_off`: the machine will power off, not reboot.
+    Gate { powers_off: bool },
+    /// Read or change the shared documents in the topic. `life` identifies the supervisor's process.
+    Shared { life: String, request: SharedRequest },
+    /// Move leaders back to the preferred replicas.
+    Elect,
+    /// Read the cluster for the web page.
+    ReadCluster,
+    /// Do this node's next task in an upgrade of Kafka.
+    UpgradeWork,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Reply {
+    Gate(GateOutcome),
+    Shared(SharedReply),
+    /// How many partitions got a new leader.
+    Elected(usize),
+    /// The output of `status --cluster --json`.
+    Cluster(String),
+    /// What was done, as lines for the journal.
+    UpgradeWork(Vec<String>),
+    Failed(String),
+}
+
+/// The input of the child.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Call {
+    pub origin: Origin,
+    pub request: Request,
+}
+
+impl Request {
+    /// The time that the child has for this request.
+    pub fn limit(&self) -> Duration {
+        match self {
+            Request::Gate { .. } => Duration::from_millis(3500),
+            // The answer about the restart token is valid only for two seconds after the request.
+            Request::Shared { request: SharedRequest::Token { .. }, .. } => Duration::from_millis(1500),
+            Request::Shared { .. } => Duration::from_secs(4),
+            // If partitions are left after this time, the supervisor asks again.
+            Request::Elect => Duration::from_secs(6),
+            Request::ReadCluster => Duration::from_secs(20),
+            // The class data archives of both JVMs take a minute on a busy node.
+            Request::UpgradeWork => Duration::from_secs(900),
+        }
+    }
+}
+
+/// Starts the child processes of a supervisor. All methods that ask one block.
+#[derive(Clone, Debug)]
+pub(super) struct Child {
+    origin: Arc<Mutex<Origin>>,
+}
+
+impl Child {
+    pub(super) fn of(config: &Config) -> Child {
+        Child { origin: Arc::new(Mutex::new(config.origin.clone())) }
+    }
+
+    /// Whether this node can stop without harm to the cluster. Without an answer it cannot.
+    pub(super) fn gate(&self, powers_off: bool) -> GateOutcome {
+        match self.ask(Request::Gate { powers_off }) {
+            Reply::Gate(outcome) => outcome,
+            other => GateOutcome::Denied(vec![Denial::ViewUnread { what: other.failure() }.message()]),
+        }
+    }
+
+    pub(super) fn shared(&self, life: String, request: SharedRequest) -> Result<SharedReply, String> {
+        match self.ask(Request::Shared { life, request }) {
+            Reply::Shared(reply) => Ok(reply),
+            other => Err(other.failure()),
+        }
+    }
+
+    pub(super) fn elect(&self) -> Result<usize, String> {
+        match self.ask(Request::Elect) {
+            Reply::Elected(moved) => Ok(moved),
+            other => Err(other.failure()),
+        }
+    }
+
+    pub(super) fn read_cluster(&self) -> Result<String, String> {
+        match self.ask(Request::ReadCluster) {
+            Reply::Cluster(json) => Ok(json),
+            other => Err(other.failure()),
+        }
+    }
+
+    pub(super) fn upgrade_work(&self) -> Result<Vec<String>, String> {
+        match self.ask(Request::UpgradeWork) {
+            Reply::UpgradeWork(lines) => Ok(lines),
+            other => Err(other.failure()),
+        }
+    }
+
+    fn ask(&self, request: Request) -> Reply {
+        let origin = self.origin.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        run(&Call { origin, request }).unwrap_or_else(Reply::Failed)
+    }
+}
+
+impl Reply {
+    /// Why this is not the reply that was asked for.
+    fn failure(self) -> String {
+        if let Reply::Failed(reason) = self { reason } else { OTHER_REPLY.to_owned() }
+    }
+}
+
+pub(super) const OTHER_REPLY: &str =
+    "the reply does not fit the request: this is a bug in kafka-node, please report it";
+
+fn run(call: &Call) -> Result<Reply, String> {
+    let input = serde_json::to_string(call).map_err(|error| error.to_string())?;
+    let mut command = Command::new("/proc/self/exe");
+    // The child must not send notifications to systemd in the name of the unit.
+    command.arg0("kafka-node").arg(COMMAND).env_remove("NOTIFY_SOCKET");
+    let output = programs::run_as("kafka-node child", &mut command, &input, call.request.limit() + MARGIN)?;
+    serde_json::from_str(output.out.lines().next_back().unwrap_or_default()).map_err(|_| output.summary())
+}
