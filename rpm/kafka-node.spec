@@ -170,7 +170,7 @@ exit 0
 %preun
 # $1: 0 is a removal, 1 and more an upgrade, which touches nothing that runs.
 [ "$1" -eq 0 ] || exit 0
-# A clean stop takes what it takes: the unit's own limit is 28 minutes.
+# A clean stop takes what it takes: the unit has no time limit.
 systemctl stop kafka-node.service >/dev/null 2>&1 || :
 case $(systemctl is-active kafka-node.service 2>/dev/null) in
 active | activating | deactivating | reloading)

@@ -418,6 +418,20 @@ fn a_sweep_kills_a_jvm_and_its_group_after_the_grace_period() {
 }
 
 #[test]
+fn a_sweep_does_not_kill_a_jvm_that_makes_progress() {
+    let home = Home::new(Role::Kafka, "work-on-term 3000\nrefuse");
+    let state = tempfile::tempdir().expect("a directory");
+    run(async {
+        let running = Guard(spawn(&home.spec(), home.run_mark()).expect("a process"));
+        home.mark("started").await;
+        let runs = RunStore::open(state.path()).expect("a record").0;
+        runs.started(Role::Kafka, RunId(1), running.0.id).expect("written");
+        let report = sweep(state.path(), Duration::from_secs(2)).await;
+        assert!(matches!(report.swept[0].result, SweepResult::Terminated(_)), "{report}");
+    });
+}
+
+#[test]
 fn a_sweep_stops_nothing_while_the_supervisor_runs_or_if_the_run_file_is_invalid() {
     let home = Home::new(Role::Kafka, "refuse");
     let supervisor = Home::new(Role::ZooKeeper, "refuse");

@@ -110,6 +110,15 @@ impl Driver {
         self.now = end;
     }
 
+    /// Lets these seconds pass. The broker's counters are read in each, and depend on the seconds since the start.
+    fn polls(&mut self, seconds: u64, counters: fn(u64) -> Progress) {
+        for _ in 0..seconds {
+            self.pass(Duration::from_secs(1));
+            let progress = counters(self.now.since_origin().as_secs());
+            self.tell(Event::Progress { role: Role::Kafka, run: self.kafka, progress });
+        }
+    }
+
     fn state(&self) -> ServiceState {
         let view = self.supervisor.view(self.now);
         view.services.iter().find(|s| s.role == Role::Kafka).expect("the node has a broker").state
@@ -189,7 +198,7 @@ const STATES: [Script; 12] = [
     ("killing", ServiceState::Killing, |d| {
         serve(d);
         d.stop();
-        d.pass(Duration::from_secs(301));
+        d.polls(301, |_| Progress::default());
     }),
     ("backoff", ServiceState::Backoff, |d| {
         serve(d);
@@ -560,7 +569,7 @@ fn a_broker_whose_logs_are_closed_need_not_end_by_itself() {
     assert!(!kills(&driver), "it has 300 s to close them");
     (0..2).for_each(|_| look(&mut driver, true));
     assert!(!kills(&driver), "it has 5 s to end");
-    driver.pass(Duration::from_secs(4));
+    (0..2).for_each(|_| look(&mut driver, true));
     assert!(kills(&driver), "{:?}", driver.done);
     driver.tell(Event::Exited {
         role: Role::Kafka,

@@ -218,9 +218,7 @@ fn values_that_219_reads_otherwise_are_not_used() {
     }
     assert_eq!(value_of("TimeoutStartSec"), "0");
     assert_ne!(value_of("ProtectSystem"), "strict");
-    let stop: u64 = value_of("TimeoutStopSec").parse().expect("seconds");
-    // The maximum duration of a stop: 15 min for the safety check, twice 5 min for Kafka, 30 s for ZooKeeper.
-    assert!((15 * 60 + 2 * 5 * 60 + 30..30 * 60).contains(&stop), "{stop} s");
+    assert_eq!(value_of("TimeoutStopSec"), "0", "a stop that makes progress has no time limit");
 }
 
 #[test]

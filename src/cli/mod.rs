@@ -258,7 +258,7 @@ Exit codes:
     ///
     /// Works on any node. The plan is stored in the cluster, and each node restarts, reboots or reloads when the safety check allows it. So Ctrl-C only
     /// ends the display; to show it again: kafka-node roll status --watch. The rolling restart stops at the first node that reports that it cannot
-    /// restart, or is not healthy after 30 minutes. For a node that does not come back, it waits without a time limit.
+    /// restart, or is not healthy after 30 minutes without progress. For a node that does not come back, it waits without a time limit.
     #[command(after_help = "\
 Exit codes:
   0   done; with --detach: started

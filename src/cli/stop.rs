@@ -16,8 +16,9 @@ use crate::cluster::shared::Store;
 use crate::config::{Config, Node};
 use crate::jvm;
 use crate::machine::node_lock::was_locked;
+use crate::machine::reboot::ask_going_down;
 use crate::machine::{NodeLock, stop_was_intended};
-use crate::model::{Presence, Priority};
+use crate::model::{Presence, Priority, SystemOutcome};
 use crate::report::ask::{self, ControlError};
 
 use super::Exit;
@@ -218,7 +219,8 @@ pub(super) fn sweep(config: &Config, now: bool) -> Exit {
             return fail(exit, &error.to_string());
         }
     };
-    if !now && !stop_was_intended(state_dir) {
+    // A supervisor that hung could not record that the machine goes down.
+    if !now && !stop_was_intended(state_dir) && !matches!(ask_going_down(), SystemOutcome::GoingDown { .. }) {
         let text = "kafka-node has exited, but no stop was requested, so the services of this node keep running; to stop them: kafka-node sweep --now";
         print_or_log(Priority::Info, text);
         return Exit::Yes;

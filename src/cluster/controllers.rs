@@ -34,6 +34,8 @@ const OTHERS_LIMIT: Duration = Duration::from_secs(1);
 
 /// How long brokers may need to follow a newly elected controller, and the pause between two checks.
 const FOLLOWS_WITHIN: Duration = Duration::from_secs(3);
+/// The longest time that the move of the leaders delays SIGTERM, however long `[stop] grace` is: Kafka's own limit for it.
+const ANNOUNCE_LIMIT: Duration = Duration::from_secs(300);
 const CHECK_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long a broker that stops waits for a quorum of controllers: the duration of an election.
@@ -161,7 +163,8 @@ impl Controllers {
         journal: Journal,
         stop: impl FnOnce(),
     ) {
-        let announce = || quorum::announce_shutdown(&self.all, self.broker, epoch.0, ELECTION, self.grace / 2);
+        let limit = (self.grace / 2).min(ANNOUNCE_LIMIT);
+        let announce = || quorum::announce_shutdown(&self.all, self.broker, epoch.0, ELECTION, limit);
         if returns_to_zookeeper(&plan).await {
             stop();
             let _ = timeout(ELECTION, stops_reading_metadata(&plan)).await;

@@ -34,7 +34,7 @@ pub use loopback::{LOGIN_KEY, PLANNED_LOGIN, PLANNED_USER};
 pub use migration::{Migrating, rewritten};
 pub use notation::{WindowTimes, window_times};
 pub use origin::Origin;
-pub use rules::UNIT_STOP_TIMEOUT;
+pub use rules::SHUTDOWN_LIMIT;
 pub use secret::{HIDDEN, is_secret, masked, masked_command, secret_values};
 pub use secret_files::{FROM_FILE, SecretFile, Secrets, unread, why_unread};
 pub use valid::{

@@ -12,11 +12,11 @@ use super::file::{ConfigError, Files};
 use super::valid::{CONTROLLERS, Config, Gate, Heap, JavaHome, JvmOption, Node, NodeTable, Property, Tables};
 use super::{controller_listeners, ports, properties};
 
-/// `TimeoutStopSec=` of `kafka-node.service`: less than the 30 minutes after which systemd forces a reboot.
-pub const UNIT_STOP_TIMEOUT: Duration = Duration::from_secs(28 * 60);
-/// Time that a stop needs in addition to Kafka's grace period and the gate (the wait until the stop is safe for the cluster): to stop ZooKeeper, and to wait
-/// after SIGKILL.
-const STOP_SLACK: Duration = Duration::from_secs(2 * 60);
+/// The time that the safety check and the broker's stop have in a shutdown of the machine. systemd forces the shutdown after
+/// 30 minutes, and the quorum member must stop before that.
+pub const SHUTDOWN_LIMIT: Duration = Duration::from_secs(27 * 60);
+/// The part of [`SHUTDOWN_LIMIT`] that the safety check must leave to the broker, unless `grace` is shorter.
+const BROKER_SHARE: Duration = Duration::from_secs(10 * 60);
 /// The longest `runtime_dir` in bytes. It contains the control socket, and the path of a Unix socket has at most 107 bytes.
 const LONGEST_RUNTIME_DIR: usize = 90;
 
@@ -279,21 +279,16 @@ fn times(files: &Files<'_>, config: &Config) -> Checked {
             return Err(files.refuse(&[&["watchdog", long], &["watchdog", short]], &what));
         }
     }
-    // A stop must finish before systemd sends SIGKILL.
     let stop = config.stop;
-    let gate = if stop.gate == Gate::Never { Duration::ZERO } else { stop.gate_limit };
-    let sum = stop.grace * 2 + gate + STOP_SLACK;
-    if sum >= UNIT_STOP_TIMEOUT {
+    let most = SHUTDOWN_LIMIT.saturating_sub(stop.grace.min(BROKER_SHARE));
+    if stop.gate != Gate::Never && stop.gate_limit > most {
         let what = format!(
-            "a stop could take {}, the sum of 2 x grace ({}), gate_limit ({}) and {} for ZooKeeper, but systemd kills the service after {} \
-             (TimeoutStopSec): lower grace or gate_limit in [stop]",
-            Span(sum),
-            Span(stop.grace),
-            Span(gate),
-            Span(STOP_SLACK),
-            Span(UNIT_STOP_TIMEOUT)
+            "[stop] gate_limit ({}) leaves the broker too little time to stop, because systemd forces a reboot after 30m: \
+             lower it to {} or less",
+            Span(stop.gate_limit),
+            Span(most)
         );
-        return Err(files.refuse(&[&["stop", "grace"], &["stop", "gate_limit"]], &what));
+        return Err(files.refuse(&[&["stop", "gate_limit"], &["stop", "grace"]], &what));
     }
     Ok(())
 }

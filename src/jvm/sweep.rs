@@ -5,7 +5,7 @@
 //! is identified by its process tag, a pair of environment variables. The line of a stopped JVM with a ZooKeeper session stays in the run file, so
 //! that the next supervisor can remove its registration. The pipes stay too; the next start removes them.
 //!
-//! Effects: sends signals to processes, and waits for their exit.
+//! Effects: sends signals to processes, and waits for their exit; reads their counters; asks systemd about a shutdown.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -18,10 +18,15 @@ use nix::errno::Errno;
 use nix::sys::signal::kill;
 use nix::unistd::Pid;
 use thiserror::Error;
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::model::{Role, RunId};
+use crate::machine::reboot::ask_going_down;
+use crate::model::{Moment, Progress, Role, RunId, SystemOutcome};
+use crate::supervisor::policy::{PROGRESS_INTERVAL, SHUTDOWN_INTERVAL};
+use crate::supervisor::{KillTimer, KillVerdict};
 
+use super::progress;
 use super::run_file::{RunFile, RunFileError, RunRecord, find_process, remove_stopped};
 use super::run_process::RunProcess;
 
@@ -72,7 +77,7 @@ pub enum SweepResult {
     Left,
 }
 
-/// Stops the runs recorded in `state_dir`. Each has `grace` between SIGTERM and SIGKILL. Does nothing while the supervisor that recorded them
+/// Stops the runs recorded in `state_dir`. Each has `grace`, and more while it makes progress. Does nothing while the supervisor that recorded them
 /// is running, unless that is this process.
 pub async fn sweep(state_dir: &Path, grace: Duration) -> SweepReport {
     let file = match RunFile::read(state_dir) {
@@ -102,7 +107,7 @@ pub async fn sweep(state_dir: &Path, grace: Duration) -> SweepReport {
     report
 }
 
-/// Stops the process of one run. It has `grace` between SIGTERM and SIGKILL.
+/// Stops the process of one run. It has `grace`, and more while it makes progress.
 pub async fn end(state_dir: &Path, record: &mut RunRecord, grace: Duration) -> SweepResult {
     match find_process(state_dir, record) {
         Ok(None) => SweepResult::Exited,
@@ -121,13 +126,42 @@ async fn stop(mut process: RunProcess, grace: Duration) -> SweepResult {
         return SweepResult::NotAllowed(errno.desc().to_owned());
     }
     process.terminate();
-    if timeout(grace, process.wait()).await.is_ok() {
+    if exits_in_time(&mut process, grace).await {
         return SweepResult::Terminated(begun.elapsed());
     }
     process.kill_group();
     match timeout(KILL_LIMIT, process.wait()).await {
         Ok(_) => SweepResult::Killed(begun.elapsed()),
         Err(_) => SweepResult::StillThere,
+    }
+}
+
+/// Waits for the exit of a process that got SIGTERM. Returns `false` when it is time for SIGKILL.
+async fn exits_in_time(process: &mut RunProcess, grace: Duration) -> bool {
+    let begun = Instant::now();
+    let mut timer = KillTimer::begin(Moment::ZERO, grace);
+    let (mut asked, mut shutdown) = (Moment::ZERO, None);
+    loop {
+        let now = Moment::from_origin(begun.elapsed());
+        if let Ok(read) = progress::read(Path::new("/proc"), process.id.pid) {
+            let (cpu, storage_bytes, state) = (read.cpu, read.storage_bytes, read.state);
+            timer.look(now, Progress { cpu, storage_bytes, state, ..Progress::default() });
+        }
+        if let KillVerdict::Kill(_) = timer.judge(now) {
+            return false;
+        }
+        if timeout(PROGRESS_INTERVAL, process.wait()).await.is_ok() {
+            return true;
+        }
+        if now.since(asked) >= SHUTDOWN_INTERVAL {
+            shutdown = match spawn_blocking(ask_going_down).await {
+                Ok(SystemOutcome::GoingDown { .. }) => shutdown.or(Some(now)),
+                Ok(SystemOutcome::Staying) => None,
+                Ok(SystemOutcome::Unknown(_)) | Err(_) => shutdown,
+            };
+            timer.set_shutdown(shutdown);
+            asked = now;
+        }
     }
 }
 

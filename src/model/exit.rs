@@ -261,7 +261,7 @@ pub enum SignalReason {
     // Reasons for SIGKILL:
     #[error("the shutdown timed out and was making no progress")]
     GraceOver,
-    #[error("the shutdown was making progress, but a stop may take at most twice the time in [stop] grace")]
+    #[error("the machine is going down, and cannot wait any longer for the shutdown of this service")]
     StopTookTooLong,
     #[error("the shutdown timed out: the broker needs a ZooKeeper quorum and there is none")]
     QuorumGone,

@@ -162,7 +162,7 @@ pub enum WaitReason {
     SessionExpired,
     /// This node has no ZooKeeper server, so kafka-node cannot respond to the broker in its place.
     #[error(
-        "the broker cannot finish its shutdown without a ZooKeeper quorum; start ZooKeeper on the other nodes, or the broker will be killed after the time in [stop] grace"
+        "the broker cannot finish its shutdown without a ZooKeeper quorum; start ZooKeeper on the other nodes, or the broker will be killed once it makes no progress after the time in [stop] grace"
     )]
     StopNeedsQuorum,
     /// Without a quorum these brokers would hang during their shutdown until they are killed.

@@ -12,7 +12,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
@@ -36,7 +36,7 @@ use super::systemd;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval between two starts that fail for a reason which only a start can check. Each one adds two entries to the history.
 const START_INTERVAL: Duration = Duration::from_secs(300);
-/// Time between SIGTERM and SIGKILL for each JVM: the default of `[stop] grace`, because the configured value cannot be read.
+/// The grace period of each JVM: the default of `[stop] grace`, because the configured value cannot be read.
 const GRACE: Duration = Duration::from_secs(300);
 /// Bytes per read.
 const CHUNK: usize = 16 * 1024;
@@ -103,7 +103,15 @@ async fn wait_for_config(orphans: &[Orphans], obstacle: Obstacle, check: &Succes
         ),
     };
     print_stderr(&format!("kafka-node: the JVMs of this node keep running, unsupervised, {until}"));
-    let notifier = systemd::start(Arc::new(AtomicU64::new(0)));
+    let heartbeat = Arc::new(AtomicU64::new(0));
+    let notifier = systemd::start(Arc::clone(&heartbeat));
+    // systemd's watchdog applies here too, also during a long stop.
+    tokio::spawn(async move {
+        loop {
+            heartbeat.fetch_add(1, Ordering::Relaxed);
+            sleep(CHECK_INTERVAL).await;
+        }
+    });
     if let Ok(notifier) = &notifier {
         notifier.status(status);
     }

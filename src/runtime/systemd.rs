@@ -122,6 +122,9 @@ impl NotifyQueue {
         while !state.finished {
             let now = Instant::now();
             let ping = watchdog.as_mut().is_some_and(|watchdog| watchdog.is_due(now));
+            if watchdog.as_ref().is_some_and(Watchdog::is_overdue) {
+                std::process::abort(); // what systemd's watchdog does; the JVMs are not affected
+            }
             let waits_for_retry = now < retry_at;
             let queued = if waits_for_retry { Notifications::default() } else { std::mem::take(&mut state.queued) };
             state.sending = queued != Notifications::default();
@@ -175,11 +178,20 @@ struct Watchdog {
     /// The value of `heartbeat` at the last ping.
     last_beat: Option<u64>,
     next_check: Instant,
+    /// The checks in a row that found no new heartbeat.
+    missed: u32,
 }
 
 impl Watchdog {
     fn new(limit: Duration, heartbeat: Arc<AtomicU64>) -> Watchdog {
-        Watchdog { interval: limit / 2, heartbeat, last_beat: None, next_check: Instant::now() }
+        Watchdog { interval: limit / 2, heartbeat, last_beat: None, next_check: Instant::now(), missed: 0 }
+    }
+
+    /// Whether the loop has stood still for twice the limit, and systemd has not acted. It disarms its watchdog when a stop
+    /// begins, until the next ping, and the unit's stop has no time limit. Checks are counted, not time, so that a pause of
+    /// the whole machine does not count.
+    fn is_overdue(&self) -> bool {
+        self.missed >= 40
     }
 
     /// Can be called at any time. Returns `true` at most once per half of the limit, and only if the loop has iterated since the last time.
@@ -192,9 +204,10 @@ impl Watchdog {
             // Check again soon. If the loop was only late at this moment, a ping after another half of the limit would be too late, and
             // systemd would kill the process.
             self.next_check = now + self.interval / 10;
+            self.missed += 1;
             return false;
         }
-        self.last_beat = Some(beat);
+        (self.last_beat, self.missed) = (Some(beat), 0);
         self.next_check = now + self.interval;
         true
     }
@@ -229,6 +242,17 @@ mod tests {
         for seconds in 47..200 {
             assert!(!watchdog.is_due(after(seconds)), "{seconds}");
         }
+    }
+
+    #[test]
+    fn a_loop_that_stands_still_is_overdue_only_after_systemd_would_have_acted() {
+        let mut watchdog = Watchdog::new(Duration::from_secs(30), Arc::default());
+        let start = watchdog.next_check;
+        let overdue = (0..1000).find(|second| {
+            watchdog.is_due(start + Duration::from_secs(*second));
+            watchdog.is_overdue()
+        });
+        assert!(overdue.is_some_and(|second| (60..120).contains(&second)), "{overdue:?}");
     }
 
     #[test]

@@ -23,7 +23,7 @@ use std::time::Duration;
 use crate::config::Gate;
 use crate::model::{
     CLUSTER_STOP, Denial, DownKind, GateMessage, GateOutcome, GateRemark, LOCK_FOR_POWER_OFF, LockSeen, Moment, Notice,
-    RollVerb, StepResult, StopCause, SystemOutcome, TokenOutcome, WaitReason,
+    RollVerb, StepResult, StopCause, TokenOutcome, WaitReason,
 };
 
 use super::event::{Action, Probe};
@@ -105,7 +105,7 @@ impl DownRequest {
 
     /// When there is next something to do by time alone. `unlocking`: the lock is being released.
     pub(super) fn wakeup(&self, unlocking: bool) -> Option<Moment> {
-        let held_back = self.phase == Phase::Lock && unlocking;
+        let held_back = self.phase == Phase::System || (self.phase == Phase::Lock && unlocking);
         earliest([self.timer.wakeup().filter(|_| !held_back), self.until])
     }
 
@@ -136,11 +136,13 @@ impl Supervisor {
             let lock = self.cluster.shared.as_ref().map(|shared| shared.lock);
             request.took_lock |= matches!(lock, Some(LockSeen::Free | LockSeen::Theirs));
         }
+        if request.phase == Phase::System {
+            return; // `shutdown` asks
+        }
         let Some(ask) = request.timer.ask(now, &mut self.out) else { return };
         let powers_off = request.powers_off;
         self.out.probe(match request.phase {
-            Phase::System => Probe::System { ask },
-            Phase::Gate | Phase::GateAgain => Probe::Gate { ask, powers_off },
+            Phase::System | Phase::Gate | Phase::GateAgain => Probe::Gate { ask, powers_off },
             Phase::Lock => {
                 // Users see this reason.
                 let (reason, roll) = match &request.purpose {
@@ -159,16 +161,16 @@ impl Supervisor {
         self.leaving.request_mut().filter(|request| request.phase == phase && request.timer.is_answer(ask))
     }
 
-    /// Handles the answer to whether the whole system is shutting down.
-    pub(super) fn handle_system(&mut self, now: Moment, ask: u64, outcome: &SystemOutcome) {
-        let gate = self.out.policy.gate;
-        let Some(request) = self.request_in(Phase::System, ask) else { return };
-        if *outcome == SystemOutcome::Staying && gate != Gate::Always {
-            return self.go_down(now);
+    /// Applies an answer of systemd to a stop that is waiting. `stays`: the machine is known not to go down.
+    pub(super) fn adapt_request_to_system(&mut self, now: Moment, stays: bool) {
+        let Some(request) = self.leaving.request_mut() else { return };
+        request.powers_off = self.shutdown.powers_off;
+        // If the node cannot tell, it asks the gate: at worst it waits in vain, until systemd answers.
+        if stays && self.out.policy.gate != Gate::Always {
+            self.go_down(now);
+        } else if request.phase == Phase::System {
+            request.enter(now, Phase::Gate);
         }
-        // If the node cannot tell, it asks the gate: at worst it waits in vain, which does no harm.
-        request.powers_off = *outcome == SystemOutcome::GoingDown { powers_off: true };
-        request.enter(now, Phase::Gate);
     }
 
     /// Handles an answer of the gate.

@@ -11,6 +11,7 @@ mod down_request;
 mod event;
 mod fencing;
 mod health;
+mod kill_timer;
 mod leaving;
 mod living;
 mod node;
@@ -19,6 +20,7 @@ mod poll_timer;
 mod restart_hung;
 mod roll_step;
 mod service;
+mod shutdown;
 mod stop;
 mod view;
 mod waiting;
@@ -28,5 +30,6 @@ pub use event::{
     Action, Event, FoundRun, FoundRuns, Liveness, NodeView, PROBE_LIMIT, Probe, RunFact, ServiceView, Waiting,
     WatchdogView,
 };
+pub use kill_timer::{KillTimer, KillVerdict};
 pub use node::Supervisor;
 pub use policy::Policy;

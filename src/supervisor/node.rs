@@ -18,7 +18,9 @@ use super::leaving::Leaving;
 use super::policy::{ENSEMBLE_INTERVAL, LATE_TOLERANCE, LOCAL_QUORUM_PATIENCE, Policy};
 use super::poll_timer::{Poll, PollTimer, earliest};
 use super::restart_hung::{Suspicion, Token};
+use super::roll_step::Comeback;
 use super::service::{Context, Level, Run, Service, State};
+use super::shutdown::Shutdown;
 use super::stop::Quorum;
 use super::watchdog::Watchdog;
 
@@ -54,8 +56,10 @@ pub struct Supervisor {
     pub(super) cluster: ClusterSync,
     /// Whether this node is about to go down, and in which phase.
     pub(super) leaving: Leaving,
-    /// When this supervisor started.
-    pub(super) began: Moment,
+    /// Whether the machine goes down.
+    pub(super) shutdown: Shutdown,
+    /// Whether the broker is on its way to being in sync after this supervisor started.
+    pub(super) comeback: Comeback,
     /// Polls the other quorum members; idle while this node's own server is serving.
     pub(super) ensemble: PollTimer,
     /// The last result of `ensemble`.
@@ -103,7 +107,8 @@ impl Supervisor {
             last_advance: now,
             cluster,
             leaving: Leaving::Staying,
-            began: now,
+            shutdown: Shutdown::default(),
+            comeback: Comeback::begin(now),
             out,
             ensemble: PollTimer::default(),
             others: None,
@@ -166,7 +171,10 @@ impl Supervisor {
             }
             Event::Broker { run, outcome } => self.kafka.handle_broker(now, run, outcome, &mut self.out),
             Event::InSync { run, outcome } => self.kafka.handle_in_sync(now, run, outcome, &mut self.out),
-            Event::Progress { role, run, progress } => self.service_mut(role).0.handle_progress(now, run, progress),
+            Event::Progress { role, run, progress } => {
+                self.comeback.look(now, &self.kafka, run, progress);
+                self.service_mut(role).0.handle_progress(now, run, progress);
+            }
             Event::SharedState { ask, outcome } => self.handle_shared_state(now, ask, outcome),
             Event::Unlock { ask, outcome } => self.handle_unlock(now, ask, outcome),
             Event::Elect { ask, moved } => self.handle_elect(ask, moved),
@@ -213,6 +221,7 @@ impl Supervisor {
             self.wakeup_restarts(),
             self.wakeup_cluster(),
             self.wakeup_stop(),
+            self.shutdown.timer.wakeup(),
         ])
     }
 
@@ -332,6 +341,7 @@ impl Supervisor {
         }
         self.advance_stop(now);
         if !self.has_stopped() {
+            self.watch_shutdown(now);
             self.member.tick(now, true, false, &mut self.out);
             self.other_member.tick(now, true, false, &mut self.out);
             let serves = self.member.ready().is_some();

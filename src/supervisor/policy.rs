@@ -113,6 +113,8 @@ pub const ZOOKEEPER_GRACE: Duration = Duration::from_secs(30);
 pub const STOP_QUORUMLESS: Duration = Duration::from_secs(3);
 /// If a ZooKeeper server has not been serving for this long, the cluster does without it: a start and an election take 2 to 5 s.
 pub const QUORUMLESS: Duration = Duration::from_secs(15);
+/// Time between queries whether the machine goes down, while the node stops. Each one runs `systemctl`.
+pub const SHUTDOWN_INTERVAL: Duration = Duration::from_secs(3);
 /// SIGKILL is repeated after this long: a process in an uninterruptible wait exits only when the wait ends.
 pub const KILL_AGAIN: Duration = Duration::from_secs(30);
 
@@ -179,8 +181,8 @@ pub const GATE_INTERVAL: Duration = Duration::from_secs(5);
 pub const LOCK_AGAIN: Duration = Duration::from_secs(3);
 /// Time from the order to reboot, or to restart in place, to the exit of this supervisor.
 pub const REBOOT_PATIENCE: Duration = Duration::from_secs(180);
-/// A node that is not healthy this long after its restart has failed its step in a rolling restart: log recovery takes minutes, and takes hours only
-/// if something is wrong.
+/// A node has failed its step in a rolling restart if it is not healthy, and its log recovery or catch-up has made no
+/// progress for this long.
 pub const RETURN_LIMIT: Duration = Duration::from_secs(1800);
 
 /// Storage traffic that counts as progress of a start or stop, in bytes since the last poll that was evaluated.
@@ -216,12 +218,6 @@ impl Policy {
             others: config.nodes.iter().map(|node| node.name.clone()).filter(|name| *name != this.name).collect(),
             first_run,
         }
-    }
-
-    /// The longest time from the stop request to Kafka's SIGKILL: up to one grace period for a start or recovery to finish, and one after SIGTERM.
-    /// Time that the first period does not use may extend the second. systemd's TimeoutStopSec is longer than this.
-    pub fn stop_limit(&self) -> Duration {
-        self.grace * 2
     }
 
     /// ZooKeeper's time from SIGTERM to SIGKILL.

@@ -170,8 +170,7 @@ impl Service {
             (HangKind::Frozen { .. }, _) => self.kill_frozen(now, kind, out),
             // The broker responds and can close its logs. It may already be doing so, after a SIGTERM from an earlier kafka-node.
             (HangKind::ShutdownAnnounced | HangKind::IsrFrozen, _) => {
-                let (grace, limit) = (out.policy.grace, now + out.policy.stop_limit());
-                self.terminate(now, SignalReason::Health(kind), grace, Some(limit), out);
+                self.terminate(now, SignalReason::Health(kind), out.policy.grace, out);
             }
             (_, Hang::Announced) => {
                 live.hang = Some(Hang::Dumped(now));
@@ -182,7 +181,7 @@ impl Service {
             (_, Hang::Dumped(_)) => {
                 let answers = matches!(kind, HangKind::Unregistered { .. });
                 let grace = if answers { HEALTH_GRACE_ANSWERING } else { HEALTH_GRACE };
-                self.terminate(now, SignalReason::Health(kind), grace, None, out);
+                self.terminate(now, SignalReason::Health(kind), grace, out);
             }
         }
     }

@@ -14,14 +14,18 @@
 //! - A step is recorded as begun before the node goes down, and as done only after the node has been healthy for `settle` afterwards.
 //! - If a step was begun but not done, whatever crashed in between, the node repeats it once, and only once.
 
-use crate::model::{Denial, GateOutcome, MarkOutcome, Moment, Notice, ReadinessLevel, RollTask, RollVerb, StepResult};
+use crate::model::{
+    Denial, GateOutcome, MarkOutcome, Moment, Notice, ProcessState, Progress, ReadinessLevel, RollTask, RollVerb,
+    RunId, StepResult,
+};
 
 use super::down_request::{DownRequest, Purpose};
 use super::event::{Action, Probe};
 use super::leaving::Leaving;
 use super::node::Supervisor;
-use super::policy::{LOCK_AGAIN, REBOOT_PATIENCE, RETURN_LIMIT};
+use super::policy::{LOCK_AGAIN, PROGRESS_BYTES, REBOOT_PATIENCE, RETURN_LIMIT};
 use super::poll_timer::PollTimer;
+use super::service::Service;
 use super::stop::After;
 
 /// This node's step, as far as this supervisor is working on it. While the node asks the gate, the step is the purpose of a [`DownRequest`].
@@ -49,6 +53,39 @@ impl RollStep {
         match &self.stage {
             Stage::Check(timer) | Stage::Record(_, timer) => timer.wakeup(),
             Stage::Ordered { since } => Some(*since + REBOOT_PATIENCE),
+        }
+    }
+}
+
+/// The progress of the broker's log recovery and catch-up, which does not count against [`RETURN_LIMIT`].
+#[derive(Debug)]
+pub(super) struct Comeback {
+    /// When progress was last seen; initially the start of this supervisor.
+    progressed: Moment,
+    last_poll: Option<(Moment, Progress)>,
+    /// The lowest number of partitions so far whose ISR lacks this broker.
+    fewest_behind: u32,
+}
+
+impl Comeback {
+    pub(super) fn begin(now: Moment) -> Comeback {
+        Comeback { progressed: now, last_poll: None, fewest_behind: u32::MAX }
+    }
+
+    /// Handles a poll of the counters of `run`. Only the broker's first run counts: one that keeps crashing repeats the same
+    /// work. CPU time does not count, because a broker uses it whether it catches up or not.
+    pub(super) fn look(&mut self, now: Moment, kafka: &Service, run: RunId, progress: Progress) {
+        let Some(live) = kafka.live().filter(|live| live.run.id == run && kafka.starts == 1) else { return };
+        let Some((at, before)) = self.last_poll.replace((now, progress)) else { return };
+        let behind = live.partitions().map(|counts| counts.behind);
+        let traffic = progress.storage_bytes.saturating_sub(before.storage_bytes);
+        let works = traffic >= PROGRESS_BYTES * now.since(at).as_secs().max(1)
+            || progress.recovery_steps > before.recovery_steps
+            || progress.state == ProcessState::Uninterruptible;
+        let has_work = !live.served() || behind.is_some_and(|behind| behind > 0);
+        let behind = behind.unwrap_or(u32::MAX);
+        if (works && has_work) || behind < self.fewest_behind {
+            (self.progressed, self.fewest_behind) = (now, self.fewest_behind.min(behind));
         }
     }
 }
@@ -88,10 +125,10 @@ impl Supervisor {
                     None
                 } else if self.is_back(now) {
                     Some(StepResult::Done)
-                } else if now.since(self.began) >= RETURN_LIMIT && !self.reaches(ReadinessLevel::InSync) {
+                } else if now.since(self.comeback.progressed) >= RETURN_LIMIT && !self.reaches(ReadinessLevel::InSync) {
                     let minutes = RETURN_LIMIT.as_secs() / 60;
                     Some(StepResult::Failed(format!(
-                        "the node was not healthy within {minutes} min after the restart; run kafka-node why on the node"
+                        "the node is not healthy after the restart, and made no progress for {minutes} min; run kafka-node why on the node"
                     )))
                 } else {
                     return;

@@ -359,9 +359,7 @@ impl Service {
             State::Running(live) => {
                 earliest([&live.probe, &live.progress, &live.registration, &live.in_sync].map(|timer| timer.wakeup()))
             }
-            State::Stopping(stopping) => {
-                earliest([Some(stopping.until), stopping.progress.wakeup(), stopping.leaders.wakeup()])
-            }
+            State::Stopping(stopping) => stopping.wakeup(),
             State::Backoff { until, .. } => Some(*until),
         }
     }

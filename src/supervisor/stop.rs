@@ -1,14 +1,14 @@
 //! The stop of the node: first Kafka (delayed while it starts or recovers), then ZooKeeper, then the supervisor exits. The node does not wait for other
 //! nodes, except for those whose kafka-node is too old to stop a broker without a quorum.
 //! `node` passes the stop request in; the gate (the safety check in `down_request`) may delay it. This file also stops single JVMs: SIGTERM, a grace
-//! period that is extended while the stop progresses, then SIGKILL, which is repeated.
+//! period that is extended while the stop progresses (`kill_timer`), then SIGKILL, which is repeated.
 //!
 //! A broker that stops without a quorum hangs until it is killed, or until something on the client port of a ZooKeeper server tells it that its
 //! session has expired (ADR 11). In that case ZooKeeper stops first, and kafka-node responds in its place.
 
 use std::time::Duration;
 
-use crate::config::Gate;
+use crate::config::{Gate, SHUTDOWN_LIMIT};
 use crate::model::{
     Drain, HangKind, InSyncOutcome, Moment, NodeName, NodeState, Notice, Progress, Role, RunId, SignalReason,
     StopCause, WaitReason,
@@ -16,13 +16,10 @@ use crate::model::{
 
 use super::down_request::{DownRequest, Phase, Purpose};
 use super::event::{Action, Probe, RunFact};
-use super::health::ProgressWatch;
+use super::kill_timer::{KillTimer, KillVerdict};
 use super::leaving::Leaving;
 use super::node::Supervisor;
-use super::policy::{
-    CLOSED_GRACE, DEFER_PATIENCE, FENCE_AT_STOP, KILL_AGAIN, PROGRESS_INTERVAL, PROLONG_BY, PROLONG_IF_WITHIN,
-    QUORUMLESS, STOP_QUORUMLESS,
-};
+use super::policy::{DEFER_PATIENCE, FENCE_AT_STOP, KILL_AGAIN, PROGRESS_INTERVAL, QUORUMLESS, STOP_QUORUMLESS};
 use super::poll_timer::{Poll, PollTimer, earliest};
 use super::service::{Context, Run, Service, State};
 
@@ -83,6 +80,7 @@ impl Supervisor {
                     let mut request = DownRequest::new(now, Purpose::Stop(cause));
                     (request.until, request.phase) = (Some(now + self.out.policy.gate_limit), phase);
                     self.leaving = Leaving::Asking(request);
+                    self.shutdown.timer.schedule(now);
                 }
                 None => self.begin_stop(now, After::Exit(cause)),
             },
@@ -149,7 +147,7 @@ impl Supervisor {
         }
         self.stop_member(now);
         let grace = self.out.policy.zookeeper_grace();
-        self.other_member.terminate(now, SignalReason::Stop, grace, None, &mut self.out);
+        self.other_member.terminate(now, SignalReason::Stop, grace, &mut self.out);
         if !self.member.is_down() || !self.other_member.is_down() {
             return;
         }
@@ -175,11 +173,19 @@ impl Supervisor {
     /// Until when ZooKeeper keeps running at most for the brokers of [`Supervisor::older_nodes`]; `None` until this node's own broker has stopped,
     /// and after a second stop request.
     fn stays_until(&self) -> Option<Moment> {
-        let stop = self.leaving.stop().filter(|stop| !stop.no_waits && self.kafka.is_down())?;
-        Some((self.kafka.since + self.out.policy.grace).min(stop.since + self.out.policy.stop_limit()))
+        self.leaving.stop().filter(|stop| !stop.no_waits && self.kafka.is_down())?;
+        Some(self.end_of_wait(self.kafka.since))
+    }
+
+    /// When a wait within the stop ends that began at `since`: after one grace period, or when the machine's shutdown
+    /// leaves no more time.
+    fn end_of_wait(&self, since: Moment) -> Moment {
+        let end = since + self.out.policy.grace;
+        self.shutdown.since.map_or(end, |began| end.min(began + SHUTDOWN_LIMIT))
     }
 
     fn stop_kafka(&mut self, now: Moment) {
+        let waited = self.leaving.stop().is_some_and(|stop| now >= self.end_of_wait(stop.since));
         let Some(stop) = self.leaving.stop_mut() else { return };
         self.kafka.give_up_start(now);
         let Some(live) = self.kafka.live() else { return };
@@ -190,7 +196,7 @@ impl Supervisor {
             SignalReason::SecondRequest
         } else if now.since(live.watch.last) >= DEFER_PATIENCE {
             SignalReason::StartMadeNoProgress
-        } else if now.since(stop.since) >= grace {
+        } else if waited {
             SignalReason::StartTookTooLong
         } else {
             if !stop.delay_announced {
@@ -200,15 +206,14 @@ impl Supervisor {
             }
             return;
         };
-        let limit = stop.since + self.out.policy.stop_limit();
-        self.kafka.terminate(now, reason, grace, Some(limit), &mut self.out);
+        self.kafka.terminate(now, reason, grace, &mut self.out);
     }
 
     /// Restarts the adopted controller, which was started for an earlier phase of a migration. The previous supervisor has acquired the maintenance lock.
     pub fn restart_controller(&mut self, now: Moment) {
         if self.member.role == Role::Controller {
             let grace = self.out.policy.zookeeper_grace();
-            self.member.terminate(now, SignalReason::Migration, grace, None, &mut self.out);
+            self.member.terminate(now, SignalReason::Migration, grace, &mut self.out);
         }
     }
 
@@ -216,7 +221,7 @@ impl Supervisor {
     fn stop_member(&mut self, now: Moment) {
         self.member.give_up_start(now);
         let grace = self.out.policy.zookeeper_grace();
-        self.member.terminate(now, SignalReason::Stop, grace, None, &mut self.out);
+        self.member.terminate(now, SignalReason::Stop, grace, &mut self.out);
     }
 
     /// If a stopping broker has had no quorum for a while, helps it to exit. If the quorum returns first, the normal stop continues.
@@ -273,7 +278,7 @@ impl Supervisor {
             return earliest([fenced_by, self.stays_until()].map(|at| at.filter(|at| *at > self.last_advance)));
         }
         let live = service.live()?;
-        Some((live.watch.last + DEFER_PATIENCE).min(stop.since + self.out.policy.grace))
+        Some((live.watch.last + DEFER_PATIENCE).min(self.end_of_wait(stop.since)))
     }
 }
 
@@ -285,75 +290,67 @@ pub(super) struct StoppingRun {
     pub(super) killed: Option<SignalReason>,
     /// Why the run counts as hung; `None` if the node stops.
     pub(super) hang: Option<HangKind>,
-    /// When the grace period ends, or when SIGKILL is repeated.
-    pub(super) until: Moment,
-    /// The grace period is extended up to this moment while the stop progresses; `None` if it is fixed.
-    limit: Option<Moment>,
-    /// The run has closed its logs: `until` is near, and fixed.
-    closed: bool,
-    /// Polls the progress of the stop; idle if the grace period is fixed.
-    pub(super) progress: PollTimer,
-    watch: ProgressWatch,
-    /// Polls the partitions that the broker still leads; idle if the grace period is fixed.
-    pub(super) leaders: PollTimer,
+    /// Decides when the first SIGKILL is sent.
+    timer: KillTimer,
+    /// When SIGKILL is repeated; `None` before the first one.
+    kill_again: Option<Moment>,
+    /// Polls the progress of the stop; idle after SIGKILL.
+    progress: PollTimer,
+    /// Polls the partitions that the broker still leads; idle for a quorum member, and after SIGKILL.
+    leaders: PollTimer,
     /// The last result of `leaders`; `None` before the first one, and once the broker no longer responds.
     pub(super) drain: Option<Drain>,
 }
 
+impl StoppingRun {
+    /// When [`Service::tick_stopping`] next has something to do.
+    pub(super) fn wakeup(&self) -> Option<Moment> {
+        earliest([self.kill_again.or(Some(self.timer.wakeup())), self.progress.wakeup(), self.leaders.wakeup()])
+    }
+}
+
 impl Service {
-    /// Sends SIGTERM to the current run, if it is running. The run gets `grace` to exit, extended up to `limit` while it progresses.
-    pub(super) fn terminate(
-        &mut self,
-        now: Moment,
-        reason: SignalReason,
-        grace: Duration,
-        limit: Option<Moment>,
-        out: &mut Context,
-    ) {
+    /// Sends SIGTERM to the current run, if it is running. The run gets `grace` to exit, and more while it makes progress.
+    pub(super) fn terminate(&mut self, now: Moment, reason: SignalReason, grace: Duration, out: &mut Context) {
         let hang = match reason {
             SignalReason::Health(kind) => Some(kind),
             // any: with all other reasons the service does not hang
             _ => None,
         };
-        let Some(run) = self.begin_stopping(now, hang, now + grace, limit) else { return };
+        let Some(run) = self.begin_stopping(now, hang, grace) else { return };
         if (self.role, out.policy.quorum) == (Role::Kafka, Role::Controller) {
             out.act(Action::RecordFact { role: self.role, run, fact: RunFact::ShutdownAnnounced });
         }
         out.say(Notice::Terminates { role: self.role, run, reason });
         out.act(Action::Terminate { role: self.role, run });
+        self.poll_stopping(now, out);
     }
 
     /// Sends SIGKILL at once to a frozen run, which cannot handle SIGTERM.
     pub(super) fn kill_frozen(&mut self, now: Moment, kind: HangKind, out: &mut Context) {
-        self.begin_stopping(now, Some(kind), now, None);
+        self.begin_stopping(now, Some(kind), Duration::ZERO);
         self.kill(now, SignalReason::Health(kind), out);
     }
 
-    fn begin_stopping(
-        &mut self,
-        now: Moment,
-        hang: Option<HangKind>,
-        until: Moment,
-        limit: Option<Moment>,
-    ) -> Option<RunId> {
+    /// Tells a stopping run since when the machine is known to go down.
+    pub(super) fn set_shutdown(&mut self, since: Option<Moment>) {
+        if let State::Stopping(stopping) = &mut self.state {
+            stopping.timer.set_shutdown(since);
+        }
+    }
+
+    fn begin_stopping(&mut self, now: Moment, hang: Option<HangKind>, grace: Duration) -> Option<RunId> {
         let live = self.live()?;
-        let timer = limit.map_or(PollTimer::default(), |_| PollTimer::due(now));
-        // The read of the ISRs shows the leaderships too: if one is in flight, do not send another.
-        let leaders = if limit.is_some() && live.in_sync.sent_at().is_some() { live.in_sync } else { timer };
-        let (run, watch) = (live.run.clone(), ProgressWatch::begin(now));
-        let id = run.id;
-        let stopping = StoppingRun {
-            run,
-            killed: None,
-            hang,
-            until,
-            limit,
-            closed: false,
-            progress: timer,
-            watch,
-            leaders,
-            drain: None,
+        let progress = PollTimer::due(now);
+        let leaders = match self.role {
+            // The read of the ISRs shows the leaderships too: if one is in flight, do not send another.
+            Role::Kafka if live.in_sync.sent_at().is_some() => live.in_sync,
+            Role::Kafka => PollTimer::due(now),
+            Role::ZooKeeper | Role::Controller => PollTimer::default(),
         };
+        let (run, timer) = (live.run.clone(), KillTimer::begin(now, grace));
+        let id = run.id;
+        let stopping = StoppingRun { run, killed: None, hang, timer, kill_again: None, progress, leaders, drain: None };
         self.enter(now, State::Stopping(Box::new(stopping)));
         Some(id)
     }
@@ -362,7 +359,7 @@ impl Service {
     fn kill(&mut self, now: Moment, reason: SignalReason, out: &mut Context) {
         let State::Stopping(stopping) = &mut self.state else { return };
         let run = stopping.run.id;
-        stopping.until = now + KILL_AGAIN;
+        stopping.kill_again = Some(now + KILL_AGAIN);
         if stopping.killed.is_none() {
             (stopping.killed, self.since) = (Some(reason), now);
             (stopping.progress, stopping.leaders, stopping.drain) = (PollTimer::default(), PollTimer::default(), None);
@@ -374,11 +371,8 @@ impl Service {
     /// Handles the progress of a stopping run. After SIGKILL progress no longer matters.
     pub(super) fn handle_stop_progress(&mut self, now: Moment, run: RunId, progress: Progress) {
         if let Some(stopping) = self.terminating(run) {
-            stopping.watch.look(now, progress);
+            stopping.timer.look(now, progress);
             stopping.progress.schedule(now + PROGRESS_INTERVAL);
-            if progress.closed && !stopping.closed {
-                (stopping.closed, stopping.until) = (true, stopping.until.min(now + CLOSED_GRACE));
-            }
         }
     }
 
@@ -401,8 +395,8 @@ impl Service {
         }
     }
 
-    /// Polls a stopping run, and kills it if its grace period is over and it makes no progress.
-    pub(super) fn tick_stopping(&mut self, now: Moment, quorum: bool, out: &mut Context) {
+    /// Sends the probes of a stopping run that are due.
+    fn poll_stopping(&mut self, now: Moment, out: &mut Context) {
         let role = self.role;
         let State::Stopping(stopping) = &mut self.state else { return };
         if stopping.progress.poll(now) != Poll::NotDue {
@@ -411,24 +405,26 @@ impl Service {
         if stopping.leaders.poll(now) != Poll::NotDue {
             out.probe(Probe::InSync { run: stopping.run.id });
         }
-        if now < stopping.until {
-            return;
-        }
-        let progresses = now.since(stopping.watch.last) <= PROLONG_IF_WITHIN && stopping.watch.last > self.since;
-        let reason = match (stopping.killed, stopping.hang, stopping.limit) {
-            (Some(_), _, _) => SignalReason::StillThere,
-            (None, _, _) if stopping.closed => SignalReason::LogsClosed,
-            (None, _, Some(limit)) if progresses && now < limit => {
-                stopping.until = (now + PROLONG_BY).min(limit);
-                return out.say(Notice::GraceProlonged { role, by: stopping.until.since(now) });
-            }
-            (None, Some(kind), _) => SignalReason::Health(kind),
-            // The controlled shutdown needs a controller, and the controller needs a quorum.
-            (None, None, _) if role == Role::Kafka && !quorum && out.policy.quorum == Role::ZooKeeper => {
-                SignalReason::QuorumGone
-            }
-            (None, None, _) if progresses => SignalReason::StopTookTooLong,
-            (None, None, _) => SignalReason::GraceOver,
+    }
+
+    /// Polls a stopping run, and kills it if its grace period is over and it makes no progress.
+    pub(super) fn tick_stopping(&mut self, now: Moment, quorum: bool, out: &mut Context) {
+        self.poll_stopping(now, out);
+        let role = self.role;
+        let State::Stopping(stopping) = &mut self.state else { return };
+        let verdict = match stopping.kill_again {
+            Some(at) if now < at => KillVerdict::Wait,
+            Some(_) => KillVerdict::Kill(SignalReason::StillThere),
+            None => stopping.timer.judge(now),
+        };
+        // The controlled shutdown needs a controller, and the controller needs a quorum.
+        let lacks_quorum = role == Role::Kafka && !quorum && out.policy.quorum == Role::ZooKeeper;
+        let reason = match (verdict, stopping.hang) {
+            (KillVerdict::Wait, _) => return,
+            (KillVerdict::Prolong(by), _) => return out.say(Notice::GraceProlonged { role, by }),
+            (KillVerdict::Kill(SignalReason::GraceOver), Some(kind)) => SignalReason::Health(kind),
+            (KillVerdict::Kill(SignalReason::GraceOver), None) if lacks_quorum => SignalReason::QuorumGone,
+            (KillVerdict::Kill(reason), _) => reason,
         };
         self.kill(now, reason, out);
     }

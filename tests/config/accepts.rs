@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kafka_node::config::{Gate, Heap, JavaHome, JournalChoice, Node, UNIT_STOP_TIMEOUT};
+use kafka_node::config::{Gate, Heap, JavaHome, JournalChoice, Node, SHUTDOWN_LIMIT};
 use kafka_node::model::{BrokerId, MyId, ReadinessLevel, Role, Roles};
 
 use crate::cases::{accepted, directory, listening, read, read_text};
@@ -37,7 +37,8 @@ fn a_file_with_nodes_alone_has_all_defaults() {
     assert_eq!(config.watchdog.slow_after, Duration::from_secs(60));
     assert_eq!(config.stop.grace, Duration::from_secs(300));
     assert_eq!((config.stop.gate, config.stop.gate_limit), (Gate::Shutdown, Duration::from_secs(900)));
-    assert!(config.stop.grace * 2 + config.stop.gate_limit < UNIT_STOP_TIMEOUT);
+    assert!(config.stop.grace * 2 + config.stop.gate_limit < SHUTDOWN_LIMIT);
+    assert!(read_text(&format!("{NODE}[stop]\ngrace = \"1h\"\n")).is_ok(), "the default gate_limit fits every grace");
     assert_eq!((config.reboot.window.as_str(), config.reboot.headroom), ("any", 0));
     assert_eq!((config.reboot.settle, config.reboot.strict), (Duration::from_secs(60), false));
     assert_eq!((config.log.journal, config.log.fold_after, config.log.files), (JournalChoice::Auto, 200, false));

@@ -29,12 +29,12 @@ pub enum Phase {
     Exiting(ExitStatus),
 }
 
-/// A stop that never finishes.
+/// A stop that does not finish in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stuck {
-    /// Without any progress.
+    /// It makes no progress, and never finishes.
     Idle,
-    /// With constant progress.
+    /// It makes constant progress, and takes more than two grace periods.
     Busy,
 }
 

@@ -109,6 +109,16 @@ fn caught_killing_two_seconds_after_sigterm() {
 }
 
 #[test]
+fn caught_taking_every_stop_for_a_shutdown() {
+    let change_event = |_: &mut Memory, event: &mut Event| {
+        if let Event::System { outcome, .. } = event {
+            *outcome = kafka_node::model::SystemOutcome::GoingDown { powers_off: false };
+        }
+    };
+    expect_caught(Flaw { change_event, ..CORRECT }, "kill_never_while_stop_progresses_unless_the_machine_goes_down");
+}
+
+#[test]
 fn caught_stopping_a_broker_during_its_startup() {
     let after_event = |memory: &mut Memory, event: &Event| {
         let run = memory.run(Role::Kafka).filter(|_| !memory.broker_responded)?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kafka_node::config::Gate;
 use kafka_node::model::{
     BrokerOutcome, ExitCause, ExitStatus, HangKind, Moment, NodeState, Notice, PreflightOutcome, Progress,
-    QuorumAnswer, ReadinessLevel, RegistrationOutcome, Role, Roles, RunId, SignalReason,
+    QuorumAnswer, ReadinessLevel, RegistrationOutcome, Role, Roles, RunId, SignalReason, SystemOutcome,
 };
 use kafka_node::supervisor::{Event, FoundRuns, Liveness, Policy, Probe, policy};
 
@@ -74,7 +74,10 @@ pub struct Observer {
     pub level: ReadinessLevel,
     pub grace: Time,
     pub zookeeper_grace: Time,
-    pub stop_limit: Time,
+    /// When the supervisor was first told that the machine goes down.
+    pub shutdown: Option<Time>,
+    /// When a probe last showed certain progress of a JVM that got SIGTERM.
+    pub stop_progressed: Time,
     services: [ObservedService; 2],
     /// A stop may wait for the safety check.
     gated: bool,
@@ -194,7 +197,8 @@ impl Observer {
             level: policy.level,
             grace: to_time(policy.grace),
             zookeeper_grace: to_time(policy.zookeeper_grace()),
-            stop_limit: to_time(policy.stop_limit()),
+            shutdown: None,
+            stop_progressed: 0,
             services: [ObservedService::default(), ObservedService::default()],
             gated: policy.gate != Gate::Never,
             stops: 0,
@@ -345,7 +349,13 @@ impl Observer {
             Event::Progress { role, progress, .. } => {
                 if let Some(current) = &mut self.service_mut(role).current {
                     current.note_progress(now, progress);
+                    if current.terminated.is_some() && current.progressed == Some(now) {
+                        self.stop_progressed = now;
+                    }
                 }
+            }
+            Event::System { outcome: SystemOutcome::GoingDown { .. }, .. } => {
+                self.shutdown.get_or_insert(now);
             }
             _ => {}
         }

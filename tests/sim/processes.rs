@@ -404,6 +404,8 @@ impl World {
             return;
         }
         let stuck = jvm.stuck;
+        let is_slow = stuck == Some(Stuck::Busy);
+        let works = jvm.hang(self.now) != Some(Hang::Deadlocked);
         let (still, silent) = (jvm.is_still(self.now), jvm.is_silent(self.now));
         if still && !matches!(jvm.phase, Phase::Exiting(_)) {
             if let Some(jvm) = &mut self.nodes[node].jvms[slot(role)] {
@@ -416,13 +418,15 @@ impl World {
             (_, Phase::Serves | Phase::Joined) if silent => {
                 if self.rng.chance(50) {
                     self.exit_within(node, role, JVM_TERMINATED, 8 * SEC);
+                } else if works {
+                    self.exit_within(node, role, JVM_TERMINATED, 2 * MIN);
                 }
             }
             // There is no shutdown hook yet, so the signal ends the process.
             (_, Phase::Loads) => self.exit_within(node, role, JVM_TERMINATED, 5 * MS),
             (Role::ZooKeeper | Role::Controller, _) => {
                 let lasts = between(&mut self.rng, 10 * MS, 500 * MS);
-                self.enter(node, role, Phase::Stops, stuck.is_none().then_some(lasts));
+                self.enter(node, role, Phase::Stops, stuck.is_none().then_some(lasts).or(is_slow.then_some(90 * SEC)));
             }
             // Kafka halts, and its log recovery must start again.
             (Role::Kafka, Phase::Connects | Phase::Recovers | Phase::LoadsLogs | Phase::Registers) => {
@@ -439,7 +443,7 @@ impl World {
                 let asked = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.observer.stopping);
                 let able = asked && self.nodes[node].stuck == [None, None];
                 self.nodes[node].stopping = able.then_some((self.now, left));
-                self.enter(node, role, Phase::Stops, None);
+                self.enter(node, role, Phase::Stops, is_slow.then_some(2 * self.schedule.grace + MIN));
                 self.note_broker(node);
                 self.topics.remove_broker(node, self.brokers);
                 self.continue_stop(node);

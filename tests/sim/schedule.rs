@@ -50,7 +50,7 @@ pub enum End {
 pub enum Fault {
     /// The process dies: by SIGKILL, an abort, or with an exit code.
     Death { node: usize, role: Role, how: u8 },
-    /// The next stops of this service never finish.
+    /// The next stops of this service do not finish in time.
     StuckStop { node: usize, role: Role, stuck: Stuck },
     /// The process hangs in this way for this time; `Time::MAX` means forever.
     Hang { node: usize, role: Role, hang: Hang, lasts: Time },

@@ -273,8 +273,8 @@ impl World {
                 if self.all_ready() {
                     self.stage = Stage::Quiet { since: now };
                 } else {
-                    // A stop in progress may use its whole time limit first, and stuck processes end only by SIGKILL.
-                    let limit = READY_WITHIN + 2 * self.schedule.grace + 3 * MIN;
+                    // A stop in progress may wait for a start first, and then take as long as it makes progress.
+                    let limit = READY_WITHIN + 3 * self.schedule.grace + 9 * MIN;
                     if now - since > limit {
                         hold!(every_node_becomes_ready_after_the_last_fault(since, now, limit, &self.views()));
                     }

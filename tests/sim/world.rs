@@ -574,7 +574,7 @@ impl World {
             Action::Kill { role, run } => {
                 self.check_signal(node, observer, role, run, kafka_failed)?;
                 hold!(kill_never_before_grace(observer, role, now));
-                hold!(kill_never_while_stop_progresses_before_the_limit(observer, role, now));
+                hold!(kill_never_while_stop_progresses_unless_the_machine_goes_down(observer, role, now));
             }
             Action::Probe(ref probe) => match *probe {
                 Probe::QuorumMember { run, .. } => hold!(probes_ask_the_present_run(observer, Role::ZooKeeper, run)),

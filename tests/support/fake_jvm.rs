@@ -11,6 +11,7 @@
 //! - `garbage`: answers everything with bytes of no known protocol.
 //! - `hang`: accepts connections but never answers. `refuse`: never listens.
 //! - `ignore-term`: ignores SIGTERM. `term-after MS`: exits with 143 that long after SIGTERM.
+//! - `work-on-term MS`: the same, and uses a core meanwhile.
 //! - `exit CODE AFTER`: exits without a signal.
 //! - `fork`: leaves a grandchild in its process group that holds its pipes. `fork-away`: leaves one in another group.
 //! - `flood LINES [LEVEL]`: first writes that many numbered records to stdout, at INFO or at this level.
@@ -116,6 +117,7 @@ struct Script {
 enum Term {
     Ignored,
     After(Duration),
+    Works(Duration),
 }
 
 impl Fake {
@@ -161,8 +163,10 @@ impl Fake {
         loop {
             if signals.pending().count() > 0 {
                 self.mark("term", "");
-                if let Term::After(after) = self.script.term {
-                    end = Some((TERMINATED, Instant::now() + after));
+                if let Term::After(after) | Term::Works(after) = self.script.term {
+                    let at = Instant::now() + after;
+                    while matches!(self.script.term, Term::Works(_)) && Instant::now() < at {}
+                    end = Some((TERMINATED, at));
                 }
             }
             if let Some((code, at)) = end
@@ -261,6 +265,7 @@ impl Script {
                 "refuse" => script.answer = None,
                 "ignore-term" => script.term = Term::Ignored,
                 "term-after" => script.term = Term::After(millis(0)),
+                "work-on-term" => script.term = Term::Works(millis(0)),
                 "exit" => script.exit = Some((word(0).parse().unwrap_or(1), millis(1))),
                 "fork" => script.fork = true,
                 "fork-away" => script.fork_away = true,

@@ -3,16 +3,12 @@
 
 use std::time::Duration;
 
-use crate::config::Gate;
 use crate::model::{parse_size, size, systemd_span};
 use crate::plan::Plan;
 use crate::plan::memory::jvm_memory;
 
 use super::Weight::{Note, Warn};
 use super::{Fact, Findings, Survey};
-
-/// Time that ZooKeeper may need to stop after the broker has stopped (`supervisor::policy`).
-const ZOOKEEPER_STOP: Duration = Duration::from_secs(30);
 
 /// Settings that may break a guarantee: their names, the code of the finding, and what systemd's default breaks.
 const SETTINGS: [(&[&str], &str, Option<&str>); 14] = [
@@ -81,7 +77,9 @@ fn broken(plan: &Plan, code: &str, value: &str) -> Option<String> {
         "unit-stop-timeout" if span == Some(Duration::MAX) => {
             "systemd 219 misreads \"infinity\" and kills both JVMs as soon as a stop begins (the value for no limit is 0)"
         }
-        "unit-stop-timeout" => return too_short(plan, span),
+        "unit-stop-timeout" if span != Some(Duration::ZERO) => {
+            "a clean stop of a large broker may take longer, but systemd aborts the stop when this timeout expires (the value for no limit is 0)"
+        }
         "unit-start-timeout" if span == Some(Duration::MAX) => {
             "systemd 219 misreads \"infinity\" and aborts the start immediately (the value for no limit is 0)"
         }
@@ -121,15 +119,6 @@ fn broken(plan: &Plan, code: &str, value: &str) -> Option<String> {
         _ => return None, // any: the value is good
     };
     Some(effect.to_owned())
-}
-
-/// If systemd's limit is shorter than an orderly stop may take, systemd kills both JVMs during the stop.
-fn too_short(plan: &Plan, limit: Option<Duration>) -> Option<String> {
-    let stop = &plan.config.stop;
-    let gate = if stop.gate == Gate::Never { Duration::ZERO } else { stop.gate_limit };
-    let bound = gate.saturating_add(stop.grace.saturating_mul(2)).saturating_add(ZOOKEEPER_STOP);
-    let effect = format!("a clean stop may take {} s, but systemd kills the JVMs earlier", bound.as_secs());
-    (!limit.is_some_and(|limit| limit.is_zero() || limit >= bound)).then_some(effect)
 }
 
 /// One assignment in a unit file.

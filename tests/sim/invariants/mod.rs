@@ -13,7 +13,7 @@ use crate::clock::{SEC, Time, to_time};
 use crate::ensemble::Owner;
 use crate::health::{HANG_AFTER, JvmHealth, SLOW_AFTER};
 use crate::jvm::Hang;
-use crate::observer::{Backoff, Observer};
+use crate::observer::{Backoff, ObservedRun, Observer};
 use crate::requests::{Restarting, TokenZnode};
 
 /// `Ok` if the invariant holds, else what was found.
@@ -201,14 +201,16 @@ pub fn kill_never_before_grace(observer: &Observer, role: Role, now: Time) -> Ve
     })
 }
 
-pub fn kill_never_while_stop_progresses_before_the_limit(observer: &Observer, role: Role, now: Time) -> Verdict {
-    let Some(current) = observer.run(role).filter(|_| role == Role::Kafka) else { return Ok(()) };
+pub fn kill_never_while_stop_progresses_unless_the_machine_goes_down(
+    observer: &Observer,
+    role: Role,
+    now: Time,
+) -> Verdict {
+    let first_kill = |current: &&ObservedRun| current.terminated.is_some() && current.killed.is_none();
+    let Some(current) = observer.run(role).filter(first_kill) else { return Ok(()) };
     let window = to_time(policy::PROLONG_IF_WITHIN) - 2 * SEC;
     let progresses = current.progressed.is_some_and(|at| now - at <= window);
-    let limit = observer.stop_at + observer.stop_limit;
-    require(!progresses || now >= limit || current.killed.is_some() || current.health.is_some(), || {
-        format!("progress {:?}, limit in {}: {current:?}", current.progressed, s(limit - now))
-    })
+    require(!progresses || observer.shutdown.is_some(), || format!("now {now}: {current:?}"))
 }
 
 // Health restarts.
@@ -384,9 +386,11 @@ pub fn nothing_is_done_after_the_finish(observer: &Observer) -> Verdict {
 }
 
 pub fn a_stop_ends_in_bounded_time(observer: &Observer, now: Time, slack: Time) -> Verdict {
-    let bound = observer.stop_limit + observer.zookeeper_grace + slack;
-    require(!observer.stopping || observer.finished.is_some() || now - observer.stop_at <= bound, || {
-        format!("asked to stop {} ago, bound {}", s(now - observer.stop_at), s(bound))
+    // A stop that makes progress has a limit only if the machine goes down.
+    let since = observer.stop_at.max(observer.shutdown.unwrap_or(observer.stop_progressed));
+    let bound = 3 * observer.grace + 2 * observer.zookeeper_grace + slack;
+    require(!observer.stopping || observer.finished.is_some() || now - since <= bound, || {
+        format!("asked to stop {} ago, bound {} from {since}", s(now - observer.stop_at), s(bound))
     })
 }
 
