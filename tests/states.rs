@@ -16,6 +16,9 @@ use kafka_node::model::{
 };
 use kafka_node::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, Policy, Probe, RunFact, Supervisor};
 
+#[path = "states/stops.rs"]
+mod stops;
+
 /// A supervisor controlled by the test, with the runs and requests that it started.
 struct Driver {
     supervisor: Supervisor,
@@ -42,6 +45,11 @@ impl Driver {
 
     /// A supervisor of a node that has another quorum member, because the cluster migrates from ZooKeeper to KRaft.
     fn with(roles: Roles, other_member: Option<Role>, past: &FoundRuns) -> Driver {
+        Driver::gated(roles, other_member, past, Gate::Never)
+    }
+
+    /// A supervisor whose stops wait for the safety check as `gate` says.
+    fn gated(roles: Roles, other_member: Option<Role>, past: &FoundRuns, gate: Gate) -> Driver {
         let policy = Policy {
             roles,
             broker: BrokerId(1),
@@ -58,8 +66,9 @@ impl Driver {
             budget: 2,
             budget_period: Duration::from_secs(3600),
             grace: Duration::from_secs(300),
-            gate: Gate::Never,
-            gate_limit: Duration::ZERO,
+            gate,
+            gate_limit: Duration::from_secs(900),
+            power_off_limit: Duration::from_secs(20),
             settle: Duration::from_secs(60),
             others: if roles.controller { vec![NodeName::new("kafkanode2")] } else { Vec::new() },
             first_run: RunId(1),

@@ -345,6 +345,9 @@ pub struct StopConfig {
     /// The longest time that a stop waits until it is safe for the cluster.
     #[serde(deserialize_with = "notation::span::<0, HOUR, _>")]
     pub gate_limit: Duration,
+    /// The longest time that a stop waits before SIGTERM if the machine powers off.
+    #[serde(deserialize_with = "notation::span::<0, HOUR, _>")]
+    pub power_off_limit: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]

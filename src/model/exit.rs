@@ -249,7 +249,9 @@ pub enum SignalReason {
     Stop,
     #[error("the node is stopping, and does not wait for the starting broker, because the broker makes no progress")]
     StartMadeNoProgress,
-    #[error("the node is stopping, and the broker did not finish its start within the time in [stop] grace")]
+    #[error(
+        "the node is stopping, and the broker did not finish its start within the time in [stop] grace, or power_off_limit in a power-off"
+    )]
     StartTookTooLong,
     #[error("a second stop request stops the broker at once, even while it is starting")]
     SecondRequest,

@@ -14,7 +14,7 @@
 //! # Invariants
 //! - The gate's permission counts only if the node held the lock when it asked, unless the whole cluster powers down.
 //! - The node never requests the lock while the gate's last answer was a denial.
-//! - A stop waits until its time limit at most. A step in a rolling restart has no limit, since nothing forces it.
+//! - A stop waits until its time limit at most, which is short in a power-off. A step in a rolling restart has no limit, since nothing forces it.
 //! - An answer that could not be obtained counts as a denial.
 //! - If the node held the lock before the request, it releases the lock only once it is healthy, whatever becomes of the request.
 
@@ -164,9 +164,13 @@ impl Supervisor {
     /// Applies an answer of systemd to a stop that is waiting. `stays`: the machine is known not to go down.
     pub(super) fn adapt_request_to_system(&mut self, now: Moment, stays: bool) {
         let Some(request) = self.leaving.request_mut() else { return };
+        let policy = &self.out.policy;
         request.powers_off = self.shutdown.powers_off;
+        // The limit counts from the request, however late the node learns of the power-off.
+        let limit = if request.powers_off { policy.power_off_limit.min(policy.gate_limit) } else { policy.gate_limit };
+        request.until = Some(request.since + limit);
         // If the node cannot tell, it asks the gate: at worst it waits in vain, until systemd answers.
-        if stays && self.out.policy.gate != Gate::Always {
+        if stays && policy.gate != Gate::Always {
             self.go_down(now);
         } else if request.phase == Phase::System {
             request.enter(now, Phase::Gate);

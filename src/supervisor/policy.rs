@@ -41,6 +41,8 @@ pub struct Policy {
     pub gate: Gate,
     /// How long such a stop waits at most.
     pub gate_limit: Duration,
+    /// How long a stop waits at most before SIGTERM if the machine powers off.
+    pub power_off_limit: Duration,
     /// How long the node must be healthy before it releases the cluster's lock.
     pub settle: Duration,
     /// Every other node, in the configuration's order.
@@ -214,6 +216,7 @@ impl Policy {
             grace: config.stop.grace,
             gate: config.stop.gate,
             gate_limit: config.stop.gate_limit,
+            power_off_limit: config.stop.power_off_limit,
             settle: config.reboot.settle,
             others: config.nodes.iter().map(|node| node.name.clone()).filter(|name| *name != this.name).collect(),
             first_run,

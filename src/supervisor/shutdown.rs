@@ -13,6 +13,8 @@ use super::poll_timer::PollTimer;
 pub(super) struct Shutdown {
     /// Polls systemd; idle until the node stops.
     pub(super) timer: PollTimer,
+    /// When the stop of the node was first requested.
+    pub(super) requested: Option<Moment>,
     /// Since when the machine is known to go down.
     pub(super) since: Option<Moment>,
     /// The machine will not start again automatically.

@@ -68,6 +68,7 @@ impl Supervisor {
         if first.is_none() {
             self.out.say(Notice::StopBegins { cause });
             self.out.act(Action::Stopping);
+            self.shutdown.requested = Some(now);
         } else if self.leaving.stop().is_none_or(|stop| !stop.no_waits) {
             self.out.say(Notice::StopAgain { cause });
         }
@@ -178,9 +179,12 @@ impl Supervisor {
     }
 
     /// When a wait within the stop ends that began at `since`: after one grace period, or when the machine's shutdown
-    /// leaves no more time.
+    /// leaves no more time. All waits of a power-off share one short limit: they also delay the sync of the file systems.
     fn end_of_wait(&self, since: Moment) -> Moment {
-        let end = since + self.out.policy.grace;
+        let mut end = since + self.out.policy.grace;
+        if let Some(requested) = self.shutdown.requested.filter(|_| self.shutdown.powers_off) {
+            end = end.min(requested + self.out.policy.power_off_limit);
+        }
         self.shutdown.since.map_or(end, |began| end.min(began + SHUTDOWN_LIMIT))
     }
 

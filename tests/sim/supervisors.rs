@@ -71,6 +71,7 @@ impl World {
             grace: to_duration(self.schedule.grace),
             gate: self.schedule.gate,
             gate_limit: to_duration(self.schedule.gate_limit),
+            power_off_limit: to_duration(20 * SEC),
             settle: to_duration(self.schedule.settle),
             // With ZooKeeper this list only serves to watch the other machines.
             others: others.filter(|_| self.is_kraft() || self.is_maintenance()).map(name).collect(),

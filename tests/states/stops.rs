@@ -1,0 +1,126 @@
+//! The time limits of a stop, of a power-off, and of the return after a step in a rolling restart.
+
+use kafka_node::model::{RollVerb, SystemOutcome};
+
+use super::*;
+
+const POWER_OFF: SystemOutcome = SystemOutcome::GoingDown { powers_off: true };
+
+fn writes(second: u64) -> Progress {
+    Progress { storage_bytes: second << 20, ..Progress::default() }
+}
+
+impl Driver {
+    /// Lets these seconds pass, in which ZooKeeper is serving, the broker writes to its disk, and systemd gives this answer.
+    fn works(&mut self, seconds: u64, system: &SystemOutcome) {
+        for _ in 0..seconds {
+            let asked = self.done.iter().rev().find_map(|action| match action {
+                Action::Probe(Probe::System { ask }) => Some(*ask),
+                _ => None,
+            });
+            asked.into_iter().for_each(|ask| self.tell(Event::System { ask, outcome: system.clone() }));
+            self.tell(Event::QuorumMember {
+                run: self.zookeeper,
+                outcome: QuorumAnswer::Serving(QuorumRole::Follower),
+            });
+            self.polls(1, writes);
+        }
+    }
+
+    fn kills(&self) -> bool {
+        self.done.iter().any(|action| matches!(action, Action::Kill { .. }))
+    }
+}
+
+#[test]
+fn a_stop_that_makes_progress_is_killed_only_in_a_shutdown_of_the_machine() {
+    let mut driver = Driver::new(Roles::BOTH);
+    serve(&mut driver);
+    driver.stop();
+    driver.works(900, &SystemOutcome::Staying);
+    driver.works(900, &SystemOutcome::Unknown("no D-Bus".into()));
+    driver.works(595, &SystemOutcome::GoingDown { powers_off: false });
+    assert!(!driver.kills());
+    driver.works(10, &SystemOutcome::GoingDown { powers_off: false });
+    assert!(driver.kills() && driver.says("the machine is going down"));
+}
+
+/// A node with a ready broker, whose stop waits for a safety check that never answers.
+fn waits_for_the_safety_check() -> Driver {
+    let mut driver = Driver::gated(Roles::BOTH, None, &FoundRuns::default(), Gate::Always);
+    serve(&mut driver);
+    driver.stop();
+    driver
+}
+
+#[test]
+fn a_power_off_waits_only_briefly_for_the_safety_check() {
+    let mut driver = waits_for_the_safety_check();
+    driver.works(19, &POWER_OFF);
+    assert!(!driver.ends(Role::Kafka));
+    driver.works(2, &POWER_OFF);
+    assert!(driver.ends(Role::Kafka));
+    for earlier in [SystemOutcome::Unknown("no D-Bus".into()), SystemOutcome::GoingDown { powers_off: false }] {
+        let mut driver = waits_for_the_safety_check();
+        driver.works(30, &earlier);
+        assert!(!driver.ends(Role::Kafka), "a reboot waits for gate_limit");
+        driver.works(4, &POWER_OFF);
+        assert!(driver.ends(Role::Kafka), "the limit counts from the request");
+    }
+}
+
+#[test]
+fn a_power_off_waits_only_briefly_for_a_start_or_an_older_node() {
+    let mut driver = Driver::new(Roles::BOTH);
+    start(&mut driver);
+    driver.stop();
+    driver.works(19, &POWER_OFF);
+    assert!(!driver.ends(Role::Kafka));
+    driver.works(2, &POWER_OFF);
+    assert!(driver.ends(Role::Kafka));
+    let mut driver = beside_an_older_node();
+    driver.works(21, &POWER_OFF);
+    assert!(driver.ends(Role::ZooKeeper));
+}
+
+impl Driver {
+    /// Lets these minutes pass after the node's restart in a rolling restart. Returns whether its step has failed.
+    fn fails_within(&mut self, minutes: u64, counters: fn(u64) -> Progress, each: fn(&mut Driver)) -> bool {
+        for _ in 0..minutes * 12 {
+            let roll = RollTask::Finish {
+                id: "a".into(),
+                verb: RollVerb::Restart,
+                this_life: false,
+                this_boot: true,
+                tries: 1,
+            };
+            let shared =
+                SharedState { lock: LockSeen::Ours, roll, cluster_stop: None, witnesses: Vec::new(), upgrade: None };
+            self.tell(Event::SharedState { ask: self.council().0, outcome: SharedOutcome::Seen(shared) });
+            self.tell(Event::QuorumMember {
+                run: self.zookeeper,
+                outcome: QuorumAnswer::Serving(QuorumRole::Follower),
+            });
+            each(self);
+            self.polls(5, counters);
+        }
+        self.done.iter().any(|action| matches!(action, Action::Probe(Probe::RecordStep { .. })))
+    }
+}
+
+#[test]
+fn a_step_fails_only_after_half_an_hour_without_progress() {
+    let mut driver = Driver::new(Roles::BOTH);
+    start(&mut driver);
+    assert!(!driver.fails_within(40, writes, |_| {}), "it recovers its logs");
+    driver.answers();
+    driver.held();
+    let behind = |driver: &mut Driver| {
+        driver.answers();
+        let outcome = InSyncOutcome::Seen(Partitions { replicas: 3, behind: 1, ..Partitions::default() });
+        driver.tell(Event::InSync { run: driver.kafka, outcome });
+    };
+    assert!(!driver.fails_within(40, writes, behind), "it catches up");
+    assert!(!driver.fails_within(29, |_| Progress::default(), behind));
+    assert!(driver.fails_within(2, |_| Progress::default(), behind));
+}
