@@ -63,7 +63,7 @@ pub struct Step {
     pub release: Option<Release>,
 }
 
-/// The progress of one node. Times are RFC 3339 in UTC by that node's clock, and only shown to people.
+/// The progress of one node. Times are RFC 3339 in UTC by that node's clock; no other node decides by them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "lowercase")]
 pub enum StepState {
@@ -157,12 +157,13 @@ impl RollDoc {
         let Some((at, step)) = self.step(node) else { return RollTask::Rest };
         match &step.state {
             // This applies in every state of the roll: the node holds the lock for this step and must complete it.
-            StepState::Began { boot: began_boot, life: began_life, tries, .. } => RollTask::Finish {
+            StepState::Began { boot: began_boot, life: began_life, at, tries } => RollTask::Finish {
                 id: self.id.clone(),
                 verb: self.verb,
                 this_boot: began_boot == boot,
                 this_life: began_boot == boot && began_life == life,
                 tries: *tries,
+                new_runs_from: new_runs_from(began_life, at),
             },
             StepState::Waiting if self.state == RollState::Running && self.all_done(at) => {
                 RollTask::Begin { id: self.id.clone(), verb: self.verb }
@@ -353,6 +354,16 @@ impl RollDoc {
     }
 }
 
+/// The lowest id that a run can have if it was started after the supervisor `life`, which began its step at the time `at`.
+///
+/// `life` is that supervisor's first run id in hexadecimal, and run ids count up by one from the time at which a supervisor starts, in
+/// milliseconds. So its own runs have ids below `at`, and those of its successors have higher ones. If the clock was set back in
+/// between, `life` is the better bound: a successor starts more than a second later.
+fn new_runs_from(life: &str, at: &str) -> Option<u64> {
+    let at = u64::try_from(since_1970(at)?.as_millis()).ok()?;
+    Some(at.max(u64::from_str_radix(life, 16).ok()?.saturating_add(1000)))
+}
+
 fn first() -> u32 {
     1
 }
@@ -427,6 +438,7 @@ mod tests {
             this_boot,
             this_life,
             tries: 1,
+            new_runs_from: None,
         };
         assert_eq!(doc.task_of(&node(1), "boot", "life"), finish(true, true));
         assert_eq!(doc.task_of(&node(1), "boot", "next"), finish(true, false));

@@ -104,7 +104,17 @@ pub enum RollTask {
     Begin { id: String, verb: RollVerb },
     /// This node has begun its step, and must report when it is healthy again. `this_boot` and `this_life` tell whether the current boot and the
     /// current supervisor began the step.
-    Finish { id: String, verb: RollVerb, this_boot: bool, this_life: bool, tries: u32 },
+    Finish {
+        id: String,
+        verb: RollVerb,
+        this_boot: bool,
+        this_life: bool,
+        tries: u32,
+        /// Runs with this id or a higher one were started by a later supervisor than the one that began the step; `None` if
+        /// that is unknown.
+        #[serde(default)]
+        new_runs_from: Option<u64>,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

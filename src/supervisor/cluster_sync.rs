@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use crate::model::{
-    LockSeen, Moment, Notice, Presence, ReadinessLevel, Role, RollTask, SharedOutcome, SharedState, StopCause,
+    LockSeen, Moment, Notice, Presence, ReadinessLevel, Role, RollTask, RunId, SharedOutcome, SharedState, StopCause,
 };
 
 use super::down_request::{DownRequest, Purpose};
@@ -49,13 +49,13 @@ pub(super) struct ClusterSync {
     elected: bool,
     /// The supervisor has logged that this node holds the lock.
     pub(super) lock_announced: bool,
-    /// This supervisor adopted running services: a restart that was begun before it started has not happened.
-    pub(super) adopted: bool,
+    /// The oldest run that this supervisor adopted: a restart that was begun after that run started has not happened.
+    pub(super) adopted: Option<RunId>,
 }
 
 impl ClusterSync {
-    /// `adopted`: this supervisor adopted running services.
-    pub(super) fn new(now: Moment, adopted: bool) -> ClusterSync {
+    /// `adopted`: the oldest run that this supervisor adopted.
+    pub(super) fn new(now: Moment, adopted: Option<RunId>) -> ClusterSync {
         ClusterSync { exchange: PollTimer::due(now), adopted, ..ClusterSync::default() }
     }
 
@@ -287,7 +287,7 @@ mod tests {
     #[test]
     fn without_a_settle_time_a_node_must_still_be_healthy() {
         let now = Moment::default();
-        let mut cluster = ClusterSync::new(now, false);
+        let mut cluster = ClusterSync::new(now, None);
         assert!(!cluster.has_settled(now, Duration::ZERO));
         cluster.healthy_since = Some(now);
         assert!(cluster.has_settled(now, Duration::ZERO));

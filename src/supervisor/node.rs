@@ -94,7 +94,7 @@ impl Supervisor {
                 out.act(Action::ForgetRun { role, run: dead.run });
             }
         }
-        let cluster = ClusterSync::new(now, member.live().is_some() || kafka.live().is_some());
+        let cluster = ClusterSync::new(now, member.run().into_iter().chain(kafka.run()).map(|run| run.id).min());
         let mut supervisor = Supervisor {
             member,
             other_member,

@@ -12,7 +12,8 @@
 //! # Invariants
 //! - If the beginning of a step could not be recorded, the node asks the gate again, because the gate's earlier permission is outdated.
 //! - A step is recorded as begun before the node goes down, and as done only after the node has been healthy for `settle` afterwards.
-//! - If a step was begun but not done, whatever crashed in between, the node repeats it once, and only once.
+//! - If a step was begun but the node did not go down, whatever crashed in between, the node repeats it once, and only once.
+//! - A step that has happened is not repeated, however often the supervisor is replaced afterwards.
 
 use crate::model::{
     Denial, GateOutcome, MarkOutcome, Moment, Notice, ProcessState, Progress, ReadinessLevel, RollTask, RollVerb,
@@ -109,9 +110,12 @@ impl Supervisor {
                 );
                 (id, verb, Some(StepResult::Failed(reason)))
             }
-            RollTask::Finish { id, verb, this_boot, tries, .. } => {
+            RollTask::Finish { id, verb, this_boot, tries, new_runs_from, .. } => {
                 let has_not_happened = match verb {
-                    RollVerb::Restart => self.cluster.adopted,
+                    RollVerb::Restart => {
+                        let is_old = |run: RunId| new_runs_from.is_none_or(|first| run.0 < first);
+                        this_boot && self.cluster.adopted.is_some_and(is_old)
+                    }
                     RollVerb::Reboot => this_boot,
                     RollVerb::Reload => false,
                 };

@@ -40,6 +40,8 @@ pub struct NodeHistory {
     pub down_under_lock: bool,
     /// The time of the power loss, if the node held the lock then. Reset when the supervisor has read the lock again.
     pub off_with_lock: Option<Time>,
+    /// The rolling restart in which the node has begun a step and not ended it, and the supervisor that began it.
+    step_begun: Option<(String, u32)>,
     /// The orders to stop all nodes that this node has followed.
     followed: Vec<String>,
 }
@@ -77,6 +79,8 @@ pub struct Permission {
     pub first_read: Option<(Time, Option<i64>)>,
     /// The supervisor has read a newer order since.
     pub ordered: bool,
+    /// The earliest supervisor that started a run which this one adopted.
+    adopted_from: Option<u32>,
 }
 
 /// A safety check: when it was requested and made, and the real state at that time.
@@ -234,7 +238,7 @@ impl World {
     }
 
     fn check_notice(&mut self, node: usize, notice: &Notice) -> Result<(), Broken> {
-        let NodeHistory { permission, leaving, followed, .. } = &mut self.history.nodes[node];
+        let NodeHistory { permission, leaving, followed, step_begun, .. } = &mut self.history.nodes[node];
         match notice {
             Notice::GateOpens { remarks, .. } if remarks.iter().any(|remark| remark.code == "serves-nothing") => {
                 permission.exempt = true;
@@ -270,6 +274,14 @@ impl World {
                 permission.exempt = true;
                 self.history.allow_repeated_step(node);
             }
+            Notice::Adopted { run, .. } => {
+                let starter = (run.0 >> 32) as u32;
+                permission.adopted_from = Some(permission.adopted_from.unwrap_or(starter).min(starter));
+            }
+            Notice::RollTurn { id, verb: RollVerb::Restart } => {
+                let begun_by = step_begun.as_ref().filter(|(roll, _)| roll == id).map(|(_, instance)| *instance);
+                hold!(a_restart_that_has_happened_is_not_repeated(begun_by, permission.adopted_from));
+            }
             Notice::RollFails { .. } => *leaving = None,
             Notice::StopAgain { .. } => permission.exempt = true,
             Notice::Node { state: NodeState::Stopping } => hold!(every_stop_has_a_cause(permission)),
@@ -288,6 +300,10 @@ impl World {
     /// Checks a request that has just changed a document.
     pub fn check_write(&mut self, node: usize, probe: &Probe) -> Result<(), Broken> {
         hold!(lock_has_one_holder(self));
+        if let Probe::RecordStep { id, result, .. } = probe {
+            let begun = (*result == StepResult::Began).then(|| (id.clone(), self.nodes[node].instance));
+            self.history.nodes[node].step_begun = begun;
+        }
         if let Probe::Unlock { .. } = probe {
             self.history.nodes[node].off_with_lock = None;
             hold!(the_lock_is_released_only_when_healthy(&self.history.nodes[node], self.schedule.settle, self.now));

@@ -483,6 +483,18 @@ fn caught_showing_a_wrong_pid() {
 // Maintenance.
 
 #[test]
+fn caught_taking_all_adopted_runs_for_old_ones() {
+    let change_event = |_: &mut Memory, event: &mut Event| {
+        if let Event::SharedState { outcome: SharedOutcome::Seen(shared), .. } = event
+            && let kafka_node::model::RollTask::Finish { new_runs_from, .. } = &mut shared.roll
+        {
+            *new_runs_from = None;
+        }
+    };
+    expect_caught_in_maintenance(Flaw { change_event, ..CORRECT }, &["a_restart_that_has_happened_is_not_repeated"]);
+}
+
+#[test]
 fn caught_acquiring_no_lock() {
     let fake_reply = |_: &mut Memory, probe: &Probe| {
         let Probe::Lock { ask, .. } = *probe else { return None };

@@ -21,6 +21,9 @@ use crate::schedule::between;
 use crate::world::{Task, World};
 use crate::{broker_id, name};
 
+/// The time of every step. The run ids of the simulation are far apart by themselves, and do not come from a clock.
+const EPOCH: &str = "1970-01-01T00:00:00Z";
+
 /// The fingerprint of every node's configuration.
 const CONFIG: &str = "c";
 
@@ -139,7 +142,7 @@ impl World {
             }
             Probe::RecordStep { ask, id, result } => {
                 let roll = self.store.roll.as_ref().ok_or(String::from("there is no rolling restart"));
-                let (text, outcome) = match roll.and_then(|it| it.record(&node, &id, &result, &boot, &instance, &since))
+                let (text, outcome) = match roll.and_then(|it| it.record(&node, &id, &result, &boot, &instance, EPOCH))
                 {
                     Ok(doc) => (Some(doc.render()), MarkOutcome::Marked),
                     Err(error) => (None, MarkOutcome::Refused(error)),
@@ -186,7 +189,8 @@ impl World {
     /// How the documents name the machine, its boot and its supervisor.
     fn identity(&self, node: usize) -> [String; 3] {
         let this = &self.nodes[node];
-        [this.machine.replacements, this.machine.boots, this.instance].map(|number| format!("{node}-{number}"))
+        let [machine, boot] = [this.machine.replacements, this.machine.boots].map(|number| format!("{node}-{number}"));
+        [machine, boot, kafka_node::model::RunId(u64::from(this.instance) << 32).to_string()]
     }
 
     /// Writes the presence of a supervisor, and reads the shared documents.

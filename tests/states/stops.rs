@@ -1,6 +1,7 @@
 //! The time limits of a stop, of a power-off, and of the return after a step in a rolling restart.
 
-use kafka_node::model::{RollVerb, SystemOutcome};
+use kafka_node::cluster::RollDoc;
+use kafka_node::model::{Notice, RollVerb, StepResult, SystemOutcome};
 
 use super::*;
 
@@ -84,6 +85,13 @@ fn a_power_off_waits_only_briefly_for_a_start_or_an_older_node() {
 }
 
 impl Driver {
+    /// The node reads that it holds the lock, and has this task.
+    fn reads(&mut self, roll: RollTask) {
+        let shared =
+            SharedState { lock: LockSeen::Ours, roll, cluster_stop: None, witnesses: Vec::new(), upgrade: None };
+        self.tell(Event::SharedState { ask: self.council().0, outcome: SharedOutcome::Seen(shared) });
+    }
+
     /// Lets these minutes pass after the node's restart in a rolling restart. Returns whether its step has failed.
     fn fails_within(&mut self, minutes: u64, counters: fn(u64) -> Progress, each: fn(&mut Driver)) -> bool {
         for _ in 0..minutes * 12 {
@@ -93,10 +101,9 @@ impl Driver {
                 this_life: false,
                 this_boot: true,
                 tries: 1,
+                new_runs_from: None,
             };
-            let shared =
-                SharedState { lock: LockSeen::Ours, roll, cluster_stop: None, witnesses: Vec::new(), upgrade: None };
-            self.tell(Event::SharedState { ask: self.council().0, outcome: SharedOutcome::Seen(shared) });
+            self.reads(roll);
             self.tell(Event::QuorumMember {
                 run: self.zookeeper,
                 outcome: QuorumAnswer::Serving(QuorumRole::Follower),
@@ -123,4 +130,32 @@ fn a_step_fails_only_after_half_an_hour_without_progress() {
     assert!(!driver.fails_within(40, writes, behind), "it catches up");
     assert!(!driver.fails_within(29, |_| Progress::default(), behind));
     assert!(driver.fails_within(2, |_| Progress::default(), behind));
+}
+
+#[test]
+fn a_step_is_repeated_only_if_a_jvm_is_older_than_it() {
+    // The supervisor started at 02:00:00, and began the step an hour later.
+    let (life, began) = (1_767_232_800_000, 1_767_236_400_000);
+    let node = NodeName::new("kafkanode1");
+    let plan = RollDoc::plan("a", RollVerb::Restart, "root", "", "", vec![node.clone()]);
+    let doc = plan.record(&node, "a", &StepResult::Began, "boot", &RunId(life).to_string(), "2026-01-01T03:00:00Z");
+    let roll = doc.expect("its turn").task_of(&node, "boot", "another life");
+    for (zookeeper, kafka, repeats) in [
+        (life - 9000, life - 8999, true),
+        (life, life + 5000, true),
+        (life, began + 4000, true),
+        (began + 4000, began + 4001, false),
+    ] {
+        let run = |role, run| {
+            let liveness = Liveness::Alive { pid: 10, age: Duration::from_secs(60) };
+            FoundRun { role, run: RunId(run), liveness, sessions: Vec::new(), served: true, shutdown_announced: false }
+        };
+        let runs = vec![run(Role::ZooKeeper, zookeeper), run(Role::Kafka, kafka)];
+        let mut driver = Driver::after(Roles::BOTH, &FoundRuns { runs });
+        driver
+            .tell(Event::QuorumMember { run: RunId(zookeeper), outcome: QuorumAnswer::Serving(QuorumRole::Follower) });
+        driver.reads(roll.clone());
+        let checks = driver.done.iter().any(|action| matches!(action, Action::Announce(Notice::RollTurn { .. })));
+        assert_eq!(checks, repeats, "{zookeeper}, {kafka}");
+    }
 }

@@ -194,7 +194,8 @@ async fn each_sees_its_turn_of_the_roll() {
     assert_eq!(exchange(&two, &identity(2), &well()).await.roll, RollTask::Rest);
     one.mark_roll(&identity(1), "r1", &StepResult::Began, LIMIT).await;
     let booted = NodeIdentity { boot: "boot-2".to_owned(), ..identity(1) };
-    let finish = RollTask::Finish { id: id.clone(), verb, this_boot: false, this_life: false, tries: 1 };
+    let finish =
+        RollTask::Finish { id: id.clone(), verb, this_boot: false, this_life: false, tries: 1, new_runs_from: None };
     assert_eq!(exchange(&one, &booted, &well()).await.roll, finish);
     one.mark_roll(&booted, "r1", &StepResult::Done, LIMIT).await;
     assert_eq!(exchange(&one, &booted, &well()).await.roll, RollTask::Rest);

@@ -130,6 +130,13 @@ pub fn a_step_recorded_as_done_has_happened(world: &World, node: usize, roll: &R
     require(this.healthy_since.is_some() || was_healthy, || format!("{} is not healthy: {this:?}", name(node)))
 }
 
+/// The arguments are numbers of supervisors: the one that began the step, and the earliest whose JVM was still running.
+pub fn a_restart_that_has_happened_is_not_repeated(begun_by: Option<u32>, adopted_from: Option<u32>) -> Verdict {
+    require(begun_by.zip(adopted_from).is_none_or(|(begun_by, adopted_from)| adopted_from <= begun_by), || {
+        format!("supervisor {begun_by:?} began the step, and {adopted_from:?} has started the JVMs since")
+    })
+}
+
 /// A node repeats its step only after a fault, or after an operator resumed the rolling restart.
 pub fn roll_touches_each_node_once(roll: &Roll, node: usize) -> Verdict {
     require(roll.steps_left[node] >= 0, || format!("{} repeats its step", name(node)))
