@@ -62,6 +62,13 @@ pub struct PartitionSeen {
     pub reassigning: bool,
 }
 
+impl PartitionSeen {
+    /// Whether `broker` is the preferred replica and in sync, but is not the leader.
+    pub(super) fn is_displaced(&self, broker: BrokerId) -> bool {
+        self.replicas.first() == Some(&broker) && self.leader != Some(broker) && self.in_sync.contains(&broker)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberSeen {
     /// The node of this member; `host:port` if kafka-node does not manage the ensemble.

@@ -410,12 +410,16 @@ pub(super) const NEW_LEADER_LIMIT: Duration = Duration::from_secs(2);
 /// The pause between two checks whether the new leader is ready.
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
 
-/// Elects the preferred leader of every partition, a few at a time, as far as `limit` allows. A node does this after it was down. Returns how many
-/// partitions got a new leader.
+/// Makes this node's broker the leader of the partitions whose preferred replica it is, a few at a time, as far as `limit`
+/// allows. A node does this after it was down. Returns how many partitions got a new leader: none if the operator has
+/// forbidden that.
 ///
 /// Partitions whose preferred replica is not in sync keep their leader. Returns an error only if partitions needed a new leader and none got one.
 pub async fn elect_preferred(config: &Config, limit: Duration) -> Result<usize, String> {
-    let deadline = Instant::now() + limit;
+    if !config.rebalances_leaders() {
+        return Ok(0);
+    }
+    let (deadline, own) = (Instant::now() + limit, config.this_node().broker);
     if config.this_node().loopback_listener().is_some() {
         return zookeeper_topics::elect_preferred(config, deadline).await;
     }
@@ -425,15 +429,14 @@ pub async fn elect_preferred(config: &Config, limit: Duration) -> Result<usize, 
     let store = Store::of(config);
     let each = cluster.topics.iter_mut().map(|(name, topic)| (name.as_str(), &mut topic.partitions));
     let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |it| (topic, it)));
-    let displaced = partitions.filter(|(_, it)| it.leader != it.replicas.first().copied());
+    let displaced = partitions.filter(|(_, it)| it.replicas.first() == Some(&own) && it.leader != Some(own));
     let corrected = correct_isrs(&store, displaced, deadline).await;
     store.close().await;
     corrected?;
     let displaced =
         cluster.topics.iter().flat_map(|(name, topic)| topic.partitions.iter().map(move |it| (name.as_str(), it)));
     let displaced = displaced.filter_map(|(topic, it)| {
-        let first = it.replicas.first().filter(|first| it.leader != Some(**first) && it.in_sync.contains(first))?;
-        Some((cluster.brokers.get(first)?, (topic, it.index)))
+        Some((cluster.brokers.get(&own).filter(|_| it.is_displaced(own))?, (topic, it.index)))
     });
     let displaced: Vec<_> = displaced.collect();
     let (mut moved, mut refused) = (0, None);

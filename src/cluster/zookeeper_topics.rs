@@ -73,9 +73,9 @@ pub(super) async fn read_topics(config: &Config, deadline: Instant, view: &mut C
 
 /// As `view::elect_preferred`.
 pub(super) async fn elect_preferred(config: &Config, deadline: Instant) -> Result<usize, String> {
-    let session = &ZooKeeperSession::of(config);
+    let (session, own) = (&ZooKeeperSession::of(config), config.this_node().broker);
     let moved = session.ask(time_left(deadline), |client| async move {
-        let before = displaced(&metadata(client.clone()).await?);
+        let before = displaced(&metadata(client.clone()).await?, own);
         for batch in before.chunks(ELECTED_AT_ONCE).take_while(|_| time_left(deadline) > NEW_LEADER_LIMIT) {
             let partitions: Vec<_> =
                 batch.iter().map(|(topic, index)| json!({"topic": topic, "partition": index})).collect();
@@ -85,19 +85,17 @@ pub(super) async fn elect_preferred(config: &Config, deadline: Instant) -> Resul
                 sleep(ELECTION_PAUSE).await;
             }
         }
-        Ok(before.len().saturating_sub(displaced(&metadata(client).await?).len()))
+        Ok(before.len().saturating_sub(displaced(&metadata(client).await?, own).len()))
     });
     let moved = moved.await;
     session.close().await;
     moved.map_err(|error| format!("{ELECTION} in ZooKeeper: {error}"))
 }
 
-/// The partitions whose preferred replica is in sync, but is not the leader.
-fn displaced(seen: &ClusterMetadata) -> Vec<(String, i32)> {
+/// The partitions that `broker` should lead, and could.
+fn displaced(seen: &ClusterMetadata, broker: BrokerId) -> Vec<(String, i32)> {
     let all = seen.topics.iter().flat_map(|(name, topic)| topic.partitions.iter().map(move |it| (name, it)));
-    let found = all.filter(|(_, it)| {
-        it.replicas.first().is_some_and(|first| it.leader != Some(*first) && it.in_sync.contains(first))
-    });
+    let found = all.filter(|(_, it)| it.is_displaced(broker));
     found.map(|(name, it)| (name.clone(), it.index)).collect()
 }
 

@@ -463,6 +463,14 @@ impl Config {
         }
     }
 
+    /// Whether leaders may move back to their preferred replicas automatically. Kafka follows the setting of the active
+    /// controller, which may be on any node.
+    pub fn rebalances_leaders(&self) -> bool {
+        let all = self.nodes.iter().flat_map(|node| [&node.properties, &node.member_properties]);
+        !all.filter_map(|properties| value(properties, "auto.leader.rebalance.enable"))
+            .any(|it| it.eq_ignore_ascii_case("false"))
+    }
+
     /// Nodes that have `role`, in the order of the file.
     pub fn nodes_with(&self, role: Role) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(move |node| node.roles.has(role))

@@ -147,7 +147,7 @@ pub enum Probe {
     Lock { ask: u64, reason: &'static str, roll: String },
     /// Release the maintenance lock, if this node holds it.
     Unlock { ask: u64 },
-    /// Elect the preferred replica of every partition as its leader, if that replica is in sync.
+    /// Make this node's broker the leader of the partitions whose preferred replica it is, unless Kafka's settings forbid it.
     Elect { ask: u64 },
     /// Record this result of this node's step in a rolling restart.
     RecordStep { ask: u64, id: String, result: StepResult },

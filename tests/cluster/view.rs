@@ -31,10 +31,14 @@ struct Looker {
     runtime: tokio::runtime::Runtime,
 }
 
+fn load(bed: &Bed, n: usize) -> Config {
+    let source = Source { path: bed.config(), node: Some(format!("kafkanode{n}")), host_names: Vec::new() };
+    config::load(&source).unwrap_or_else(|errors| panic!("{errors}"))
+}
+
 impl Looker {
     fn new(bed: &Bed) -> Looker {
-        let source = Source { path: bed.config(), node: Some("kafkanode1".to_owned()), host_names: Vec::new() };
-        let config = config::load(&source).unwrap_or_else(|errors| panic!("{errors}"));
+        let config = load(bed, 1);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         Looker { config, runtime }
     }
@@ -63,8 +67,13 @@ impl Looker {
         format!("127.0.71.{broker}:{}", self.config.nodes[0].listeners[0].bind.port)
     }
 
-    fn elect(&self) -> Result<usize, String> {
-        self.runtime.block_on(elect_preferred(&self.config, LIMIT))
+    /// The election of node `n`, as if the configuration allowed it.
+    fn elect(&self, bed: &Bed, n: usize) -> Result<usize, String> {
+        let mut config = load(bed, n);
+        for node in &mut config.nodes {
+            node.properties.retain(|property| property.key != "auto.leader.rebalance.enable");
+        }
+        self.runtime.block_on(elect_preferred(&config, LIMIT))
     }
 }
 
@@ -114,9 +123,11 @@ fn the_view_shows_what_is_wounded_and_an_election_gives_leadership_back() {
     let back = looker.until("whole again", whole);
     let due = displaced(&back);
     assert!(due > 0, "{back:#?}");
-    assert_eq!(looker.elect(), Ok(due));
+    assert_eq!(looker.runtime.block_on(elect_preferred(&load(&bed, 3), LIMIT)), Ok(0), "the operator forbade it");
+    assert_eq!(looker.elect(&bed, 1), Ok(0), "these are the partitions of another node");
+    assert_eq!(looker.elect(&bed, 3), Ok(due));
     looker.until("led by the preferred", |view| whole(view) && displaced(view) == 0);
-    assert_eq!(looker.elect(), Ok(0), "there is nothing to do");
+    assert_eq!(looker.elect(&bed, 3), Ok(0), "there is nothing to do");
     stop_all_cleanly(&mut bed, &[1, 2, 3]);
     assert_nothing_left(&bed);
     unread(&looker.config, &looker.look());
