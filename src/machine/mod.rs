@@ -7,6 +7,7 @@ pub mod background;
 pub mod cgroup;
 pub mod checks;
 mod data_files;
+mod directory_check;
 pub mod firewall;
 pub mod former_attempt;
 pub mod host;

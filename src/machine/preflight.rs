@@ -27,6 +27,7 @@ use super::checks::{
     data_directories, data_log_dir, identity_file, is_blank, is_safe_change, voters,
 };
 use super::data_files::{ZooKeeperFiles, damaged_epochs, file_defects, not_partitions};
+use super::directory_check::DirectoryCheck;
 use super::host::{HostRoot, uptime};
 use super::{mounts, sockets};
 
@@ -114,12 +115,13 @@ fn begin_directories(
         .filter(|(_, path)| wanted(path))
         .map(|(key, path)| {
             let (root, config, thread_path) = (root.clone(), config.clone(), path.clone());
-            (key, path, spawn(move || directory(&root, &config, role, key, thread_path)))
+            let check = DirectoryCheck::begin(role, &path, move || directory(&root, &config, role, key, thread_path));
+            (key, path, check)
         })
         .collect();
     move |deadline| {
-        let facts = directories.into_iter().map(|(key, path, facts)| {
-            facts.wait(deadline).unwrap_or_else(|| DirectoryFacts::new(key, path, DirectoryState::Silent))
+        let facts = directories.into_iter().map(|(key, path, check)| {
+            check.wait(deadline).unwrap_or_else(|waited| DirectoryFacts::new(key, path, DirectoryState::Silent(waited)))
         });
         facts.collect()
     }

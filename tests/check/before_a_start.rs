@@ -129,7 +129,8 @@ pub const CASES: &[(&str, Role, Change)] = &[
     ("disk-full", ZOOKEEPER, |_, s| s.directories[0].space = space(20 * MIB, 1_000_000)),
     ("disk-inodes", KAFKA, |_, s| s.directories[0].space = space(50 * GIB, 12)),
     ("disk-low", KAFKA, |_, s| s.directories[0].space = space(3 * GIB, 1_000_000)),
-    ("look-unanswered", KAFKA, |_, s| s.directories[0].state = DirectoryState::Silent),
+    ("directory-slow", KAFKA, |_, s| s.directories[0].state = DirectoryState::Silent(Duration::from_secs(2))),
+    ("look-unanswered", KAFKA, |_, s| s.directories[0].state = DirectoryState::Silent(Duration::from_secs(90))),
     ("address-not-up", ZOOKEEPER, |_, s| {
         s.own_addresses = vec![("kafkanode1".into(), OwnAddress::NotUp("10.0.2.9".parse().expect("an address")))];
     }),
@@ -240,11 +241,24 @@ fn a_broker_waits_for_a_late_mount_while_the_machine_boots() {
     assert_eq!(after(90), PreflightOutcome::Passed);
 }
 
+#[test]
+fn a_broker_waits_for_a_slow_disk_before_it_runs_without_it() {
+    let after = |seconds| {
+        let (config, mut seen) = changed(KAFKA, |_, _| ());
+        let state = DirectoryState::Silent(Duration::from_secs(seconds));
+        seen.directories.push(DirectoryFacts::new("[kafka] log_dirs", "/disk2/kafka".into(), state));
+        let plan = make(config, facts("11.0.24"));
+        let starts = outcome(&judge(&plan, KAFKA, &seen)) == PreflightOutcome::Passed;
+        (starts, failed_directories(&plan, &seen.directories).len())
+    };
+    assert_eq!([after(2), after(89), after(90)], [(false, 0), (false, 0), (true, 1)]);
+}
+
 /// Findings about a single log directory that prevent the start.
 fn is_directory_code(code: &str) -> bool {
     let of = |start: &str| code.starts_with(start);
     (of("directory-") || of("identity-") || of("look-") || code == "disk-full")
-        && !["directory-temporary", "identity-empty"].contains(&code)
+        && !["directory-temporary", "directory-slow", "identity-empty"].contains(&code)
 }
 
 #[test]

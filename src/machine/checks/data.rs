@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::config::Config;
-use crate::model::{MIB, Role, WaitReason, size};
+use crate::model::{MIB, Role, Span, WaitReason, size};
 use crate::plan::Plan;
 
 use super::Weight::{Advise, Refuse, Wait, Warn};
@@ -64,9 +64,13 @@ pub fn failed_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<(PathBuf
 /// offline until the broker restarts.
 pub fn offline_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<WaitReason> {
     let failed = failed_directories(plan, facts);
-    let reason = |DirectoryFacts { key, path, .. }: &DirectoryFacts| {
+    let reason = |DirectoryFacts { key, path, state, .. }: &DirectoryFacts| {
         let (text, remedy) = match failed.iter().find(|(failed, _)| failed == path) {
             Some((_, finding)) => (finding.text.clone(), format!("{}; then {RESTART}", finding.remedy)),
+            None if matches!(state, DirectoryState::Silent(_)) => {
+                let text = format!("{key} {} had an I/O error, and does not respond now", path.display());
+                (text, format!("check dmesg for disk errors; then {RESTART}"))
+            }
             None => {
                 let path = path.display();
                 let text = format!(
@@ -83,14 +87,18 @@ pub fn offline_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<WaitRea
 /// Kafka brings a log directory back online only when the broker starts.
 const RESTART: &str = "systemctl restart kafka-node";
 
-/// Whether the finding makes this directory unusable, but not the others. An error in the configuration does not count as a failed directory.
+/// Whether the finding makes this directory unusable, but not the others. An error in the configuration does not count as a failed directory,
+/// nor does a slow disk.
 fn is_directory_failure(finding: &Finding) -> bool {
-    finding.weight >= Wait && finding.code != TEMPORARY_CODE
+    finding.weight >= Wait && ![TEMPORARY_CODE, SLOW_CODE].contains(&finding.code)
 }
 
 /// After a boot, a disk may be mounted late. systemd waits 90 s for its device (`DefaultTimeoutStartSec`), and Kafka brings a log directory back
 /// online only when the broker starts. Therefore a start waits that long for a mount.
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(90);
+/// A healthy disk can be silent for many seconds, for example while it writes back its cache after a crash. A start
+/// waits for it as long as for a mount, and for the same reason.
+const SLOW_DISK_TIMEOUT: Duration = MOUNT_TIMEOUT;
 
 /// All findings about the directories that a start of `role` needs. Kafka runs without a failed log directory as long as it has another one
 /// (KIP-112, since 1.0), so such a failure does not delay the start.
@@ -165,7 +173,13 @@ fn directory(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
                           ProtectSystem= in the unit";
             ("directory-failed", format!("cannot be read and written: {reason}"), remedy.to_owned())
         }
-        DirectoryState::Silent => {
+        DirectoryState::Silent(waited) if *waited < SLOW_DISK_TIMEOUT => {
+            let remedy =
+                format!("wait for the disk; if it is silent for {}, it counts as failed", Span(SLOW_DISK_TIMEOUT));
+            found.add(Wait, SLOW_CODE, format!("{key} {path} has not responded yet"), remedy);
+            return found;
+        }
+        DirectoryState::Silent(_) => {
             let text = format!("{key} {path} did not respond in time");
             found.add(Wait, "look-unanswered", text, "check whether a disk or a file server hangs (dmesg)");
             return found;
@@ -177,6 +191,7 @@ fn directory(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
     found
 }
 
+const SLOW_CODE: &str = "directory-slow";
 const UNMOUNTED_CODE: &str = "directory-unmounted";
 /// The code for an error in the configuration, which does not depend on the state of the disk.
 const TEMPORARY_CODE: &str = "directory-temporary";

@@ -99,8 +99,8 @@ pub enum DirectoryState {
     Denied(String),
     /// A directory that no user can read and write, because it is read-only or its disk has failed; with the system's error message.
     Failed(String),
-    /// The disk did not respond in time.
-    Silent,
+    /// The disk has not responded for this long.
+    Silent(Duration),
 }
 
 /// Space on a file system, in bytes.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::model::Role;
 use crate::plan::{Plan, RenderedFile, ServiceSpec, without_directories};
 
-use super::{DirectoryFacts, MOUNTS, VOTERS, failed_directories, voters};
+use super::{DirectoryFacts, DirectoryState, MOUNTS, VOTERS, failed_directories, voters};
 
 /// Returns `spec` of `plan` without Kafka's unusable log directories, and with files that record the mount points and the voters of the quorum. A
 /// later start uses them to detect that a mount is missing, or that too many voters have changed.
@@ -18,7 +18,9 @@ pub fn spec_for_start(plan: &Plan, mut spec: ServiceSpec, directories: &[Directo
     let mut points: Vec<String> =
         points.filter(|point| point != root).map(|point| format!("{}\n", point.display())).collect();
     points.dedup();
-    if !points.is_empty() {
+    // The mount point of a silent directory is unknown, so the last record stays.
+    let is_complete = !directories.iter().any(|directory| matches!(directory.state, DirectoryState::Silent(_)));
+    if !points.is_empty() && is_complete {
         spec.files.push(RenderedFile { path: spec.directory.join(MOUNTS), text: points.concat() });
     }
     match spec.role {
