@@ -4,6 +4,8 @@
 mod builder;
 #[path = "plan/controllers.rs"]
 mod controllers;
+#[path = "plan/defaults.rs"]
+mod defaults;
 #[path = "plan/every_plan.rs"]
 mod every_plan;
 #[path = "plan/machine.rs"]

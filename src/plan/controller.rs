@@ -7,13 +7,17 @@
 use std::path::Path;
 
 use crate::config::{CONTROLLER_MECHANISM, CONTROLLERS, Config, ControllerListener, DEFAULT_PROTOCOLS, Node};
-use crate::model::Role;
+use crate::model::{GIB, Role};
 
 use super::properties::Properties;
 use super::{MIGRATION_KEY, RenderedFile, features};
 
-/// `zookeeper` is the configuration with ZooKeeper while the cluster migrates from it.
-pub(super) fn properties(config: &Config, zookeeper: Option<&Config>) -> Properties {
+/// The heap that a broker gets on a node with 8 GB. A full garbage collection of a larger one may take more than 5 s.
+const SMALL_HEAP: u64 = 2 * GIB;
+
+/// `zookeeper` is the configuration with ZooKeeper while the cluster migrates from it. `broker_heap` is the heap of
+/// the brokers, if this node knows it.
+pub(super) fn properties(config: &Config, zookeeper: Option<&Config>, broker_heap: Option<u64>) -> Properties {
     let node = config.this_node();
     let brokers = config.nodes_with(Role::Kafka).count();
     let mut file = Properties::default();
@@ -45,8 +49,10 @@ pub(super) fn properties(config: &Config, zookeeper: Option<&Config>) -> Propert
         "the smaller of 3 and the number of brokers ({brokers}), for topics created without a replication factor: the controller applies this default"
     );
     file.set_default("default.replication.factor", brokers.clamp(1, 3).to_string(), replication_reason);
-    let timeout_reason = "instead of the default 9000: the partitions of a failed machine get new leaders only after this timeout; in Kafka 4 a restarted broker must also wait for this timeout before it can register";
-    file.set_default("broker.session.timeout.ms", "5000", timeout_reason);
+    if broker_heap.is_some_and(|heap| heap <= SMALL_HEAP) {
+        let why = "instead of the default 9000, because brokers with a heap of at most 2 GB have short pauses: the partitions of a failed machine get new leaders only after this timeout; in Kafka 4 a restarted broker must also wait for this timeout before it can register";
+        file.set_default("broker.session.timeout.ms", "5000", why);
+    }
     if let Some(zookeeper) = zookeeper {
         migration(&mut file);
         let why = "the controllers copy the metadata from this ZooKeeper ensemble, and write each change back to it until the migration to KRaft ends. This node's own ZooKeeper server is listed several times, so that the controller usually connects to it";

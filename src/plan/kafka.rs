@@ -73,8 +73,9 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
     let log_dirs = config.kafka.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>();
     file.own("log.dirs", log_dirs.join(","), "[kafka] log_dirs");
     replication(&mut file, config, kraft && install.kafka.as_deref().and_then(line_of) >= Some((4, 0)));
-    let why = "one for each core: log recovery after a crash takes a third less time than with the default 1";
-    file.set_default("num.recovery.threads.per.data.dir", cores.to_string(), why);
+    let why = "the cores divided by the log directories: log recovery after a crash takes a third less time than with the default 1";
+    let threads = (cores as usize).div_ceil(log_dirs.len().max(1));
+    file.set_default("num.recovery.threads.per.data.dir", threads.to_string(), why);
     let why = "instead of the default 1000: a follower that sends a fetch request before the new leader is ready waits this long, which delays acks=all writes";
     file.set_default("replica.fetch.backoff.ms", FETCH_BACKOFF_MS.to_string(), why);
     let why = "instead of the default 500: after a failover, followers fetch from the new leader only when their current fetch request has ended, so a shorter wait lets writes continue sooner";
@@ -98,7 +99,7 @@ fn without_zookeeper(file: &mut Properties, config: &Config) {
     let why = "before a stop, kafka-node asks the controllers to move the partition leaders; with the value true, the broker would ask them itself, and would wait 5 minutes if the controllers have no quorum";
     file.set_default("controlled.shutdown.enable", "false", why);
     let why = "instead of the default 2000: if the active controller's machine fails, each broker must find the new active controller within \
-               broker.session.timeout.ms (5000), or it is fenced";
+               broker.session.timeout.ms, or it is fenced";
     // Before Kafka 4.1 the limit was half of the session timeout (`BrokerServer.scala`).
     let limit = "since Kafka 4.1 this setting also limits the time for a broker's registration: increase it if an fsync on a controller takes longer than this";
     file.set_default("broker.heartbeat.interval.ms", "500", format!("{why}; {limit}"));

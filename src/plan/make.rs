@@ -115,7 +115,7 @@ fn service(
             &config.zookeeper.environment,
         ),
         Role::Controller => (
-            controller::properties(config, zookeeper),
+            controller::properties(config, zookeeper, memory::broker_heap(config, budget)),
             runtime_dir.join("controller.properties"),
             "kafka.Kafka",
             &Vec::new(),

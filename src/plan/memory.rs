@@ -119,6 +119,21 @@ pub(crate) fn jvm_memory(memory: &MemoryBudget) -> u64 {
     memory.heaps().saturating_add(outside_heap(memory.quorum_heap.bytes > 0, memory.kafka_heap.bytes > 0))
 }
 
+/// The heap of this node's broker, or the size that the configuration gives to all brokers. `None` if it depends on the
+/// memory of other machines.
+pub(super) fn broker_heap(config: &Config, memory: &MemoryBudget) -> Option<u64> {
+    match config.jvm(Role::Kafka) {
+        _ if config.this_node().roles.kafka => Some(memory.kafka_heap.bytes),
+        (Heap::Bytes(bytes), _) => Some(bytes),
+        // Only an absolute size is the same for every amount of memory.
+        (Heap::Auto, options) => {
+            let [small, large] =
+                [GIB, 1024 * GIB].map(|total| operator_heap(options, total).max.map(|(bytes, _)| bytes));
+            small.filter(|_| small == large)
+        }
+    }
+}
+
 fn outside_heap(has_member: bool, has_broker: bool) -> u64 {
     u64::from(has_member) * ZOOKEEPER_OUTSIDE_HEAP + u64::from(has_broker) * KAFKA_OUTSIDE_HEAP
 }

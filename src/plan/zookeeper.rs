@@ -7,8 +7,8 @@ use crate::model::Role;
 
 use super::properties::Properties;
 
-const SYNC_LIMIT: &str = "leader and follower disconnect after this many ticks without a response; with 5, as in ZooKeeper's sample configuration, the followers need \
-                          10 s to notice that the leader's machine failed";
+const SYNC_LIMIT: &str = "leader and follower disconnect after this many ticks without a response; as in ZooKeeper's sample configuration, so \
+                          that a pause or a slow disk causes no election";
 
 pub(super) fn properties(config: &Config) -> Properties {
     let zookeeper = &config.zookeeper;
@@ -30,7 +30,7 @@ pub(super) fn properties(config: &Config) -> Properties {
     file.set_default("admin.enableServer", "false", "with true, the AdminServer listens on port 8080 of every address");
     file.set_default("tickTime", "2000", "length of a tick in milliseconds, the unit of initLimit and syncLimit");
     file.set_default("initLimit", "10", "ticks that a follower may take to connect to the leader and sync with it");
-    file.set_default("syncLimit", "2", SYNC_LIMIT);
+    file.set_default("syncLimit", "5", SYNC_LIMIT);
     file.set_default("autopurge.snapRetainCount", "3", "number of snapshots to keep");
     file.set_default(
         "autopurge.purgeInterval",

@@ -19,11 +19,9 @@ const KNOWN: &str = include_str!("known.txt");
 /// The explanation in `known.txt` for a value that Kafka uses even without the line.
 const DEFAULT: &str = "Kafka's default";
 /// Properties that can be left out only if another property has its usual value, because their default depends on it.
-const DEPENDS: [(&str, &str, &str); 3] = [
+const DEPENDS: [(&str, &str, &str); 2] = [
     ("zookeeper.connection.timeout.ms", "zookeeper.session.timeout.ms", "18000"),
     ("inter.broker.listener.name", "security.inter.broker.protocol", "PLAINTEXT"),
-    // syncLimit is in ticks.
-    ("syncLimit", "tickTime", "2000"),
 ];
 /// Kafka's defaults for its internal topics (`KafkaConfig`, 0.11 to 4.0).
 const INTERNAL_TOPICS: [(&str, u32); 3] = [
