@@ -3,6 +3,8 @@
 //! Sessions of the test take the roles of the brokers and of the other nodes. A proxy can delay a request, so that a test can place an event exactly
 //! between two steps. Each test has its own chroot; all share the server.
 
+#[path = "zookeeper/challenge.rs"]
+mod challenge;
 #[path = "zookeeper/council.rs"]
 mod council;
 #[path = "zookeeper/ensemble.rs"]

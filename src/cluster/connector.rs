@@ -178,6 +178,11 @@ impl Connector {
             .transpose()?;
         let address = loopback_address.as_deref().unwrap_or(address);
         let stream = dial::connect(address).await.map_err(Failure::NoConnection)?;
+        self.secure(stream, address, target).await
+    }
+
+    /// Adds TLS and the login to a new connection to `address`.
+    pub(super) async fn secure(&self, stream: TcpStream, address: &str, target: Target) -> Result<Link, Failure> {
         let Some(secured) = self.0.clone() else { return Ok(stream.into()) };
         if target == Target::OwnWithoutLogin {
             // This needs none of the files, so it works even if they cannot be read.

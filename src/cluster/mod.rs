@@ -9,6 +9,7 @@
 mod access;
 pub mod broker;
 pub mod certificates;
+mod challenge;
 mod claims;
 pub mod connector;
 mod controller_client;

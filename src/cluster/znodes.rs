@@ -22,6 +22,7 @@ use zookeeper_client::{Acl, Acls, Client, CreateMode, CreateOptions, Error, Perm
 
 use crate::model::{BrokerId, NodeName, Presence};
 
+use super::challenge::ALIVE;
 use super::handover::has_moved;
 use super::identity::{self, NodeIdentity, OnlineNode, age};
 use super::shared::{CLUSTER_STOP, Document, FollowedDocuments, LOCK, ROLL, Registered, StoreError, TOKEN, UPGRADE};
@@ -46,7 +47,7 @@ pub(super) fn created(mode: CreateMode, protects: bool) -> CreateOptions<'static
 
 /// Protects the znodes that were created before `zookeeper.set.acl`. A znode that another user has protected stays as it is.
 pub(super) async fn protect(client: &Client) {
-    for path in [HOME, NODES, LOCK, ROLL, UPGRADE] {
+    for path in [HOME, NODES, ALIVE, LOCK, ROLL, UPGRADE] {
         if let Ok((acls, _)) = client.get_acl(path).await
             && acls.iter().any(|acl| acl.scheme() == "world" && acl.permission() != Permission::READ)
         {
@@ -312,7 +313,7 @@ async fn now(client: &Client) -> Result<i64, Error> {
     removed.await.map(|()| written.mtime)
 }
 
-fn presence_path(node: &NodeName) -> String {
+pub(super) fn presence_path(node: &NodeName) -> String {
     format!("{NODES}/{node}")
 }
 

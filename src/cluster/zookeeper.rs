@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use tokio::sync::{Mutex, OnceCell};
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 use zookeeper_client::{Client, Error as ClientError, SaslOptions, SessionState};
 
@@ -69,6 +69,8 @@ pub struct ZooKeeperSession {
 struct OpenSession {
     client: Client,
     disconnected_since: Option<Instant>,
+    /// The task of [`ZooKeeperSession::accompany`]. It has a copy of the client, so it must end with this struct.
+    companion: JoinSet<()>,
 }
 
 impl From<ClientError> for StoreError {
@@ -233,12 +235,20 @@ impl ZooKeeperSession {
     /// Closes the session, which deletes its ephemeral znodes. Waits until a server confirms this, but not longer than the session would last without a
     /// server: after a migration there is none any more.
     pub async fn close(&self) {
-        let Some(OpenSession { client, .. }) = self.client.lock().await.take() else { return };
+        let Some(OpenSession { client, companion, .. }) = self.client.lock().await.take() else { return };
+        drop(companion);
         let mut state = client.state_watcher();
         drop(client);
         // `changed` returns only new states. The session may have expired before, and then there is none.
         let closed = async { while !state.peek_state().is_terminated() && !state.changed().await.is_terminated() {} };
         let _ = timeout(SESSION_TIMEOUT, closed).await;
+    }
+
+    /// Runs `task` until the present session ends. Does nothing if there is no session, or if it has a task already.
+    pub(super) async fn accompany<F: Future<Output = ()> + Send + 'static>(&self, task: impl FnOnce(Client) -> F) {
+        if let Some(open) = self.client.lock().await.as_mut().filter(|open| open.companion.is_empty()) {
+            open.companion.spawn(task(open.client.clone()));
+        }
     }
 
     /// Runs `steps` with the session, and opens one if there is none, all within `limit`. `steps` may run twice, the second time on a new session.
@@ -276,7 +286,7 @@ impl ZooKeeperSession {
     /// The client, and whether it existed before this call.
     async fn connected(&self) -> Result<(Client, bool), StoreError> {
         let mut session = self.client.lock().await;
-        if let Some(OpenSession { client, disconnected_since }) = session.as_mut() {
+        if let Some(OpenSession { client, disconnected_since, .. }) = session.as_mut() {
             let state = client.state();
             if state == SessionState::SyncConnected {
                 *disconnected_since = None;
@@ -306,10 +316,8 @@ impl ZooKeeperSession {
                     if self.protects() {
                         protect(&client).await;
                     }
-                    return Ok((
-                        session.insert(OpenSession { client, disconnected_since: None }).client.clone(),
-                        false,
-                    ));
+                    let open = OpenSession { client, disconnected_since: None, companion: JoinSet::new() };
+                    return Ok((session.insert(open).client.clone(), false));
                 }
                 Err(ClientError::NoHosts) => {
                     refusal = format!("none of the ZooKeeper servers {} accepts a session", self.servers().join(","));

@@ -84,7 +84,7 @@ impl Node {
         self.listeners.iter().find(|listener| listener.is_loopback)
     }
 
-    /// The listener at which kafka-node on another node can see whether this broker responds.
+    /// The listener at which kafka-node on another node can query this broker.
     pub fn network_listener(&self) -> Option<&Listener> {
         self.listeners_for_nodes().min_by_key(|listener| !listener.for_kafka_node)
     }

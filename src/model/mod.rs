@@ -26,6 +26,7 @@ pub mod clock;
 mod denial;
 mod exit;
 mod id;
+mod machine;
 mod notice;
 mod outcome;
 mod reason;
@@ -38,6 +39,7 @@ mod watchdog;
 pub use denial::{CLUSTER_STOP, Counted, Denial, GateMessage, GateRemark, MOST_NAMED};
 pub use exit::{Cure, Evidence, ExitCause, ExitStatus, HangKind, SignalReason, Signature, StopCause};
 pub use id::{BrokerId, MyId, NodeName, Role, Roles, RunFact, RunId, SessionId};
+pub use machine::{ChallengeOutcome, MachineAnswer, NotFencedReason};
 pub use notice::{EventId, Notice, Priority};
 pub use outcome::{
     BrokerOutcome, BrokerReadiness, EnsembleView, FenceOutcome, FencedBroker, Hidden, InSyncOutcome, JvmCounters,

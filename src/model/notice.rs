@@ -9,8 +9,9 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::{
-    DownKind, ExitCause, FencedBroker, GateMessage, HangKind, Intervention, NodeState, QuorumRole, Remedy, Restraint,
-    Role, RollVerb, RunId, SessionId, SignalReason, Span, StopCause, WaitReason, WatchdogOff,
+    DownKind, ExitCause, FencedBroker, GateMessage, HangKind, Intervention, NodeName, NodeState, NotFencedReason,
+    QuorumRole, Remedy, Restraint, Role, RollVerb, RunId, SessionId, SignalReason, Span, StopCause, WaitReason,
+    WatchdogOff,
 };
 
 /// The priorities of syslog(3); a smaller number is more urgent. Only those that log4j and kafka-node use.
@@ -77,6 +78,7 @@ impl EventId {
     pub const ADOPTED: EventId = EventId(0xa7d19b06_17cd491d_8fa2dba1_e895dc66);
     pub const FENCED: EventId = EventId(0x848a7ed5_496343dd_af6064cf_05acd281);
     pub const FENCE_FAILED: EventId = EventId(0x6ea93efd_307d4dd9_909029c4_8c595067);
+    pub const NOT_FENCED: EventId = EventId(0x3b1f7c52_a94e4d08_b6c2e719_5d04f8a3);
     pub const NEW_SESSION: EventId = EventId(0x520c5d98_c8014124_bb9d1c34_5f756bb1);
     pub const HANGS: EventId = EventId(0x0c8156d3_009b4375_a9a532ef_ce31c6a6);
     pub const HANG_PASSED: EventId = EventId(0xaa012508_2d7f4e1a_820cced3_0c304808);
@@ -173,6 +175,8 @@ pub enum Notice {
     Fenced { quorum: Role, whose: FencedBroker, session: SessionId, after: Duration },
     #[error("{whose}: closing its {} failed, so other brokers cannot take over its partitions yet: {error}", .session.named(*.quorum))]
     FenceFailed { quorum: Role, whose: FencedBroker, session: SessionId, error: String },
+    #[error("{node} does not respond, but its broker is not fenced before its session expires: {reason}")]
+    NotFenced { node: NodeName, reason: NotFencedReason },
     #[error(
         "the broker (run {run}) reconnected to ZooKeeper with the new session {session} after a freeze or network failure, without a restart; other \
          brokers led its partitions meanwhile"
@@ -323,6 +327,7 @@ impl Notice {
             Notice::Fenced { whose: FencedBroker::Crashed(_), .. } => (Info, KAFKA, EventId::FENCED),
             Notice::Fenced { .. } => (Warning, KAFKA, EventId::FENCED),
             Notice::FenceFailed { .. } => (Warning, KAFKA, EventId::FENCE_FAILED),
+            Notice::NotFenced { .. } => (Warning, None, EventId::NOT_FENCED),
             Notice::NewSession { .. } => (Warning, KAFKA, EventId::NEW_SESSION),
             Notice::Hangs { role, .. } => (Error, Some(*role), EventId::HANGS),
             Notice::HangPassed { role, .. } => (Warning, Some(*role), EventId::HANG_PASSED),

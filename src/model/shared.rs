@@ -39,9 +39,9 @@ pub struct Presence {
     /// The machine is about to power off, not to reboot.
     #[serde(default)]
     pub powers_off: bool,
-    /// The ZooKeeper session of its broker. Other nodes close the session if this machine vanishes.
+    /// The ZooKeeper session of its broker. Other nodes close the session if this machine dies. `None` while the watchdog is off.
     pub session: Option<SessionId>,
-    /// Nodes whose machines do not respond to this node.
+    /// Nodes that this node has found dead: neither their machine nor their supervisor responds.
     #[serde(default)]
     pub silent: Vec<NodeName>,
 }
@@ -57,7 +57,7 @@ pub struct Witness {
     pub node: NodeName,
     /// The ZooKeeper session of its broker.
     pub session: Option<SessionId>,
-    /// Nodes whose machines do not respond to that node.
+    /// Nodes that this witness has found dead.
     pub silent: Vec<NodeName>,
     /// The node is stopping or about to stop, and runs an older release of kafka-node that cannot stop a broker without a ZooKeeper quorum.
     pub needs_quorum: bool,
@@ -78,7 +78,7 @@ pub struct SharedState {
     pub roll: RollTask,
     #[serde(rename = "power_down")]
     pub cluster_stop: Option<ClusterStop>,
-    /// Reports from all other nodes that are present. They are only read while machines do not respond to this node, or while this node stops; then
+    /// Reports from all other nodes that are present. They are only read while this node publishes a dead machine, or while this node stops; then
     /// the list is complete.
     pub witnesses: Vec<Witness>,
     /// The upgrade of Kafka that is in progress.

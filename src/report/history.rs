@@ -373,6 +373,7 @@ pub fn entry_of(at: &str, notice: &Notice) -> Option<Entry> {
         Notice::ClusterStop { .. } => ("stop", "power-down"),
         Notice::Fenced { .. } => ("fence", "ended"),
         Notice::FenceFailed { .. } => ("fence", "failed"),
+        Notice::NotFenced { .. } => ("fence", "not-fenced"),
         Notice::NewSession { .. } => ("fence", "new-session"),
         Notice::Hangs { kind, .. } => ("health", kind.code()),
         Notice::HangPassed { .. } => ("health", "passed"),

@@ -101,7 +101,7 @@ pub static METRICS: [Metric; 42] = [
     ),
     gauge(
         "kafka_node_peer_up",
-        "1 if the machine named by the label peer responds to this node, even if that machine runs no service",
+        "1 if the machine named by the label peer responds to this node, even if that machine runs no service; absent if that is unknown, for example without a route or if a firewall blocks the client port of ZooKeeper",
         |report| {
             report
                 .figures

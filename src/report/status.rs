@@ -324,7 +324,7 @@ mod tests {
             ],
             waiting_for: vec![Waiting { role: Role::Kafka, reason: WaitReason::BrokerStarting }],
             partitions: None,
-            silent: Vec::new(),
+            machines: Vec::new(),
         };
         let (lost, at) = (Notice::QuorumLost { member: Role::ZooKeeper }, "2026-01-01T00:00:10.500Z".into());
         let events = vec![EventReport::of_notice(at, &lost)];

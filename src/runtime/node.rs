@@ -260,9 +260,8 @@ impl Node {
         self.reporter.update_troubles(self.children.troubles());
         let (config, view) = (&self.plan.config, self.view(self.reporter.clock.now()));
         let mut report = self.reporter.report(&view);
-        let others = config.nodes.iter().filter(|node| node.name != config.this_node().name);
-        let peers = others
-            .map(|node| PeerFigures { node: node.name.to_string(), reachable: !view.silent.contains(&node.name) });
+        let peers =
+            view.machines.iter().map(|(node, reachable)| PeerFigures { node: node.to_string(), reachable: *reachable });
         report.figures.at = rfc3339_millis(SystemTime::now());
         report.figures.peers = peers.collect();
         report.figures.partitions = view.partitions;

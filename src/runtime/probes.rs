@@ -32,11 +32,12 @@ use crate::logs::entries::Journal;
 use crate::machine::checks;
 use crate::machine::{preflight, reboot};
 use crate::model::{
-    EnsembleView, FenceOutcome, NodeName, PeerView, Priority, Progress, QuorumAnswer, RegistrationOutcome, Role, RunId,
-    UpgradeSeen,
+    EnsembleView, FenceOutcome, MachineAnswer, NodeName, PeerView, Priority, Progress, QuorumAnswer,
+    RegistrationOutcome, Role, RunId, UpgradeSeen,
 };
 use crate::plan::Plan;
 use crate::report::figures::ResponseTimes;
+use crate::supervisor::policy::MACHINE_LIMIT;
 use crate::supervisor::{Action, Event, PROBE_LIMIT, Probe};
 
 use super::certificates::WatchedCertificates;
@@ -57,7 +58,7 @@ pub struct Probes {
     other_voters: Vec<(NodeName, String)>,
     to_zookeeper: Connector,
     /// All other nodes.
-    machines: Vec<Arc<PeerMachine>>,
+    machines: HashMap<NodeName, Arc<PeerMachine>>,
     /// The session that owns this node's presence (its status for the other nodes) and the restart token (the permission to restart a hung service).
     session: Arc<ZooKeeperSession>,
     /// The KRaft controllers, if the broker uses them.
@@ -94,10 +95,12 @@ impl Probes {
     pub(super) fn new(plan: Arc<Plan>, child: Child, check: SuccessorCheck, journal: Journal, life: String) -> Probes {
         let config = &plan.config;
         let others = config.nodes.iter().filter(|node| node.name != config.this_node().name);
+        let to_zookeeper = Connector::for_zookeeper(config);
+        let machine = |node| Arc::new(PeerMachine::new(config, node, to_zookeeper.clone()));
         Probes {
             other_voters: config.other_voters().map(|server| (server.name.clone(), server.at.to_string())).collect(),
-            to_zookeeper: Connector::for_zookeeper(config),
-            machines: others.map(|node| Arc::new(PeerMachine::new(config, node))).collect(),
+            machines: others.map(|node| (node.name.clone(), machine(node))).collect(),
+            to_zookeeper,
             identity: NodeIdentity::here(config, life).map(Arc::new),
             session: Arc::new(ZooKeeperSession::of(config.with_zookeeper().unwrap_or(config))),
             controllers: Controllers::of(config).map(Arc::new),
@@ -170,12 +173,18 @@ impl Probes {
                     Event::Ensemble { view: EnsembleView { peers: other_voters, session } }
                 });
             }
-            Probe::Machines => {
-                let machines = self.machines.clone();
+            Probe::Machines { ask, nodes } => {
+                let machines: Vec<_> = nodes.iter().map(|node| self.machines.get(node).cloned()).collect();
                 self.begin(kind, late, async move {
-                    let answers = in_parallel(machines.into_iter().map(async |machine| machine.responds().await)).await;
-                    // If a check panicked, assume that the machine is reachable.
-                    Event::Machines { answered: answers.into_iter().map(|answer| answer.unwrap_or(true)).collect() }
+                    let probes = machines.into_iter().map(async |machine| Some(machine?.probe(MACHINE_LIMIT).await));
+                    let answers = in_parallel(probes).await.into_iter().map(Option::flatten);
+                    Event::Machines { ask, answers: answers.map(|it| it.unwrap_or(MachineAnswer::Unknown)).collect() }
+                });
+            }
+            Probe::Challenge { ask, node } => {
+                let session = Arc::clone(&self.session);
+                self.begin(kind, late, async move {
+                    Event::Challenge { ask, outcome: session.challenge(&node, PROBE_LIMIT).await }
                 });
             }
             Probe::Broker { run } => {

@@ -24,7 +24,7 @@ use crate::config::Config;
 use crate::jvm::{Durability, write_whole};
 use crate::machine::former_attempt;
 use crate::machine::last_broker::{chosen_file, chosen_release, release_text};
-use crate::model::{MarkOutcome, MigrationPhase, Presence, Release, SharedOutcome, StepResult, TokenOutcome};
+use crate::model::{MarkOutcome, MigrationPhase, Presence, Release, Role, SharedOutcome, StepResult, TokenOutcome};
 use crate::plan::Plan;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
 
@@ -118,6 +118,10 @@ impl SharedDocuments {
                 };
                 if let SharedOutcome::Seen(shared) = &outcome {
                     self.upgrade.follow(shared.upgrade.clone());
+                    let config = &self.plan.config;
+                    if let Some(session) = self.session.as_ref().filter(|_| config.quorum() == Role::ZooKeeper) {
+                        session.answer_challenges(&config.this_node().name).await;
+                    }
                 }
                 Event::SharedState { ask, outcome }
             }

@@ -1,4 +1,4 @@
-//! The exchange with the other nodes. The node publishes its presence (its health, and the machines that it cannot reach), and reads the documents
+//! The exchange with the other nodes. The node publishes its presence (its health, and a machine that it has found dead), and reads the documents
 //! that all nodes share: the maintenance lock, the rolling restart, and an order to stop all nodes. `Supervisor::advance` calls it after every event.
 //! This node's step in a rolling restart is in `roll_step`.
 //!
@@ -91,7 +91,9 @@ impl Supervisor {
             let kafka = roles.kafka.then(|| format!("kafka {}", self.kafka.readiness()));
             [member, kafka].into_iter().flatten().collect::<Vec<_>>().join(", ")
         };
-        let (session, silent) = (self.session(), self.machines.silent());
+        // Without a session in the presence, no other node can fence this one.
+        let session = self.session().filter(|_| !self.watchdog.is_off());
+        let silent = self.machines.dead().into_iter().cloned().collect();
         Presence { healthy, status, powers_off: self.cluster.powers_off, session, silent }
     }
 
@@ -139,7 +141,9 @@ impl Supervisor {
         if !self.cluster.exchange.is_answer(ask) {
             return;
         }
-        let silent = !self.machines.silent().is_empty();
+        if let SharedOutcome::Seen(shared) = &outcome {
+            self.count_witnesses(now, &shared.witnesses);
+        }
         let stays_for_older_nodes = !self.older_nodes(now).is_empty();
         let unread = matches!(outcome, SharedOutcome::Unread(_));
         let expects_change =
@@ -149,8 +153,8 @@ impl Supervisor {
                 Role::Controller if expects_change => LOCK_AGAIN,
                 Role::Controller => TOPIC_INTERVAL,
                 // A failed read may mean that a machine is vanishing, and with it the ZooKeeper server of this session.
-                Role::ZooKeeper | Role::Kafka if silent || unread || stays_for_older_nodes => WITNESS_INTERVAL,
-                Role::ZooKeeper | Role::Kafka => SHARED_INTERVAL,
+                Role::ZooKeeper | Role::Kafka if unread || stays_for_older_nodes => WITNESS_INTERVAL,
+                Role::ZooKeeper | Role::Kafka => self.machines.witness_interval().unwrap_or(SHARED_INTERVAL),
             },
         );
         let SharedOutcome::Seen(shared) = outcome else {
@@ -158,9 +162,6 @@ impl Supervisor {
             self.follow_stopped_nodes(now);
             return;
         };
-        if silent {
-            self.compare_silent_machines(now, &shared.witnesses);
-        }
         self.follow_order(now, &shared);
         let current_roll = match &shared.roll {
             RollTask::Rest => "",

@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use crate::model::{
-    BrokerOutcome, BrokerReadiness, Denial, EnsembleView, Evidence, ExitCause, ExitStatus, FenceOutcome, GateOutcome,
-    HangKind, InSyncOutcome, Intervention, MarkOutcome, Moment, NodeName, NodeState, Notice, Partitions,
-    PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RunId, ServiceState,
-    SessionId, SharedOutcome, SpawnFailure, StepResult, StopCause, SystemOutcome, TokenOutcome, WaitReason,
-    WatchdogOff,
+    BrokerOutcome, BrokerReadiness, ChallengeOutcome, Denial, EnsembleView, Evidence, ExitCause, ExitStatus,
+    FenceOutcome, GateOutcome, HangKind, InSyncOutcome, Intervention, MachineAnswer, MarkOutcome, Moment, NodeName,
+    NodeState, Notice, Partitions, PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole, RegistrationOutcome,
+    Role, RunId, ServiceState, SessionId, SharedOutcome, SpawnFailure, StepResult, StopCause, SystemOutcome,
+    TokenOutcome, WaitReason, WatchdogOff,
 };
 
 pub use crate::model::RunFact;
@@ -47,8 +47,10 @@ pub enum Event {
     InSync { run: RunId, outcome: InSyncOutcome },
     /// Answer to [`Probe::Progress`].
     Progress { role: Role, run: RunId, progress: Progress },
-    /// Answer to [`Probe::Machines`].
-    Machines { answered: Vec<bool> },
+    /// Answer to [`Probe::Machines`], in the order of its nodes.
+    Machines { ask: u64, answers: Vec<MachineAnswer> },
+    /// Answer to [`Probe::Challenge`].
+    Challenge { ask: u64, outcome: ChallengeOutcome },
     /// Answer to [`Probe::SharedState`].
     SharedState { ask: u64, outcome: SharedOutcome },
     /// Answer to [`Probe::Gate`].
@@ -135,8 +137,10 @@ pub enum Probe {
     Registration { ask: u64 },
     /// Close this ZooKeeper session of a broker that is gone. `exited`: it is this node's broker, and its process has certainly exited.
     Fence { ask: u64, session: SessionId, exited: bool },
-    /// Check whether the machine of each other node responds in any way.
-    Machines,
+    /// Check whether the kernels of these nodes respond, with one connection each, within [`super::policy::MACHINE_LIMIT`].
+    Machines { ask: u64, nodes: Vec<NodeName> },
+    /// Challenge the supervisor of this node through ZooKeeper, or find the challenge that it has not answered yet.
+    Challenge { ask: u64, node: NodeName },
     /// Acquire the cluster's restart token, or confirm that this node still holds it.
     Token { ask: u64, role: Role, kind: HangKind },
     /// Read the documents that the supervisors share, through a separate ZooKeeper session, and publish this node's health (`presence`).
@@ -183,10 +187,11 @@ impl Probe {
             Probe::Gate { ask, .. } => {
                 Event::Gate { ask, outcome: GateOutcome::Denied(vec![Denial::ViewUnread { what: reason }.message()]) }
             }
+            Probe::Challenge { ask, .. } => Event::Challenge { ask, outcome: ChallengeOutcome::Undelivered },
             Probe::Elect { ask } => Event::Elect { ask, moved: false },
             Probe::System { ask } => Event::System { ask, outcome: SystemOutcome::Unknown(reason) },
             Probe::Successor { ask } => Event::Successor { ask, outcome: Err(reason) },
-            Probe::Preflight { .. } | Probe::Progress { .. } | Probe::Ensemble | Probe::Machines => return None,
+            Probe::Preflight { .. } | Probe::Progress { .. } | Probe::Ensemble | Probe::Machines { .. } => return None,
         })
     }
 }
@@ -265,8 +270,8 @@ pub struct NodeView {
     pub waiting_for: Vec<Waiting>,
     /// The partitions as the broker last reported them; `None` while the broker is not ready.
     pub partitions: Option<Partitions>,
-    /// Nodes whose machines do not respond to this node.
-    pub silent: Vec<NodeName>,
+    /// Whether the machine of each other node responds to this node, as far as that is known.
+    pub machines: Vec<(NodeName, bool)>,
     pub watchdog: WatchdogView,
 }
 

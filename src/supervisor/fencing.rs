@@ -2,7 +2,7 @@
 //! start does not fail with NodeExists. Without fencing, both wait until the session expires (18 s by default).
 //! In KRaft mode the supervisor tells a controller that the broker is gone. "Session" then means the epoch of the broker's registration, which
 //! expires after 5 s.
-//! `node` (a crash), `restart_hung` (a hang) and [`Machines`] (a vanished machine) add the sessions to close.
+//! `node` (a crash), `restart_hung` (a hang) and `machines` (a dead machine) add the sessions to close.
 //!
 //! # States and events
 //! ```text
@@ -15,12 +15,11 @@
 //! - Only sessions of runs that are gone, as far as any node can tell, are closed. A late or repeated request cannot affect another run.
 //! - The session of a running broker of this node is closed only while the broker does not respond, and only once (see `Suspicion`).
 
-use crate::model::{FenceOutcome, FencedBroker, Moment, NodeName, Notice, Role, RunId, SessionId, WaitReason, Witness};
+use crate::model::{FenceOutcome, FencedBroker, Moment, Notice, Role, RunId, SessionId, WaitReason};
 
 use super::event::{Action, Probe};
-use super::node::Supervisor;
-use super::policy::{FENCE_AGAIN, FENCE_EAGER, MACHINE_INTERVAL, MACHINE_LOOKS};
-use super::poll_timer::{Poll, PollTimer, next_aligned};
+use super::policy::{FENCE_AGAIN, FENCE_EAGER};
+use super::poll_timer::PollTimer;
 use super::service::Context;
 
 /// Sessions to close.
@@ -144,95 +143,5 @@ impl Fencing {
     /// When [`Fencing::tick`] next has something to do.
     pub(super) fn wakeup(&self) -> Option<Moment> {
         self.timer.wakeup().filter(|_| !self.pending.is_empty())
-    }
-}
-
-/// Reachability of the other nodes' machines. A machine that vanishes (power, kernel, cable, switch) does not close its connections: its broker would
-/// count as alive until its ZooKeeper session expires, 18 s later. So every node probes every other node. Each node publishes the result in its
-/// presence, the record that the other nodes read. If all of them agree that a machine has vanished, they close its broker's session.
-///
-/// # States and events, of each other node
-/// ```text
-/// reachable --3 probes in a row without a reply--> silent: written into this node's presence
-/// silent --every other present node says the same--> its broker's session is closed, once
-/// silent --a reply--> reachable
-/// ```
-/// # Invariants
-/// - A machine that responds to any live node is left alone. A refused connection is a response of its kernel, so a node whose kafka-node, broker or
-///   ZooKeeper has crashed or is overloaded never counts as vanished.
-/// - A node that reaches no other machine is itself cut off, and closes no session: two nodes must agree.
-/// - Without a quorum no node closes a session, so a node that is cut off cannot close the sessions of the other nodes. If one of three nodes is down, the
-///   other two cannot fence each other and wait for the session timeout.
-/// - The session to close is the one that the vanished node published in its own presence. If the node returns, its broker has a new session or keeps
-///   the old one.
-#[derive(Debug)]
-pub(super) struct Machines {
-    timer: PollTimer,
-    others: Vec<OtherMachine>,
-}
-
-#[derive(Debug)]
-struct OtherMachine {
-    node: NodeName,
-    /// Probes without a reply since the last reply.
-    missed: u32,
-    /// The session that this node has already decided to close.
-    fenced: Option<SessionId>,
-}
-
-impl Machines {
-    pub(super) fn new(now: Moment, others: &[NodeName]) -> Machines {
-        let others: Vec<OtherMachine> =
-            others.iter().map(|node| OtherMachine { node: node.clone(), missed: 0, fenced: None }).collect();
-        Machines { timer: if others.is_empty() { PollTimer::default() } else { PollTimer::due(now) }, others }
-    }
-
-    /// Nodes whose machines do not respond to this node.
-    pub(super) fn silent(&self) -> Vec<NodeName> {
-        let silent = self.others.iter().filter(|other| other.missed >= MACHINE_LOOKS);
-        silent.map(|other| other.node.clone()).collect()
-    }
-
-    pub(super) fn tick(&mut self, now: Moment, out: &mut Context) {
-        if self.timer.poll(now) != Poll::NotDue {
-            out.probe(Probe::Machines);
-        }
-    }
-
-    /// When [`Machines::tick`] next has something to do.
-    pub(super) fn wakeup(&self) -> Option<Moment> {
-        self.timer.wakeup()
-    }
-}
-
-impl Supervisor {
-    /// Handles a probe of all other machines: whether each of [`super::Policy::others`] responded, in that order.
-    pub(super) fn handle_machines(&mut self, now: Moment, answered: &[bool]) {
-        for (other, answered) in self.machines.others.iter_mut().zip(answered) {
-            if !answered {
-                other.missed = other.missed.saturating_add(1);
-            } else if std::mem::take(&mut other.missed) >= MACHINE_LOOKS {
-                self.fencing.cancel(&FencedBroker::Unreachable(other.node.clone()), &mut self.out);
-            }
-        }
-        // If a machine does not respond, probe again at once: the probe's own timeout is the pause.
-        let all_respond = self.machines.others.iter().all(|other| other.missed == 0);
-        self.machines.timer.schedule(if all_respond { next_aligned(now, MACHINE_INTERVAL) } else { now });
-    }
-
-    /// Compares the machines that are silent from here with what the other nodes report. If no node reaches a machine, its broker's session is
-    /// closed.
-    pub(super) fn compare_silent_machines(&mut self, now: Moment, witnesses: &[Witness]) {
-        let silent = self.machines.silent();
-        let reachable: Vec<&Witness> = witnesses.iter().filter(|witness| !silent.contains(&witness.node)).collect();
-        for other in self.machines.others.iter_mut().filter(|other| silent.contains(&other.node)) {
-            let agreed = !reachable.is_empty() && reachable.iter().all(|witness| witness.silent.contains(&other.node));
-            let published =
-                witnesses.iter().find(|witness| witness.node == other.node).and_then(|witness| witness.session);
-            if let Some(session) = published.filter(|session| agreed && other.fenced != Some(*session)) {
-                other.fenced = Some(session);
-                self.fencing.add(now, FencedBroker::Unreachable(other.node.clone()), session);
-            }
-        }
     }
 }

@@ -13,8 +13,9 @@ use crate::model::{
 
 use super::cluster_sync::ClusterSync;
 use super::event::{Action, Event, FoundRuns, PROBE_LIMIT, Probe, RunFact};
-use super::fencing::{Fencing, Machines};
+use super::fencing::Fencing;
 use super::leaving::Leaving;
+use super::machines::Machines;
 use super::policy::{ENSEMBLE_INTERVAL, LATE_TOLERANCE, LOCAL_QUORUM_PATIENCE, Policy};
 use super::poll_timer::{Poll, PollTimer, earliest};
 use super::restart_hung::{Suspicion, Token};
@@ -142,7 +143,8 @@ impl Supervisor {
                 let quorum = self.quorum(now);
                 self.fencing.handle(now, ask, outcome, quorum, &mut self.out);
             }
-            Event::Machines { answered } => self.handle_machines(now, &answered),
+            Event::Machines { ask, answers } => self.handle_machines(now, ask, &answers),
+            Event::Challenge { ask, outcome } => self.handle_challenge(now, ask, outcome),
             Event::Token { ask, outcome } => self.token.handle(now, ask, outcome, &mut self.out),
             Event::Preflight { role, outcome } => {
                 let (service, out) = self.service_mut(role);
@@ -349,7 +351,7 @@ impl Supervisor {
             let (quorum, is_fencing) = (self.quorum(now), self.fencing.pending_since().is_some());
             self.kafka.tick(now, quorum, is_fencing, &mut self.out);
             self.note_registration(now);
-            self.machines.tick(now, &mut self.out);
+            self.watch_machines(now);
             self.watchdog.begin_round();
             self.suspect(now);
             self.fencing.tick(now, &mut self.out);

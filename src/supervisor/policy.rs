@@ -136,12 +136,33 @@ pub const SUSPECT_AFTER: Duration = Duration::from_secs(3);
 /// See [`SUSPECT_AFTER`]: a broker that leaves a probe unanswered for this long has surely done nothing. It is ten times what a loaded broker takes
 /// to respond.
 pub const SUSPECT_UNANSWERED: Duration = Duration::from_millis(1500);
-/// Time between probes of the other nodes' machines.
+/// Time between rounds of probes of the other nodes' machines.
 pub const MACHINE_INTERVAL: Duration = Duration::from_secs(1);
-/// After this many probes in a row without a reply, a machine counts as silent. Each probe is a new request and waits for 0.8 s, so that one or two
-/// lost packets do not matter.
+/// Replaces [`MACHINE_INTERVAL`] in KRaft mode, where the probes only serve the status.
+pub const KRAFT_MACHINE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a probe waits for another machine's kernel, and the least time between two rounds.
+pub const MACHINE_LIMIT: Duration = Duration::from_millis(800);
+/// The most machines in a round: a node opens at most ten connections a second, whatever the size of the cluster.
+pub const MACHINES_A_ROUND: usize = 8;
+/// After this many probes without a reply, a machine counts as silent: one or two lost packets do not matter.
 pub const MACHINE_LOOKS: u32 = 3;
-/// Time between reads of the other nodes' reports while a machine is silent from here.
+/// The time that a supervisor has to answer a challenge, if its node runs a ZooKeeper server. It needs milliseconds.
+pub const ANSWER_LIMIT: Duration = Duration::from_millis(1500);
+/// The same for other nodes. Their server may be beyond the same broken link, and they try another one after 3 s.
+pub const ANSWER_LIMIT_REMOTE: Duration = Duration::from_secs(3);
+/// The least time between two challenges by this node.
+pub const CHALLENGE_INTERVAL: Duration = Duration::from_millis(250);
+/// If ZooKeeper takes longer for a challenge, it may be too slow for the answer too.
+pub const CHALLENGE_PROMPT: Duration = Duration::from_millis(500);
+/// Time between checks whether a silent machine that is not fenced still has a presence.
+pub const CHALLENGE_AGAIN: Duration = Duration::from_secs(10);
+/// A missed probe or an unanswered challenge that is older than this says nothing about the present.
+pub const OUTAGE_FRESH: Duration = Duration::from_secs(2);
+/// A machine that went missing this long ago is not fenced: ZooKeeper grants no longer session with tickTime 2000.
+pub const OUTAGE_LIMIT: Duration = Duration::from_secs(40);
+/// In a large cluster [`WITNESS_INTERVAL`] grows by this much for each node, so that a node reads 25 presences a second.
+pub const WITNESS_SPACING: Duration = Duration::from_millis(40);
+/// Time between reads of the other nodes' reports while this node waits for them to confirm that a machine is dead.
 pub const WITNESS_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Time between polls of the counters of a JVM that responds: garbage collection may be taking most of its time.

@@ -29,7 +29,7 @@ impl Supervisor {
             services,
             waiting_for,
             partitions: self.kafka.live().and_then(LiveRun::partitions),
-            silent: self.machines.silent(),
+            machines: self.machines.reachable(),
             watchdog: self.watchdog.view(now, policy),
         }
     }

@@ -69,6 +69,7 @@ mod processes;
 mod record;
 mod requests;
 mod schedule;
+mod sites;
 mod stages;
 mod store;
 mod supervisors;

@@ -116,7 +116,7 @@ pub struct Observer {
     pub window: Time,
 }
 
-const KINDS: usize = 20;
+const KINDS: usize = 21;
 
 fn kind(probe: &Probe) -> (usize, u64) {
     match *probe {
@@ -134,7 +134,8 @@ fn kind(probe: &Probe) -> (usize, u64) {
         Probe::Token { ask, .. } => (10, ask),
         Probe::SharedState { ask, .. } => (11, ask),
         Probe::Gate { ask, .. } => (12, ask),
-        Probe::Machines => (13, 0),
+        Probe::Machines { ask, .. } => (13, ask),
+        Probe::Challenge { ask, .. } => (20, ask),
         Probe::Lock { ask, .. } => (14, ask),
         Probe::Unlock { ask, .. } => (15, ask),
         Probe::RecordStep { ask, .. } => (16, ask),
@@ -159,7 +160,8 @@ fn answered_kind(event: &Event) -> Option<(usize, u64)> {
         Event::Token { ask, .. } => (10, ask),
         Event::SharedState { ask, .. } => (11, ask),
         Event::Gate { ask, .. } => (12, ask),
-        Event::Machines { .. } => (13, 0),
+        Event::Machines { ask, .. } => (13, ask),
+        Event::Challenge { ask, .. } => (20, ask),
         Event::Lock { ask, .. } => (14, ask),
         Event::Unlock { ask, .. } => (15, ask),
         Event::StepRecorded { ask, .. } => (16, ask),

@@ -1,8 +1,9 @@
 //! The probes: what they find in the world, and how their replies reach the supervisor.
 
 use kafka_node::model::{
-    BrokerOutcome, EnsembleView, GateMessage, GateOutcome, InSyncOutcome, Partitions, PeerView, PreflightOutcome,
-    QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RunId, SessionId, SharedOutcome, WaitReason,
+    BrokerOutcome, ChallengeOutcome, EnsembleView, GateMessage, GateOutcome, InSyncOutcome, MachineAnswer, NodeName,
+    Partitions, PeerView, PreflightOutcome, QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RunId, SessionId,
+    SharedOutcome, WaitReason,
 };
 use kafka_node::supervisor::{Event, Probe};
 
@@ -40,10 +41,13 @@ impl World {
             Probe::Ensemble => Event::Ensemble { view: self.ensemble_view(node) },
             Probe::Registration { ask } => Event::Registration { ask, outcome: self.registration(node) },
             // Only maintenance schedules watch machines: a reply every second would slow down all other schedules.
-            Probe::Machines if !self.is_maintenance() => return,
-            Probe::Machines => {
-                Event::Machines { answered: self.others(node).map(|other| self.reaches(node, other)).collect() }
+            Probe::Machines { .. } if !self.is_maintenance() => return,
+            Probe::Machines { ask, nodes } => {
+                let responds = |it: &NodeName| self.others(node).any(|n| name(n) == *it && self.reaches(node, n));
+                let answer = |it| if responds(it) { MachineAnswer::Responds } else { MachineAnswer::Silent };
+                Event::Machines { ask, answers: nodes.iter().map(answer).collect() }
             }
+            Probe::Challenge { ask, node: other } => Event::Challenge { ask, outcome: self.challenge(node, &other) },
             Probe::Broker { run } => {
                 if self.waits_for_answer(node, Role::Kafka, run) {
                     return;
@@ -93,8 +97,8 @@ impl World {
             Event::QuorumMember { outcome: QuorumAnswer::TimedOut, .. }
             | Event::Broker { outcome: BrokerOutcome::TimedOut { accepts: true }, .. } => PROBE_TIMEOUT,
             Event::Ensemble { view } if view.peers.iter().any(|peer| peer.answer == QuorumAnswer::TimedOut) => 2 * SEC,
-            Event::Machines { answered } => {
-                if answered.contains(&false) {
+            Event::Machines { answers, .. } => {
+                if answers.contains(&MachineAnswer::Silent) {
                     800 * MS
                 } else {
                     MS
@@ -197,6 +201,18 @@ impl World {
     /// Returns `true` if the machine of `other` responds to `node`.
     pub fn reaches(&self, node: usize, other: usize) -> bool {
         self.ensemble.reaches(node, other) && self.nodes[other].powered
+    }
+
+    /// A supervisor that can answer has answered every earlier challenge, so the open one has a new number.
+    fn challenge(&self, node: usize, other: &NodeName) -> ChallengeOutcome {
+        let other = self.others(node).find(|n| name(*n) == *other).expect("a node");
+        if !self.session_is_up(node) || self.now < self.nodes[node].machine.reconnects {
+            return ChallengeOutcome::Undelivered;
+        }
+        let Some(znode) = &self.store.presences[other] else { return ChallengeOutcome::Absent };
+        let it = &self.nodes[other];
+        let answers = it.instance == znode.instance && it.frozen_until <= self.now && self.session_is_up(other);
+        ChallengeOutcome::Open(if answers { self.now as i64 } else { 0 })
     }
 
     fn in_sync(&self, node: usize, run: RunId) -> InSyncOutcome {

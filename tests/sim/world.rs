@@ -599,7 +599,7 @@ impl World {
                     hold!(fencing_a_running_broker_closes_its_registration(session.0, lives && wrong_session));
                     hold!(fencing_a_running_broker_needs_the_token(session.0, lives, token));
                 }
-                Probe::Token { .. } | Probe::SharedState { .. } | Probe::Machines => {}
+                Probe::Token { .. } | Probe::SharedState { .. } | Probe::Machines { .. } | Probe::Challenge { .. } => {}
                 Probe::Gate { .. } | Probe::Lock { .. } | Probe::Unlock { .. } => {}
                 Probe::RecordStep { .. } | Probe::System { .. } | Probe::Successor { .. } | Probe::Elect { .. } => {}
             },
