@@ -13,19 +13,19 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::access::AccessError;
-use super::tls;
+use super::{resolver, tls};
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum NoConnection {
     /// The machine responds, but no process listens on this port.
     #[error("connection refused")]
     Refused,
-    /// No machine responds at this address, or there is no route to it.
+    /// No machine responds at this address.
     #[error("no response")]
     Unreachable,
     #[error("the name cannot be resolved: {0}")]
     Unresolvable(String),
-    /// This machine could not even try, for example because it has no free file descriptors or no permission.
+    /// This machine could not even try, for example because it has no route, no free file descriptors or no permission.
     #[error("no connection: {0}")]
     Local(String),
     /// The server accepts connections, but the TLS handshake or the login failed.
@@ -66,11 +66,8 @@ impl Link {
 }
 
 /// Connects to `address` (`host:port`). If the name has several addresses, they are tried in turn.
-///
-/// A numeric address needs no resolver. For a name, the lookup uses a thread of the runtime's blocking pool.
 pub async fn connect(address: &str) -> Result<TcpStream, NoConnection> {
-    let resolved =
-        tokio::net::lookup_host(address).await.map_err(|error| NoConnection::Unresolvable(error.to_string()))?;
+    let resolved = resolver::resolve(address).await.map_err(NoConnection::Unresolvable)?;
     let mut last = NoConnection::Unresolvable(format!("{address} has no address"));
     for address in resolved {
         match TcpStream::connect(address).await {
@@ -88,12 +85,7 @@ pub async fn connect(address: &str) -> Result<TcpStream, NoConnection> {
 fn classify(error: &io::Error) -> NoConnection {
     match error.kind() {
         ErrorKind::ConnectionRefused => NoConnection::Refused,
-        ErrorKind::TimedOut
-        | ErrorKind::HostUnreachable
-        | ErrorKind::NetworkUnreachable
-        | ErrorKind::NetworkDown
-        | ErrorKind::ConnectionReset
-        | ErrorKind::ConnectionAborted => NoConnection::Unreachable,
+        ErrorKind::TimedOut => NoConnection::Unreachable,
         _ => NoConnection::Local(error.to_string()),
     }
 }

@@ -38,6 +38,7 @@ pub mod protocol;
 pub mod providers;
 pub mod quorum;
 mod release_check;
+pub mod resolver;
 pub mod rights;
 mod roll;
 mod sasl;
