@@ -11,6 +11,7 @@ use kafka_node::cluster::broker::BrokerProber;
 use kafka_node::cluster::connector::Connector;
 use kafka_node::cluster::hidden::hidden;
 use kafka_node::cluster::kafka::{BrokerClient, KafkaErrorKind};
+use kafka_node::cluster::liveness::BrokerLiveness;
 use kafka_node::cluster::quorum::{Controller, leader};
 use kafka_node::cluster::srvr;
 use kafka_node::cluster::zookeeper::ZooKeeperSession;
@@ -107,16 +108,13 @@ mod zookeeper {
     }
 
     #[test]
-    fn half_a_reply_and_no_reply_are_no_whole_answer() {
+    fn a_server_that_closes_the_connection_early_is_not_silent() {
         for cut in [0, 1, 100] {
             let seen = outcome(AMPLE, move |mut stream, _| async move {
                 word(&mut stream).await;
                 stream.write_all(&LEADER[..cut]).await.unwrap();
             });
-            match cut {
-                1 => assert!(matches!(seen, QuorumAnswer::Invalid(_)), "{seen:?}"),
-                _ => assert_eq!(seen, QuorumAnswer::TimedOut, "cut after {cut} bytes"),
-            }
+            assert!(matches!(seen, QuorumAnswer::Invalid(_)), "cut after {cut} bytes: {seen:?}");
         }
     }
 
@@ -394,7 +392,7 @@ mod broker {
             assert_eq!(prober.probe(AMPLE).await, HEALTHY);
             assert_eq!(
                 prober.probe(SHORT).await,
-                BrokerOutcome::TimedOut { accepts: false },
+                BrokerOutcome::TimedOut { accepts: true },
                 "the old connection is half open"
             );
             assert_eq!(prober.probe(AMPLE).await, HEALTHY, "a new connection is answered");
@@ -402,10 +400,50 @@ mod broker {
     }
 
     #[test]
+    fn a_late_reply_counts_and_a_slow_broker_gets_one_more_connection_at_most() {
+        with_servers(async {
+            let (release, released) = tokio::sync::watch::channel(false);
+            let connections = std::rc::Rc::new(std::cell::Cell::new(0));
+            let counted = connections.clone();
+            let address = server(move |mut stream, number| {
+                counted.set(number + 1);
+                let mut released = released.clone();
+                async move {
+                    if number == 0 {
+                        answer(&mut stream, &[VERSIONS, LIVENESS]).await;
+                        drop(released.wait_for(|released| *released).await);
+                        answer(&mut stream, &[LIVENESS, LIVENESS]).await;
+                    }
+                    silence(stream).await;
+                }
+            });
+            let mut broker = BrokerLiveness::new(BrokerProber::new(address.await, BROKER));
+            assert_eq!(broker.probe(AMPLE).await, HEALTHY);
+            for _ in 0..4 {
+                assert_eq!(broker.probe(SHORT).await, BrokerOutcome::TimedOut { accepts: true });
+            }
+            release.send(true).unwrap();
+            assert_eq!(broker.probe(AMPLE).await, HEALTHY, "the reply to the first of those probes");
+            assert_eq!(broker.probe(AMPLE).await, HEALTHY, "on the same connection");
+            assert_eq!(connections.get(), 2);
+        });
+    }
+
+    #[test]
+    fn a_broker_that_never_replied_may_be_at_its_connection_limit_and_a_bad_name_is_no_silence() {
+        with_servers(async {
+            let mut broker = BrokerLiveness::new(BrokerProber::new(server(|stream, _| silence(stream)).await, BROKER));
+            assert_eq!(broker.probe(SHORT).await, BrokerOutcome::TimedOut { accepts: false });
+            let seen = BrokerLiveness::new(BrokerProber::new("no port".to_owned(), BROKER)).probe(AMPLE).await;
+            assert!(matches!(&seen, BrokerOutcome::Invalid(why) if why.contains("cannot be resolved")), "{seen:?}");
+        });
+    }
+
+    #[test]
     fn a_closed_port_refuses_and_silence_times_out() {
         let refused = run(async { BrokerProber::new(closed_port().await.to_string(), BROKER).probe(AMPLE).await });
         assert_eq!(refused, BrokerOutcome::Refused);
-        assert_eq!(outcome(SHORT, |stream, _| silence(stream)), BrokerOutcome::TimedOut { accepts: true });
+        assert_eq!(outcome(SHORT, |stream, _| silence(stream)), BrokerOutcome::TimedOut { accepts: false });
         let half = outcome(SHORT, |mut stream, _| async move {
             answer(&mut stream, &[VERSIONS]).await;
             let correlation = request(&mut stream).await.unwrap();

@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use kafka_node::config::Gate;
 use kafka_node::model::{
-    BrokerId, BrokerOutcome, EnsembleView, Evidence, ExitCause, ExitStatus, FenceOutcome, HangKind, InSyncOutcome,
-    LockSeen, Moment, NodeName, Partitions, PeerView, PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole,
-    ReadinessLevel, RegistrationOutcome, Rng, Role, Roles, RollTask, RunId, ServiceState, SessionId, SharedOutcome,
-    SharedState, SpawnFailure, StopCause, TokenOutcome, WaitReason, Witness,
+    BrokerId, BrokerOutcome, Counted, Denial, EnsembleView, Evidence, ExitCause, ExitStatus, FailoverOutcome,
+    FenceOutcome, HangKind, InSyncOutcome, LockSeen, Moment, NodeName, Partitions, PeerView, PreflightOutcome,
+    Presence, Progress, QuorumAnswer, QuorumRole, ReadinessLevel, RegistrationOutcome, Remedy, Rng, Role, Roles,
+    RollTask, RunId, ServiceState, SessionId, SharedOutcome, SharedState, SpawnFailure, StopCause, TokenOutcome,
+    WaitReason, Witness,
 };
 use kafka_node::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, Policy, Probe, RunFact, Supervisor};
 
@@ -542,7 +543,9 @@ fn an_adopted_broker_whose_shutdown_was_announced_is_restarted_and_the_reason_sa
     assert!(!driver.ends(Role::Kafka), "there is no quorum");
     driver.tell(Event::QuorumMember { run: driver.zookeeper, outcome: QuorumAnswer::Serving(QuorumRole::Leader) });
     let asked = driver.done.iter().rev().find_map(|action| match action {
-        Action::Probe(Probe::Token { ask, kind: HangKind::ShutdownAnnounced, .. }) => Some(*ask),
+        Action::Probe(Probe::Token { ask, remedy: Remedy::Restart { kind: HangKind::ShutdownAnnounced, .. } }) => {
+            Some(*ask)
+        }
         _ => None,
     });
     driver.tell(Event::Token { ask: asked.expect("one node restarts at a time"), outcome: TokenOutcome::Held });
@@ -556,11 +559,19 @@ fn a_broker_that_cannot_change_its_in_sync_replicas_is_restarted_with_the_token(
     let progress = Progress { isr_frozen: true, ..Progress::default() };
     driver.tell(Event::Progress { role: Role::Kafka, run: driver.kafka, progress });
     let asked = driver.done.iter().rev().find_map(|action| match action {
-        Action::Probe(Probe::Token { ask, kind: HangKind::IsrFrozen, .. }) => Some(*ask),
+        Action::Probe(Probe::Token { ask, remedy: Remedy::Restart { kind: HangKind::IsrFrozen, .. } }) => Some(*ask),
         _ => None,
     });
     assert!(!driver.ends(Role::Kafka), "another node may be restarting a broker");
     driver.tell(Event::Token { ask: asked.expect("one node restarts at a time"), outcome: TokenOutcome::Held });
+    assert!(!driver.ends(Role::Kafka), "it may have the last in-sync replica");
+    let asked = driver.done.iter().rev().find_map(|action| match action {
+        Action::Probe(Probe::Failover { ask }) => Some(*ask),
+        _ => None,
+    });
+    // These replicas cannot get in sync before the restart.
+    let outcome = FailoverOutcome::Unsafe(vec![Denial::UnderReplicated { partitions: Counted::default() }.message()]);
+    driver.tell(Event::Failover { ask: asked.expect("a failover check"), outcome });
     assert!(driver.ends(Role::Kafka) && driver.says("needs a restart"), "{:?}", driver.done);
 }
 

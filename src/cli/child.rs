@@ -10,7 +10,7 @@
 use crate::cluster::identity::NodeIdentity;
 use crate::cluster::outcome_from_json;
 use crate::cluster::shared::Store;
-use crate::cluster::view::elect_preferred;
+use crate::cluster::view::{check_failover, elect_preferred};
 use crate::config::Config;
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::fulfil;
@@ -46,6 +46,7 @@ async fn answer(config: &Config, request: Request) -> Reply {
             // The parser shortens the texts and replaces control characters: other machines wrote parts of them.
             outcome_from_json(verdict.as_bytes()).map(Reply::Gate).map_err(|error| error.to_string())
         }
+        Request::Failover => Ok(Reply::Failover(check_failover(config, &store, limit).await)),
         Request::Shared { life, request } => fulfil(config, &store, life, request, limit).await.map(Reply::Shared),
         Request::Elect => elect_preferred(config, limit).await.map(Reply::Elected),
         Request::ReadCluster => Ok(Reply::Cluster(cluster_status::json(config, &store, limit).await)),

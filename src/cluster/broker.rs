@@ -1,6 +1,6 @@
 //! Checks whether this node's broker responds and whether it is in sync: ApiVersions once for each connection, Metadata each time. `runtime::probes` calls it.
 //!
-//! If a probe gets no reply, its connection is closed. The next probe opens a new one and so shows whether the listener still *accepts* connections.
+//! If a probe gets no reply within its limit, its connection is closed; `liveness` gives it a long one.
 //! The message formats are those in `clients/src/main/resources/common/message` of Kafka 2.6.
 //!
 //! If the listener uses SASL, the login happens once for each connection. If the broker rejects it, or its certificate is invalid, the broker still
@@ -36,7 +36,7 @@ pub struct BrokerProber {
     broker: BrokerId,
     connector: Connector,
     link: Option<Link>,
-    /// The broker has accepted the connection of the current probe.
+    /// The broker has replied on the connection of the current probe before.
     accepted: bool,
     /// When the last login or TLS handshake failed, and why.
     access_failure: Option<(Instant, AccessError)>,
@@ -63,6 +63,16 @@ impl BrokerProber {
     /// `host:port` of the broker.
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    /// Whether the next probe uses a connection on which the broker has replied.
+    pub(super) fn is_connected(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| !link.is_outdated())
+    }
+
+    /// A prober for the same broker, without a connection.
+    pub(super) fn unconnected(&self) -> BrokerProber {
+        self.connector.prober(self.address.clone(), self.broker)
     }
 
     /// Whether the broker responds, within `limit` in total.
@@ -162,6 +172,7 @@ impl BrokerProber {
     }
 
     async fn ask(&mut self, mut link: Link, topics: i32, cap: i32) -> Result<Metadata, Failure> {
+        self.accepted = true;
         let correlation = self.next_correlation();
         let reply = exchange(&mut link, &request(METADATA, correlation, &topics.to_be_bytes()), cap).await?;
         let parsed = metadata(&reply, correlation, self.broker.0).map_err(Failure::Invalid)?;
@@ -183,8 +194,8 @@ impl BrokerProber {
     }
 
     async fn open_now(&mut self) -> Result<Link, Failure> {
+        self.accepted = false;
         let mut link = self.connector.connect(&self.address, Target::Own).await?;
-        self.accepted = true;
         let correlation = self.next_correlation();
         let (key, version) = METADATA;
         let reply = exchange(&mut link, &request(API_VERSIONS, correlation, &[]), LIVENESS_CAP).await?;

@@ -25,6 +25,7 @@ use crate::model::{
 use crate::plan::Plan;
 use crate::supervisor::PROBE_LIMIT;
 
+use super::liveness::LATE_LIMIT;
 use super::quorum::{self, Controller, ControllerOutcome};
 
 /// Used instead of a controller id if there is none.
@@ -91,7 +92,7 @@ impl Controllers {
 
     /// The state of this node's own controller. A controller that does not lead cannot tell whether it follows, so its leader is queried too.
     pub(crate) async fn own(&self) -> QuorumAnswer {
-        let mut outcomes = self.ask(PROBE_LIMIT, |id| id == self.own_id).await;
+        let mut outcomes = self.ask(LATE_LIMIT, |id| id == self.own_id).await;
         let last_leader = self.leader.load(Ordering::Relaxed);
         for asks_leader in [true, false] {
             if !matches!(outcomes.first(), Some((_, ControllerOutcome::Follows))) || quorum::active(&outcomes).is_some()

@@ -333,6 +333,13 @@ impl Store {
         taken.unwrap_or_else(|error| TokenOutcome::Unreadable(error.to_string()))
     }
 
+    /// The node that has the restart token in the topic, by a read without a write, within `limit`. `None` if there is
+    /// none, if that is unknown, and with ZooKeeper.
+    pub async fn last_token_holder(&self, limit: Duration) -> Option<String> {
+        let Store::Topic(topic) = self else { return None };
+        Some(token_holder(topic.last_token(limit).await?.as_bytes()))
+    }
+
     /// Releases the restart token, within `limit`, if `holder` has it. If this fails, the token expires.
     pub async fn release_token(&self, holder: &NodeName, limit: Duration) -> Result<(), StoreError> {
         let release = |current: &Document| {

@@ -52,7 +52,7 @@ async fn exchange(connector: &Connector, address: &str) -> Result<Vec<u8>, Quoru
         }
     })?;
     let mut stream = link.stream;
-    stream.write_all(b"srvr").await.and(stream.flush().await).map_err(|_| QuorumAnswer::TimedOut)?;
+    stream.write_all(b"srvr").await.and(stream.flush().await).map_err(|_| closed_early())?;
     let mut reply = Vec::new();
     match stream.take(REPLY_CAP + 1).read_to_end(&mut reply).await {
         Ok(_) if reply.len() as u64 > REPLY_CAP => {
@@ -67,11 +67,11 @@ async fn exchange(connector: &Connector, address: &str) -> Result<Vec<u8>, Quoru
 
 /// Evaluates a reply to `srvr` that was read to the end of the stream.
 ///
-/// An empty reply, or one that ends before its `Mode:` line is complete, is [`QuorumAnswer::TimedOut`]. A server that has reached its
-/// `maxClientCnxns`, or that shuts down, closes the connection without a reply, and neither says anything about the quorum.
+/// An empty reply, or one that ends before its `Mode:` line is complete, says nothing about the quorum, and is no silence
+/// either: a server that has reached its `maxClientCnxns`, or that shuts down, closes the connection without a reply.
 fn parse(reply: &[u8]) -> QuorumAnswer {
     if reply.is_empty() {
-        return QuorumAnswer::TimedOut;
+        return closed_early();
     }
     for line in reply.split_inclusive(|byte| *byte == b'\n') {
         let (line, whole) = match line.strip_suffix(b"\n") {
@@ -89,9 +89,13 @@ fn parse(reply: &[u8]) -> QuorumAnswer {
         }
     }
     if reply.starts_with(b"Zookeeper version:") {
-        return QuorumAnswer::TimedOut;
+        return closed_early();
     }
     QuorumAnswer::Invalid(format!("the reply to srvr is not from ZooKeeper: \"{}\"", printable(reply)))
+}
+
+fn closed_early() -> QuorumAnswer {
+    QuorumAnswer::Invalid("the server closed the connection without a complete reply; check maxClientCnxns".to_owned())
 }
 
 fn zxid(reply: &[u8]) -> Option<u64> {
@@ -169,10 +173,10 @@ mod tests {
 
     #[test]
     fn no_answer_and_half_an_answer_are_no_whole_answer() {
-        assert_eq!(parse(b""), QuorumAnswer::TimedOut);
+        assert_eq!(parse(b""), closed_early());
         let mode = LEADER.windows(MODE.len()).position(|w| w == MODE).unwrap();
         for cut in b"Zookeeper version:".len()..mode + MODE.len() + b"leader".len() {
-            assert_eq!(parse(&LEADER[..cut]), QuorumAnswer::TimedOut, "cut after {cut} bytes");
+            assert_eq!(parse(&LEADER[..cut]), closed_early(), "cut after {cut} bytes");
         }
     }
 

@@ -11,7 +11,7 @@
 //! Effects: reads and writes a Kafka topic; the clock for time limits.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
@@ -40,7 +40,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const PRESENCE_LASTS: Duration = Duration::from_secs(30);
 /// How many records to read back when looking for presences: several times what the nodes of a large cluster write within [`PRESENCE_LASTS`].
 const RECENT: i64 = 500;
-/// A restart token that is older has expired: its holder releases it after ten minutes at the latest, so the holder must have crashed.
+/// A restart token that is older has expired: its holder renews it every few minutes, so the holder must have crashed.
 const TOKEN_LASTS: Duration = Duration::from_secs(660);
 
 /// The shared topic of one cluster.
@@ -160,6 +160,14 @@ impl Topic {
             Err(error) if cluster_stop.number.is_none() => Err(error),
             Ok(()) | Err(_) => Ok(FollowedDocuments { lock, roll, cluster_stop, upgrade, others: Vec::new() }),
         }
+    }
+
+    /// The restart token, unless it has expired by this machine's clock. It may be outdated.
+    pub(super) async fn last_token(&self, limit: Duration) -> Option<String> {
+        let mut log = self.find(Instant::now() + limit).await.ok()?.log(DOCUMENTS).ok()?;
+        let token = Claims::fold(&log.read(0, -1).await.ok()?).current(TOKEN);
+        let now = i64::try_from(UNIX_EPOCH.elapsed().ok()?.as_millis()).ok()?;
+        (!token.text.is_empty() && age(now, token.at) < TOKEN_LASTS).then_some(token.text)
     }
 
     pub(super) async fn registered(&self, limit: Duration) -> Result<Registered, StoreError> {

@@ -18,9 +18,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::config::{Config, Node};
-use crate::model::{BrokerId, Counted, Hidden, MigrationPhase, QuorumAnswer, Role};
+use crate::model::{BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, QuorumAnswer, Role};
 
 use super::connector::Connector;
+use super::failover::judge_failover;
 use super::hidden::hidden;
 use super::kafka::{BrokerClient, KafkaError, KafkaErrorKind};
 use super::kafka_topics::{ClusterMetadata, DESCRIBE_CONFIGS, Reason, Reassigning};
@@ -50,7 +51,7 @@ pub async fn read_view(config: &Config, limit: Duration) -> ClusterView {
     let store = Store::of(config);
     let deciding = deciding(config).await;
     let (members, registered, live) =
-        tokio::join!(members(config, limit), store.registered(limit), read_topics(deciding, deadline, &mut view));
+        tokio::join!(members(config, limit), store.registered(limit), read_topics(deciding, deadline, true, &mut view));
     let has_controllers = deciding.quorum() == Role::Controller;
     if registered.is_ok() && !has_controllers {
         let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));
@@ -75,6 +76,27 @@ pub async fn read_view(config: &Config, limit: Duration) -> ClusterView {
         }
     }
     view
+}
+
+/// Runs the failover check for this node's broker, within `limit`. It asks neither the active controller of a ZooKeeper
+/// cluster nor the shared topic, because the broker in question may be the one or lead the other.
+pub async fn check_failover(config: &Config, store: &Store, limit: Duration) -> FailoverOutcome {
+    let (deadline, deciding, mut view) = (Instant::now() + limit, deciding(config).await, ClusterView::default());
+    let broker = config.this_node().broker;
+    read_topics(deciding, deadline, false, &mut view).await;
+    let mut lagging = Vec::new();
+    if deciding.quorum() == Role::Controller {
+        // A broker whose disk is stalled too stays in its ISRs, but falls behind in the metadata log.
+        let leader = quorum::leader(&Controller::all(deciding), time_left(deadline)).await;
+        let brokers = config.nodes_with(Role::Kafka).map(|node| node.broker);
+        lagging.extend(brokers.filter(|broker| !leader.as_ref().is_some_and(|(_, quorum)| quorum.is_fresh(broker.0))));
+    } else {
+        let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));
+        let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |partition| (topic, partition)));
+        let partitions = partitions.filter(|(_, partition)| partition.replicas.contains(&broker));
+        view.unread.extend(correct_isrs(store, partitions, deadline).await.err());
+    }
+    judge_failover(&view, broker, &lagging)
 }
 
 /// The configuration whose quorum decides about brokers and topics. During a migration that is the controllers, as soon as one of them is active.
@@ -232,7 +254,12 @@ pub(super) async fn connect_to_any(
 }
 
 /// Returns the brokers that are online according to the metadata.
-async fn read_topics(config: &Config, deadline: Instant, view: &mut ClusterView) -> Vec<BrokerId> {
+async fn read_topics(
+    config: &Config,
+    deadline: Instant,
+    with_reassignments: bool,
+    view: &mut ClusterView,
+) -> Vec<BrokerId> {
     if config.this_node().loopback_listener().is_some() {
         let read = zookeeper_topics::read_topics(config, deadline, view).await;
         view.unread.extend(read.err());
@@ -256,7 +283,9 @@ async fn read_topics(config: &Config, deadline: Instant, view: &mut ClusterView)
     let (own_broker, connector) = (config.this_node().broker, client.connector());
     let (mut min_insync, reassigning, hidden) = tokio::join!(
         min_insync(&client, &cluster, deadline),
-        reassigning(connector, &cluster, deadline),
+        async {
+            if with_reassignments { reassigning(connector, &cluster, deadline).await } else { Ok(Reassigning::new()) }
+        },
         hidden_topics(connector, &cluster, own_broker, deadline)
     );
     view.unread.extend(hidden);

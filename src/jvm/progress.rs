@@ -20,7 +20,6 @@ pub struct ProcessCounters {
     pub cpu: Duration,
     /// Bytes read from and written to storage; 0 if `/proc/PID/io` cannot be read.
     pub storage_bytes: u64,
-    /// State of the main thread. In a JVM the main thread always sleeps, but a stopped process is stopped in all its threads.
     pub state: ProcessState,
 }
 
@@ -39,10 +38,24 @@ pub fn read(proc_root: &Path, pid: i32) -> io::Result<ProcessCounters> {
         't' => ProcessState::Traced,
         'D' => ProcessState::Uninterruptible,
         'Z' | 'X' | 'x' => ProcessState::Exited,
-        _ => ProcessState::Normal,
+        _ => state_of_threads(&directory),
     };
     let storage_bytes = bounded(&directory.join("io")).ok().as_deref().and_then(storage_bytes).unwrap_or(0);
     Ok(ProcessCounters { cpu: stat.cpu, storage_bytes, state })
+}
+
+/// The state of the busiest thread. The main thread of a JVM always sleeps, and so says nothing.
+fn state_of_threads(process: &Path) -> ProcessState {
+    let threads = fs::read_dir(process.join("task")).into_iter().flatten().flatten();
+    let mut state = ProcessState::Normal;
+    for thread in threads.filter_map(|thread| Stat::parse(&bounded(&thread.path().join("stat")).ok()?)) {
+        match thread.state {
+            'D' => return ProcessState::Uninterruptible,
+            'R' => state = ProcessState::Running,
+            _ => {}
+        }
+    }
+    state
 }
 
 /// The fields of `/proc/PID/stat` that kafka-node uses.
@@ -181,7 +194,20 @@ mod tests {
     #[test]
     fn this_very_process_has_counters() {
         let pid = i32::try_from(std::process::id()).unwrap();
-        assert_eq!(read(Path::new("/proc"), pid).unwrap().state, ProcessState::Normal);
+        assert_ne!(read(Path::new("/proc"), pid).unwrap().state, ProcessState::Normal, "this thread runs");
+    }
+
+    #[test]
+    fn one_thread_that_waits_for_a_disk_decides_although_the_main_thread_sleeps() {
+        let line = |letter| format!("42 (java) {letter} 1 42 42 0 -1 4194560 1 2 3 4 1 0 0 0 20 0 30 0 12345 1 2\n");
+        let (root, _) = process(&line("S"), None);
+        let states = [("S", ProcessState::Normal), ("R", ProcessState::Running), ("D", ProcessState::Uninterruptible)];
+        for (number, (letter, expected)) in states.into_iter().enumerate() {
+            let thread = root.path().join(format!("42/task/{number}"));
+            fs::create_dir_all(&thread).unwrap();
+            fs::write(thread.join("stat"), line(letter)).unwrap();
+            assert_eq!(read(root.path(), 42).unwrap().state, expected, "{letter}");
+        }
     }
 
     proptest! {

@@ -8,6 +8,7 @@ pub mod cgroup;
 pub mod checks;
 mod data_files;
 mod directory_check;
+pub mod disks;
 pub mod firewall;
 pub mod former_attempt;
 pub mod host;

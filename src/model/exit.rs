@@ -319,9 +319,6 @@ pub enum HangKind {
     Frozen { silent: Duration },
     #[error("the JVM has not responded for {}, and uses neither CPU nor disk", Span(*.silent))]
     Deadlocked { silent: Duration },
-    /// By now every client has given up waiting for a response.
-    #[error("the JVM is busy, but has not responded for {}", Span(*.silent))]
-    Unresponsive { silent: Duration },
     /// Measured as jvmquake does: GC pauses fill a bucket, and running for five times as long empties it again.
     #[error("the heap is too small: the JVM spends most of its time on garbage collection (at least {} of GC pauses with a full heap); increase heap in the configuration", Span(*.deficit))]
     Collecting { deficit: Duration },
@@ -352,7 +349,6 @@ impl HangKind {
         match self {
             HangKind::Frozen { .. } => "frozen",
             HangKind::Deadlocked { .. } => "deadlocked",
-            HangKind::Unresponsive { .. } => "unresponsive",
             HangKind::Collecting { .. } => "collecting",
             HangKind::Unregistered { .. } => "unregistered",
             HangKind::ShutdownAnnounced => "retired",

@@ -184,7 +184,7 @@ pub enum Notice {
     NewSession { run: RunId, session: SessionId },
     #[error("{role} (run {run}) {}: {kind}", if .kind.works() { "needs a restart, which is automatic" } else { "is hung" })]
     Hangs { role: Role, run: RunId, kind: HangKind },
-    #[error("{role} (run {run}) responds again; it is not restarted")]
+    #[error("{role} (run {run}) responds or makes progress again; it is not restarted")]
     HangPassed { role: Role, run: RunId },
     #[error("kafka-node requested a thread dump of {role} (run {run}): see the next log lines of {role}")]
     Dumps { role: Role, run: RunId },

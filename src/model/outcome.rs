@@ -20,7 +20,8 @@ pub enum QuorumAnswer {
     Refused,
     /// No complete response in time.
     TimedOut,
-    /// The response is not valid. Contains the reason.
+    /// There is no valid response, for a reason that does not show a hang: a failed lookup, a missing route, a lack of
+    /// file descriptors, a connection that the server closed. Contains the reason.
     Invalid(String),
 }
 
@@ -32,10 +33,10 @@ pub enum BrokerOutcome {
     Responds { lists_itself: bool, controller: Option<BrokerId> },
     /// No process listens on the port.
     Refused,
-    /// No complete response in time. `accepts` is no proof that the broker works: the kernel accepts connections for a frozen process too, until its
-    /// backlog is full.
+    /// No complete response in time. `accepts`: the broker has replied on this connection before. Otherwise it may be at
+    /// its connection limit, or slow to log kafka-node in.
     TimedOut { accepts: bool },
-    /// The response violates the protocol. Contains the reason.
+    /// As [`QuorumAnswer::Invalid`].
     Invalid(String),
 }
 
@@ -110,6 +111,9 @@ pub enum FencedBroker {
     /// This node's broker. The process still exists.
     #[error("broker does not respond (run {0})")]
     Hung(RunId),
+    /// This node's broker. The disk of one of its directories is stalled.
+    #[error("broker waits for a stalled disk (run {0})")]
+    Stalled(RunId),
     /// The broker of another node.
     #[error("broker on {0} is unreachable")]
     Unreachable(NodeName),
@@ -118,7 +122,7 @@ pub enum FencedBroker {
 impl FencedBroker {
     pub fn run(&self) -> Option<RunId> {
         match self {
-            FencedBroker::Crashed(run) | FencedBroker::Hung(run) => Some(*run),
+            FencedBroker::Crashed(run) | FencedBroker::Hung(run) | FencedBroker::Stalled(run) => Some(*run),
             FencedBroker::Unreachable(_) => None,
         }
     }
@@ -148,17 +152,19 @@ pub enum TokenOutcome {
     Unreadable(String),
 }
 
-/// The process state from field 3 of `/proc/PID/stat`, as far as kafka-node distinguishes it.
+/// The state of a process, from field 3 of `stat` of all its threads in `/proc`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ProcessState {
-    /// It runs, sleeps, or waits for work; or its state could not be read.
+    /// All threads sleep; or the state could not be read.
     #[default]
     Normal,
+    /// `R`: a thread runs or waits for a CPU.
+    Running,
     /// `T`: stopped by a signal (SIGSTOP). It does nothing until it receives SIGCONT.
     Stopped,
     /// `t`: stopped by a debugger. The person who uses the debugger knows why.
     Traced,
-    /// `D`: its main thread waits in the kernel, usually for a disk.
+    /// `D`: a thread waits in the kernel, usually for a disk.
     Uninterruptible,
     /// `Z`, `X`: it has exited.
     Exited,

@@ -77,7 +77,7 @@ pub enum WaitReason {
     /// The process has certainly exited, and kafka-node is removing its registration.
     #[error(fmt = fencing)]
     Fencing { role: Role, session: SessionId, error: String },
-    #[error("the JVM is busy, but has not responded for {}; kafka-node restarts it if it does not respond within [watchdog] slow_after", Span(*.since))]
+    #[error("the JVM has not responded for {}, but it is working or waits for a disk, so kafka-node does not restart it", Span(*.since))]
     Slow { since: Duration },
     #[error(
         "the JVM has not responded for {}, and kafka-node itself got no CPU for {:.1}: this machine is short of CPU; check what else runs on it",

@@ -36,9 +36,9 @@ use super::systemd;
 const FLUSH_LIMIT: Duration = Duration::from_secs(5);
 /// Maximum wait at the end of the process for tasks that wait for a disk, such as the last write of the run file.
 const TASKS_LIMIT: Duration = Duration::from_secs(2);
-/// Maximum number of threads for blocking work, started on demand: two spawns, two preflight checks, and the child processes of the safety check and of a
-/// rolling restart.
-const BLOCKING_THREADS: usize = 6;
+/// Maximum number of threads for blocking work, started on demand: two spawns, two preflight checks, the counters of two
+/// JVMs, the probe of the disks, and three child processes.
+const BLOCKING_THREADS: usize = 10;
 /// A blocking thread without work exits after this time, so an idle node has none.
 const BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(1);
 

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::{Config, Origin};
 use crate::machine::programs;
-use crate::model::{Denial, GateOutcome};
+use crate::model::{Denial, FailoverOutcome, GateOutcome};
 
 use super::share::{SharedReply, SharedRequest};
 
@@ -33,6 +33,8 @@ const MARGIN: Duration = Duration::from_secs(1);
 pub enum Request {
     /// The safety check. `powers_off`: the machine will power off, not reboot.
     Gate { powers_off: bool },
+    /// Check whether other brokers can take over from this node's broker.
+    Failover,
     /// Read or change the shared documents in the topic. `life` identifies the supervisor's process.
     Shared { life: String, request: SharedRequest },
     /// Move leaders back to the preferred replicas.
@@ -46,6 +48,7 @@ pub enum Request {
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Reply {
     Gate(GateOutcome),
+    Failover(FailoverOutcome),
     Shared(SharedReply),
     /// How many partitions got a new leader.
     Elected(usize),
@@ -71,6 +74,8 @@ impl Request {
             // The answer about the restart token is valid only for two seconds after the request.
             Request::Shared { request: SharedRequest::Token { .. }, .. } => Duration::from_millis(1500),
             Request::Shared { .. } => Duration::from_secs(4),
+            // With the margin, less than the time after which the supervisor takes the answer for lost.
+            Request::Failover => Duration::from_secs(8),
             // If partitions are left after this time, the supervisor asks again.
             Request::Elect => Duration::from_secs(6),
             Request::ReadCluster => Duration::from_secs(20),
@@ -96,6 +101,14 @@ impl Child {
         match self.ask(Request::Gate { powers_off }) {
             Reply::Gate(outcome) => outcome,
             other => GateOutcome::Denied(vec![Denial::ViewUnread { what: other.failure() }.message()]),
+        }
+    }
+
+    /// Whether other brokers can take over from this node's broker. Without an answer they cannot.
+    pub(super) fn failover(&self) -> FailoverOutcome {
+        match self.ask(Request::Failover) {
+            Reply::Failover(outcome) => outcome,
+            other => FailoverOutcome::Unsafe(vec![Denial::ViewUnread { what: other.failure() }.message()]),
         }
     }
 

@@ -36,6 +36,7 @@ pub struct FailedDirectories {
 struct LastCheck {
     at: Option<Instant>,
     run: Option<RunId>,
+    offline: Vec<PathBuf>,
     reasons: Vec<WaitReason>,
 }
 
@@ -57,6 +58,7 @@ impl FailedDirectories {
         let Some(offline) = connection.lock().await.offline_directories(PROBE_LIMIT).await else { return };
         let offline: Vec<PathBuf> =
             offline.iter().map(|path| path.strip_prefix(OFFLINE).unwrap_or(path).into()).collect();
+        self.last().offline.clone_from(&offline);
         let reasons = if offline.is_empty() { Vec::new() } else { self.reasons(offline).await };
         let mut last = self.last();
         for reason in reasons.iter().filter(|reason| last.run != Some(run) || !last.reasons.contains(reason)) {
@@ -72,6 +74,11 @@ impl FailedDirectories {
             offline_directories(&plan, &preflight::directories(&plan.config, Role::Kafka, is_offline))
         });
         check.await.unwrap_or_default()
+    }
+
+    /// The directories that the broker has last reported as offline.
+    pub fn offline(&self) -> Vec<PathBuf> {
+        self.last().offline.clone()
     }
 
     /// Adds the offline directories to what the node is waiting for, until that broker process exits.

@@ -6,6 +6,7 @@ mod begin;
 mod certificates;
 pub mod child;
 mod directories;
+mod disks;
 mod node;
 mod orphans;
 mod probes;
@@ -13,6 +14,7 @@ mod reporter;
 mod share;
 mod signal;
 pub mod systemd;
+mod turns;
 mod upgrade;
 
 pub use begin::{exec_successor, run, successor_runs};

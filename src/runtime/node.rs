@@ -9,7 +9,7 @@
 
 use std::fs;
 use std::future::pending;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -42,6 +42,9 @@ use super::signal::SignalRequest;
 const EVENT_QUEUE: usize = 64;
 /// Interval between two safety checks (the gate) for the metrics. Each check starts a process that reads the state of the whole cluster.
 const GATE_INTERVAL: Duration = Duration::from_secs(300);
+
+/// How long a reload waits for the probes of the disks.
+const WRITES_LIMIT: Duration = Duration::from_secs(5);
 
 /// Checks whether the next program version can run with the present configuration. The error is the reason as text.
 pub type SuccessorCheck = Arc<dyn Fn(Before) -> Result<(), String> + Send + Sync>;
@@ -314,9 +317,12 @@ impl Node {
             self.reporter.log(Priority::Warning, None, "reload failed: the node is stopping");
             return false;
         }
-        let check = Arc::clone(&self.check);
-        let checked =
-            spawn_blocking(move || check(Before::Reload)).await.unwrap_or_else(|error| Err(error.to_string()));
+        let (check, disks) = (Arc::clone(&self.check), self.probes.disks.clone());
+        // `exec` waits for all threads, and nothing would read the output of the JVMs meanwhile.
+        let is_stalled =
+            |path: PathBuf| format!("a write to {} does not finish; reload when its disk works", path.display());
+        let check = move || check(Before::Reload).and_then(|()| disks.finish(WRITES_LIMIT).map_err(is_stalled));
+        let checked = spawn_blocking(check).await.unwrap_or_else(|error| Err(error.to_string()));
         let (severity, text) = match &checked {
             Ok(()) => {
                 (Priority::Info, "reloading the configuration and the program; both JVMs keep running".to_owned())
@@ -379,6 +385,10 @@ impl Node {
             }
             Action::ReleaseToken | Action::OrderClusterStop | Action::WithdrawClusterStop => {
                 self.probes.notify_nodes(action)
+            }
+            Action::Probe(Probe::Disks) => {
+                self.probes
+                    .probe_disks(Role::ALL.into_iter().filter(|role| self.children.pid(*role).is_some()).collect());
             }
             Action::Probe(probe) => {
                 let (pid, reported) = match &probe {

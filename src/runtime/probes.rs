@@ -21,6 +21,7 @@ use crate::cluster::connector::Connector;
 use crate::cluster::controllers::{self, Controllers};
 use crate::cluster::identity::NodeIdentity;
 use crate::cluster::isr::in_sync;
+use crate::cluster::liveness::{BrokerLiveness, LATE_LIMIT, MemberLiveness};
 use crate::cluster::parallel::in_parallel;
 use crate::cluster::peer_machine::PeerMachine;
 use crate::cluster::shared::with_documents;
@@ -30,6 +31,7 @@ use crate::jvm::progress::ProcessCounters;
 use crate::jvm::{hsperf, progress};
 use crate::logs::entries::Journal;
 use crate::machine::checks;
+use crate::machine::disks::Disks;
 use crate::machine::{preflight, reboot};
 use crate::model::{
     EnsembleView, FenceOutcome, MachineAnswer, NodeName, PeerView, Priority, Progress, QuorumAnswer,
@@ -43,6 +45,7 @@ use crate::supervisor::{Action, Event, PROBE_LIMIT, Probe};
 use super::certificates::WatchedCertificates;
 use super::child::Child;
 use super::directories::FailedDirectories;
+use super::disks;
 use super::node::{Before, SuccessorCheck};
 use super::share::{Notification, SharedDocuments};
 use super::upgrade::UpgradeFollower;
@@ -50,6 +53,9 @@ use super::upgrade::UpgradeFollower;
 /// Time limit for closing the ZooKeeper session. A server confirms it within milliseconds, but if the last server has just
 /// stopped, no confirmation arrives.
 const CLOSE_LIMIT: Duration = Duration::from_millis(500);
+
+/// How long a probe of this node's JVM waits for a reply. It ends before [`PROBE_LIMIT`], when its result would be unknown.
+const REPLY_LIMIT: Duration = Duration::from_secs(4);
 
 /// The probes in progress, and the connections and facts that are kept between probes.
 pub struct Probes {
@@ -72,6 +78,10 @@ pub struct Probes {
     upgrade: Arc<UpgradeFollower>,
     journal: Journal,
     connections: Option<BrokerConnections>,
+    /// The requests to the current run of each quorum member.
+    members: HashMap<Role, (RunId, Arc<Mutex<MemberLiveness>>)>,
+    pub disks: Disks,
+    awaited_turn: Arc<Lock<Option<Instant>>>,
     pub directories: FailedDirectories,
     pub certificates: WatchedCertificates,
     response_times: Arc<Lock<Vec<ResponseTimes>>>,
@@ -83,7 +93,7 @@ pub struct Probes {
 #[derive(Clone, Debug)]
 struct BrokerConnections {
     run: RunId,
-    liveness: Arc<Mutex<BrokerProber>>,
+    liveness: Arc<Mutex<BrokerLiveness>>,
     in_sync: Arc<Mutex<BrokerProber>>,
 }
 
@@ -112,6 +122,9 @@ impl Probes {
             certificates: WatchedCertificates::new(Arc::clone(&plan), journal.clone()),
             journal,
             connections: None,
+            members: HashMap::new(),
+            disks: Disks::default(),
+            awaited_turn: Arc::default(),
             response_times: Arc::new(Lock::new(
                 [config.quorum(), Role::Kafka]
                     .into_iter()
@@ -149,12 +162,16 @@ impl Probes {
                 if !self.plan.config.this_node().roles.kafka {
                     tokio::spawn(self.certificates.clone().look());
                 }
+                let member = self.member(role, run);
                 self.begin(kind, late, async move {
                     let begun = Instant::now();
-                    let outcome = match controllers.filter(|_| role == Role::Controller) {
-                        Some(controllers) => controllers.own().await,
-                        None => srvr::probe(&address, PROBE_LIMIT).await,
+                    let request = async move {
+                        match controllers.filter(|_| role == Role::Controller) {
+                            Some(controllers) => controllers.own().await,
+                            None => srvr::probe(&address, LATE_LIMIT).await,
+                        }
                     };
+                    let outcome = member.lock().await.probe(REPLY_LIMIT, request).await;
                     record_response_time(&response_times, role, begun);
                     Event::QuorumMember { run, outcome }
                 });
@@ -191,7 +208,7 @@ impl Probes {
                 let (connection, response_times) = (self.connections(run).liveness, Arc::clone(&self.response_times));
                 self.begin(kind, late, async move {
                     let begun = Instant::now();
-                    let outcome = connection.lock().await.probe(PROBE_LIMIT).await;
+                    let outcome = connection.lock().await.probe(REPLY_LIMIT).await;
                     record_response_time(&response_times, Role::Kafka, begun);
                     Event::Broker { run, outcome }
                 });
@@ -216,6 +233,11 @@ impl Probes {
                 let child = self.child.clone();
                 self.begin_blocking(kind, move || Event::Gate { ask, outcome: child.gate(powers_off) });
             }
+            Probe::Failover { ask } => {
+                let child = self.child.clone();
+                self.begin_blocking(kind, move || Event::Failover { ask, outcome: child.failover() });
+            }
+            Probe::Disks => {} // `probe_disks` needs the running services
             Probe::Elect { ask } => {
                 let (child, journal) = (self.child.clone(), self.journal.clone());
                 self.begin_blocking(kind, move || Event::Elect { ask, moved: elect(&child, &journal) });
@@ -277,10 +299,24 @@ impl Probes {
         }
     }
 
+    /// Starts [`Probe::Disks`] for the services that are `running`.
+    pub fn probe_disks(&mut self, running: Vec<Role>) {
+        let (disks, plan, offline) = (self.disks.clone(), Arc::clone(&self.plan), self.directories.offline());
+        let probe = move || Event::Disks { pending: disks::pending(&disks, &plan, &running, &offline) };
+        self.begin_blocking((discriminant(&Probe::Disks), None), probe);
+    }
+
     fn shared_documents(&self) -> SharedDocuments {
         let session = with_documents(&self.plan.config).map(|_| Arc::clone(&self.session));
         let (plan, identity) = (Arc::clone(&self.plan), self.identity.clone());
-        SharedDocuments { plan, session, identity, child: self.child.clone(), upgrade: Arc::clone(&self.upgrade) }
+        SharedDocuments {
+            plan,
+            session,
+            identity,
+            child: self.child.clone(),
+            upgrade: Arc::clone(&self.upgrade),
+            awaited_turn: Arc::clone(&self.awaited_turn),
+        }
     }
 
     /// Sends a notification to the other nodes without waiting for the result. The next probe shows its effect. If the session is unreachable,
@@ -396,14 +432,27 @@ impl Probes {
         self.plan.service(role).map(|service| service.probe_address.clone()).unwrap_or_default()
     }
 
+    fn member(&mut self, role: Role, run: RunId) -> Arc<Mutex<MemberLiveness>> {
+        if let Some((_, member)) = self.members.get(&role).filter(|(of, _)| *of == run) {
+            return Arc::clone(member);
+        }
+        let member = Arc::new(Mutex::new(MemberLiveness::new(self.address(role))));
+        self.members.insert(role, (run, Arc::clone(&member)));
+        member
+    }
+
     fn connections(&mut self, run: RunId) -> BrokerConnections {
         match &self.connections {
             Some(connections) if connections.run == run => connections.clone(),
             _ => {
                 let broker = self.plan.config.this_node().broker;
                 let connector = Connector::of(&self.plan.config);
-                let prober = || Arc::new(Mutex::new(connector.prober(self.address(Role::Kafka), broker)));
-                let connections = BrokerConnections { run, liveness: prober(), in_sync: prober() };
+                let prober = || connector.prober(self.address(Role::Kafka), broker);
+                let connections = BrokerConnections {
+                    run,
+                    liveness: Arc::new(Mutex::new(BrokerLiveness::new(prober()))),
+                    in_sync: Arc::new(Mutex::new(prober())),
+                };
                 self.connections = Some(connections.clone());
                 connections
             }

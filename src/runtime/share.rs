@@ -10,8 +10,8 @@
 use std::fs;
 use std::future::pending;
 use std::io;
-use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
@@ -24,16 +24,21 @@ use crate::config::Config;
 use crate::jvm::{Durability, write_whole};
 use crate::machine::former_attempt;
 use crate::machine::last_broker::{chosen_file, chosen_release, release_text};
-use crate::model::{MarkOutcome, MigrationPhase, Presence, Release, Role, SharedOutcome, StepResult, TokenOutcome};
+use crate::model::{
+    MarkOutcome, MigrationPhase, Presence, Release, Remedy, Role, SharedOutcome, StepResult, TokenOutcome,
+};
 use crate::plan::Plan;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
 
 use super::child::{Child, OTHER_REPLY};
+use super::turns::{FENCINGS, RESTARTS};
 use super::upgrade::UpgradeFollower;
 
 /// The maximum number of attempts to send a notification from a child, and the delay between them.
 const NOTIFY_TRIES: u32 = 10;
 const NOTIFY_PAUSE: Duration = Duration::from_secs(3);
+/// The supervisor asks this much after the beginning of its turn, because the clocks count whole milliseconds.
+const TURN_MARGIN: Duration = Duration::from_millis(5);
 /// Same file mode as the other records in `state_dir`.
 const FILE_MODE: u32 = 0o640;
 
@@ -105,6 +110,8 @@ pub(super) struct SharedDocuments {
     pub identity: Result<Arc<NodeIdentity>, String>,
     pub child: Child,
     pub upgrade: Arc<UpgradeFollower>,
+    /// Set while this node waits for its turn by the clock to fence its broker: until when that turn is expected.
+    pub awaited_turn: Arc<Mutex<Option<Instant>>>,
 }
 
 impl SharedDocuments {
@@ -136,17 +143,36 @@ impl SharedDocuments {
                 };
                 Event::StepRecorded { ask, outcome }
             }
-            Probe::Token { ask, role, kind } => {
-                let outcome = match self.take(SharedRequest::Token { reason: format!("{role}: {kind}") }).await {
-                    TokenOutcome::Unreadable(_) if self.session.is_none() => {
-                        token_by_clock(&self.plan.config, SystemTime::now())
-                    }
-                    outcome => outcome,
-                };
-                Event::Token { ask, outcome }
-            }
+            Probe::Token { ask, remedy } => self.token(ask, &remedy).await,
             _ => pending().await, // any: no other probe comes here
         }
+    }
+
+    /// Requests the restart token from the store, or by the clock if the topic takes no writes.
+    async fn token(&self, ask: u64, remedy: &Remedy) -> Event {
+        let config = &self.plan.config;
+        let since_1970 = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let awaited = self.awaited_turn.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if awaited.is_some_and(|until| Instant::now() < until) && FENCINGS.wait(config, since_1970()).is_zero() {
+            return Event::Token { ask, outcome: TokenOutcome::Held };
+        }
+        let outcome = self.take(SharedRequest::Token { reason: remedy.to_string() }).await;
+        if !matches!(outcome, TokenOutcome::Unreadable(_)) || self.session.is_some() {
+            return Event::Token { ask, outcome };
+        }
+        let now = since_1970();
+        let outcome = match remedy {
+            Remedy::Restart { .. } if RESTARTS.wait(config, now).is_zero() => TokenOutcome::Held,
+            Remedy::Restart { .. } => TokenOutcome::Taken(RESTARTS.holder(config, now)),
+            Remedy::Fence(_) => {
+                // The request in this node's turn must not wait for the topic again: the turn would be over by then.
+                let wait = FENCINGS.wait(config, now) + TURN_MARGIN;
+                *self.awaited_turn.lock().unwrap_or_else(PoisonError::into_inner) =
+                    Some(Instant::now() + wait + PROBE_LIMIT);
+                return Event::TokenTurn { ask, holder: FENCINGS.holder(config, now), wait };
+            }
+        };
+        Event::Token { ask, outcome }
     }
 
     /// Sends a notification. Only a child process tries again: without a ZooKeeper session, a restart token that was not released would keep the
@@ -215,7 +241,15 @@ impl SharedRequest {
             SharedRequest::RecordStep { id, mark } => {
                 SharedReply::Recorded(record_step(store, config, me?, &id, &mark, limit).await)
             }
-            SharedRequest::Token { reason } => SharedReply::Taken(store.take_token(node, &reason, limit).await),
+            SharedRequest::Token { reason } => {
+                // A topic that is too slow for a write can still show that another node has the token.
+                let (taken, holder) =
+                    tokio::join!(store.take_token(node, &reason, limit), store.last_token_holder(limit));
+                SharedReply::Taken(match (taken, holder.filter(|holder| holder != node.as_str())) {
+                    (TokenOutcome::Unreadable(_), Some(holder)) => TokenOutcome::Taken(holder),
+                    (taken, _) => taken,
+                })
+            }
             SharedRequest::Notify(Notification::ReleaseToken) => done(store.release_token(node, limit).await),
             SharedRequest::Notify(Notification::OrderClusterStop { by, because }) => {
                 done(store.order_cluster_stop(&by, &because, limit).await.map(drop))
@@ -285,18 +319,6 @@ pub async fn fulfil(
     request.send(store, config, NodeIdentity::here(config, life).as_ref(), limit).await
 }
 
-/// Decides about the restart token if the shared topic is unavailable, for example because the hung broker leads it. Each node has the
-/// token during its own minute, so that a common cause does not restart two JVMs at the same time. A restart follows within seconds, so no
-/// node has the token in the last ten seconds of a minute.
-fn token_by_clock(config: &Config, now: SystemTime) -> TokenOutcome {
-    let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let holder_at = |seconds: u64| usize::try_from(seconds / 60).unwrap_or_default() % config.nodes.len();
-    match (holder_at(seconds), holder_at(seconds + 10)) {
-        (now, soon) if now == config.this && soon == config.this => TokenOutcome::Held,
-        (now, soon) => TokenOutcome::Taken(config.nodes[if now == config.this { soon } else { now }].name.to_string()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -341,19 +363,5 @@ mod tests {
         };
         let reply = r#"{"Seen":{"lock":"Free","roll":"Rest","power_down":null,"witnesses":[]}}"#;
         assert_eq!(SharedReply::State(SharedOutcome::Seen(state)).line(), reply);
-    }
-
-    #[test]
-    fn each_node_has_the_token_in_its_own_minute() {
-        let text = include_str!("../../config/three-nodes-kraft.toml");
-        let held = |node: &str, second| {
-            let config = crate::config::read(&[("a".to_owned(), text)], Some(node), &[]).expect("a configuration");
-            token_by_clock(&config, UNIX_EPOCH + Duration::from_secs(second)) == TokenOutcome::Held
-        };
-        for second in 0..360 {
-            let holders = ["kafkanode1", "kafkanode2", "kafkanode3"].map(|node| held(node, second));
-            let count = holders.iter().filter(|held| **held).count();
-            assert_eq!(count, usize::from(second % 60 < 50), "{second} s: {holders:?}");
-        }
     }
 }

@@ -79,7 +79,7 @@ impl Supervisor {
     /// What this node reports to the others. `healthy` means that they can rely on this node.
     fn presence(&self) -> Presence {
         let stopping = self.leaving.stop().is_some();
-        let healthy = !stopping && self.reaches(ReadinessLevel::InSync);
+        let healthy = !stopping && !self.disks.any_stalled() && self.reaches(ReadinessLevel::InSync);
         let status = if healthy {
             String::new()
         } else if stopping {
@@ -89,7 +89,8 @@ impl Supervisor {
             let roles = self.out.policy.roles;
             let member = roles.member().then(|| format!("{} {}", self.member.role, self.member.word()));
             let kafka = roles.kafka.then(|| format!("kafka {}", self.kafka.readiness()));
-            [member, kafka].into_iter().flatten().collect::<Vec<_>>().join(", ")
+            let disk = self.disks.any_stalled().then(|| "disk stalled".to_owned());
+            [member, kafka, disk].into_iter().flatten().collect::<Vec<_>>().join(", ")
         };
         // Without a session in the presence, no other node can fence this one.
         let session = self.session().filter(|_| !self.watchdog.is_off());

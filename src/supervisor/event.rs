@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use crate::model::{
     BrokerOutcome, BrokerReadiness, ChallengeOutcome, Denial, EnsembleView, Evidence, ExitCause, ExitStatus,
-    FenceOutcome, GateOutcome, HangKind, InSyncOutcome, Intervention, MachineAnswer, MarkOutcome, Moment, NodeName,
-    NodeState, Notice, Partitions, PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole, RegistrationOutcome,
-    Role, RunId, ServiceState, SessionId, SharedOutcome, SpawnFailure, StepResult, StopCause, SystemOutcome,
-    TokenOutcome, WaitReason, WatchdogOff,
+    FailoverOutcome, FenceOutcome, GateOutcome, InSyncOutcome, Intervention, MachineAnswer, MarkOutcome, Moment,
+    NodeName, NodeState, Notice, Partitions, PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole,
+    RegistrationOutcome, Remedy, Role, RunId, ServiceState, SessionId, SharedOutcome, SpawnFailure, StalledDirectory,
+    StepResult, StopCause, SystemOutcome, TokenOutcome, WaitReason, WatchdogOff,
 };
 
 pub use crate::model::RunFact;
@@ -41,6 +41,13 @@ pub enum Event {
     Fence { ask: u64, outcome: FenceOutcome },
     /// Answer to [`Probe::Token`].
     Token { ask: u64, outcome: TokenOutcome },
+    /// Answer to [`Probe::Token`] while the nodes take turns by the clock: it is `holder`'s turn, and this node's begins
+    /// after `wait`.
+    TokenTurn { ask: u64, holder: String, wait: Duration },
+    /// Answer to [`Probe::Failover`].
+    Failover { ask: u64, outcome: FailoverOutcome },
+    /// Answer to [`Probe::Disks`]: the directories in which a write is pending.
+    Disks { pending: Vec<StalledDirectory> },
     /// Answer to [`Probe::Broker`].
     Broker { run: RunId, outcome: BrokerOutcome },
     /// Answer to [`Probe::InSync`].
@@ -142,7 +149,11 @@ pub enum Probe {
     /// Challenge the supervisor of this node through ZooKeeper, or find the challenge that it has not answered yet.
     Challenge { ask: u64, node: NodeName },
     /// Acquire the cluster's restart token, or confirm that this node still holds it.
-    Token { ask: u64, role: Role, kind: HangKind },
+    Token { ask: u64, remedy: Remedy },
+    /// Check whether other brokers can take over the partitions of this node's broker.
+    Failover { ask: u64 },
+    /// Make a small synced write in each data directory of the running JVMs.
+    Disks,
     /// Read the documents that the supervisors share, through a separate ZooKeeper session, and publish this node's health (`presence`).
     SharedState { ask: u64, presence: Presence },
     /// Ask the gate (the safety check of `kafka-node can-reboot`) whether the cluster can do without this node.
@@ -172,8 +183,8 @@ impl Probe {
     pub fn unanswered(&self, reason: &str) -> Option<Event> {
         let reason = reason.to_owned();
         Some(match *self {
-            Probe::QuorumMember { run, .. } => Event::QuorumMember { run, outcome: QuorumAnswer::TimedOut },
-            Probe::Broker { run } => Event::Broker { run, outcome: BrokerOutcome::TimedOut { accepts: false } },
+            Probe::QuorumMember { run, .. } => Event::QuorumMember { run, outcome: QuorumAnswer::Invalid(reason) },
+            Probe::Broker { run } => Event::Broker { run, outcome: BrokerOutcome::Invalid(reason) },
             Probe::InSync { run } => Event::InSync { run, outcome: InSyncOutcome::Unreadable(reason) },
             Probe::Registration { ask } => {
                 Event::Registration { ask, outcome: RegistrationOutcome::Unreadable(reason) }
@@ -188,6 +199,11 @@ impl Probe {
                 Event::Gate { ask, outcome: GateOutcome::Denied(vec![Denial::ViewUnread { what: reason }.message()]) }
             }
             Probe::Challenge { ask, .. } => Event::Challenge { ask, outcome: ChallengeOutcome::Undelivered },
+            Probe::Failover { ask } => {
+                let outcome = FailoverOutcome::Unsafe(vec![Denial::ViewUnread { what: reason }.message()]);
+                Event::Failover { ask, outcome }
+            }
+            Probe::Disks => return None,
             Probe::Elect { ask } => Event::Elect { ask, moved: false },
             Probe::System { ask } => Event::System { ask, outcome: SystemOutcome::Unknown(reason) },
             Probe::Successor { ask } => Event::Successor { ask, outcome: Err(reason) },

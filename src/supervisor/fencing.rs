@@ -2,7 +2,7 @@
 //! start does not fail with NodeExists. Without fencing, both wait until the session expires (18 s by default).
 //! In KRaft mode the supervisor tells a controller that the broker is gone. "Session" then means the epoch of the broker's registration, which
 //! expires after 5 s.
-//! `node` (a crash), `restart_hung` (a hang) and `machines` (a dead machine) add the sessions to close.
+//! `node` (a crash), `suspicion` (a hang or a stalled disk) and `machines` (a dead machine) add the sessions to close.
 //!
 //! # States and events
 //! ```text
@@ -13,7 +13,7 @@
 //! ```
 //! # Invariants
 //! - Only sessions of runs that are gone, as far as any node can tell, are closed. A late or repeated request cannot affect another run.
-//! - The session of a running broker of this node is closed only while the broker does not respond, and only once (see `Suspicion`).
+//! - The session of a running broker of this node is closed only while the broker serves no client (see `suspicion`).
 
 use crate::model::{FenceOutcome, FencedBroker, Moment, Notice, Role, RunId, SessionId, WaitReason};
 
@@ -49,9 +49,9 @@ struct PendingSession {
 impl Fencing {
     /// The broker run is proven dead, but its last log lines are not read yet. `sessions` may still be open; the session with the broker's
     /// registration is last.
-    pub(super) fn note_death(&mut self, now: Moment, run: RunId, sessions: &[SessionId], out: &mut Context) {
+    pub(super) fn note_death(&mut self, now: Moment, run: RunId, sessions: &[SessionId]) {
         self.unread = Some(run);
-        self.cancel(&FencedBroker::Hung(run), out);
+        self.cancel_running(Some(run));
         for session in sessions.iter().rev() {
             self.add(now, FencedBroker::Crashed(run), *session);
         }
@@ -60,7 +60,7 @@ impl Fencing {
     /// The last log lines of a dead broker run are read. `sessions` are those that were not known at its death; empty after a clean stop, in which
     /// the broker closed its own session.
     pub(super) fn note_end(&mut self, now: Moment, run: RunId, sessions: &[SessionId], out: &mut Context) {
-        self.note_death(now, run, sessions, out);
+        self.note_death(now, run, sessions);
         self.unread = None;
         self.forget_run_if_fenced(&FencedBroker::Crashed(run), out);
     }
@@ -77,6 +77,13 @@ impl Fencing {
     pub(super) fn cancel(&mut self, whose: &FencedBroker, out: &mut Context) {
         self.pending.retain(|entry| entry.whose != *whose);
         self.forget_run_if_fenced(whose, out);
+    }
+
+    /// Cancels the pending sessions of brokers that may still be running: of this node's `run`, or else of all nodes.
+    pub(super) fn cancel_running(&mut self, run: Option<RunId>) {
+        let is_kept =
+            |whose: &FencedBroker| matches!(whose, FencedBroker::Crashed(_)) || (run.is_some() && whose.run() != run);
+        self.pending.retain(|entry| is_kept(&entry.whose));
     }
 
     /// Lets the run record on disk forget a dead run once none of its sessions is pending.

@@ -1,16 +1,17 @@
-//! Decides whether a running JVM is hung, from its responses, its process state, its CPU and storage traffic, and its counters of pauses. `living`
-//! supplies these facts, and `restart_hung` acts on the verdict. `late` is the total time by which the supervisor's own loop woke up too late.
+//! Decides whether a running JVM is hung, from its responses, the state of its threads, its CPU and storage traffic, and
+//! its counters of pauses. `living` supplies these facts; `suspicion` and `restart_hung` act on them. `late` is the
+//! total time by which the supervisor's own loop woke up too late.
 //!
 //! # States and events
 //! ```text
-//! Healthy --(silent for hang_after)--> Slow, Starved, Traced or Hung --(a response)--> Healthy
+//! Healthy --(silent for hang_after)--> Slow, Starved, Traced, Unaccepted or Hung --(a response, or unknown)--> Healthy
 //! Healthy --(pauses above the limit, heap full)--> Hung
-//! Hung --(quorum, token, thread dump)--> the supervisor stops the JVM
 //! ```
 //! # Invariants
 //! - A run that was never ready is never judged: a service that is starting or recovering is left alone.
-//! - Time in which the supervisor itself was not scheduled does not count as silence of the JVM.
-//! - A probe whose result was lost proves no silence: at least one probe must have failed.
+//! - Silence begins when a probe is sent. Time in which the supervisor itself was not scheduled does not count.
+//! - A probe whose result was lost, or that failed on kafka-node's side, proves no silence.
+//! - A JVM that makes progress or waits for a disk is never hung, however long it is silent.
 //! - A JVM counts as idle only after at least two polls during its silence, the last of them recent.
 //! - A JVM that a debugger has stopped is left alone.
 
@@ -19,9 +20,23 @@ use std::time::Duration;
 use crate::model::{HangKind, JvmCounters, Moment, ProcessState, Progress, WaitReason};
 
 use super::policy::{
-    COLLECTING_LIMIT, COLLECTING_WEIGHT, HEAP_FULL_PERCENT, IDLE_PROOF, LATE_TOLERANCE, LOOK_FRESH, PROGRESS_BYTES,
-    PROGRESS_CPU_PERCENT, Policy,
+    COLLECTING_LIMIT, COLLECTING_WEIGHT, HEAP_FULL_PERCENT, IDLE_PROOF, LATE_TOLERANCE, LOOK_FRESH, PAUSE_PROOF,
+    PAUSED_PERCENT, PROGRESS_BYTES, PROGRESS_CPU_PERCENT, Policy,
 };
+
+/// What one probe says about the JVM.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Probed {
+    Responds,
+    /// The JVM got the request and did not reply, or does not listen.
+    Silent,
+    /// There is no reply, but the broker may not have accepted the connection.
+    Unaccepted,
+    /// The probe failed for this reason, which says nothing about the JVM.
+    Unknown(String),
+    /// The result of the probe did not arrive.
+    Lost,
+}
 
 /// What is known of the health of one run.
 #[derive(Debug)]
@@ -30,14 +45,16 @@ pub(super) struct Health {
     pub(super) answered: Moment,
     /// The supervisor's total delay at that time.
     late_at_answer: Duration,
-    /// A probe has failed since then. A probe whose result was lost does not count.
-    pub(super) unanswered: bool,
-    /// Polls of the counters since the last response: how many, and when the last one was.
+    /// When the first probe without a reply was sent, and the supervisor's total delay at that time.
+    asked: Option<(Moment, Duration)>,
+    /// The result of the last probe; `Lost` replaces no other result.
+    probed: Probed,
+    /// Polls of the counters during the silence: how many, and when the last one was.
     polls: u32,
     last_poll: Option<Moment>,
     watch: ProgressWatch,
     state: ProcessState,
-    jvm: Option<(Moment, JvmCounters)>,
+    counters: Option<(Moment, JvmCounters, u64)>,
     /// Garbage collection pauses, less the credit for running time, and whether the sum grew at the last poll.
     deficit: Duration,
     grows: bool,
@@ -65,6 +82,8 @@ pub(super) enum Verdict {
     Starved { since: Duration, late: Duration },
     /// Silent, because a debugger has stopped it.
     Traced { since: Duration },
+    /// Silent and idle, but the broker may never have received the request.
+    Unaccepted,
     /// Hung: it must be restarted.
     Hung(HangKind),
 }
@@ -75,21 +94,51 @@ impl Health {
         Health {
             answered: now,
             late_at_answer: late,
-            unanswered: false,
+            asked: None,
+            probed: Probed::Lost,
             polls: 0,
             last_poll: None,
             watch: ProgressWatch::begin(now),
             state: ProcessState::Normal,
-            jvm: None,
+            counters: None,
             deficit: Duration::ZERO,
             grows: false,
             isr_frozen: false,
         }
     }
 
-    /// The run responded.
-    pub(super) fn answer(&mut self, now: Moment, late: Duration) {
-        (self.answered, self.late_at_answer, self.polls, self.unanswered) = (now, late, 0, false);
+    /// A probe was sent. Returns whether it may begin a silence: no earlier one is without a reply.
+    pub(super) fn ask(&mut self, now: Moment, late: Duration) -> bool {
+        let is_first = self.asked.is_none();
+        if is_first {
+            (self.asked, self.polls) = (Some((now, late)), 0);
+        }
+        is_first
+    }
+
+    /// Handles the result of a probe.
+    pub(super) fn note(&mut self, now: Moment, late: Duration, probed: Probed) {
+        match probed {
+            Probed::Responds => (self.answered, self.late_at_answer, self.asked) = (now, late, None),
+            Probed::Unknown(_) => self.asked = None,
+            Probed::Silent | Probed::Unaccepted if self.asked.is_some() => {}
+            Probed::Silent | Probed::Unaccepted => return, // of an earlier probe, which has its result
+            Probed::Lost => {
+                self.asked = self.asked.filter(|_| self.has_failed());
+                return;
+            }
+        }
+        self.probed = probed;
+    }
+
+    /// A probe has ended without a reply since the last response.
+    fn has_failed(&self) -> bool {
+        matches!(self.probed, Probed::Silent | Probed::Unaccepted)
+    }
+
+    /// Why the last probe says nothing about the JVM.
+    pub(super) fn unknown(&self) -> Option<&str> {
+        if let Probed::Unknown(error) = &self.probed { Some(error) } else { None }
     }
 
     /// Handles a poll of its process state and counters.
@@ -105,54 +154,83 @@ impl Health {
         self.watch.look(now, progress);
         self.state = progress.state;
         let Some(jvm) = progress.jvm else { return };
-        if let Some((at, before)) = self.jvm {
+        if let Some((at, before, bytes)) = self.counters {
             let paused = jvm.stopped.saturating_sub(before.stopped);
             let ran = now.since(at).saturating_sub(paused);
-            // If the heap has free space before or after the pauses, they come from forced collections and do not count.
-            let futile_pauses = if is_full(before) && is_full(jvm) { paused } else { Duration::ZERO };
+            // Pauses do not count if the heap has free space before or after them, as with forced collections, or if
+            // the JVM writes meanwhile: it stores records, or a heap dump.
+            let moved = progress.storage_bytes.saturating_sub(bytes) / now.since(at).as_secs().max(1) >= PROGRESS_BYTES;
+            let works = moved || progress.state == ProcessState::Uninterruptible;
+            let futile_pauses = if is_full(before) && is_full(jvm) && !works { paused } else { Duration::ZERO };
             let deficit = (self.deficit + futile_pauses).saturating_sub(ran / COLLECTING_WEIGHT);
             (self.grows, self.deficit) = (deficit > self.deficit, deficit);
         }
-        self.jvm = Some((now, jvm));
+        self.counters = Some((now, jvm, progress.storage_bytes));
     }
 
-    /// How long the JVM has not responded, less the supervisor's own delay.
+    /// The time since the last response, less the supervisor's own delay.
+    pub(super) fn unheard(&self, now: Moment, late: Duration) -> Duration {
+        now.since(self.answered).saturating_sub(late.saturating_sub(self.late_at_answer))
+    }
+
+    /// How long a probe has been without a reply, less the supervisor's own delay.
     pub(super) fn silent(&self, now: Moment, late: Duration) -> Duration {
-        now.since(self.answered).saturating_sub(self.slept(late))
+        self.asked.map_or(Duration::ZERO, |(at, _)| now.since(at).saturating_sub(self.slept(late)))
     }
 
-    /// The supervisor's own delay since the last response.
-    pub(super) fn slept(&self, late: Duration) -> Duration {
-        late.saturating_sub(self.late_at_answer)
+    /// The supervisor's own delay during the silence.
+    fn slept(&self, late: Duration) -> Duration {
+        self.asked.map_or(Duration::ZERO, |(_, before)| late.saturating_sub(before))
+    }
+
+    /// When the counters were last polled, if those polls say something about the present silence.
+    fn watched(&self, now: Moment) -> Option<Moment> {
+        self.last_poll.filter(|at| self.asked.is_some() && self.polls >= 2 && now.since(*at) <= LOOK_FRESH)
+    }
+
+    /// How long the silent JVM has certainly made no progress.
+    pub(super) fn inert(&self, now: Moment, late: Duration) -> Duration {
+        let idle = self.watched(now).filter(|_| self.has_failed()).map(|at| at.since(self.watch.last));
+        idle.unwrap_or_default().min(self.silent(now, late))
+    }
+
+    /// Whether the silent JVM certainly serves no client: it is suspended, paused for garbage collection, or idle.
+    pub(super) fn serves_nothing(&self, now: Moment, late: Duration) -> bool {
+        let is_workless = self.watched(now).is_some_and(|at| at.since(self.watch.worked) >= PAUSE_PROOF);
+        // An idle broker that has not accepted the connection may serve its few clients well.
+        let is_proven = self.probed == Probed::Silent
+            || self.watch.is_paused
+            || matches!(self.state, ProcessState::Stopped | ProcessState::Traced);
+        is_workless && is_proven && self.slept(late) < LATE_TOLERANCE
     }
 
     /// The health of a run that was ready at some time.
     pub(super) fn judge(&self, now: Moment, late: Duration, policy: &Policy) -> Verdict {
         let since = self.silent(now, late);
-        let fresh = self.last_poll.is_some_and(|at| now.since(at) <= LOOK_FRESH);
         if self.deficit >= COLLECTING_LIMIT && self.grows {
             return Verdict::Hung(HangKind::Collecting { deficit: self.deficit });
         }
         if since < policy.hang_after {
             return Verdict::Healthy;
         }
-        if !fresh || self.polls < 2 || !self.unanswered {
-            return Verdict::Slow { since };
-        }
-        let idle = now.since(self.watch.last) >= IDLE_PROOF;
+        // A JVM in a long pause for garbage collection is not idle: the pause ends, or counts towards the deficit.
+        let is_idle = self.inert(now, late) >= IDLE_PROOF;
+        let sleeps = is_idle && !self.watch.is_paused;
         match self.state {
             ProcessState::Traced => Verdict::Traced { since },
-            ProcessState::Stopped => Verdict::Hung(HangKind::Frozen { silent: since }),
-            ProcessState::Normal if idle => Verdict::Hung(HangKind::Deadlocked { silent: since }),
-            ProcessState::Normal | ProcessState::Uninterruptible if since >= policy.slow_after => {
-                Verdict::Hung(HangKind::Unresponsive { silent: since })
+            ProcessState::Stopped if is_idle => Verdict::Hung(HangKind::Frozen { silent: since }),
+            ProcessState::Normal | ProcessState::Running if sleeps && self.probed == Probed::Silent => {
+                Verdict::Hung(HangKind::Deadlocked { silent: since })
             }
-            ProcessState::Normal | ProcessState::Uninterruptible => match self.slept(late) {
-                late if late >= LATE_TOLERANCE => Verdict::Starved { since, late },
-                // any: the delay is too short to be the cause
-                _ => Verdict::Slow { since },
-            },
-            ProcessState::Exited => Verdict::Slow { since }, // the report of its exit will follow
+            ProcessState::Normal | ProcessState::Running if sleeps => Verdict::Unaccepted,
+            ProcessState::Normal | ProcessState::Running if self.slept(late) >= LATE_TOLERANCE => {
+                Verdict::Starved { since, late: self.slept(late) }
+            }
+            ProcessState::Normal
+            | ProcessState::Running
+            | ProcessState::Stopped
+            | ProcessState::Uninterruptible
+            | ProcessState::Exited => Verdict::Slow { since },
         }
     }
 }
@@ -169,6 +247,9 @@ impl Verdict {
             Verdict::Slow { since } => Some(WaitReason::Slow { since }),
             Verdict::Starved { since, late } => Some(WaitReason::Starved { since, late }),
             Verdict::Traced { since } => Some(WaitReason::Traced { since }),
+            Verdict::Unaccepted => Some(WaitReason::ProbeFailed {
+                error: "the broker does not reply on a new connection; check max.connections and the login".to_owned(),
+            }),
             Verdict::Hung(kind) => Some(WaitReason::Hung { kind }),
         }
     }
@@ -181,12 +262,16 @@ pub(super) struct ProgressWatch {
     last_poll: Option<(Moment, Progress)>,
     /// When progress was last seen; initially the start of the watch.
     pub(super) last: Moment,
+    /// As `last`, without progress during which the application's threads were paused.
+    worked: Moment,
+    /// The application's threads were paused for most of the time between the last two polls.
+    is_paused: bool,
 }
 
 impl ProgressWatch {
     /// Starts the watch; the start itself counts as progress.
     pub(super) fn begin(now: Moment) -> ProgressWatch {
-        ProgressWatch { last_poll: None, last: now }
+        ProgressWatch { last_poll: None, last: now, worked: now, is_paused: false }
     }
 
     /// Compares the counters with those of the last poll.
@@ -200,11 +285,20 @@ impl ProgressWatch {
             return; // too short to tell CPU use from noise
         }
         let cpu = progress.cpu.saturating_sub(before.cpu);
-        let busy = cpu.as_nanos() * 100 >= span.as_nanos() * u128::from(PROGRESS_CPU_PERCENT);
+        let is_share = |part: Duration, percent: u32| part.as_nanos() * 100 >= span.as_nanos() * u128::from(percent);
+        // A thread that wants a CPU at two polls in a row works, even if it gets hardly any.
+        let wants_cpu = progress.state == ProcessState::Running && before.state == ProcessState::Running;
+        let busy = is_share(cpu, PROGRESS_CPU_PERCENT) || wants_cpu;
         let moved = progress.storage_bytes.saturating_sub(before.storage_bytes) >= PROGRESS_BYTES;
         let stepped = progress.recovery_steps > before.recovery_steps;
-        if busy || moved || stepped {
+        let uses_disk = moved || stepped || progress.state == ProcessState::Uninterruptible;
+        let counters = before.jvm.zip(progress.jvm);
+        self.is_paused =
+            counters.is_some_and(|(old, new)| is_share(new.stopped.saturating_sub(old.stopped), PAUSED_PERCENT));
+        let collects_in_vain = self.is_paused && counters.is_some_and(|(old, new)| is_full(old) && is_full(new));
+        if uses_disk || (busy && !collects_in_vain) {
             self.last = now;
+            self.worked = if self.is_paused { self.worked } else { now };
         }
         self.last_poll = Some((now, progress));
     }
@@ -240,73 +334,94 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    /// A run that last responded at 100 s, and is polled every second from 107 s on; it uses `cpu` each second.
-    fn silent(cpu: Duration, state: ProcessState, until: u64) -> Health {
+    /// A run whose probe of 100 s ends as `probed`, and that is polled every second until `until`.
+    fn silent(probed: Probed, until: u64, progress: impl Fn(u32) -> Progress) -> Health {
         let mut health = Health::begin(at(0), Duration::ZERO);
-        health.answer(at(100), Duration::ZERO);
-        health.unanswered = true;
-        for second in 107..=until {
-            let spent = cpu * u32::try_from(second).unwrap_or_default();
-            health.look(at(second), Progress { cpu: spent, state, ..Progress::default() });
+        health.ask(at(100), Duration::ZERO);
+        health.note(at(105), Duration::ZERO, probed);
+        for second in 101..=until {
+            health.look(at(second), progress(u32::try_from(second).unwrap_or_default()));
         }
         health
     }
 
+    fn using(cpu_millis: u32, state: ProcessState) -> impl Fn(u32) -> Progress {
+        move |second| Progress { cpu: Duration::from_millis(1) * cpu_millis * second, state, ..Progress::default() }
+    }
+
+    fn verdict(probed: Probed, now: u64, progress: impl Fn(u32) -> Progress) -> Verdict {
+        silent(probed, now, progress).judge(at(now), Duration::ZERO, &policy())
+    }
+
     #[test]
-    fn a_stopped_one_is_frozen_an_idle_one_deadlocked_and_a_busy_one_slow_for_a_minute() {
-        let (policy, none) = (policy(), Duration::ZERO);
-        let judge = |cpu, state, now| silent(cpu, state, now).judge(at(now), none, &policy);
-        let busy = Duration::from_millis(500);
-        assert_eq!(judge(none, ProcessState::Stopped, 109), Verdict::Healthy, "not before hang_after");
-        assert_eq!(judge(none, ProcessState::Stopped, 110), Verdict::Hung(HangKind::Frozen { silent: secs(10) }));
-        assert_eq!(judge(none, ProcessState::Normal, 110), Verdict::Hung(HangKind::Deadlocked { silent: secs(10) }));
-        assert_eq!(judge(none, ProcessState::Traced, 500), Verdict::Traced { since: secs(400) });
-        assert_eq!(judge(busy, ProcessState::Normal, 159), Verdict::Slow { since: secs(59) });
-        assert_eq!(judge(busy, ProcessState::Normal, 160), Verdict::Hung(HangKind::Unresponsive { silent: secs(60) }));
+    fn a_stopped_jvm_is_frozen_and_an_idle_one_deadlocked() {
+        let judge = |state, now| verdict(Probed::Silent, now, using(0, state));
+        assert_eq!(judge(ProcessState::Stopped, 109), Verdict::Healthy, "not before hang_after");
+        assert_eq!(judge(ProcessState::Stopped, 110), Verdict::Hung(HangKind::Frozen { silent: secs(10) }));
+        assert_eq!(judge(ProcessState::Normal, 110), Verdict::Hung(HangKind::Deadlocked { silent: secs(10) }));
+        assert_eq!(judge(ProcessState::Traced, 500), Verdict::Traced { since: secs(400) });
+    }
+
+    #[test]
+    fn a_jvm_that_computes_wants_a_cpu_or_waits_for_a_disk_is_neither_hung_nor_fenced() {
+        for (cpu, state) in
+            [(500, ProcessState::Normal), (0, ProcessState::Running), (0, ProcessState::Uninterruptible)]
+        {
+            let health = silent(Probed::Silent, 3700, using(cpu, state));
+            assert_eq!(health.judge(at(3700), Duration::ZERO, &policy()), Verdict::Slow { since: secs(3600) });
+            assert!(!health.serves_nothing(at(3700), Duration::ZERO), "{state:?}");
+        }
+    }
+
+    #[test]
+    fn a_long_collection_may_cost_the_leaders_but_not_the_process() {
+        let collecting = |second: u32| {
+            let jvm = JvmCounters { stopped: secs(1) * second, heap_used: 3, heap_max: 10, ..JvmCounters::default() };
+            Progress { jvm: Some(jvm), ..using(900, ProcessState::Running)(second) }
+        };
+        let health = silent(Probed::Silent, 400, collecting);
+        assert!(health.serves_nothing(at(400), Duration::ZERO));
+        assert_eq!(health.judge(at(400), Duration::ZERO, &policy()), Verdict::Slow { since: secs(300) });
     }
 
     #[test]
     fn what_the_supervisor_slept_through_is_no_silence_and_one_look_proves_nothing() {
-        let policy = policy();
-        let health = silent(Duration::ZERO, ProcessState::Stopped, 130);
-        assert_eq!(
-            health.judge(at(130), secs(25), &policy),
-            Verdict::Healthy,
-            "5 s of silence besides 25 s of lateness"
-        );
-        let mut health = Health::begin(at(0), Duration::ZERO);
-        health.unanswered = true;
+        let health = silent(Probed::Silent, 130, using(0, ProcessState::Stopped));
+        assert_eq!(health.judge(at(130), secs(25), &policy()), Verdict::Healthy, "5 s of silence and 25 s of lateness");
+        assert!(!health.serves_nothing(at(130), secs(1)));
+        let mut health = silent(Probed::Silent, 0, using(0, ProcessState::Stopped));
         health.look(at(130), Progress { state: ProcessState::Stopped, ..Progress::default() });
-        assert_eq!(health.judge(at(130), Duration::ZERO, &policy), Verdict::Slow { since: secs(130) });
-    }
-
-    #[test]
-    fn answers_that_were_lost_are_no_silence() {
-        let mut health = silent(Duration::ZERO, ProcessState::Normal, 0);
-        health.answer(at(100), Duration::ZERO);
-        for second in 107..=130 {
-            health.look(at(second), Progress::default());
-        }
         assert_eq!(health.judge(at(130), Duration::ZERO, &policy()), Verdict::Slow { since: secs(30) });
-        health.unanswered = true;
-        let hung = Verdict::Hung(HangKind::Deadlocked { silent: secs(30) });
-        assert_eq!(health.judge(at(130), Duration::ZERO, &policy()), hung);
     }
 
     #[test]
-    fn pauses_count_only_where_the_heap_stays_full() {
+    fn a_probe_that_was_lost_failed_here_or_was_not_accepted_proves_no_deadlock() {
+        let idle = || using(0, ProcessState::Normal);
+        assert_eq!(verdict(Probed::Lost, 500, idle()), Verdict::Healthy);
+        assert_eq!(verdict(Probed::Unknown("no route".into()), 500, idle()), Verdict::Healthy);
+        assert_eq!(verdict(Probed::Unaccepted, 500, idle()), Verdict::Unaccepted);
+        assert!(!silent(Probed::Unaccepted, 500, idle()).serves_nothing(at(500), Duration::ZERO));
+        let frozen = verdict(Probed::Unaccepted, 110, using(0, ProcessState::Stopped));
+        assert_eq!(frozen, Verdict::Hung(HangKind::Frozen { silent: secs(10) }));
+    }
+
+    #[test]
+    fn pauses_count_only_if_the_heap_stays_full_and_nothing_is_written() {
         let policy = policy();
-        let spiral = |used| {
+        let spiral = |used, bytes: u64| {
             let mut health = Health::begin(at(0), Duration::ZERO);
             for second in 0..=60 {
                 let stopped = Duration::from_millis(900 * second);
                 let jvm = JvmCounters { stopped, heap_used: used, heap_max: 1000, ..JvmCounters::default() };
-                health.look(at(second), Progress { jvm: Some(jvm), ..Progress::default() });
+                health.look(
+                    at(second),
+                    Progress { jvm: Some(jvm), storage_bytes: bytes * second, ..Progress::default() },
+                );
             }
-            health.answer(at(60), Duration::ZERO);
             health.judge(at(60), Duration::ZERO, &policy)
         };
-        assert!(matches!(spiral(900), Verdict::Hung(HangKind::Collecting { .. })), "{:?}", spiral(900));
-        assert_eq!(spiral(300), Verdict::Healthy, "forced collections of a heap that empties");
+        assert!(matches!(spiral(900, 0), Verdict::Hung(HangKind::Collecting { .. })), "{:?}", spiral(900, 0));
+        assert_eq!(spiral(900, 50_000_000), Verdict::Healthy, "a heap dump");
+        assert_eq!(spiral(300, 0), Verdict::Healthy, "forced collections of a heap that empties");
     }
 }

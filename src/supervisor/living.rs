@@ -12,10 +12,10 @@ use crate::model::{
 };
 
 use super::event::{Action, Probe, RunFact};
-use super::health::{Hang, Health, ProgressWatch, Verdict};
+use super::health::{Hang, Health, Probed, ProgressWatch, Verdict};
 use super::policy::{
-    EAGER_FOR, EAGER_INTERVAL, HEALTH_INTERVAL, IN_SYNC_INTERVAL, LISTED_WITHIN, PATIENT_INTERVAL, PROGRESS_INTERVAL,
-    SESSION_PROOF,
+    EAGER_FOR, EAGER_INTERVAL, HEALTH_INTERVAL, IN_SYNC_INTERVAL, LISTED_WITHIN, LOOK_AFTER, PATIENT_INTERVAL,
+    PROGRESS_INTERVAL, SESSION_PROOF,
 };
 use super::poll_timer::{Poll, PollTimer, next_aligned};
 use super::service::{Context, Level, Run, Service, State};
@@ -29,6 +29,8 @@ pub(super) struct LiveRun {
     pub(super) probe: PollTimer,
     /// Polls its counters: every second until it is ready and while it does not respond, otherwise rarely.
     pub(super) progress: PollTimer,
+    /// When the polls of the counters begin, unless the probe in flight is answered before.
+    pub(super) look_at: Option<Moment>,
     pub(super) watch: ProgressWatch,
     pub(super) health: Health,
     /// What was done about a hang; `None` if the run is not hung.
@@ -72,6 +74,7 @@ impl LiveRun {
             level: Level::Starting,
             probe: PollTimer::default(),
             progress: PollTimer::default(),
+            look_at: None,
             watch: ProgressWatch::begin(now),
             health: Health::begin(now, late),
             hang: None,
@@ -133,6 +136,9 @@ impl LiveRun {
     /// Why the service is not ready. `None` if a quorum member responds but lacks a quorum: the supervisor knows which members are missing.
     pub(super) fn missing(&self, now: Moment, role: Role, out: &Context) -> Option<WaitReason> {
         let since = now.since(self.health.answered);
+        if let Some(error) = self.health.unknown().filter(|_| !self.answers && self.served()) {
+            return Some(WaitReason::ProbeFailed { error: error.to_owned() });
+        }
         Some(match role {
             Role::Kafka if self.answers && self.registered.is_some() => match self.registered_since {
                 Some(since) if now.since(since) >= LISTED_WITHIN => {
@@ -168,7 +174,7 @@ impl LiveRun {
     }
 
     /// The number of partitions whose ISR lacks this broker.
-    fn behind(&self) -> Option<u32> {
+    pub(super) fn behind(&self) -> Option<u32> {
         self.partitions().map(|counts| counts.behind)
     }
 
@@ -182,25 +188,26 @@ impl Service {
     /// Handles a probe of the quorum member (`srvr` for ZooKeeper).
     pub(super) fn handle_srvr(&mut self, now: Moment, run: RunId, outcome: QuorumAnswer, out: &mut Context) {
         let Some(live) = self.live_run(run) else { return };
-        let answered = match outcome {
+        let probed = match outcome {
             QuorumAnswer::Serving(role) => {
                 live.role = Some(role);
-                true
+                Probed::Responds
             }
             QuorumAnswer::NotServing => {
                 live.role = None;
-                true
+                Probed::Responds
             }
-            QuorumAnswer::Refused | QuorumAnswer::TimedOut | QuorumAnswer::Invalid(_) => false,
+            QuorumAnswer::Refused | QuorumAnswer::TimedOut => Probed::Silent,
+            QuorumAnswer::Invalid(error) => Probed::Unknown(error),
         };
-        self.note_probe(now, Some(answered), out);
+        self.note_probe(now, probed, out);
     }
 
     /// Handles a probe of the broker's listener.
     pub(super) fn handle_broker(&mut self, now: Moment, run: RunId, outcome: BrokerOutcome, out: &mut Context) {
         let Some(live) = self.live_run(run) else { return };
         live.refuses = outcome == BrokerOutcome::Refused;
-        let answered = match outcome {
+        let probed = match outcome {
             BrokerOutcome::Responds { lists_itself, controller: _ } => {
                 live.listed = lists_itself;
                 if out.policy.quorum == Role::ZooKeeper {
@@ -211,33 +218,33 @@ impl Service {
                     // A broker that the controllers have removed from the list retries with its old epoch forever, and never registers again.
                     live.note_unregistered(now);
                 }
-                true
+                Probed::Responds
             }
             BrokerOutcome::Refused => {
                 live.answers = false;
                 live.closed = (!live.served()).then_some(now);
-                false
+                Probed::Silent
             }
-            BrokerOutcome::TimedOut { .. } | BrokerOutcome::Invalid(_) => false,
+            BrokerOutcome::TimedOut { accepts: true } => Probed::Silent,
+            BrokerOutcome::TimedOut { accepts: false } => Probed::Unaccepted,
+            BrokerOutcome::Invalid(error) => Probed::Unknown(error),
         };
-        if !answered {
+        if probed != Probed::Responds {
             live.unregistered = None; // a hung broker cannot register, so this time does not count
         }
-        self.note_probe(now, Some(answered), out);
+        self.note_probe(now, probed, out);
     }
 
-    /// Handles the result of a probe. `None`: the result was lost, which proves less than a failed probe.
-    fn note_probe(&mut self, now: Moment, answered: Option<bool>, out: &mut Context) {
+    fn note_probe(&mut self, now: Moment, probed: Probed, out: &mut Context) {
         let State::Running(live) = &mut self.state else { return };
-        if answered == Some(true) {
-            (live.answers, live.silent) = (true, false);
-            live.health.answer(now, out.late);
-        } else {
-            live.health.unanswered |= answered.is_some() && live.probe.sent_at().is_some(); // ignore outdated results
+        (live.silent, live.look_at) = (probed != Probed::Responds, None);
+        live.health.note(now, out.late, probed);
+        if live.silent {
             // One slow response proves little: it counts only if the silence lasts.
-            live.answers &= live.health.silent(now, out.late) < out.policy.hang_after;
-            live.silent = true;
+            live.answers &= live.health.unheard(now, out.late) < out.policy.hang_after;
             live.progress.bring_forward(now);
+        } else {
+            live.answers = true;
         }
         self.judge(now, out);
         let State::Running(live) = &mut self.state else { return };
@@ -273,11 +280,11 @@ impl Service {
     }
 
     /// Handles a poll of a run's progress, whether the run is stopping or not.
-    pub(super) fn handle_progress(&mut self, now: Moment, run: RunId, progress: Progress) {
+    pub(super) fn handle_progress(&mut self, now: Moment, run: RunId, progress: Progress, late: Duration) {
         let Some(live) = self.live_run(run) else { return self.handle_stop_progress(now, run, progress) };
         live.watch.look(now, progress);
         live.health.look(now, progress);
-        let responds = live.served() && live.answers && !live.silent;
+        let responds = live.served() && live.answers && !live.silent && live.health.silent(now, late) < LOOK_AFTER / 2;
         live.progress.schedule(if responds { next_aligned(now, HEALTH_INTERVAL) } else { now + PROGRESS_INTERVAL });
     }
 
@@ -345,10 +352,17 @@ impl Service {
         if live.in_sync.poll(now) != Poll::NotDue {
             out.probe(Probe::InSync { run });
         }
-        match (live.probe.poll(now), role) {
+        let poll = live.probe.poll(now);
+        if poll == Poll::Due && live.health.ask(now, out.late) {
+            live.look_at = Some(now + LOOK_AFTER);
+        }
+        if live.look_at.take_if(|at| *at <= now).is_some() {
+            live.progress.bring_forward(now);
+        }
+        match (poll, role) {
             (Poll::Due, Role::ZooKeeper | Role::Controller) => out.probe(Probe::QuorumMember { role, run }),
             (Poll::Due, Role::Kafka) => out.probe(Probe::Broker { run }),
-            (Poll::TimedOut, _) => self.note_probe(now, None, out),
+            (Poll::TimedOut, _) => self.note_probe(now, Probed::Lost, out),
             (Poll::NotDue, _) => {}
         }
         // This comes last, because a lost response makes the progress poll due.

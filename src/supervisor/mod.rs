@@ -7,6 +7,7 @@
 //! the number that matches a reply to its request. `out` is the `Context`, which holds the policy and collects the actions.
 
 mod cluster_sync;
+mod disks;
 mod down_request;
 mod event;
 mod fencing;
@@ -17,6 +18,7 @@ mod living;
 mod machines;
 mod node;
 mod outage;
+mod permit;
 pub mod policy;
 mod poll_timer;
 mod restart_hung;
@@ -24,6 +26,8 @@ mod roll_step;
 mod service;
 mod shutdown;
 mod stop;
+mod suspicion;
+mod token;
 mod view;
 mod waiting;
 mod watchdog;

@@ -8,21 +8,24 @@ use std::time::Duration;
 
 use crate::model::{
     EnsembleView, Evidence, ExitCause, ExitStatus, Moment, NodeState, Notice, PeerView, QuorumAnswer, Rng, Role, RunId,
-    SessionId, SpawnFailure, WaitReason,
+    SessionId, SpawnFailure, TokenOutcome, WaitReason,
 };
 
 use super::cluster_sync::ClusterSync;
+use super::disks::Disks;
 use super::event::{Action, Event, FoundRuns, PROBE_LIMIT, Probe, RunFact};
 use super::fencing::Fencing;
 use super::leaving::Leaving;
 use super::machines::Machines;
+use super::permit::FailoverCheck;
 use super::policy::{ENSEMBLE_INTERVAL, LATE_TOLERANCE, LOCAL_QUORUM_PATIENCE, Policy};
 use super::poll_timer::{Poll, PollTimer, earliest};
-use super::restart_hung::{Suspicion, Token};
 use super::roll_step::Comeback;
 use super::service::{Context, Level, Run, Service, State};
 use super::shutdown::Shutdown;
 use super::stop::Quorum;
+use super::suspicion::Suspicion;
+use super::token::Token;
 use super::watchdog::Watchdog;
 
 /// What is known of the other quorum members is valid for this long: three polls and one lost answer.
@@ -47,7 +50,9 @@ pub struct Supervisor {
     pub(super) watchdog: Watchdog,
     /// The cluster's restart token, which lets one node at a time restart a hung JVM.
     pub(super) token: Token,
-    /// Set while the broker does not respond: the supervisor may then close its ZooKeeper session.
+    pub(super) failover: FailoverCheck,
+    pub(super) disks: Disks,
+    /// Set while the broker does not respond or its disk is stalled: the supervisor may then fence it.
     pub(super) suspicion: Option<Suspicion>,
     /// Whether the machines of the other nodes respond.
     pub(super) machines: Machines,
@@ -103,6 +108,8 @@ impl Supervisor {
             fencing,
             watchdog: Watchdog::default(),
             token: Token::default(),
+            failover: FailoverCheck::default(),
+            disks: Disks::default(),
             suspicion: None,
             machines: others,
             last_advance: now,
@@ -145,7 +152,12 @@ impl Supervisor {
             }
             Event::Machines { ask, answers } => self.handle_machines(now, ask, &answers),
             Event::Challenge { ask, outcome } => self.handle_challenge(now, ask, outcome),
-            Event::Token { ask, outcome } => self.token.handle(now, ask, outcome, &mut self.out),
+            Event::Token { ask, outcome } => self.token.handle(now, ask, outcome, None, &mut self.out),
+            Event::TokenTurn { ask, holder, wait } => {
+                self.token.handle(now, ask, TokenOutcome::Taken(holder), Some(wait), &mut self.out)
+            }
+            Event::Failover { ask, outcome } => self.failover.handle(now, ask, outcome),
+            Event::Disks { pending } => self.disks.handle(now, pending, &mut self.out),
             Event::Preflight { role, outcome } => {
                 let (service, out) = self.service_mut(role);
                 service.handle_preflight(now, outcome, out);
@@ -175,7 +187,8 @@ impl Supervisor {
             Event::InSync { run, outcome } => self.kafka.handle_in_sync(now, run, outcome, &mut self.out),
             Event::Progress { role, run, progress } => {
                 self.comeback.look(now, &self.kafka, run, progress);
-                self.service_mut(role).0.handle_progress(now, run, progress);
+                let (service, out) = self.service_mut(role);
+                service.handle_progress(now, run, progress, out.late);
             }
             Event::SharedState { ask, outcome } => self.handle_shared_state(now, ask, outcome),
             Event::Unlock { ask, outcome } => self.handle_unlock(now, ask, outcome),
@@ -184,11 +197,15 @@ impl Supervisor {
             Event::Successor { ask, outcome } => self.handle_successor(now, ask, outcome),
             Event::System { ask, outcome } => self.handle_system(now, ask, &outcome),
             Event::Gate { ask, outcome } => {
-                self.handle_fencing_check(now, ask, &outcome);
                 self.handle_gate(now, ask, outcome);
             }
             Event::Lock { ask, outcome } => self.handle_lock(now, ask, outcome),
-            Event::Watchdog { off } => self.watchdog.switch(off, &mut self.out),
+            Event::Watchdog { off } => {
+                if off.is_some() {
+                    self.fencing.cancel_running(None);
+                }
+                self.watchdog.switch(off, &mut self.out);
+            }
             Event::Recalled { spent } => self.watchdog.recall(now, &spent, &self.out.policy),
             Event::Reboot => self.handle_reboot(now),
             Event::Stop { cause } => self.handle_stop(now, cause),
@@ -219,8 +236,8 @@ impl Supervisor {
             self.ensemble.wakeup(),
             self.machines.wakeup(),
             self.fencing.wakeup(),
-            self.wakeup_suspicion(),
-            self.wakeup_restarts(),
+            self.disks.wakeup(),
+            self.wakeup_watch(),
             self.wakeup_cluster(),
             self.wakeup_stop(),
             self.shutdown.timer.wakeup(),
@@ -235,7 +252,7 @@ impl Supervisor {
         }
     }
 
-    fn service_mut(&mut self, role: Role) -> (&mut Service, &mut Context) {
+    pub(super) fn service_mut(&mut self, role: Role) -> (&mut Service, &mut Context) {
         let service = match role {
             Role::Kafka => &mut self.kafka,
             role if role == self.other_member.role => &mut self.other_member,
@@ -258,7 +275,7 @@ impl Supervisor {
         let (service, out) = self.service_mut(role);
         match (role, service.run_mut(run).and_then(Run::die)) {
             (_, None) => {}
-            (Role::Kafka, Some(sessions)) => self.fencing.note_death(now, run, &sessions, &mut self.out),
+            (Role::Kafka, Some(sessions)) => self.fencing.note_death(now, run, &sessions),
             (Role::ZooKeeper | Role::Controller, Some(_)) => out.act(Action::ForgetRun { role, run }),
         }
     }
@@ -353,9 +370,10 @@ impl Supervisor {
             self.note_registration(now);
             self.watch_machines(now);
             self.watchdog.begin_round();
-            self.suspect(now);
+            let runs = [&self.member, &self.other_member, &self.kafka].iter().any(|service| service.run().is_some());
+            self.disks.tick(now, runs, &mut self.out);
+            self.watch(now);
             self.fencing.tick(now, &mut self.out);
-            self.restart_hung(now);
             self.sync_with_cluster(now);
             self.last_advance = now;
             self.tick_ensemble(now); // after the services: their states decide whether it is needed
@@ -374,7 +392,7 @@ impl Supervisor {
         let needed = match (&service.state, has_member) {
             (State::Waiting(_), _) | (State::Stopping(_), false) | (State::Backoff { .. }, true) => true,
             (State::Running(live), true) => live.hang.is_some() || live.level != Level::Ready,
-            (State::Running(live), false) => live.hang.is_some() || self.silent_broker(now).is_some(),
+            (State::Running(live), false) => live.hang.is_some() || self.suspicion.is_some(),
             (State::Down, _) | (State::Stopping(_), true) | (State::Backoff { .. }, false) => false,
         };
         if !needed || self.out.policy.peers.is_empty() {
@@ -420,6 +438,14 @@ impl Supervisor {
     /// Whether another member reports that it is serving: there is a quorum without this node's own server.
     pub(super) fn others_serve(&self, now: Moment) -> bool {
         self.others_serve.is_some() && self.ensemble_view_is_fresh(now)
+    }
+
+    /// Whether the quorum survives without this node's member, by a recent poll. A lone member has no quorum to lose.
+    pub(super) fn others_are_a_majority(&self, now: Moment) -> bool {
+        let peers = self.others.iter().filter(|_| self.ensemble_view_is_fresh(now)).flat_map(|(_, view)| &view.peers);
+        let serving = peers.filter(|peer| matches!(peer.answer, QuorumAnswer::Serving(_))).count();
+        let others = self.out.policy.peers.len();
+        others == 0 || serving * 2 > others + 1
     }
 
     /// Whether no other member is serving, by a recent poll. Without a recent poll this is unknown, and `false`.

@@ -26,7 +26,7 @@ pub struct Policy {
     pub probe_interval: Duration,
     /// A service that does not respond for this long is no longer ready; if it makes no progress either, it is hung.
     pub hang_after: Duration,
-    /// A service that does not respond for this long is hung, even if it makes progress.
+    /// A hung service that has been of no use for this long is restarted even if the cluster cannot replace it.
     pub slow_after: Duration,
     /// A broker that does no work and leaves a probe unanswered for this long loses its leaderships.
     pub fence_after: Duration,
@@ -130,12 +130,23 @@ pub const FENCE_EAGER: Duration = Duration::from_secs(3);
 /// How long a stop waits at most until the registration of a crashed broker is removed: the quorum may be gone.
 pub const FENCE_AT_STOP: Duration = Duration::from_secs(5);
 
-/// A broker loses its leaderships if it has not responded for this long and a probe has waited for [`SUSPECT_UNANSWERED`]. The leaderships then move
-/// within 4 s, including the time to acquire the restart token, run the safety check and close the session.
-pub const SUSPECT_AFTER: Duration = Duration::from_secs(3);
-/// See [`SUSPECT_AFTER`]: a broker that leaves a probe unanswered for this long has surely done nothing. It is ten times what a loaded broker takes
-/// to respond.
-pub const SUSPECT_UNANSWERED: Duration = Duration::from_millis(1500);
+/// The counters of a JVM are polled once a probe has waited for this long. A loaded broker needs a tenth of it.
+pub const LOOK_AFTER: Duration = Duration::from_secs(1);
+/// A silent broker must have done no work for this long before it is fenced: two polls of its counters.
+pub const PAUSE_PROOF: Duration = Duration::from_millis(1900);
+/// A JVM whose threads were stopped for this share of the time, in percent, counts as paused.
+pub const PAUSED_PERCENT: u32 = 80;
+/// The result of the failover check is valid for this long.
+pub const FAILOVER_FRESH: Duration = Duration::from_secs(5);
+/// The failover check is repeated after this long at first, and then after twice the last pause, up to
+/// [`FAILOVER_AGAIN_CAP`]: each check starts a process and reads all partitions.
+pub const FAILOVER_AGAIN: Duration = Duration::from_secs(2);
+/// See [`FAILOVER_AGAIN`].
+pub const FAILOVER_AGAIN_CAP: Duration = Duration::from_secs(30);
+/// A broker whose disk is still stalled this long after it was fenced is fenced again, if it is back in an ISR.
+pub const STALLED_AGAIN: Duration = Duration::from_secs(20);
+/// Time between polls of the data directories while a write is pending.
+pub const DISK_AGAIN: Duration = Duration::from_millis(250);
 /// Time between rounds of probes of the other nodes' machines.
 pub const MACHINE_INTERVAL: Duration = Duration::from_secs(1);
 /// Replaces [`MACHINE_INTERVAL`] in KRaft mode, where the probes only serve the status.
@@ -168,7 +179,7 @@ pub const WITNESS_INTERVAL: Duration = Duration::from_millis(300);
 /// Time between polls of the counters of a JVM that responds: garbage collection may be taking most of its time.
 pub const HEALTH_INTERVAL: Duration = Duration::from_secs(10);
 /// A JVM that does not respond counts as idle if no poll showed progress for this long.
-pub const IDLE_PROOF: Duration = Duration::from_secs(3);
+pub const IDLE_PROOF: Duration = Duration::from_secs(5);
 /// Counters older than this say nothing about the present: a silent JVM is polled three times in this period.
 pub const LOOK_FRESH: Duration = Duration::from_secs(3);
 /// The supervisor's own loop counts as late from this delay on: shorter delays are normal on a busy machine.
@@ -182,15 +193,13 @@ pub const COLLECTING_WEIGHT: u32 = 5;
 pub const HEAP_FULL_PERCENT: u64 = 85;
 /// Time between the thread dump and the signal that stops the JVM.
 pub const DUMP_TIME: Duration = Duration::from_secs(2);
-/// Time from SIGTERM to SIGKILL for a JVM that does not respond: its shutdown hook rarely completes.
-pub const HEALTH_GRACE: Duration = Duration::from_secs(5);
-/// Time from SIGTERM to SIGKILL for a hung JVM that still responds, and can close its logs.
-pub const HEALTH_GRACE_ANSWERING: Duration = Duration::from_secs(60);
 /// An answer about the restart token is ignored if its request is older than this. The session that holds the token survives longer without contact: 10 s.
 pub const TOKEN_FRESH: Duration = Duration::from_secs(2);
 /// Time between attempts to acquire the restart token.
 pub const TOKEN_AGAIN: Duration = Duration::from_secs(2);
-/// The restart token is released after this long, whatever became of the restart.
+/// With KRaft the restart token expires after 11 minutes, so its holder renews it after this long.
+pub const TOKEN_RENEW: Duration = Duration::from_secs(120);
+/// The restart token is released if the restarted service has come no closer to being in sync for this long.
 pub const TOKEN_LIMIT: Duration = Duration::from_secs(600);
 
 /// Time between reads of the documents that the supervisors of the cluster share.

@@ -357,7 +357,8 @@ impl Service {
             State::Down => None,
             State::Waiting(wait) => earliest([wait.preflight.wakeup(), wait.registration.wakeup()]),
             State::Running(live) => {
-                earliest([&live.probe, &live.progress, &live.registration, &live.in_sync].map(|timer| timer.wakeup()))
+                let timers = [&live.probe, &live.progress, &live.registration, &live.in_sync];
+                earliest([earliest(timers.map(|timer| timer.wakeup())), live.look_at])
             }
             State::Stopping(stopping) => stopping.wakeup(),
             State::Backoff { until, .. } => Some(*until),

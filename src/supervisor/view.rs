@@ -62,7 +62,8 @@ impl Supervisor {
     fn waiting_for(&self, now: Moment) -> Vec<Waiting> {
         let mut list = Vec::new();
         for service in [&self.member, &self.other_member, &self.kafka] {
-            list.extend(self.waits(service, now).into_iter().map(|reason| Waiting { role: service.role, reason }));
+            let reasons = self.disks.reasons(service.role).chain(self.waits(service, now));
+            list.extend(reasons.map(|reason| Waiting { role: service.role, reason }));
         }
         // The node's own reasons are shown with the service that the cluster would miss first.
         let role = if self.out.policy.roles.kafka { Role::Kafka } else { self.member.role };

@@ -11,6 +11,7 @@ use crate::jvm::{Hang, Jvm, Phase};
 use crate::requests::Restarting;
 use crate::slot;
 use crate::stages::{LAST_LATE_ANSWER, Stage};
+use crate::watchdog::STALLED_AFTER;
 use crate::world::World;
 
 /// `[watchdog] hang_after` and `slow_after` of every node.
@@ -117,6 +118,7 @@ impl World {
         let reliable = self.reply_faults.is_reliable()
             && (self.schedule.reply_faults.is_reliable() || now >= self.schedule.heal_at + LAST_LATE_ANSWER);
         let calm = reliable
+            && now >= this.restraints.no_lookups
             && this.powered
             && now >= this.frozen_until
             && now >= this.duplicate
@@ -124,7 +126,8 @@ impl World {
             && (!this.plan.roles.member() || serves(node));
         let supervised = calm
             && this.alive.as_ref().is_some_and(|alive| !alive.observer.stopping)
-            && self.token.is_none_or(|token| token.node == node);
+            && self.token.is_none_or(|token| token.node == node)
+            && !self.is_restrained(node);
         let this = &mut self.nodes[node];
         this.calm = if calm { this.calm.or(Some(now)) } else { None };
         this.supervised = if supervised { this.supervised.or(Some(now)) } else { None };
@@ -154,12 +157,14 @@ impl World {
         let hanging = jvm.hanging.filter(|hanging| self.now < hanging.until);
         let bound = match hanging.map(|hanging| hanging.hang) {
             Some(Hang::Frozen | Hang::Deadlocked) => Some(HANG_AFTER + judging),
-            Some(Hang::Busy | Hang::Spiral) => Some(SLOW_AFTER + judging),
-            Some(Hang::SlowSpiral) if jvm.counted => Some(collecting + judging),
-            Some(Hang::SlowSpiral | Hang::ForcedGc | Hang::Traced | Hang::Starved) | None => None,
+            Some(Hang::Spiral | Hang::SlowSpiral) if jvm.counted => Some(collecting + judging),
+            Some(_) | None => None,
         };
         let since = |at: Time| at.max(supervised).max(alive.since).max(current.served_at.unwrap_or(self.now));
-        if let (Some(hanging), Some(bound)) = (hanging, bound) {
+        if let Some(stalled) = hanging.filter(|hanging| hanging.hang == Hang::Stalled && self.may_fence(node, jvm)) {
+            let bound = STALLED_AFTER + 3 * self.schedule.probe_interval / 2 + 2 * SEC + minutes;
+            hold!(a_stalled_broker_loses_its_leaders_in_bounded_time(self.now - since(stalled.since), bound));
+        } else if let (Some(hanging), Some(bound)) = (hanging, bound) {
             hold!(a_hung_broker_is_restarted_in_bounded_time(hanging.hang, self.now - since(hanging.since), bound));
         } else if let (None, Some(lost)) = (hanging, jvm.unregistered) {
             let bound = SLOW_AFTER + judging + HANG_AFTER;
@@ -204,7 +209,7 @@ impl World {
     /// Returns `true` if a JVM of the node hangs in a way that its supervisor must notice.
     pub fn needs_restart(&self, node: usize) -> bool {
         self.nodes[node].jvms.iter().flatten().any(|jvm| {
-            let hang = jvm.hang(self.now).is_some_and(|hang| hang != Hang::SlowSpiral || jvm.counted);
+            let hang = jvm.hang(self.now).is_some_and(|hang| !hang.needs_counters() || jvm.counted);
             hang || jvm.unregistered.is_some() || jvm.shutdown_announced.is_some()
         })
     }

@@ -49,6 +49,10 @@ pub enum Hang {
     Deadlocked,
     /// It does not respond, but uses CPU.
     Busy,
+    /// It does not respond and uses no CPU, because its threads wait for a slow disk.
+    SlowDisk,
+    /// Its disk completes no write at all. It still responds.
+    Stalled,
     /// It spends nine tenths of its time on garbage collections that free nothing, and does not respond.
     Spiral,
     /// The same, but it still responds.
@@ -61,12 +65,21 @@ pub enum Hang {
 
 impl Hang {
     /// The hangs that affect a single JVM.
-    pub const ALL: [Hang; 7] =
-        [Hang::Frozen, Hang::Traced, Hang::Deadlocked, Hang::Busy, Hang::Spiral, Hang::SlowSpiral, Hang::ForcedGc];
+    pub const ALL: [Hang; 9] = [
+        Hang::Frozen,
+        Hang::Traced,
+        Hang::Deadlocked,
+        Hang::Busy,
+        Hang::SlowDisk,
+        Hang::Stalled,
+        Hang::Spiral,
+        Hang::SlowSpiral,
+        Hang::ForcedGc,
+    ];
 
     /// The process does not respond.
     pub fn is_silent(self) -> bool {
-        !matches!(self, Hang::SlowSpiral | Hang::ForcedGc)
+        !matches!(self, Hang::SlowSpiral | Hang::ForcedGc | Hang::Stalled)
     }
 
     /// The process does nothing at all: no heartbeats, no shutdown hook.
@@ -77,9 +90,14 @@ impl Hang {
     /// Returns `true` if a supervisor should restart the process when the hang lasts.
     pub fn justifies_restart(self) -> bool {
         match self {
-            Hang::Frozen | Hang::Deadlocked | Hang::Busy | Hang::Spiral | Hang::SlowSpiral => true,
-            Hang::Traced | Hang::ForcedGc | Hang::Starved => false,
+            Hang::Frozen | Hang::Deadlocked | Hang::Spiral | Hang::SlowSpiral => true,
+            Hang::Busy | Hang::SlowDisk | Hang::Stalled | Hang::Traced | Hang::ForcedGc | Hang::Starved => false,
         }
+    }
+
+    /// Only the JVM's own counters tell this hang from work.
+    pub fn needs_counters(self) -> bool {
+        matches!(self, Hang::Spiral | Hang::SlowSpiral)
     }
 }
 
@@ -199,7 +217,9 @@ impl Jvm {
     fn pace(&mut self, now: Time) {
         self.counters.rate = match (self.hang(now), self.phase) {
             (Some(Hang::Frozen | Hang::Traced | Hang::Deadlocked | Hang::Starved), _) => Rate::None,
-            (Some(Hang::Busy | Hang::Spiral | Hang::SlowSpiral | Hang::ForcedGc), _) => Rate::Busy,
+            (Some(Hang::SlowDisk | Hang::Stalled), _) => Rate::None,
+            (Some(Hang::Spiral | Hang::SlowSpiral), _) => Rate::Collecting,
+            (Some(Hang::Busy | Hang::ForcedGc), _) => Rate::Busy,
             (None, Phase::Recovers) => Rate::Recovering,
             (None, Phase::Loads | Phase::LoadsLogs) => Rate::Busy,
             (None, Phase::Stops) if self.stuck != Some(Stuck::Idle) => Rate::Busy,
@@ -208,7 +228,7 @@ impl Jvm {
         self.counters.pauses = match self.hang(now) {
             Some(Hang::Spiral | Hang::SlowSpiral | Hang::ForcedGc) => 90,
             Some(Hang::Frozen | Hang::Traced | Hang::Deadlocked | Hang::Starved) => 0,
-            Some(Hang::Busy) | None => 1,
+            Some(Hang::Busy | Hang::SlowDisk | Hang::Stalled) | None => 1,
         };
     }
 
@@ -255,6 +275,7 @@ impl Jvm {
         let state = match self.hang(now) {
             Some(Hang::Frozen) => ProcessState::Stopped,
             Some(Hang::Traced) => ProcessState::Traced,
+            Some(Hang::SlowDisk | Hang::Stalled) => ProcessState::Uninterruptible,
             _ => ProcessState::Normal,
         };
         let heap = match self.hang(now) {
@@ -300,6 +321,8 @@ enum Rate {
     None,
     /// About 1 % of a core, as for a process that tries to reconnect.
     Idle,
+    /// A whole core, and no storage traffic.
+    Collecting,
     /// Half a core and 10 MB/s.
     Busy,
     /// Like `Busy`, with two log lines per second.
@@ -314,6 +337,7 @@ impl Counters {
         match self.rate {
             Rate::None => {}
             Rate::Idle => self.cpu += passed / 100,
+            Rate::Collecting => self.cpu += passed,
             Rate::Busy => self.work(passed),
             Rate::Recovering => {
                 self.work(passed);

@@ -10,7 +10,7 @@
 //!             Connects exits after 18 s (code 1); Registers exits with code 1 if another session holds the registration (NodeExists);
 //!             SIGTERM before Serves exits with code 1, and log recovery must start again; Stops hangs while there is no quorum, until
 //!             kafka-node tells the broker that its session has expired
-//! both:       healthy <-> frozen, traced, deadlocked, busy, in a GC spiral (responding or not), in forced collections, starved
+//! both:       healthy <-> frozen, traced, deadlocked, busy, on a slow or stalled disk, in a GC spiral (responding or not), in forced collections, starved
 //! session:    held by a running broker -> (unclean exit, frozen, or disconnected from the quorum) -> expires 18 s later if there is
 //!             a leader; the broker registers with a new session, or never if another broker has taken its id
 //! quorum:     a majority of joined members that respond and are on the same side of the network, after an election
@@ -29,6 +29,7 @@
 //!   brokers that lose their registration permanently; processes that cannot be started; findings before a start.
 //! - Supervisors: killed, frozen, reloaded, killed between two actions; an event loop that is delayed; one or two stop requests.
 //! - Machines and network: partitions, power cuts, frozen machines, clocks that differ, a second broker with the same id, reused pids.
+//! - The watchdog: switched off; hangs that repeat beyond its budget; lookups that fail; a broker with the only in-sync replica.
 //! - Messages: slow, lost, late (about runs that ended long ago), duplicated, or with a wrong report of a failure; a ZooKeeper session that cannot be
 //!   opened; brokers that log their session late or never.
 //! - Operators, in maintenance schedules: stops, reboots, reloads, rolling restarts, cluster stops, reassignments, deleted documents.
@@ -74,6 +75,7 @@ mod stages;
 mod store;
 mod supervisors;
 mod topics;
+mod watchdog;
 mod world;
 
 use std::time::Instant;

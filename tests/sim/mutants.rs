@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use kafka_node::model::{
-    BrokerOutcome, GateOutcome, HangKind, MarkOutcome, NodeState, Notice, QuorumAnswer, QuorumRole,
-    RegistrationOutcome, Role, RunId, ServiceState, SessionId, SharedOutcome, SignalReason, StepResult, TokenOutcome,
+    BrokerOutcome, FailoverOutcome, GateOutcome, HangKind, MarkOutcome, NodeState, Notice, ProcessState, Progress,
+    QuorumAnswer, QuorumRole, RegistrationOutcome, Remedy, Role, RunId, ServiceState, SessionId, SharedOutcome,
+    SignalReason, StepResult, TokenOutcome,
 };
 use kafka_node::supervisor::{Action, Event, FoundRuns, NodeView, Policy, Probe, RunFact};
 
@@ -35,7 +36,7 @@ fn terminate(role: Role, run: RunId) -> Vec<Action> {
 
 /// The notice and the signal of a health restart.
 fn restart(role: Role, run: RunId) -> Vec<Action> {
-    let reason = SignalReason::Health(HangKind::Unresponsive { silent: Duration::from_secs(60) });
+    let reason = SignalReason::Health(HangKind::Deadlocked { silent: Duration::from_secs(60) });
     vec![Action::Announce(Notice::Terminates { role, run, reason }), Action::Terminate { role, run }]
 }
 
@@ -359,7 +360,7 @@ fn caught_keeping_the_token() {
 #[test]
 fn caught_ignoring_a_hung_broker() {
     let drop_action = |action: &Action| {
-        let Action::Probe(Probe::Token { kind, .. }) = action else { return false };
+        let Action::Probe(Probe::Token { remedy: Remedy::Restart { kind, .. }, .. }) = action else { return false };
         !matches!(kind, HangKind::Unregistered { .. })
     };
     expect_caught(Flaw { drop_action, ..CORRECT }, "a_hung_broker_is_restarted_in_bounded_time");
@@ -367,8 +368,12 @@ fn caught_ignoring_a_hung_broker() {
 
 #[test]
 fn caught_ignoring_an_unregistered_broker() {
-    let drop_action =
-        |action: &Action| matches!(action, Action::Probe(Probe::Token { kind: HangKind::Unregistered { .. }, .. }));
+    let drop_action = |action: &Action| {
+        matches!(
+            action,
+            Action::Probe(Probe::Token { remedy: Remedy::Restart { kind: HangKind::Unregistered { .. }, .. }, .. })
+        )
+    };
     expect_caught(Flaw { drop_action, ..CORRECT }, "an_unregistered_broker_is_restarted_in_bounded_time");
 }
 
@@ -436,6 +441,56 @@ fn caught_restarting_in_a_stop() {
         matches!(event, Event::Stop { .. }).then_some(restart(Role::ZooKeeper, memory.run(Role::ZooKeeper)?))
     };
     expect_caught(Flaw { after_event, ..CORRECT }, "no_health_restart_begins_in_a_stop");
+}
+
+// What restrains the watchdog.
+
+#[test]
+fn caught_ignoring_the_off_switch() {
+    let drop_event = |event: &Event| matches!(event, Event::Watchdog { .. });
+    expect_caught(Flaw { drop_event, ..CORRECT }, "no_action_while_the_watchdog_is_off");
+}
+
+#[test]
+fn caught_having_no_budget() {
+    let start = |policy: &mut Policy, _: &mut FoundRuns| policy.budget = 100;
+    expect_caught(Flaw { start, ..CORRECT }, "no_action_beyond_the_budget");
+}
+
+#[test]
+fn caught_reading_only_the_main_thread() {
+    let change_event = |_: &mut Memory, event: &mut Event| {
+        if let Event::Progress { progress: Progress { state: state @ ProcessState::Uninterruptible, .. }, .. } = event {
+            *state = ProcessState::Normal;
+        }
+    };
+    expect_caught(Flaw { change_event, ..CORRECT }, "a_jvm_that_makes_progress_is_left_alone");
+}
+
+#[test]
+fn caught_taking_a_failed_lookup_for_silence() {
+    let change_event = |_: &mut Memory, event: &mut Event| {
+        if let Event::QuorumMember { outcome: outcome @ QuorumAnswer::Invalid(_), .. } = event {
+            *outcome = QuorumAnswer::TimedOut;
+        }
+    };
+    expect_caught(Flaw { change_event, ..CORRECT }, "zookeeper_is_never_restarted_for_a_quorum_lost_elsewhere");
+}
+
+#[test]
+fn caught_ignoring_the_failover_check() {
+    let change_event = |_: &mut Memory, event: &mut Event| {
+        if let Event::Failover { outcome, .. } = event {
+            *outcome = FailoverOutcome::Safe;
+        }
+    };
+    expect_caught(Flaw { change_event, ..CORRECT }, "no_action_takes_a_partition_offline");
+}
+
+#[test]
+fn caught_ignoring_a_stalled_disk() {
+    let drop_event = |event: &Event| matches!(event, Event::Disks { .. });
+    expect_caught(Flaw { drop_event, ..CORRECT }, "a_stalled_broker_loses_its_leaders_in_bounded_time");
 }
 
 // The run record and adopted runs.

@@ -91,6 +91,7 @@ pub struct Observer {
     /// The supervisor stopped ZooKeeper before Kafka, because Kafka had no quorum to stop with.
     quorum_given_up: bool,
     pub unclean_end: bool,
+    pub watchdog_off: bool,
     pub finished: Option<bool>,
     pub ready_sent: u32,
     pub stopping_sent: u32,
@@ -116,7 +117,7 @@ pub struct Observer {
     pub window: Time,
 }
 
-const KINDS: usize = 21;
+const KINDS: usize = 23;
 
 fn kind(probe: &Probe) -> (usize, u64) {
     match *probe {
@@ -131,6 +132,8 @@ fn kind(probe: &Probe) -> (usize, u64) {
         Probe::Progress { role: Role::ZooKeeper | Role::Controller, run } => (7, run.0),
         Probe::Progress { role: Role::Kafka, run } => (8, run.0),
         Probe::Fence { ask, .. } => (9, ask),
+        Probe::Failover { ask } => (22, ask),
+        Probe::Disks => (21, 0),
         Probe::Token { ask, .. } => (10, ask),
         Probe::SharedState { ask, .. } => (11, ask),
         Probe::Gate { ask, .. } => (12, ask),
@@ -157,6 +160,8 @@ fn answered_kind(event: &Event) -> Option<(usize, u64)> {
         Event::Progress { role: Role::ZooKeeper | Role::Controller, run, .. } => (7, run.0),
         Event::Progress { role: Role::Kafka, run, .. } => (8, run.0),
         Event::Fence { ask, .. } => (9, ask),
+        Event::Failover { ask, .. } => (22, ask),
+        Event::Disks { .. } => (21, 0),
         Event::Token { ask, .. } => (10, ask),
         Event::SharedState { ask, .. } => (11, ask),
         Event::Gate { ask, .. } => (12, ask),
@@ -209,6 +214,7 @@ impl Observer {
             killed_any: false,
             quorum_given_up: false,
             unclean_end: false,
+            watchdog_off: false,
             finished: None,
             ready_sent: 0,
             stopping_sent: 0,
@@ -332,6 +338,7 @@ impl Observer {
                     self.peers_serve_since.get_or_insert(now);
                 }
             }
+            Event::Watchdog { ref off } => self.watchdog_off = off.is_some(),
             Event::Session { .. } => {
                 if let Some(current) = &mut self.service_mut(Role::Kafka).current {
                     current.logged_session = true;

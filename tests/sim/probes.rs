@@ -1,9 +1,8 @@
 //! The probes: what they find in the world, and how their replies reach the supervisor.
 
 use kafka_node::model::{
-    BrokerOutcome, ChallengeOutcome, EnsembleView, GateMessage, GateOutcome, InSyncOutcome, MachineAnswer, NodeName,
-    Partitions, PeerView, PreflightOutcome, QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RunId, SessionId,
-    SharedOutcome, WaitReason,
+    BrokerOutcome, ChallengeOutcome, EnsembleView, InSyncOutcome, MachineAnswer, NodeName, Partitions, PeerView,
+    PreflightOutcome, QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RunId, SessionId, SharedOutcome, WaitReason,
 };
 use kafka_node::supervisor::{Event, Probe};
 
@@ -16,6 +15,7 @@ use crate::{name, slot};
 
 /// The time limit of a probe.
 const PROBE_TIMEOUT: Time = 4 * SEC;
+const NO_LOOKUP: &str = "the name cannot be resolved";
 /// The error of a request that failed.
 pub const NO_SESSION: &str = "no session";
 
@@ -31,6 +31,12 @@ impl World {
                 Event::Preflight { role, outcome: PreflightOutcome::Blocked(vec![reason]) }
             }
             Probe::Preflight { role } => Event::Preflight { role, outcome: PreflightOutcome::Passed },
+            Probe::QuorumMember { run, .. } if now < self.nodes[node].restraints.no_lookups => {
+                Event::QuorumMember { run, outcome: QuorumAnswer::Invalid(NO_LOOKUP.into()) }
+            }
+            Probe::Broker { run } if now < self.nodes[node].restraints.no_lookups => {
+                Event::Broker { run, outcome: BrokerOutcome::Invalid(NO_LOOKUP.into()) }
+            }
             Probe::QuorumMember { run, .. } => {
                 if self.waits_for_answer(node, Role::ZooKeeper, run) {
                     return;
@@ -74,13 +80,11 @@ impl World {
             Probe::SharedState { ask, .. } => {
                 Event::SharedState { ask, outcome: SharedOutcome::Unread(NO_SESSION.into()) }
             }
-            // Without topics, chance decides whether other replicas can take over from a hung broker.
-            Probe::Gate { ask, .. } if self.reply_faults.lost == 0 || self.rng.chance(70) => {
-                Event::Gate { ask, outcome: GateOutcome::Allowed(Vec::new()) }
-            }
-            Probe::Gate { ask, .. } => {
-                let denial = GateMessage { code: "offline".into(), text: "a partition has no leader".into() };
-                Event::Gate { ask, outcome: GateOutcome::Denied(vec![denial]) }
+            Probe::Gate { .. } => unreachable!("only maintenance asks the safety check"),
+            Probe::Failover { ask } => Event::Failover { ask, outcome: self.failover(node) },
+            Probe::Disks => {
+                let Some(pending) = self.pending_writes(node) else { return };
+                Event::Disks { pending }
             }
             Probe::Lock { .. }
             | Probe::Unlock { .. }
@@ -195,6 +199,9 @@ impl World {
     }
 
     pub fn srvr_from(&self, node: usize, peer: usize) -> QuorumAnswer {
+        if self.now < self.nodes[node].restraints.no_lookups {
+            return QuorumAnswer::Invalid(NO_LOOKUP.into());
+        }
         if self.reaches(node, peer) { self.srvr(peer) } else { QuorumAnswer::TimedOut }
     }
 

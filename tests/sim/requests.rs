@@ -5,7 +5,7 @@
 //! In KRaft mode the token is a record in a topic. It remains after its holder has died, for at most eleven minutes, and the holder tries only once
 //! to release it. If the topic cannot be written to, each node has the token in its own minute.
 
-use kafka_node::model::{FenceOutcome, Role, ServiceState, TokenOutcome};
+use kafka_node::model::{BrokerReadiness, FenceOutcome, Role, ServiceState, TokenOutcome};
 use kafka_node::supervisor::{Event, NodeView};
 
 use crate::clock::{MIN, MS, SEC, Time};
@@ -256,16 +256,21 @@ impl World {
         }
     }
 
-    /// Returns `true` if the supervisor of this node knows that all its services are ready.
+    /// Returns `true` if the supervisor of this node knows that all its services are ready and in sync.
     pub fn knows_it_is_ready(&self, node: usize) -> bool {
-        let ready = |view: &NodeView| view.services.iter().all(|service| service.state == ServiceState::Ready);
+        let ready = |view: &NodeView| {
+            view.services.iter().all(|service| {
+                service.state == ServiceState::Ready && service.readiness.is_none_or(|it| it == BrokerReadiness::InSync)
+            })
+        };
         self.view(node).is_some_and(|(view, _)| ready(&view))
     }
 
     fn is_really_ready(&self, node: usize, role: Role) -> bool {
         let serving = match role {
             Role::ZooKeeper | Role::Controller => self.ensemble.serving(),
-            Role::Kafka => self.brokers,
+            Role::Kafka if self.broker(node).is_some_and(|jvm| self.now >= jvm.in_sync) => self.brokers,
+            Role::Kafka => 0,
         };
         serving & bit(node) != 0
     }

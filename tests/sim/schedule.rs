@@ -58,6 +58,12 @@ pub enum Fault {
     HangAll { hang: Hang, lasts: Time },
     /// The broker loses its registration and never registers again.
     Unregistered { node: usize },
+    /// For this time, the supervisor's probes fail on its own side, as if no name resolved.
+    NoLookups { node: usize, lasts: Time },
+    /// For this time, the broker has the only in-sync replica of a partition.
+    NoFailover { node: usize, lasts: Time },
+    /// An operator switches the watchdog off for this time.
+    WatchdogOff { node: usize, lasts: Time },
     /// The whole machine is frozen for this time.
     Starved { node: usize, lasts: Time },
     /// The supervisor ends.
@@ -277,6 +283,23 @@ impl Schedule {
                 _ => self.a_supervisor_death(rng),
             };
             self.faults.push((at, fault));
+            let (Fault::Hang { node, role, hang, .. }, true) = (fault, rng.chance(50)) else { continue };
+            let (before, lasts) = (at - rng.below(10 * SEC), pick(rng, &[20 * SEC, 50 * SEC, 2 * MIN]));
+            match rng.below(4) {
+                0 => self.faults.push((before, Fault::NoFailover { node, lasts })),
+                1 => self.faults.push((before + 10 * SEC, Fault::WatchdogOff { node, lasts })),
+                // The same hang again and again, beyond the budget.
+                _ => {
+                    self.faults.retain(|(_, other)| *other != fault);
+                    let (lasts, every) = pick(rng, &[(9 * SEC, 15 * SEC), (20 * SEC, 45 * SEC)]);
+                    self.faults.extend((0..4).map(|n| (at + n * every, Fault::Hang { node, role, hang, lasts })));
+                    last = last.max(at + 3 * every);
+                }
+            }
+        }
+        if rng.chance(20) {
+            let lasts = pick(rng, &[15 * SEC, 100 * SEC]);
+            self.faults.extend((0..self.nodes.len()).map(|node| (ready, Fault::NoLookups { node, lasts })));
         }
         self.heal_at = last + pick(rng, &[20 * SEC, 90 * SEC, 150 * SEC]);
     }

@@ -72,6 +72,13 @@ impl World {
                 }
             }
             Fault::Unregistered { node } => self.unregister_permanently(node),
+            Fault::NoLookups { node, lasts } => {
+                self.nodes[node].restraints.no_lookups = (now + lasts).min(self.schedule.heal_at)
+            }
+            Fault::NoFailover { node, lasts } => {
+                self.nodes[node].restraints.no_failover = (now, (now + lasts).min(self.schedule.heal_at))
+            }
+            Fault::WatchdogOff { node, lasts } => self.switch_watchdog_off(node, lasts),
             Fault::Starved { node, lasts } => {
                 self.nodes[node].frozen_until = self.nodes[node].frozen_until.max(now + lasts);
                 self.nodes[node].starved = self.nodes[node].frozen_until;
@@ -217,7 +224,7 @@ impl World {
         let Some(jvm) = &mut this.jvms[slot(role)] else { return };
         let Some(hanging) = jvm.hanging.filter(|hanging| now < hanging.until) else { return };
         let known = this.record.entry(jvm.run).is_some_and(|entry| entry.served) && !stopping;
-        let fixable = hanging.hang.justifies_restart() && (hanging.hang != Hang::SlowSpiral || jvm.counted);
+        let fixable = hanging.hang.justifies_restart() && (!hanging.hang.needs_counters() || jvm.counted);
         // The supervisor never restarts a run that no supervisor has seen ready, because the run may still recover.
         if !(known && fixable && hanging.until == Time::MAX) {
             let run = jvm.run;

@@ -16,6 +16,7 @@ use crate::operator::SIGTERM;
 use crate::requests::OWN_SESSION;
 use crate::schedule::{End, between};
 use crate::stages::Stage;
+use crate::watchdog::{BUDGET, BUDGET_PERIOD, FENCE_AFTER, STALLED_AFTER};
 use crate::world::{Alive, Task, World};
 use crate::{broker_id, name};
 
@@ -43,6 +44,7 @@ impl World {
         self.nodes[node].alive = Some(Alive { supervisor, observer, wake: None, handled: 0, since: self.now });
         self.log(node, || format!("a supervisor starts, and finds {:?}", found.runs));
         self.expect_fence_of_found_runs(node, &found);
+        self.restore_watchdog(node);
         for (run, session) in std::mem::take(&mut self.nodes[node].unread) {
             let soon = between(&mut self.rng, MS, 100 * MS);
             self.send(node, soon, Event::Session { run, session: SessionId(session) });
@@ -64,10 +66,10 @@ impl World {
             probe_interval: to_duration(self.schedule.probe_interval),
             hang_after: to_duration(HANG_AFTER),
             slow_after: to_duration(SLOW_AFTER),
-            fence_after: to_duration(6 * SEC),
-            stalled_after: to_duration(5 * SEC),
-            budget: 100,
-            budget_period: to_duration(3600 * SEC),
+            fence_after: to_duration(FENCE_AFTER),
+            stalled_after: to_duration(STALLED_AFTER),
+            budget: BUDGET,
+            budget_period: to_duration(BUDGET_PERIOD),
             grace: to_duration(self.schedule.grace),
             gate: self.schedule.gate,
             gate_limit: to_duration(self.schedule.gate_limit),

@@ -26,6 +26,7 @@ use crate::slot;
 use crate::stages::Stage;
 use crate::store::{Request, Store};
 use crate::topics::Topics;
+use crate::watchdog::Restraints;
 
 /// The whole view of a supervisor is checked after this many events, and after every event with a notice.
 const VIEW_EVERY: u64 = 48;
@@ -160,6 +161,7 @@ pub struct Alive {
 pub struct Node {
     pub plan: NodePlan,
     pub machine: Machine,
+    pub restraints: Restraints,
     pub alive: Option<Alive>,
     /// The machine is powered on.
     pub powered: bool,
@@ -526,6 +528,7 @@ impl World {
             if self.is_maintenance() && self.nodes[node].alive.is_some() {
                 self.check_cluster_action(node, &action)?;
             }
+            self.check_intervention(node, &action)?;
             self.check(node, &action, kafka_failed)?;
             self.perform(node, action);
         }
@@ -591,7 +594,8 @@ impl World {
                         return Ok(());
                     }
                     hold!(fence_never_touches_another_session(node, session.0, self.ensemble.owner(session.0)));
-                    let token = self.token.is_some_and(|token| token.node == node);
+                    let by_the_clock = self.is_kraft() && now < self.nodes[node].minute + 10 * SEC;
+                    let token = by_the_clock || self.token.is_some_and(|token| token.node == node);
                     let (lives, answers) = (self.session_lives(session.0), self.session_answers(session.0));
                     hold!(a_responding_broker_is_never_fenced(session.0, answers));
                     let wrong_session =
@@ -601,6 +605,7 @@ impl World {
                 }
                 Probe::Token { .. } | Probe::SharedState { .. } | Probe::Machines { .. } | Probe::Challenge { .. } => {}
                 Probe::Gate { .. } | Probe::Lock { .. } | Probe::Unlock { .. } => {}
+                Probe::Failover { .. } | Probe::Disks => {}
                 Probe::RecordStep { .. } | Probe::System { .. } | Probe::Successor { .. } | Probe::Elect { .. } => {}
             },
             Action::RecordFact { run, fact: RunFact::Session(session), .. } => {
@@ -848,6 +853,7 @@ impl Node {
         Node {
             plan,
             machine: Machine::default(),
+            restraints: Restraints::default(),
             alive: None,
             powered: false,
             instance: 1,

@@ -5,7 +5,7 @@
 
 mod cluster;
 
-use kafka_node::model::{HangKind, NodeState, QuorumAnswer, ReadinessLevel, Role, RunId, ServiceState};
+use kafka_node::model::{HangKind, Intervention, NodeState, QuorumAnswer, ReadinessLevel, Role, RunId, ServiceState};
 use kafka_node::supervisor::{Action, NodeView, PROBE_LIMIT, ServiceView, policy};
 
 pub use self::cluster::*;
@@ -191,9 +191,8 @@ pub fn kill_never_before_grace(observer: &Observer, role: Role, now: Time) -> Ve
     let current = observer.run(role);
     let grace = match (role, current.and_then(|current| current.health)) {
         (_, Some(HangKind::Frozen { .. })) => return Ok(()), // SIGTERM does not reach a frozen process
-        (_, Some(_)) => to_time(policy::HEALTH_GRACE),
-        (Role::ZooKeeper | Role::Controller, None) => observer.zookeeper_grace,
-        (Role::Kafka, None) => observer.grace,
+        (Role::ZooKeeper | Role::Controller, _) => observer.zookeeper_grace,
+        (Role::Kafka, _) => observer.grace,
     };
     let terminated = current.and_then(|current| current.terminated);
     require(terminated.is_some_and(|at| now - at >= grace), || {
@@ -217,6 +216,29 @@ pub fn kill_never_while_stop_progresses_unless_the_machine_goes_down(
 
 pub fn no_health_restart_begins_in_a_stop(observer: &Observer) -> Verdict {
     require(!observer.stopping, || String::from("a health restart in a stop"))
+}
+
+pub fn no_action_while_the_watchdog_is_off(action: Intervention, is_off: bool) -> Verdict {
+    require(!is_off, || format!("kafka-node {action}"))
+}
+
+pub fn no_action_beyond_the_budget(action: Intervention, times: usize) -> Verdict {
+    require(times <= crate::watchdog::BUDGET as usize, || format!("kafka-node {action} {times} times"))
+}
+
+/// `hang` is what has kept the JVM from responding for some seconds. A stalled broker may lose its leaders, but no more.
+pub fn a_jvm_that_makes_progress_is_left_alone(action: Intervention, hang: Option<Hang>) -> Verdict {
+    let is_wrong = matches!(hang, Some(Hang::Busy | Hang::SlowDisk))
+        || (hang == Some(Hang::Stalled) && action != Intervention::Fence);
+    require(!is_wrong, || format!("kafka-node {action}; in truth {hang:?}"))
+}
+
+pub fn no_action_takes_a_partition_offline(action: Intervention, has_last_replica: bool) -> Verdict {
+    require(!has_last_replica, || format!("kafka-node {action}, which has the only in-sync replica of a partition"))
+}
+
+pub fn a_stalled_broker_loses_its_leaders_in_bounded_time(lasts: Time, bound: Time) -> Verdict {
+    require(lasts <= bound, || format!("stalled for {} with its first session; bound {}", s(lasts), s(bound)))
 }
 
 pub fn recovering_broker_is_never_killed(role: Role, truth: JvmHealth) -> Verdict {
@@ -245,10 +267,7 @@ pub fn a_working_jvm_is_never_restarted(truth: JvmHealth, kind: HangKind, max_ag
         HangKind::Unregistered { .. } => unregistered,
         HangKind::ShutdownAnnounced => truth.shutdown_announced,
         HangKind::IsrFrozen => false, // no simulated broker logs it
-        HangKind::Frozen { .. }
-        | HangKind::Deadlocked { .. }
-        | HangKind::Unresponsive { .. }
-        | HangKind::Collecting { .. } => hung,
+        HangKind::Frozen { .. } | HangKind::Deadlocked { .. } | HangKind::Collecting { .. } => hung,
     };
     require(fits, || format!("restarted for {kind:?}; in truth {truth:?}"))
 }

@@ -1,0 +1,66 @@
+//! Answers the supervisor's probe of the data directories. They are those with which the running JVMs were started, not
+//! those of a configuration that was changed since.
+//!
+//! Effects: reads the rendered properties of the JVMs, and writes to their data directories (`machine::disks`).
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::machine::checks::data_directories;
+use crate::machine::disks::Disks;
+use crate::model::{Role, StalledDirectory};
+use crate::plan::{Plan, properties};
+
+/// How long one probe waits for the writes. A healthy disk needs milliseconds.
+const WRITE_LIMIT: Duration = Duration::from_millis(250);
+
+/// The directories of the `running` services in which a write is pending. The broker no longer uses those that are
+/// `offline`. Blocks.
+pub(super) fn pending(disks: &Disks, plan: &Plan, running: &[Role], offline: &[PathBuf]) -> Vec<StalledDirectory> {
+    let used = running.iter().flat_map(|role| directories(plan, *role).into_iter().map(|path| (*role, path)));
+    let used: Vec<(Role, PathBuf)> = used.filter(|(_, path)| !offline.contains(path)).collect();
+    let paths: Vec<PathBuf> = used.iter().map(|(_, path)| path.clone()).collect();
+    let pending = disks.probe(&paths, WRITE_LIMIT);
+    let stalled = used.into_iter().filter_map(|(role, path)| {
+        let (_, since) = pending.iter().find(|(pending, _)| *pending == path)?;
+        Some(StalledDirectory { role, path: path.display().to_string(), since: *since })
+    });
+    stalled.collect()
+}
+
+fn directories(plan: &Plan, role: Role) -> Vec<PathBuf> {
+    // The file is written at each start of the JVM. systemd 219 deletes it if the supervisor crashes.
+    match plan.service(role).and_then(|service| fs::read(service.properties_path()?).ok()) {
+        Some(rendered) => named_in(&rendered),
+        None => data_directories(plan.config_of(role), role).into_iter().map(|(_, path)| path).collect(),
+    }
+}
+
+fn named_in(rendered: &[u8]) -> Vec<PathBuf> {
+    let mut paths = Vec::new();
+    for (key, value) in properties::parse(rendered) {
+        match key.as_str() {
+            "log.dirs" => paths.extend(value.split(',').map(|path| PathBuf::from(path.trim()))),
+            "metadata.log.dir" | "dataDir" | "dataLogDir" => paths.push(PathBuf::from(value.trim())),
+            _ => {} // any: no other property names a data directory
+        }
+    }
+    paths.sort();
+    paths.dedup();
+    paths.retain(|path| path.is_absolute());
+    paths
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_data_directory_is_named_once() {
+        let named = named_in(b"log.dirs=/b, /a\nmetadata.log.dir=/a\nlog.dir=/unused\ndataLogDir=/c,d\n");
+        assert_eq!(named, ["/a", "/b", "/c,d"].map(PathBuf::from));
+    }
+}

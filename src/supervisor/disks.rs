@@ -1,0 +1,82 @@
+//! Whether the disks of the data directories complete writes. `suspicion` moves the leaders away from a broker whose
+//! disk is stalled, and `permit` allows no restart of a service that uses one.
+//!
+//! # Invariants
+//! - A directory is stalled only by two reports in a row, so that a pause of the whole machine is not taken for one.
+//! - A report that was lost proves nothing.
+
+use crate::model::{Moment, Notice, Role, StalledDirectory, WaitReason};
+
+use super::event::Probe;
+use super::policy::DISK_AGAIN;
+use super::poll_timer::{Poll, PollTimer, next_aligned};
+use super::service::Context;
+
+#[derive(Debug, Default)]
+pub(super) struct Disks {
+    /// Idle while no JVM runs.
+    timer: PollTimer,
+    /// The last report.
+    pending: Vec<StalledDirectory>,
+    stalled: Vec<StalledDirectory>,
+}
+
+impl Disks {
+    /// Polls the directories while they are `in_use`.
+    pub(super) fn tick(&mut self, now: Moment, in_use: bool, out: &mut Context) {
+        if !in_use {
+            self.timer.stop_after_reply(now);
+            return self.forget();
+        }
+        self.timer.start(next_aligned(now, out.policy.probe_interval));
+        match self.timer.poll(now) {
+            Poll::NotDue => return,
+            Poll::Due => {}
+            Poll::TimedOut => self.forget(),
+        }
+        out.probe(Probe::Disks);
+    }
+
+    fn forget(&mut self) {
+        (self.pending, self.stalled) = (Vec::new(), Vec::new());
+    }
+
+    pub(super) fn handle(&mut self, now: Moment, pending: Vec<StalledDirectory>, out: &mut Context) {
+        if self.timer.sent_at().is_none() {
+            return;
+        }
+        self.timer.schedule(if pending.is_empty() {
+            next_aligned(now, out.policy.probe_interval)
+        } else {
+            now + DISK_AGAIN
+        });
+        let has = |list: &[StalledDirectory], it: &StalledDirectory| list.iter().any(|other| other.path == it.path);
+        let is_stalled = |it: &&StalledDirectory| it.since >= out.policy.stalled_after && has(&self.pending, it);
+        let stalled: Vec<StalledDirectory> = pending.iter().filter(is_stalled).cloned().collect();
+        for StalledDirectory { role, path, since } in stalled.iter().filter(|it| !has(&self.stalled, it)).cloned() {
+            out.say(Notice::DiskStalled { role, path, since });
+        }
+        for StalledDirectory { role, path, .. } in self.stalled.iter().filter(|it| !has(&stalled, it)).cloned() {
+            out.say(Notice::DiskRecovered { role, path });
+        }
+        (self.pending, self.stalled) = (pending, stalled);
+    }
+
+    /// A stalled directory of this service.
+    pub(super) fn stalled(&self, role: Role) -> Option<&str> {
+        self.stalled.iter().find(|it| it.role == role).map(|it| it.path.as_str())
+    }
+
+    pub(super) fn any_stalled(&self) -> bool {
+        !self.stalled.is_empty()
+    }
+
+    pub(super) fn reasons(&self, role: Role) -> impl Iterator<Item = WaitReason> {
+        let stalled = self.stalled.iter().filter(move |it| it.role == role);
+        stalled.map(|it| WaitReason::DiskStalled { path: it.path.clone(), since: it.since })
+    }
+
+    pub(super) fn wakeup(&self) -> Option<Moment> {
+        self.timer.wakeup()
+    }
+}

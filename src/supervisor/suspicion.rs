@@ -1,0 +1,67 @@
+//! Moves the partition leaders away from a running broker that serves no client: it is paused or idle and does not
+//! respond, or its disk is stalled. kafka-node closes its ZooKeeper session, or fences it at the controllers. The JVM
+//! keeps running, registers again automatically, and joins the ISRs when it can.
+//!
+//! # States and events
+//! ```text
+//! none --(silent for fence_after, or a disk is stalled)--> suspected --(proof, quorum, permit)--> fenced
+//!   ^                                                                                               |
+//!   '------------------------------ it responds, and no disk is stalled; or another run ------------'
+//! ```
+//! # Invariants
+//! - A broker that is merely slow is never fenced: the other brokers would meet the same load.
+//! - One silence costs one session. A stalled broker is fenced again only if it is back in an ISR.
+
+use crate::model::{FencedBroker, Moment, Remedy, Role, RunId};
+
+use super::node::Supervisor;
+use super::permit::Needs;
+use super::policy::STALLED_AGAIN;
+
+#[derive(Debug)]
+pub(super) struct Suspicion {
+    run: RunId,
+    /// When its session was last queued for closing.
+    fenced: Option<Moment>,
+}
+
+impl Supervisor {
+    /// Fences the running broker once there is proof and permission.
+    pub(super) fn suspect(&mut self, now: Moment) {
+        let (late, is_stalled) = (self.out.late, self.disks.stalled(Role::Kafka).is_some());
+        let live = self.kafka.live().filter(|live| live.served());
+        let live = live.filter(|live| is_stalled || live.health.silent(now, late) >= self.out.policy.fence_after);
+        let suspect = live.map(|live| (live.run.id, live.health.serves_nothing(now, late)));
+        if self.suspicion.as_ref().is_some_and(|it| Some(it.run) != suspect.map(|(run, _)| run)) {
+            self.end_suspicion(now);
+        }
+        let Some((run, serves_nothing)) = suspect else { return };
+        let whose = match self.suspicion.get_or_insert(Suspicion { run, fenced: None }).fenced {
+            fenced if is_stalled && fenced.is_none_or(|at| now.since(at) >= STALLED_AGAIN) => {
+                FencedBroker::Stalled(run)
+            }
+            // KRaft controllers fence a paused broker themselves.
+            None if serves_nothing && self.member.role == Role::ZooKeeper => FencedBroker::Hung(run),
+            None | Some(_) => return,
+        };
+        // This node's quorum member may wait for the same disk.
+        let Some(session) = self.session().filter(|_| self.quorum(now) || self.others_serve(now)) else { return };
+        let remedy = Remedy::Fence(whose.clone());
+        if self.permit(now, &remedy, Needs::Failover) {
+            self.commit(now, remedy);
+            self.fencing.add(now, whose, session);
+            self.suspicion = Some(Suspicion { run, fenced: Some(now) });
+        }
+    }
+
+    /// The broker serves again, stops, or is gone: a session that is not closed yet stays open.
+    pub(super) fn end_suspicion(&mut self, now: Moment) {
+        let Some(Suspicion { run, fenced }) = self.suspicion.take() else { return };
+        self.fencing.cancel_running(Some(run));
+        if let Some(live) = self.kafka.live_run(run).filter(|_| fenced.is_some()) {
+            // Other brokers led its partitions in the meantime.
+            live.sync = None;
+            live.in_sync.bring_forward(now);
+        }
+    }
+}
