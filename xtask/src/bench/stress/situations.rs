@@ -53,7 +53,7 @@ const EXTERNAL: &[Layout] = &[Layout::External];
 /// All situations in the order in which they run. kafka-node acts on a node only twice an hour, so the pauses hit one
 /// node and the disks another.
 pub const SITUATIONS: [Situation; 10] = [
-    situation("typo", "a typing error in one node's file, no reload", KRAFT, (30, 20), typo),
+    situation("typo", "a typing error in one node's file, no reload", KRAFT, (45, 36), typo),
     situation("no-route", "one node has no route to another", BOTH, (15, 10), no_route),
     situation("names", "host names do not resolve", BOTH, (100, 70), names),
     situation("pauses", "six pauses of 4 s in one broker", BOTH, (72, 54), pauses),
@@ -64,7 +64,7 @@ pub const SITUATIONS: [Situation; 10] = [
         producer: PLAIN,
         ..situation("slow-disk", "a disk with 10 writes a second, and 60 producers", BOTH, (90, 70), slow_disk)
     },
-    situation("power-off", "a power-off while another node is down, power cut", BOTH, (90, 45), power_off),
+    situation("power-off", "a power-off while another node is down, then a power cut", BOTH, (90, 45), power_off),
     situation("max-connections", "a broker at max.connections, external ensemble", EXTERNAL, (60, 45), max_connections),
     situation("split", "two sites lose their link, external ensemble", EXTERNAL, (60, 30), split),
 ];
@@ -94,7 +94,7 @@ impl Situation {
     }
 }
 
-/// Misspells a key in the file of one node, and runs the safety check on another.
+/// Misspells a key in the file of one node, and runs the safety check on another. A node counts as absent after 30 s.
 fn typo(trial: &mut Trial<'_, '_>) -> Result<()> {
     let ([victim, _], asked) = (trial.victims(), trial.witness);
     let is_safe = |trial: &mut Trial<'_, '_>| {

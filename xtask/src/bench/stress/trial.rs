@@ -187,7 +187,7 @@ impl Trial<'_, '_> {
     }
 
     fn note_harm(&mut self, before: &BTreeSet<Jvm>, healthy: bool) -> Result<()> {
-        self.notes.extend((self.dropped > 0).then(|| format!("brokers dropped from the cluster: {}", self.dropped)));
+        self.notes.extend((self.dropped > 0).then(|| format!("broker sessions lost: {}", self.dropped)));
         if let Some(gone) = before.iter().find(|jvm| !jvm.id.alive()) {
             let member = if self.nodes.layout == Layout::Kraft { "controller" } else { "zookeeper" };
             let service = if gone.is_broker { "kafka" } else { member };
