@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use kafka_node::cluster::identity::NodeIdentity;
 use kafka_node::cluster::kafka::BrokerClient;
 use kafka_node::cluster::quorum::{Controller, ControllerOutcome, QuorumSeen, end_epoch, fence, probe};
+use kafka_node::cluster::repair::Resettable;
 use kafka_node::cluster::shared::Store;
 use kafka_node::config;
 use kafka_node::model::{
@@ -201,6 +202,13 @@ async fn documents_are_shared_in_a_topic() {
     assert_eq!(exchange(&two, second).await.lock, LockSeen::Theirs);
     let present = one.presences(LIMIT).await.expect("an answer");
     assert_eq!(present.into_iter().flatten().map(|present| present.node).collect::<Vec<_>>(), nodes);
+
+    let damaged = (b"/kafka-node/lock/2/0f".to_vec(), b"x".to_vec());
+    client.produce(TOPIC, 0, &[damaged], LIMIT).await.expect("a damaged lock");
+    let shared = exchange(&one, first).await;
+    assert_eq!((shared.lock, shared.damaged.len()), (LockSeen::Theirs, 1));
+    assert_eq!(one.reset(Resettable::Lock, "ops", "a test", LIMIT).await.expect("a reset").content, "\"x\"");
+    assert_eq!(exchange(&two, second).await.lock, LockSeen::Free);
 }
 
 #[test]

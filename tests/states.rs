@@ -435,8 +435,14 @@ impl Driver {
     fn hears(&mut self, needs_quorum: bool) {
         let node = NodeName::new("kafkanode3");
         let witnesses = vec![Witness { node, session: None, silent: Vec::new(), needs_quorum }];
-        let council =
-            SharedState { lock: LockSeen::Free, roll: RollTask::Rest, cluster_stop: None, witnesses, upgrade: None };
+        let council = SharedState {
+            lock: LockSeen::Free,
+            roll: RollTask::Rest,
+            cluster_stop: None,
+            witnesses,
+            upgrade: None,
+            damaged: Vec::new(),
+        };
         self.tell(Event::SharedState { ask: self.council().0, outcome: SharedOutcome::Seen(council) });
     }
 

@@ -19,6 +19,8 @@ mod lock;
 mod proxy;
 #[path = "zookeeper/released.rs"]
 mod released;
+#[path = "zookeeper/repair.rs"]
+mod repair;
 #[path = "zookeeper/roll.rs"]
 mod roll;
 #[path = "support/server_jvm.rs"]

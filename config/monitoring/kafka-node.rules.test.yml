@@ -155,3 +155,13 @@ tests:
           - exp_labels: {"instance": "a:9645", "service": "kafka", "trouble": "no-space", "severity": "warning"}
             exp_annotations: {summary: "kafka on a:9645 reports no-space; run kafka-node why on that node for the remedy"}
       - {alertname: KafkaNodeTrouble, eval_time: 20m}
+  - interval: 1m
+    input_series:
+      - {series: "kafka_node_waiting_seconds{instance=\"a:9645\",service=\"kafka\",reason=\"document-damaged\"}", values: "0+60x10"}
+    alert_rule_test:
+      - {alertname: KafkaNodeDocumentDamaged, eval_time: 0m}
+      - alertname: KafkaNodeDocumentDamaged
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {"severity": "warning"}
+            exp_annotations: {summary: "a document that the nodes share is damaged; run kafka-node why on any node for the command that repairs it"}

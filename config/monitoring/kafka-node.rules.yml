@@ -43,6 +43,10 @@ groups:
         expr: kafka_node_waiting_seconds{reason="lock-held"} > 1800
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has not released the maintenance lock for 30 minutes: no other node can reboot; run kafka-node why on that node for the reason"}
+      - alert: KafkaNodeDocumentDamaged
+        expr: max(kafka_node_waiting_seconds{reason="document-damaged"}) > 60
+        labels: {severity: warning}
+        annotations: {summary: "a document that the nodes share is damaged; run kafka-node why on any node for the command that repairs it"}
       - alert: KafkaDiskFills
         expr: predict_linear(kafka_node_disk_free_bytes[3h], 86400) < 0 and kafka_node_disk_free_bytes / kafka_node_disk_size_bytes < 0.5
         for: 30m

@@ -167,6 +167,7 @@ impl ClusterStatus<'_> {
         if let Some(order) = &self.view.cluster_stop {
             text.push_str(&format!("all nodes are stopping: {order}\n"));
         }
+        text.extend(self.view.damaged.iter().map(|damage| format!("damaged: {damage}\n")));
         text
     }
 

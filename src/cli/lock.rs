@@ -6,12 +6,14 @@ use clap::{Args, Subcommand};
 
 use crate::cluster::LockDoc;
 use crate::cluster::identity::NodeIdentity;
+use crate::cluster::repair::Resettable;
 use crate::cluster::shared::Store;
 use crate::config::Config;
 use crate::model::NodeName;
 
 use super::Exit;
 use super::common::{REQUEST_TIMEOUT, describe_failure, fail, log_change, print, user_and_node, with_store};
+use super::reset::{ResetArgs, reset};
 
 /// Arguments of `kafka-node lock`.
 #[derive(Clone, Debug, Args)]
@@ -42,12 +44,17 @@ enum LockCommand {
         #[arg(long, short = 'y')]
         yes: bool,
     },
+    /// Replace a damaged lock by a free one
+    ///
+    /// Prints what it replaces. The command fails if the lock is intact, or if a later kafka-node has written it.
+    Reset(ResetArgs),
 }
 
 pub(super) fn lock(config: &Config, args: LockArgs) -> Exit {
     with_store(config, async |store| match args.command.unwrap_or(LockCommand::Show { json: false }) {
         LockCommand::Show { json } => show(config, store, json).await,
         LockCommand::Release { holder, because, yes } => release(config, store, &holder, &because, yes).await,
+        LockCommand::Reset(args) => reset(config, store, Resettable::Lock, &args).await,
     })
 }
 

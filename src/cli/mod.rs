@@ -21,6 +21,7 @@ mod migration;
 mod plan;
 mod reboot;
 mod release_check;
+mod reset;
 mod roll;
 mod run;
 mod setup;
@@ -247,11 +248,11 @@ Exit codes:
   75  not now: outside the window, not safe, or another node has the lock. Try again later, as kafka-node-reboot.timer does
 --dry-run has the same exit codes.")]
     Reboot(reboot::RebootArgs),
-    /// Show or release the maintenance lock, which limits reboots and rolling restarts to one node at a time
+    /// Show, release or repair the maintenance lock, which limits reboots and rolling restarts to one node at a time
     #[command(after_help = "\
 Exit codes:
-  0   shown or released
-  1   not released
+  0   shown, released or reset
+  1   not released or reset
   69  show: no response from ZooKeeper or, with KRaft, from the brokers")]
     Lock(lock::LockArgs),
     /// Restart, reboot or reload all nodes, one after the other; or show, pause, resume or abort such a rolling restart

@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use tokio::time::sleep;
 
+use crate::cluster::repair::Resettable;
 use crate::cluster::shared::Store;
 use crate::cluster::view::read_view;
 use crate::cluster::{OnlineNode, RollDoc, RollState, StepState, order};
@@ -20,6 +21,7 @@ use super::common::{
     CLUSTER_TIMEOUT, REQUEST_TIMEOUT, describe_failure, fail, interrupted, new_id, now, print, user_and_node,
     with_store,
 };
+use super::reset::{ResetArgs, reset};
 
 /// Interval of the progress display.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
@@ -55,6 +57,10 @@ Exit codes:
     Resume,
     /// End the rolling restart: the current node finishes, and no other node restarts
     Abort,
+    /// Replace a damaged plan by an aborted one
+    ///
+    /// Prints what it replaces, and also aborts an upgrade of Kafka that is in progress. The command fails if the plan is intact, or if a later kafka-node has written it.
+    Reset(ResetArgs),
 }
 
 /// The options of `status`, also for an upgrade.
@@ -91,6 +97,7 @@ pub(super) fn roll(config: &Config, args: &RollArgs) -> Exit {
         Roll::Pause => change(config, store, RollDoc::pause).await,
         Roll::Resume => change(config, store, |roll, _| roll.resume()).await,
         Roll::Abort => change(config, store, RollDoc::abort).await,
+        Roll::Reset(args) => reset(config, store, Resettable::Roll, args).await,
     })
 }
 

@@ -12,7 +12,8 @@ use clap::Args;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::OnlineNode;
-use crate::cluster::shared::Store;
+use crate::cluster::repair::Resettable;
+use crate::cluster::shared::{Store, StoreError};
 use crate::config::{Config, Node};
 use crate::jvm;
 use crate::machine::node_lock::was_locked;
@@ -26,6 +27,7 @@ use super::common::{
     REQUEST_TIMEOUT, block_on, confirm, describe_failure, fail, interrupted, log_change, print, print_or_log,
     user_and_node, with_store,
 };
+use super::reset;
 use super::status::describe_control_error;
 
 /// Interval between two queries of the status.
@@ -49,7 +51,7 @@ pub(super) struct StopArgs {
     /// Reason, for the journal; --cluster requires it, except with --withdraw
     #[arg(long, value_name = "TEXT", requires = "cluster")]
     because: Option<String>,
-    /// With --cluster: withdraw the request to stop all nodes; nodes that have already stopped stay down
+    /// With --cluster: withdraw the request to stop all nodes, also a damaged one; nodes that have already stopped stay down
     #[arg(long, requires = "cluster", conflicts_with_all = ["because", "yes"])]
     withdraw: bool,
     /// Do not ask for confirmation
@@ -187,9 +189,15 @@ async fn await_supervisors(config: &Config, store: &Store) -> Result<Vec<OnlineN
 }
 
 async fn withdraw(config: &Config, store: &Store) -> Exit {
-    match store.withdraw_cluster_stop(REQUEST_TIMEOUT).await {
+    let by = user_and_node(config);
+    let withdrawn = match store.reset(Resettable::ClusterStop, &by, "", REQUEST_TIMEOUT).await {
+        Ok(replaced) => return reset::report(Resettable::ClusterStop, &by, &replaced),
+        Err(StoreError::Refused(_)) => store.withdraw_cluster_stop(REQUEST_TIMEOUT).await, // it is not damaged
+        Err(error) => Err(error),
+    };
+    match withdrawn {
         Ok(true) => {
-            log_change(&format!("the request to stop all nodes was withdrawn by {}", user_and_node(config)));
+            log_change(&format!("the request to stop all nodes was withdrawn by {by}"));
             print(
                 "the request to stop all nodes is withdrawn: nodes that are not stopping yet keep running, and the safety check applies again",
             );

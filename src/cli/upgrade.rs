@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::features::of_cluster;
+use crate::cluster::repair::Resettable;
 use crate::cluster::shared::{Store, StoreError};
 use crate::cluster::{RollDoc, RollState, Stage, Step, StepState, Upgrade, UpgradeDoc, target};
 use crate::config::Config;
@@ -27,6 +28,7 @@ use super::common::{
 };
 use super::migration::{NO_WAY_BACK, plan_migration, plan_withdrawal};
 use super::release_check::{CHECK_LIMIT, ask_nodes, obstacles, refuse};
+use super::reset::{ResetArgs, reset};
 use super::roll::{PAUSE, Screen, StatusArgs, lines};
 use super::setup::{SetupArgs, setup, version};
 use super::{Exit, SourceArgs, load};
@@ -67,7 +69,7 @@ pub(super) struct UpgradeArgs {
     detach: bool,
 }
 
-#[derive(Clone, Copy, Debug, Subcommand)]
+#[derive(Clone, Debug, Subcommand)]
 enum UpgradeVerb {
     /// Show the last upgrade: the progress of its steps, and how to return to the old release
     Status(StatusArgs),
@@ -82,6 +84,10 @@ enum UpgradeVerb {
     },
     /// End the upgrade: the current node finishes, and every node keeps the release that it runs then
     Abort,
+    /// Remove a damaged plan; every node keeps the release that it runs
+    ///
+    /// Prints what it removes. Afterwards upgrade --to continues an upgrade, but --back is not possible. The command fails if the plan is intact, if a later kafka-node has written it, or while a rolling restart of the upgrade is in progress.
+    Reset(ResetArgs),
 }
 
 fn soak(text: &str) -> Result<Duration, String> {
@@ -115,6 +121,7 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             Err(exit) => exit,
         },
         Some(UpgradeVerb::Abort) => change(config, store, RollDoc::abort, Upgrade::abort).await,
+        Some(UpgradeVerb::Reset(ref args)) => reset(config, store, Resettable::Upgrade, args).await,
         None if args.to.is_none() && !args.back => status(store, false).await,
         None => {
             let exit = begin(config, store, args).await;

@@ -13,11 +13,20 @@ const MAX_SIZE: usize = 512 * 1024;
 const VERSION: u64 = 1;
 /// The maximum length of a text in bytes; longer texts are truncated. A host name has at most 253.
 const MAX_TEXT: usize = 500;
+/// The end of the error for a document with a later format version.
+const LATER_RELEASE: &str = "install the same kafka-node release on all nodes";
 
-/// The reason why a document cannot be parsed. Such a document must not be overwritten.
+/// The reason why a document cannot be parsed. Only an operator may replace such a document (`repair`).
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{0}")]
 pub struct ParseError(pub(super) String);
+
+impl ParseError {
+    /// Whether the document has a later format version. Then it is not damaged.
+    pub fn is_of_later_release(&self) -> bool {
+        self.0.ends_with(LATER_RELEASE)
+    }
+}
 
 #[derive(Serialize)]
 struct Versioned<'a, T> {
@@ -39,10 +48,10 @@ pub fn parse<T: DeserializeOwned>(bytes: &[u8], what: &str) -> Result<T, ParseEr
     let value = object(bytes, what, MAX_TEXT)?;
     match value.get("v").and_then(Value::as_u64) {
         Some(VERSION) => deserialize(value, what),
-        Some(other) => Err(ParseError(format!(
-            "{what} has format version {other}, but this kafka-node supports only version {VERSION}; install the same kafka-node release on all nodes"
+        Some(other) if other > VERSION => Err(ParseError(format!(
+            "{what} has format version {other}, but this kafka-node supports only version {VERSION}; {LATER_RELEASE}"
         ))),
-        None => Err(ParseError(format!("{what} has no format version"))),
+        Some(_) | None => Err(ParseError(format!("{what} has no format version"))),
     }
 }
 

@@ -35,6 +35,8 @@ pub struct ClusterView {
     pub nodes: Vec<NodeSeen>,
     /// The current order to stop all nodes, as text.
     pub cluster_stop: Option<String>,
+    /// Damaged shared documents on which the safety of a stop does not depend, one text for each.
+    pub damaged: Vec<String>,
     /// What could not be read, one text for each item. If there is any, it is not safe to stop a node, whatever the rest of the view says.
     pub unread: Vec<String>,
 }
@@ -246,6 +248,7 @@ pub fn judge(view: &ClusterView, policy: &GatePolicy) -> Verdict {
     brokers(view, policy, &mut verdict);
     ensemble(view, policy, &mut verdict);
     supervisors(&nodes, policy, &mut verdict);
+    verdict.remarks.extend(view.damaged.iter().map(|text| GateRemark::DocumentDamaged { text: text.clone() }));
     verdict
 }
 

@@ -41,6 +41,7 @@ pub mod providers;
 pub mod quorum;
 mod release_check;
 pub mod resolver;
+pub mod repair;
 pub mod rights;
 mod roll;
 mod sasl;

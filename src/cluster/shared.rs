@@ -6,8 +6,8 @@
 //! - `announce`: publish this node's state (its "presence"), and read the documents that a supervisor follows.
 //! - `registered`: read which supervisors and brokers are online.
 //!
-//! A document that cannot be parsed is never overwritten. Documents are persistent: they survive sessions, reboots and the node that wrote them. Only
-//! the restart token expires.
+//! A document that cannot be parsed disables only what depends on it, until an operator replaces it (`repair`). Documents
+//! are persistent: they survive sessions, reboots and the node that wrote them. Only the restart token expires.
 //!
 //! Effects: reads and writes ZooKeeper or the topic; the clock for the time in a document.
 
@@ -22,11 +22,12 @@ use thiserror::Error;
 
 use crate::config::Config;
 use crate::model::{
-    BrokerId, ClusterStop, LOCK_FOR_POWER_OFF, MarkOutcome, MigrationPhase, NodeName, Presence, RollTask,
+    BrokerId, ClusterStop, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, MigrationPhase, NodeName, Presence, RollTask,
     SharedOutcome, SharedState, StepResult, TokenOutcome,
 };
 
 use super::identity::{NodeIdentity, OnlineNode, wall_clock, witness};
+use super::repair::remedy;
 use super::topic::Topic;
 use super::zookeeper::ZooKeeperSession;
 use super::{Holder, LockDoc, ParseError, RollDoc, UpgradeDoc, document};
@@ -100,8 +101,8 @@ pub enum StoreError {
         "the maintenance lock and the plan of the upgrade are being moved from ZooKeeper to a Kafka topic; try again"
     )]
     Moving,
-    /// The document at this path cannot be parsed. It is never overwritten.
-    #[error("{0}: {1}")]
+    /// The document at this path cannot be parsed. Only an operator can replace it.
+    #[error("{}: {}{}", .0, .1, remedy(.0, .1))]
     Invalid(&'static str, ParseError),
     /// The current document does not allow the change; the text says why.
     #[error("{0}")]
@@ -302,7 +303,8 @@ impl Store {
     /// Orders every node to stop, within `limit`. Replaces an earlier order. Returns the order as a text for people.
     pub async fn order_cluster_stop(&self, by: &str, because: &str, limit: Duration) -> Result<String, StoreError> {
         let line = document::render(&Order { by: by.to_owned(), because: because.to_owned(), since: wall_clock() });
-        self.change(limit, CLUSTER_STOP, |_| Ok((Some(line.clone()), order_text(line.as_bytes())?))).await
+        let text = order_text(line.as_bytes()).map_err(|why| StoreError::Invalid(CLUSTER_STOP, why))?;
+        self.change(limit, CLUSTER_STOP, |_| Ok((Some(line.clone()), text.clone()))).await
     }
 
     /// Withdraws the current order, within `limit`. Returns whether there was one.
@@ -351,7 +353,7 @@ impl Store {
 
     /// Publishes `presence` and reads the shared documents that this node needs, within `limit`.
     pub async fn exchange(&self, me: &NodeIdentity, presence: &Presence, limit: Duration) -> SharedOutcome {
-        let state = self.announce(me, presence, limit).await.and_then(|documents| shared_state(me, documents));
+        let state = self.announce(me, presence, limit).await.map(|documents| shared_state(me, documents));
         state.map_or_else(|error| SharedOutcome::Unread(error.to_string()), SharedOutcome::Seen)
     }
 
@@ -412,7 +414,7 @@ impl Store {
 
     /// Changes the document at `path`, within `limit`. `edit` receives the current document and returns the new text (`None`: no change; empty: no
     /// document) and the result of this call. If another node writes at the same time, `edit` is called again with the new document.
-    async fn change<T>(
+    pub(super) async fn change<T>(
         &self,
         limit: Duration,
         path: &'static str,
@@ -429,20 +431,33 @@ impl Store {
     }
 }
 
-fn shared_state(me: &NodeIdentity, documents: FollowedDocuments) -> Result<SharedState, StoreError> {
-    let lock = LockDoc::parse(&documents.lock.text).map_err(|why| StoreError::Invalid(LOCK, why))?;
-    let roll = RollDoc::parse_optional(&documents.roll.text).map_err(|why| StoreError::Invalid(ROLL, why))?;
-    let cluster_stop = cluster_stop(&documents.cluster_stop)?;
+/// Parses each document separately, so that a damaged one disables only what depends on it.
+fn shared_state(me: &NodeIdentity, documents: FollowedDocuments) -> SharedState {
+    let lock = LockDoc::parse(&documents.lock.text);
+    let roll = RollDoc::parse_optional(&documents.roll.text);
+    let upgrade = UpgradeDoc::parse(&documents.upgrade.text);
+    let cluster_stop = cluster_stop(&documents.cluster_stop);
+    let errors = [
+        (LOCK, lock.as_ref().err()),
+        (ROLL, roll.as_ref().err()),
+        (UPGRADE, upgrade.as_ref().err()),
+        (CLUSTER_STOP, cluster_stop.as_ref().err()),
+    ];
+    let damaged =
+        errors.into_iter().filter_map(|(path, why)| Some(StoreError::Invalid(path, why?.clone()).to_string()));
+    let damaged = damaged.collect();
+    let cluster_stop = cluster_stop.unwrap_or_default();
     let ordered = cluster_stop.is_some();
-    // Only a later kafka-node writes an upgrade that this one cannot parse. `kafka-node upgrade` reports it.
-    let upgrade = UpgradeDoc::parse(&documents.upgrade.text).unwrap_or_default();
-    Ok(SharedState {
-        lock: lock.seen(&me.machine, &me.node),
-        upgrade: upgrade.seen_by(&me.node, roll.as_ref()),
-        roll: roll.map_or(RollTask::Rest, |roll| roll.task_of(&me.node, &me.boot, &me.life)),
+    SharedState {
+        // Any node may hold a damaged lock.
+        lock: lock.map_or(LockSeen::Theirs, |lock| lock.seen(&me.machine, &me.node)),
+        // The next task of an upgrade depends on its rolling restart.
+        upgrade: upgrade.ok().zip(roll.as_ref().ok()).and_then(|(doc, roll)| doc.seen_by(&me.node, roll.as_ref())),
+        roll: roll.unwrap_or_default().map_or(RollTask::Rest, |roll| roll.task_of(&me.node, &me.boot, &me.life)),
         cluster_stop,
         witnesses: documents.others.into_iter().map(|(node, line)| witness(node, &line, ordered)).collect(),
-    })
+        damaged,
+    }
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -454,16 +469,14 @@ struct Order {
 }
 
 /// The order to stop all nodes, if there is one.
-pub(super) fn cluster_stop(document: &Document) -> Result<Option<ClusterStop>, StoreError> {
+pub(super) fn cluster_stop(document: &Document) -> Result<Option<ClusterStop>, ParseError> {
     let order = |number| Ok(ClusterStop { number, text: order_text(&document.text)? });
     document.number.map(order).transpose()
 }
 
 /// `requested by ada on kafkanode1, since 2026-01-01T02:00:00Z: rack moves`.
-fn order_text(data: &[u8]) -> Result<String, StoreError> {
-    let order =
-        document::parse(data, "the request to stop all nodes").map_err(|why| StoreError::Invalid(CLUSTER_STOP, why))?;
-    let Order { by, because, since } = order;
+fn order_text(data: &[u8]) -> Result<String, ParseError> {
+    let Order { by, because, since } = document::parse(data, "the request to stop all nodes")?;
     let parts = [(" by ", by), (", since ", since), (": ", because)];
     let given = parts.into_iter().filter(|(_, value)| !value.is_empty());
     Ok(given.fold("requested".to_owned(), |text, (before, value)| text + before + &value))

@@ -27,7 +27,7 @@ use super::kafka::{BrokerClient, KafkaError, KafkaErrorKind};
 use super::kafka_topics::{ClusterMetadata, DESCRIBE_CONFIGS, Reason, Reassigning};
 use super::parallel::in_parallel;
 use super::quorum::{self, Controller};
-use super::shared::{Registered, Store, cluster_stop, powered_off};
+use super::shared::{CLUSTER_STOP, Registered, Store, StoreError, cluster_stop, powered_off};
 use super::topic::TOPIC;
 use super::{
     BrokerSeen, ClusterView, MemberSeen, MemberState, NodeSeen, PartitionSeen, TopicSeen, srvr, zookeeper_topics,
@@ -111,7 +111,8 @@ fn add_registered(view: &mut ClusterView, config: &Config, registered: Registere
     view.brokers = brokers(config, |broker| registered.brokers.contains(&broker));
     match cluster_stop(&registered.cluster_stop) {
         Ok(order) => view.cluster_stop = order.map(|order| order.text),
-        Err(error) => view.unread.push(error.to_string()),
+        // An order only waives the safety check, so the check does not depend on it.
+        Err(why) => view.damaged.push(StoreError::Invalid(CLUSTER_STOP, why).to_string()),
     }
     let powered_off = powered_off(&registered.lock);
     let this_node = &config.this_node().name;

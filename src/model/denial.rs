@@ -79,6 +79,8 @@ pub enum GateRemark {
     NoSpareMember { members: usize },
     #[error("the configuration on this node differs from that on {}; copy the same file to every node, then reload kafka-node", List(.nodes, ", "))]
     ConfigurationsDiffer { nodes: Vec<NodeName> },
+    #[error("{text}")]
+    DocumentDamaged { text: String },
     /// The node does not wait for other nodes.
     #[error("the whole cluster is being stopped: {text}")]
     ClusterStop { text: String },
@@ -165,6 +167,7 @@ impl GateRemark {
             GateRemark::NoSpareReplica { .. } => "no-spare-replica",
             GateRemark::NoSpareMember { .. } => "no-spare-member",
             GateRemark::ConfigurationsDiffer { .. } => "configurations-differ",
+            GateRemark::DocumentDamaged { .. } => "document-damaged",
             GateRemark::ClusterStop { .. } => CLUSTER_STOP,
             GateRemark::ServesNothing => "serves-nothing",
         }

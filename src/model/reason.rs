@@ -145,6 +145,9 @@ pub enum WaitReason {
     /// This node keeps the maintenance lock, because it was down or may have been down.
     #[error("this node holds the maintenance lock until it has been healthy for {} ({} so far); then the next node can restart", Span(*.settle), Span(whole_seconds(*.healthy_for)))]
     LockHeld { healthy_for: Duration, settle: Duration },
+    /// A document that the nodes share cannot be parsed. `text` names it, and the command that repairs it.
+    #[error("{text}")]
+    DocumentDamaged { text: String },
     /// SIGTERM was sent. The broker is moving its partition leaderships to other brokers and closing its logs.
     #[error("the broker is shutting down ({} so far{})", Span(*.since), still_leads(*.drain))]
     ControlledShutdown { since: Duration, drain: Option<Drain> },
@@ -231,6 +234,7 @@ impl WaitReason {
             WaitReason::StopDeferred { .. } => "stop-deferred",
             WaitReason::Gate { .. } => "gate",
             WaitReason::LockHeld { .. } => "lock-held",
+            WaitReason::DocumentDamaged { .. } => "document-damaged",
             WaitReason::ControlledShutdown { .. } => "controlled-shutdown",
             WaitReason::MemberStopping { role: Role::Controller, .. } => "controller-stopping",
             WaitReason::MemberStopping { .. } => "zookeeper-stopping",

@@ -84,6 +84,9 @@ pub struct SharedState {
     /// The upgrade of Kafka that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeSeen>,
+    /// The documents that cannot be parsed, each as a sentence with the command that repairs it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub damaged: Vec<String>,
 }
 
 /// The reason in a lock that a node takes because its machine powers off.
@@ -93,6 +96,7 @@ pub const LOCK_FOR_POWER_OFF: &str = "power-off";
 pub enum LockSeen {
     Free,
     Ours,
+    /// Another node holds the lock, or its document is damaged.
     Theirs,
 }
 

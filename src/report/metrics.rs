@@ -3,7 +3,7 @@
 //!
 //! `docs/monitoring.md` is generated from the table. No label can have an unlimited number of values, so there are none for topics or clients.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -84,7 +84,8 @@ pub static METRICS: [Metric; 42] = [
                 let wait = labels(&[("service", &waiting.service), ("reason", &waiting.code)]);
                 Some((wait, (report_time(report)? - seconds(&waiting.since)?).max(0.0)))
             };
-            report.waiting_for.iter().filter_map(since).collect()
+            // A service can wait for the same reason twice, but a series must appear only once.
+            report.waiting_for.iter().filter_map(since).collect::<BTreeMap<_, _>>().into_iter().collect()
         },
     ),
     counter(

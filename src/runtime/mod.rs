@@ -5,6 +5,7 @@
 mod begin;
 mod certificates;
 pub mod child;
+mod damaged;
 mod directories;
 mod disks;
 mod node;

@@ -25,7 +25,8 @@ use crate::machine::node_lock::{StartError, mark_stop, unmark_stop};
 use crate::machine::reboot::{self, wall};
 use crate::model::clock::rfc3339_millis;
 use crate::model::{
-    Denial, DownKind, GateOutcome, Moment, Notice, Priority, Progress, Rng, Role, RunId, StopCause, UpgradeSeen,
+    Denial, DownKind, GateOutcome, Moment, Notice, Priority, Progress, Rng, Role, RunId, SharedOutcome, StopCause,
+    UpgradeSeen,
 };
 use crate::plan::{MIGRATION_KEY, Plan, properties};
 use crate::report::ask::ControlRequest;
@@ -34,6 +35,7 @@ use crate::report::status::StatusReport;
 use crate::supervisor::{Action, Event, NodeView, Policy, Probe, Supervisor};
 
 use super::begin;
+use super::damaged::DamagedDocuments;
 use super::probes::Probes;
 use super::reporter::Reporter;
 use super::signal::SignalRequest;
@@ -80,6 +82,7 @@ pub(super) struct Node {
     supervisor: Supervisor,
     children: Children,
     probes: Probes,
+    damaged: DamagedDocuments,
     events: mpsc::Receiver<Event>,
     check: SuccessorCheck,
     /// The client that requested a reboot of the machine and is waiting for the answer.
@@ -175,6 +178,7 @@ impl Node {
             reporter,
             events,
             check,
+            damaged: DamagedDocuments::default(),
             reboot: None,
             measure: Measure::default(),
             gate: Arc::default(),
@@ -228,6 +232,11 @@ impl Node {
     }
 
     fn handle_event(&mut self, event: Event) {
+        if let Event::SharedState { outcome: SharedOutcome::Seen(shared), .. } = &event {
+            for (severity, text) in self.damaged.update(&shared.damaged) {
+                self.reporter.log(severity, None, text);
+            }
+        }
         self.supervisor.handle_event(self.reporter.clock.now(), event);
     }
 
@@ -457,6 +466,7 @@ impl Node {
     fn view(&self, now: Moment) -> NodeView {
         let mut view = self.supervisor.view(now);
         self.probes.directories.add_to(&mut view);
+        self.damaged.add_to(&mut view);
         view
     }
 

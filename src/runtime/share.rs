@@ -360,6 +360,7 @@ mod tests {
             cluster_stop: None,
             witnesses: Vec::new(),
             upgrade: None,
+            damaged: Vec::new(),
         };
         let reply = r#"{"Seen":{"lock":"Free","roll":"Rest","power_down":null,"witnesses":[]}}"#;
         assert_eq!(SharedReply::State(SharedOutcome::Seen(state)).line(), reply);

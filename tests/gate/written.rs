@@ -49,6 +49,7 @@ pub fn healthy(nodes: usize) -> Written {
             .map(|n| NodeSeen { node: name(n), presence: Some(presence.clone()), powered_off: false })
             .collect(),
         cluster_stop: None,
+        damaged: vec![],
         unread: vec![],
     };
     let policy = GatePolicy {

@@ -57,7 +57,8 @@ async fn a_presence_is_written_when_it_changes_and_never_else() {
             roll: RollTask::Rest,
             cluster_stop: None,
             witnesses: Vec::new(),
-            upgrade: None
+            upgrade: None,
+            damaged: Vec::new(),
         }
     );
     let first = room.stat(PRESENCE).await.expect("a presence");
@@ -178,8 +179,7 @@ async fn each_sees_whose_the_lock_is_in_whatever_boot() {
     one.release_lock(&identity(1), LIMIT).await.expect("a release");
     assert_eq!(exchange(&two, &identity(2), &well()).await.lock, LockSeen::Free);
     room.hand.set_data(LOCK, b"invalid", None).await.expect("a meddler");
-    let unread = two.exchange(&identity(2), &well(), LIMIT).await;
-    assert!(matches!(&unread, SharedOutcome::Unread(words) if words.contains(LOCK)), "{unread:?}");
+    assert_eq!(exchange(&two, &identity(2), &well()).await.lock, LockSeen::Theirs, "a damaged lock is not free");
 }
 
 #[tokio::test]

@@ -1,0 +1,52 @@
+//! `kafka-node lock reset`, `roll reset` and `upgrade reset`: replace a shared document that is damaged.
+//!
+//! Effects: writes to ZooKeeper or the topic, and to the journal.
+
+use clap::Args;
+
+use crate::cluster::repair::{Replaced, Resettable};
+use crate::cluster::shared::Store;
+use crate::config::Config;
+
+use super::Exit;
+use super::common::{REQUEST_TIMEOUT, describe_failure, fail, log_change, print, user_and_node};
+
+/// The options of each `reset`.
+#[derive(Clone, Debug, Args)]
+pub(super) struct ResetArgs {
+    /// Reason, for the journal
+    #[arg(long, value_name = "TEXT")]
+    because: String,
+}
+
+pub(super) async fn reset(config: &Config, store: &Store, which: Resettable, args: &ResetArgs) -> Exit {
+    let because = args.because.trim();
+    if because.is_empty() {
+        return fail(Exit::Usage, "nothing was changed: a reset needs a reason: --because TEXT");
+    }
+    let by = user_and_node(config);
+    match store.reset(which, &by, because, REQUEST_TIMEOUT).await {
+        Ok(replaced) => report(which, &format!("{by}, because: {because}"), &replaced),
+        Err(error) => fail(Exit::No, &describe_failure(&format!("{which} was reset"), &error)),
+    }
+}
+
+/// Prints and logs what a reset has replaced, and what follows from that.
+pub(super) fn report(which: Resettable, by: &str, replaced: &Replaced) -> Exit {
+    let Replaced { damage, content, aborts_upgrade } = replaced;
+    let text = format!("{which} was reset by {by}\n  damage: {damage}\n  replaced content: {content}");
+    log_change(&text);
+    let next = match which {
+        Resettable::Lock => "the lock is free; the safety check still refuses a stop while another node is down",
+        Resettable::Roll if *aborts_upgrade => {
+            "the upgrade of Kafka is aborted, and every node keeps its release; to continue: kafka-node upgrade --to VERSION"
+        }
+        Resettable::Roll => "no rolling restart is in progress; if one was, start it again",
+        Resettable::Upgrade => {
+            "every node keeps its release, and upgrade --back no longer knows the previous one; to continue an upgrade: kafka-node upgrade --to VERSION"
+        }
+        Resettable::ClusterStop => "there is no request to stop all nodes",
+    };
+    print(&format!("{text}\n{next}"));
+    Exit::Yes
+}
