@@ -68,7 +68,13 @@ fn every_known_trouble_has_its_line() {
 
 #[test]
 fn every_command_about_reboots_is_valid() {
-    let pages = [MAINTENANCE, TROUBLESHOOTING, include_str!("../docs/upgrades.md"), include_str!("../docs/how-to.md")];
+    let pages = [
+        MAINTENANCE,
+        TROUBLESHOOTING,
+        include_str!("../docs/upgrades.md"),
+        include_str!("../docs/how-to.md"),
+        include_str!("../docs/watchdog.md"),
+    ];
     let quoted = pages.iter().flat_map(|page| page.split('`').skip(1).step_by(2));
     // In a block of commands, each command has a line, often with a comment.
     let lines = pages.iter().flat_map(|page| page.lines());
@@ -77,7 +83,8 @@ fn every_command_about_reboots_is_valid() {
     for code in quoted.chain(lines).filter_map(|code| code.trim_start_matches("sudo ").strip_prefix("kafka-node ")) {
         let mut words = code.split_whitespace();
         let verb = words.next().unwrap_or_default();
-        if !["reboot", "can-reboot", "lock", "roll", "stop", "plan"].contains(&verb) || code.contains("...") {
+        if !["reboot", "can-reboot", "lock", "roll", "stop", "plan", "watchdog"].contains(&verb) || code.contains("...")
+        {
             continue;
         }
         // Only parse the command line, and run nothing.

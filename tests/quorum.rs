@@ -16,7 +16,8 @@ use kafka_node::cluster::repair::Resettable;
 use kafka_node::cluster::shared::Store;
 use kafka_node::config;
 use kafka_node::model::{
-    BrokerId, FenceOutcome, LockSeen, NodeName, Presence, SharedOutcome, SharedState, TokenOutcome,
+    BrokerId, FenceOutcome, LockSeen, NodeName, OffScope, Presence, SharedOutcome, SharedState, TOKEN_WITHHELD,
+    TokenOutcome, WatchdogOff,
 };
 
 const CLUSTER: &str = "kafka-node-test-quorum";
@@ -175,6 +176,14 @@ async fn documents_are_shared_in_a_topic() {
     assert_eq!(two.take_token(second, "it hangs too", LIMIT).await, taken, "only its holder releases it");
     assert_eq!(one.release_token(first, LIMIT).await, Ok(()));
     assert_eq!(two.take_token(second, "it hangs too", LIMIT).await, TokenOutcome::Held);
+
+    let (by, because, since) = ("ops".to_owned(), "peak".to_owned(), "2026-01-01T00:00:00Z".to_owned());
+    let off = Some(WatchdogOff { by, because, since, until: None, scope: OffScope::Cluster });
+    assert_eq!(one.set_watchdog(off.clone(), LIMIT).await, Ok(()));
+    assert_eq!(exchange(&two, second).await.watchdog_off, off.map(Box::new));
+    assert_eq!(one.take_token(first, "it hangs", LIMIT).await, TokenOutcome::Taken(TOKEN_WITHHELD.to_owned()));
+    assert_eq!(one.set_watchdog(None, LIMIT).await, Ok(()));
+    assert_eq!(exchange(&two, second).await.watchdog_off, None);
 
     assert_eq!(one.withdraw_cluster_stop(LIMIT).await, Ok(false));
     let mut numbers = Vec::new();

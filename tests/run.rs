@@ -4,6 +4,8 @@
 
 #[path = "run/node.rs"]
 mod node;
+#[path = "run/watchdog.rs"]
+mod watchdog;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

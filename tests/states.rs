@@ -442,6 +442,7 @@ impl Driver {
             witnesses,
             upgrade: None,
             damaged: Vec::new(),
+            watchdog_off: None,
         };
         self.tell(Event::SharedState { ask: self.council().0, outcome: SharedOutcome::Seen(council) });
     }

@@ -27,5 +27,7 @@ mod roll;
 mod server_jvm;
 #[path = "zookeeper/token.rs"]
 mod token;
+#[path = "zookeeper/watchdog.rs"]
+mod watchdog;
 #[path = "zookeeper/withdrawal.rs"]
 mod withdrawal;

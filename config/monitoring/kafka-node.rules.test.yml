@@ -165,3 +165,33 @@ tests:
         exp_alerts:
           - exp_labels: {"severity": "warning"}
             exp_annotations: {summary: "a document that the nodes share is damaged; run kafka-node why on any node for the command that repairs it"}
+  - interval: 1m
+    input_series:
+      - {series: "kafka_node_watchdog_budget_exhausted{instance=\"a:9645\",action=\"fence\"}", values: "_ _ 1+0x9"}
+    alert_rule_test:
+      - {alertname: KafkaNodeBudgetExhausted, eval_time: 0m}
+      - alertname: KafkaNodeBudgetExhausted
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {"instance": "a:9645", "action": "fence", "severity": "critical"}
+            exp_annotations: {summary: "kafka-node on a:9645 has stopped the automatic action fence, because it was needed too often; run kafka-node history on that node for the causes"}
+  - interval: 1m
+    input_series:
+      - {series: "kafka_node_watchdog_off{instance=\"a:9645\"}", values: "1+0x260"}
+    alert_rule_test:
+      - {alertname: KafkaNodeWatchdogOff, eval_time: 3h}
+      - alertname: KafkaNodeWatchdogOff
+        eval_time: 250m
+        exp_alerts:
+          - exp_labels: {"instance": "a:9645", "severity": "warning"}
+            exp_annotations: {summary: "the watchdog on a:9645 has been off for 4 hours, so hung services are not restarted; run kafka-node watchdog status on that node for who and why"}
+  - interval: 1m
+    input_series:
+      - {series: "kafka_node_waiting_seconds{instance=\"a:9645\",service=\"kafka\",reason=\"disk-stalled\"}", values: "_ _ 0+60x9"}
+    alert_rule_test:
+      - {alertname: KafkaDiskStalled, eval_time: 0m}
+      - alertname: KafkaDiskStalled
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {"instance": "a:9645", "service": "kafka", "reason": "disk-stalled", "severity": "critical"}
+            exp_annotations: {summary: "a data directory of kafka on a:9645 does not complete writes; run kafka-node why on that node for its path"}

@@ -24,6 +24,19 @@ groups:
         expr: increase(kafka_node_hangs_total[10m]) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.service }} on {{ $labels.instance }} was hung; run kafka-node history on that node for the cause"}
+      - alert: KafkaNodeBudgetExhausted
+        expr: kafka_node_watchdog_budget_exhausted == 1
+        labels: {severity: critical}
+        annotations: {summary: "kafka-node on {{ $labels.instance }} has stopped the automatic action {{ $labels.action }}, because it was needed too often; run kafka-node history on that node for the causes"}
+      - alert: KafkaNodeWatchdogOff
+        expr: kafka_node_watchdog_off == 1
+        for: 4h
+        labels: {severity: warning}
+        annotations: {summary: "the watchdog on {{ $labels.instance }} has been off for 4 hours, so hung services are not restarted; run kafka-node watchdog status on that node for who and why"}
+      - alert: KafkaDiskStalled
+        expr: kafka_node_waiting_seconds{reason="disk-stalled"}
+        labels: {severity: critical}
+        annotations: {summary: "a data directory of {{ $labels.service }} on {{ $labels.instance }} does not complete writes; run kafka-node why on that node for its path"}
       - alert: KafkaPartitionsOffline
         expr: max(kafka_node_offline_partitions) > 0
         for: 1m

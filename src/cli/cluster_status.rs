@@ -14,12 +14,13 @@ use crate::cluster::{
     is_same_configuration, judge,
 };
 use crate::config::{Config, Node};
-use crate::model::{Denial, GateMessage, GateRemark, NodeName, Role, Span};
+use crate::model::{Denial, GateMessage, GateRemark, NodeName, Role, Span, WatchdogOff};
 use crate::report::peers;
 use crate::report::status::StatusReport;
 
 use super::Exit;
 use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Row, now, print, print_error, table, with_store};
+use super::watchdog::ignores_switch;
 
 /// The results of all queries.
 struct ClusterStatus<'a> {
@@ -29,6 +30,7 @@ struct ClusterStatus<'a> {
     lock: Result<LockDoc, StoreError>,
     roll: Result<Option<RollDoc>, StoreError>,
     upgrade: Result<UpgradeDoc, StoreError>,
+    watchdog: Result<Option<WatchdogOff>, StoreError>,
     under_replicated: usize,
     /// Partitions without a leader.
     offline_partitions: usize,
@@ -54,19 +56,31 @@ pub(super) async fn json(config: &Config, store: &Store, limit: Duration) -> Str
 
 async fn read<'a>(config: &'a Config, store: &Store, with_reports: bool, limit: Duration) -> ClusterStatus<'a> {
     let reports = async { if with_reports { peers::reports(config).await } else { Vec::new() } };
-    let (view, online_nodes, lock, roll, upgrade, reports) = tokio::join!(
+    let (view, online_nodes, lock, roll, upgrade, watchdog, reports) = tokio::join!(
         read_view(config, limit),
         store.presences(REQUEST_TIMEOUT),
         store.read_lock(REQUEST_TIMEOUT),
         store.read_roll(REQUEST_TIMEOUT),
         store.read_upgrade(REQUEST_TIMEOUT),
+        store.read_watchdog(REQUEST_TIMEOUT),
         reports
     );
     let partitions = || view.topics.iter().flat_map(|topic| &topic.partitions);
     let under_replicated =
         partitions().filter(|it| it.replicas.iter().any(|broker| !it.in_sync.contains(broker))).count();
     let offline_partitions = partitions().filter(|it| it.leader.is_none()).count();
-    ClusterStatus { config, online_nodes, lock, roll, upgrade, under_replicated, offline_partitions, view, reports }
+    ClusterStatus {
+        config,
+        watchdog,
+        online_nodes,
+        lock,
+        roll,
+        upgrade,
+        under_replicated,
+        offline_partitions,
+        view,
+        reports,
+    }
 }
 
 impl ClusterStatus<'_> {
@@ -159,6 +173,7 @@ impl ClusterStatus<'_> {
             Ok(_) => text.push_str("rolling restart: none\n"),
             Err(error) => text.push_str(&format!("rolling restart: cannot be read: {error}\n")),
         }
+        text.extend(self.watchdog().iter().map(|line| format!("watchdog: {line}\n")));
         match self.upgrade() {
             Ok(Some(lines)) => text.push_str(&format!("{}\n", lines.join("\n  "))),
             Ok(None) => {}
@@ -169,6 +184,18 @@ impl ClusterStatus<'_> {
         }
         text.extend(self.view.damaged.iter().map(|damage| format!("damaged: {damage}\n")));
         text
+    }
+
+    /// The switch of the cluster, the nodes that ignore it, and the switches of single nodes.
+    fn watchdog(&self) -> Vec<String> {
+        let online = || self.online_nodes.iter().flatten().flatten();
+        let mut lines = match &self.watchdog {
+            Ok(Some(off)) => [off.describe("")].into_iter().chain(online().filter_map(ignores_switch)).collect(),
+            Ok(None) => Vec::new(),
+            Err(error) => vec![format!("cannot be read: {error}")],
+        };
+        lines.extend(online().filter_map(|it| Some(it.watchdog_off.as_ref()?.describe(it.node.as_str()))));
+        if lines.is_empty() { vec!["on".to_owned()] } else { lines }
     }
 
     /// The upgrade that is in progress, as text.
@@ -227,6 +254,7 @@ impl ClusterStatus<'_> {
             // The lines of text; null if no upgrade is in progress, or if it cannot be read.
             "upgrade": self.upgrade().ok().flatten(),
             "power_down": self.view.cluster_stop,
+            "watchdog_off": self.watchdog.as_ref().ok(),
             "unread": self.view.unread,
         });
         serde_json::to_string_pretty(&value).unwrap_or_default()
@@ -270,6 +298,7 @@ impl ClusterStatus<'_> {
                 "same_configuration": is_same_configuration(&online.seen.config, &self.config.fingerprint) != Some(false),
                 "machine": online.machine,
                 "boot": online.boot,
+                "watchdog_off": online.watchdog_off,
             })),
         })
     }

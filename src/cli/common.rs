@@ -195,10 +195,15 @@ pub(super) fn with_store(config: &Config, work: impl AsyncFnOnce(&Store) -> Exit
 
 /// The user and node of this command, such as `alice on kafkanode1`.
 pub(super) fn user_and_node(config: &Config) -> String {
+    user_on(config.this_node().name.as_str())
+}
+
+/// As [`user_and_node`], without a configuration.
+pub(super) fn user_on(node: &str) -> String {
     let names = ["SUDO_USER", "USER", "LOGNAME"];
     let name = names.into_iter().find_map(|name| std::env::var(name).ok().filter(|name| !name.is_empty()));
     let unnamed = if as_root() { "root" } else { "unknown user" };
-    format!("{} on {}", name.as_deref().unwrap_or(unnamed), config.this_node().name)
+    format!("{} on {node}", name.as_deref().unwrap_or(unnamed).replace(char::is_control, "?"))
 }
 
 /// The id of a new rolling restart or upgrade: the present time.

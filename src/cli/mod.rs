@@ -33,6 +33,8 @@ mod upgrade;
 mod upgrade_work;
 mod verify;
 mod warm;
+mod watchdog;
+mod watchdog_node;
 
 use std::ffi::OsString;
 use std::fs;
@@ -298,6 +300,16 @@ Exit codes:
     /// Do the request on stdin; only kafka-node itself runs this command
     #[command(hide = true)]
     Child,
+    /// Switch off, switch on or show the watchdog, which fences and restarts services that run but do not respond
+    ///
+    /// While the watchdog is off, kafka-node closes no session of a running broker and restarts no running JVM; it logs what it would have done. A crashed JVM is still restarted. On this node the command needs neither a quorum nor a running kafka-node. Only root and the user that runs kafka-node can switch it.
+    #[command(after_help = "\
+Exit codes:
+  0   switched or shown
+  1   not permitted, or not stored on this node; on: another switch still keeps the watchdog off
+  69  kafka-node runs here, but does not respond; with --cluster: the switch could not be stored in the cluster
+  78  the configuration is invalid, and nothing runs on this node; with --cluster: it is invalid")]
+    Watchdog(watchdog::WatchdogArgs),
     /// Move leadership back to the preferred replicas
     #[command(hide = true)]
     ElectLeaders,
@@ -372,6 +384,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
             with_config(&line.source, |config| child::for_earlier_release(&config, Request::Elect))
         }
         Command::Child => child::child(),
+        Command::Watchdog(args) => watchdog::watchdog(&line.source, args),
         Command::Sweep { now } => with_config(&line.source, |config| stop::sweep(&config, now)),
     }
 }

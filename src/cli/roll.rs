@@ -376,6 +376,7 @@ mod tests {
             machine: String::new(),
             boot: String::new(),
             life: String::new(),
+            watchdog_off: None,
             seen,
         };
         assert_eq!(says(&[Ok(online.clone())], true), "state of kafkanode2 (for 3 s): waits: no");

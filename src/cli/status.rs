@@ -121,6 +121,10 @@ fn as_text(report: &StatusReport, now: SystemTime) -> String {
     for [path, free, size] in report.figures.disks.iter().map(disk) {
         let _ = writeln!(text, "{path}: {free} free of {size}");
     }
+    // The reasons below show a switch that is off, and an exhausted budget.
+    if let Some(error) = &report.watchdog.unsaved {
+        let _ = writeln!(text, "the last change of the watchdog's switch is not stored: {error}");
+    }
     if !report.waiting_for.is_empty() {
         let _ = write!(text, "\nwaiting for\n{}", table(&reasons(report), "  "));
     }

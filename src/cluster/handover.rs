@@ -1,4 +1,4 @@
-//! Moves the shared documents (maintenance lock, rolling restart and upgrade, see `shared`) from ZooKeeper to a Kafka topic during a migration to KRaft. No
+//! Moves the shared documents (maintenance lock, rolling restart, upgrade and watchdog, see `shared`) from ZooKeeper to a Kafka topic during a migration to KRaft. No
 //! document is lost, and no lock is held in both places. `cli::upgrade_work` begins the move, and `shared` completes an interrupted one.
 //!
 //! # How
@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use zookeeper_client::{Client, Error};
 
-use super::shared::{CLUSTER_STOP, LOCK, ROLL, Store, StoreError, TOKEN, UPGRADE};
+use super::shared::{CLUSTER_STOP, LOCK, ROLL, Store, StoreError, TOKEN, UPGRADE, WATCHDOG};
 use super::znodes::{HOME, make, read};
 use super::zookeeper::ZooKeeperSession;
 
@@ -51,7 +51,7 @@ impl Store {
         if session.begin_move(limit).await? {
             return Ok(());
         }
-        for path in [LOCK, ROLL, UPGRADE] {
+        for path in [LOCK, ROLL, UPGRADE, WATCHDOG] {
             let text = session.rewrite(path, limit).await?;
             if !text.is_empty() {
                 let copy = |text: &str| Ok((Some(text.to_owned()), ()));

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
 use crate::model::clock::rfc3339;
-use crate::model::{NodeName, Presence, Witness};
+use crate::model::{NodeName, Presence, WatchdogOff, Witness};
 
 use super::{PresenceSeen, document};
 
@@ -119,6 +119,9 @@ pub struct OnlineNode {
     /// Identifies the start of its supervisor.
     #[serde(default)]
     pub life: String,
+    /// The switch that turns the watchdog off on that node alone.
+    #[serde(default)]
+    pub watchdog_off: Option<WatchdogOff>,
     #[serde(flatten)]
     pub seen: PresenceSeen,
 }
@@ -262,6 +265,7 @@ mod tests {
                 powers_off: true,
                 session: Some(SessionId(-7)),
                 silent: vec![NodeName::new("kafkanode3")],
+                watchdog_off: None,
             },
             None,
         );

@@ -54,6 +54,7 @@ mod tls;
 mod topic;
 mod upgrade;
 pub mod view;
+mod watchdog;
 mod window;
 mod wire;
 mod znodes;

@@ -14,7 +14,7 @@ use crate::machine::numbers;
 use crate::model::RollVerb;
 
 use super::identity::wall_clock;
-use super::shared::{CLUSTER_STOP, Document, LOCK, ROLL, Store, StoreError, UPGRADE, cluster_stop};
+use super::shared::{CLUSTER_STOP, Document, LOCK, ROLL, Store, StoreError, UPGRADE, WATCHDOG, cluster_stop};
 use super::{LockDoc, ParseError, RollDoc, RollState, UpgradeDoc, document};
 
 /// How many bytes of a replaced document are shown.
@@ -79,6 +79,7 @@ pub(super) fn remedy(path: &str, damage: &ParseError) -> &'static str {
         ROLL => "; to repair it: kafka-node roll reset --because TEXT",
         UPGRADE => "; to repair it: kafka-node upgrade reset --because TEXT",
         CLUSTER_STOP => "; to remove it: kafka-node stop --cluster --withdraw",
+        WATCHDOG => "; to repair it: kafka-node watchdog on --cluster",
         _ => "",
     }
 }

@@ -1,4 +1,4 @@
-//! The "documents" (small JSON texts) that all nodes share: maintenance lock, rolling restart, upgrade, cluster stop and restart token. `runtime::share` and
+//! The "documents" (small JSON texts) that all nodes share: maintenance lock, rolling restart, upgrade, cluster stop, restart token and switch of the watchdog. `runtime::share` and
 //! the commands read and change them through a [`Store`]; `lock`, `roll` and `upgrade` define what they contain.
 //!
 //! They are stored in ZooKeeper (`znodes`), or in a Kafka topic if the cluster has no ZooKeeper (`topic`). Both have the same three operations:
@@ -23,19 +23,20 @@ use thiserror::Error;
 use crate::config::Config;
 use crate::model::{
     BrokerId, ClusterStop, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, MigrationPhase, NodeName, Presence, RollTask,
-    SharedOutcome, SharedState, StepResult, TokenOutcome,
+    SharedOutcome, SharedState, StepResult, TOKEN_WITHHELD, TokenOutcome,
 };
 
 use super::identity::{NodeIdentity, OnlineNode, wall_clock, witness};
 use super::repair::remedy;
 use super::topic::Topic;
 use super::zookeeper::ZooKeeperSession;
-use super::{Holder, LockDoc, ParseError, RollDoc, UpgradeDoc, document};
+use super::{Holder, LockDoc, ParseError, RollDoc, UpgradeDoc, document, watchdog};
 
 /// The paths of the documents, as znodes and as keys in the topic.
 pub(super) const LOCK: &str = "/kafka-node/lock";
 pub(super) const ROLL: &str = "/kafka-node/roll";
 pub(super) const UPGRADE: &str = "/kafka-node/upgrade";
+pub(super) const WATCHDOG: &str = "/kafka-node/watchdog";
 /// The order to stop all nodes. It remains until it is withdrawn, also while nodes reboot. A node obeys each order once, by its number, so an old
 /// order does not prevent a node from starting again.
 pub(super) const CLUSTER_STOP: &str = "/kafka-node/power-down";
@@ -60,6 +61,7 @@ pub(super) struct FollowedDocuments {
     pub roll: Document,
     pub cluster_stop: Document,
     pub upgrade: Document,
+    pub watchdog: Document,
     /// The presences of the other nodes, if this node needs their reports.
     pub others: Vec<(NodeName, Vec<u8>)>,
 }
@@ -318,7 +320,7 @@ impl Store {
         self.change(limit, CLUSTER_STOP, withdraw).await
     }
 
-    /// Acquires the restart token for `holder`, within `limit`.
+    /// Acquires the restart token for `holder`, within `limit`. No node gets it while the watchdog is off on all nodes.
     ///
     /// A token of the same node is replaced: only one supervisor runs a node, so that token belongs to this supervisor, to an earlier one or to a lost
     /// session. After [`TokenOutcome::Unreadable`] the node may hold the token, until it expires, or until it is acquired again or released.
@@ -331,8 +333,17 @@ impl Store {
                 false => (Some(line.clone()), TokenOutcome::Held),
             })
         };
-        let taken = self.change(limit, TOKEN, take).await;
-        taken.unwrap_or_else(|error| TokenOutcome::Unreadable(error.to_string()))
+        // Both requests are sent at once, because the token is only of use within seconds.
+        match tokio::join!(self.read_watchdog(limit), self.change(limit, TOKEN, take)) {
+            (Ok(Some(_)), taken) => {
+                if taken == Ok(TokenOutcome::Held) {
+                    let _ = self.release_token(holder, limit).await; // otherwise it expires
+                }
+                TokenOutcome::Taken(TOKEN_WITHHELD.to_owned())
+            }
+            (Ok(None), Ok(outcome)) | (Err(_), Ok(outcome @ TokenOutcome::Taken(_))) => outcome,
+            (Err(error), _) | (_, Err(error)) => TokenOutcome::Unreadable(error.to_string()),
+        }
     }
 
     /// The node that has the restart token in the topic, by a read without a write, within `limit`. `None` if there is
@@ -457,6 +468,7 @@ fn shared_state(me: &NodeIdentity, documents: FollowedDocuments) -> SharedState 
         cluster_stop,
         witnesses: documents.others.into_iter().map(|(node, line)| witness(node, &line, ordered)).collect(),
         damaged,
+        watchdog_off: watchdog::switch(&documents.watchdog.text).map(Box::new),
     }
 }
 

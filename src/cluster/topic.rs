@@ -24,7 +24,9 @@ use super::connector::Connector;
 use super::identity::{self, NodeIdentity, OnlineNode, age};
 use super::kafka::{BrokerClient, KafkaError};
 use super::kafka_topics::{NewTopic, Reason, UNCOMPRESSED};
-use super::shared::{CLUSTER_STOP, Document, FollowedDocuments, LOCK, ROLL, Registered, StoreError, TOKEN, UPGRADE};
+use super::shared::{
+    CLUSTER_STOP, Document, FollowedDocuments, LOCK, ROLL, Registered, StoreError, TOKEN, UPGRADE, WATCHDOG,
+};
 use super::view::{connect, connect_to_any, time_left};
 use super::{PartitionSeen, document};
 
@@ -153,12 +155,14 @@ impl Topic {
     ) -> Result<FollowedDocuments, StoreError> {
         let leaders = self.find(Instant::now() + limit).await?;
         let claims = Claims::fold(&leaders.log(DOCUMENTS)?.read(0, -1).await?);
-        let [lock, roll, cluster_stop, upgrade] =
-            [LOCK, ROLL, CLUSTER_STOP, UPGRADE].map(|path| Document::from(claims.current(path)));
+        let [lock, roll, cluster_stop, upgrade, watchdog] =
+            [LOCK, ROLL, CLUSTER_STOP, UPGRADE, WATCHDOG].map(|path| Document::from(claims.current(path)));
         match write_presence(&leaders, me, presence).await {
             // This node must see the order to stop all nodes even if brokers that already stopped for it make the write fail.
             Err(error) if cluster_stop.number.is_none() => Err(error),
-            Ok(()) | Err(_) => Ok(FollowedDocuments { lock, roll, cluster_stop, upgrade, others: Vec::new() }),
+            Ok(()) | Err(_) => {
+                Ok(FollowedDocuments { lock, roll, cluster_stop, upgrade, watchdog, others: Vec::new() })
+            }
         }
     }
 

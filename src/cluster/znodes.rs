@@ -1,7 +1,7 @@
 //! Stores the shared documents (maintenance lock and others) and the state that each supervisor publishes (its "presence") as znodes under `/kafka-node`.
 //! `shared` calls the functions of [`ZooKeeperSession`] in this file.
 //!
-//! - Lock, roll and upgrade are persistent znodes, written on the version that was read. Each is first created empty, so its version 0 never has content. If a
+//! - Lock, roll, upgrade and watchdog are persistent znodes, written on the version that was read. Each is first created empty, so its version 0 never has content. If a
 //!   person deletes the znode and it is created again, ZooKeeper therefore refuses a write that is based on a version from before the deletion.
 //! - The order to stop all nodes is a new znode each time, because the number of an order is the transaction that created the znode (`czxid`).
 //! - The restart token is an ephemeral znode: if its holder crashes, the token expires with the session.
@@ -25,7 +25,9 @@ use crate::model::{BrokerId, NodeName, Presence};
 use super::challenge::ALIVE;
 use super::handover::has_moved;
 use super::identity::{self, NodeIdentity, OnlineNode, age};
-use super::shared::{CLUSTER_STOP, Document, FollowedDocuments, LOCK, ROLL, Registered, StoreError, TOKEN, UPGRADE};
+use super::shared::{
+    CLUSTER_STOP, Document, FollowedDocuments, LOCK, ROLL, Registered, StoreError, TOKEN, UPGRADE, WATCHDOG,
+};
 use super::zookeeper::{IDS, ZooKeeperSession};
 
 /// The parent of all znodes that the nodes of a cluster share. They do not depend on the Kafka version.
@@ -47,7 +49,7 @@ pub(super) fn created(mode: CreateMode, protects: bool) -> CreateOptions<'static
 
 /// Protects the znodes that were created before `zookeeper.set.acl`. A znode that another user has protected stays as it is.
 pub(super) async fn protect(client: &Client) {
-    for path in [HOME, NODES, ALIVE, LOCK, ROLL, UPGRADE] {
+    for path in [HOME, NODES, ALIVE, LOCK, ROLL, UPGRADE, WATCHDOG] {
         if let Ok((acls, _)) = client.get_acl(path).await
             && acls.iter().any(|acl| acl.scheme() == "world" && acl.permission() != Permission::READ)
         {
@@ -101,7 +103,7 @@ impl ZooKeeperSession {
         changed.await
     }
 
-    /// As long as nothing changes, this costs one round trip with seven requests and no write. The presence exists as long as this session. If this
+    /// As long as nothing changes, this costs one round trip with eight requests and no write. The presence exists as long as this session. If this
     /// fails, the old presence may still be there.
     pub(super) async fn announce(
         &self,
@@ -118,11 +120,12 @@ impl ZooKeeperSession {
             let (published, lock) = (read(&client, path), read(&client, LOCK));
             let (roll, upgrade, cluster_stop) =
                 (read(&client, ROLL), read(&client, UPGRADE), read(&client, CLUSTER_STOP));
+            let watchdog = read(&client, WATCHDOG);
             let moved = has_moved(&client);
             synced.await?;
             let (published, lock, roll, cluster_stop) =
                 (published.await?, lock.await?, roll.await?, cluster_stop.await?);
-            let upgrade = upgrade.await?.into();
+            let (upgrade, watchdog) = (upgrade.await?.into(), watchdog.await?.into());
             self.check_moved(moved.await)?;
             let owner = published.stat.map(|stat| stat.ephemeral_owner);
             if owner != Some(client.session_id().0) || published.data != line.as_bytes() {
@@ -136,6 +139,7 @@ impl ZooKeeperSession {
                 roll: roll.into(),
                 cluster_stop: cluster_stop.into(),
                 upgrade,
+                watchdog,
                 others,
             })
         });

@@ -308,6 +308,7 @@ pub struct KafkaClient {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WatchdogConfig {
+    pub enabled: bool,
     #[serde(deserialize_with = "notation::span::<100, MINUTE, _>")]
     pub probe_interval: Duration,
     #[serde(deserialize_with = "notation::span::<1_000, HOUR, _>")]

@@ -32,6 +32,7 @@ mod outcome;
 mod reason;
 mod shared;
 mod size;
+mod switches;
 mod time;
 mod upgrade;
 mod watchdog;
@@ -52,6 +53,7 @@ pub use shared::{
     SharedOutcome, SharedState, StepResult, SystemOutcome, Witness,
 };
 pub use size::{GIB, HeapOption, MIB, jvm_size, parse_size, size};
+pub use switches::{SwitchChange, Switches, TOKEN_WITHHELD};
 pub use time::{Moment, Rng, Span, since_1970, systemd_span};
 pub use upgrade::{Migration, MigrationPhase, Release, UpgradeSeen, UpgradeTask, UpgradeWork};
 pub use watchdog::{FailoverOutcome, Intervention, OffScope, Remedy, Restraint, StalledDirectory, WatchdogOff};

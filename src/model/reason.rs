@@ -284,6 +284,9 @@ fn restart_token(holder: &Option<Result<String, String>>) -> String {
         None => {
             "the restart is delayed while kafka-node checks that no other node is restarting a hung service".to_owned()
         }
+        Some(Ok(node)) if node == super::TOKEN_WITHHELD => {
+            "the service is not restarted: the watchdog is off in the whole cluster".to_owned()
+        }
         Some(Ok(node)) => {
             format!("the restart is delayed until {node} has restarted its own hung service (one node at a time)")
         }

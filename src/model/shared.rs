@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{GateMessage, NodeName, SessionId, UpgradeSeen};
+use super::{GateMessage, NodeName, SessionId, UpgradeSeen, WatchdogOff};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -44,6 +44,9 @@ pub struct Presence {
     /// Nodes that this node has found dead: neither their machine nor their supervisor responds.
     #[serde(default)]
     pub silent: Vec<NodeName>,
+    /// The switch that turns the watchdog off on this node alone. The runtime adds it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watchdog_off: Option<WatchdogOff>,
 }
 
 impl Presence {
@@ -87,6 +90,9 @@ pub struct SharedState {
     /// The documents that cannot be parsed, each as a sentence with the command that repairs it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub damaged: Vec<String>,
+    /// The switch that turns the watchdog off on all nodes. Its time may be over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watchdog_off: Option<Box<WatchdogOff>>,
 }
 
 /// The reason in a lock that a node takes because its machine powers off.

@@ -10,7 +10,7 @@ use thiserror::Error;
 use super::denial::List;
 use super::{FencedBroker, GateMessage, HangKind, Role, Span};
 
-/// Who switched the watchdog off, why, and for how long. The times are RFC 3339, and only shown to people.
+/// Who switched the watchdog off, why, and for how long. The times are RFC 3339.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchdogOff {
     pub by: String,
@@ -35,13 +35,10 @@ pub enum OffScope {
 
 impl fmt::Display for WatchdogOff {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let place = match self.scope {
-            OffScope::Configuration => return f.write_str("the watchdog is off: [watchdog] enabled is false"),
-            OffScope::Node => "on this node",
-            OffScope::Cluster => "in the whole cluster",
-        };
-        let until = self.until.as_ref().map_or_else(String::new, |until| format!(" until {until}"));
-        write!(f, "the watchdog is off {place} since {}{until}, by {}: {}", self.since, self.by, self.because)
+        match self.scope {
+            OffScope::Configuration => f.write_str("the watchdog is off: [watchdog] enabled is false"),
+            OffScope::Node | OffScope::Cluster => write!(f, "the watchdog is {}", self.describe("this node")),
+        }
     }
 }
 

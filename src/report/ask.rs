@@ -1,8 +1,9 @@
 //! The control socket, `control.sock` in `runtime_dir`, both server and client. `runtime::reporter` runs the server; commands such as `status` and `stop`
 //! are the clients. A client sends one line of JSON and receives one line.
 //!
-//! A request is `{"version":1,"verb":"status"}` (`version` is optional), `{"verb":"stop","now":false}` or `{"verb":"reboot"}`. The answer contains
-//! `version` and either `status`, `"stopping":true`, `reboot` or `error`. The supervisor does not rely on the file's mode alone: the kernel tells it
+//! A request is `{"version":1,"verb":"status"}` (`version` is optional), `{"verb":"stop","now":false}`, `{"verb":"reboot"}` or
+//! `{"verb":"watchdog","switch":"node-on"}`. The answer contains
+//! `version` and either `status`, `"stopping":true`, `reboot`, `watchdog` or `error`. The supervisor does not rely on the file's mode alone: the kernel tells it
 //! the user and group of the client.
 //!
 //! Effects: the socket and its connections; the functions of the client block, up to a time limit.
@@ -25,9 +26,10 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::machine::node_lock::{StartError, remove_file};
-use crate::model::GateOutcome;
+use crate::model::{GateOutcome, SwitchChange};
 
 use super::status::StatusReport;
+use super::watchdog::WatchdogReport;
 
 /// File name of the socket in `runtime_dir`.
 const SOCKET_NAME: &str = "control.sock";
@@ -38,7 +40,7 @@ const REQUEST_LIMIT: u64 = 4096;
 /// Longest answer, in bytes. 50 events and both services need far less.
 const ANSWER_LIMIT: u64 = 1 << 20;
 /// The supervisor's time limit for receiving a request, and for answering it.
-pub(super) const TALK_LIMIT: Duration = Duration::from_secs(2);
+pub const TALK_LIMIT: Duration = Duration::from_secs(2);
 /// The client's time limit for each step. It is longer than the supervisor's limit, so that the client receives the supervisor's error message.
 const STEP_LIMIT: Duration = Duration::from_secs(5);
 /// How long a reboot request may wait for the safety check, the maintenance lock and the second safety check. Each of them may need two attempts.
@@ -57,6 +59,8 @@ pub enum ControlRequest {
     Stop { now: bool, uid: u32, answer: oneshot::Sender<()> },
     /// Whether the machine may reboot now. If so, the node holds the cluster's maintenance lock for the reboot.
     Reboot(oneshot::Sender<GateOutcome>),
+    /// Change a switch of the watchdog. The answer follows when the change is stored, or after [`TALK_LIMIT`].
+    Watchdog(SwitchChange, oneshot::Sender<WatchdogReport>),
 }
 
 /// One line from a client. Unknown keys are ignored, so that a newer client may send more.
@@ -65,11 +69,20 @@ struct Request {
     /// The protocol version of the client.
     #[serde(default = "version")]
     version: u32,
-    /// `status`, `stop` or `reboot`.
+    /// `status`, `stop`, `reboot` or `watchdog`.
     verb: String,
     /// With `stop`: skip the safety check and all waits.
     #[serde(default)]
     now: bool,
+    /// With `watchdog`: what to change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    switch: Option<SwitchChange>,
+}
+
+impl Request {
+    fn new(verb: &str) -> Request {
+        Request { version: VERSION, verb: verb.to_owned(), now: false, switch: None }
+    }
 }
 
 /// One line to a client.
@@ -88,6 +101,8 @@ enum Reply {
     Stopping(bool),
     /// Whether the machine may reboot now.
     Reboot(GateOutcome),
+    /// The state of the watchdog after the change.
+    Watchdog(Box<WatchdogReport>),
     /// Why the request failed, as text.
     Error(String),
 }
@@ -195,11 +210,15 @@ async fn read_request(stream: &mut UnixStream) -> Result<Vec<u8>, String> {
 
 /// Only users who may send signals to the supervisor may stop it. Membership of its group is enough to read the report.
 fn may_stop(client_uid: u32) -> Result<(), String> {
+    may(client_uid, "stop this node")
+}
+
+fn may(client_uid: u32, what: &str) -> Result<(), String> {
     let uid = nix::unistd::geteuid().as_raw();
     if client_uid == 0 || client_uid == uid {
         Ok(())
     } else {
-        Err(format!("uid {client_uid} is not allowed to stop this node: only root and uid {uid} are; use sudo"))
+        Err(format!("uid {client_uid} is not allowed to {what}: only root and uid {uid} are; use sudo"))
     }
 }
 
@@ -224,7 +243,13 @@ async fn answer(line: &[u8], uid: u32, requests: &mpsc::Sender<ControlRequest>) 
             may_stop(uid)?;
             Ok(Reply::Reboot(send_to_loop(requests, REBOOT_LIMIT, ControlRequest::Reboot).await?))
         }
-        verb => Err(format!("unknown verb \"{}\" (known: status, stop, reboot)", verb.escape_debug())),
+        "watchdog" => {
+            may(uid, "switch the watchdog")?;
+            let change = request.switch.ok_or("the request has no \"switch\"")?;
+            let report = send_to_loop(requests, 2 * TALK_LIMIT, |answer| ControlRequest::Watchdog(change, answer));
+            Ok(Reply::Watchdog(Box::new(report.await?)))
+        }
+        verb => Err(format!("unknown verb \"{}\" (known: status, stop, reboot, watchdog)", verb.escape_debug())),
     }
 }
 
@@ -283,28 +308,45 @@ pub fn find_supervisor(node_tag: &str) -> Option<(PathBuf, StatusReport)> {
     directories.into_iter().find_map(|directory| Some((directory.to_path_buf(), report(directory)?)))
 }
 
+/// Whether a supervisor has this `runtime_dir`, as far as this user can tell.
+pub fn is_listening(runtime_dir: &Path) -> bool {
+    let connected = std::os::unix::net::UnixStream::connect(runtime_dir.join(SOCKET_NAME));
+    connected.err().is_none_or(|error| error.kind() == io::ErrorKind::PermissionDenied)
+}
+
 /// Requests the report of the supervisor that has this `runtime_dir`.
 pub fn status(runtime_dir: &Path) -> Result<StatusReport, ControlError> {
-    ask(runtime_dir, "status", false, STEP_LIMIT, |reply| if let Reply::Status(it) = reply { Some(*it) } else { None })
+    ask(
+        runtime_dir,
+        Request::new("status"),
+        STEP_LIMIT,
+        |reply| if let Reply::Status(it) = reply { Some(*it) } else { None },
+    )
 }
 
 /// Requests that the supervisor stops its node and keeps it stopped; with `now`, without the safety check and all waits. When this function returns, the stop
 /// has begun but is not complete.
 pub fn stop(runtime_dir: &Path, now: bool) -> Result<(), ControlError> {
-    ask(runtime_dir, "stop", now, STEP_LIMIT, |reply| matches!(reply, Reply::Stopping(true)).then_some(()))
+    let request = Request { now, ..Request::new("stop") };
+    ask(runtime_dir, request, STEP_LIMIT, |reply| matches!(reply, Reply::Stopping(true)).then_some(()))
 }
 
 /// Queries whether the machine may reboot now. If so, the supervisor holds the cluster's maintenance lock and expects the machine to shut down.
 pub fn reboot(runtime_dir: &Path) -> Result<GateOutcome, ControlError> {
     let limit = REBOOT_LIMIT + STEP_LIMIT;
-    ask(runtime_dir, "reboot", false, limit, |reply| if let Reply::Reboot(it) = reply { Some(it) } else { None })
+    ask(runtime_dir, Request::new("reboot"), limit, |reply| if let Reply::Reboot(it) = reply { Some(it) } else { None })
+}
+
+/// Changes a switch of the watchdog. When this function returns, the change is in effect.
+pub fn watchdog(runtime_dir: &Path, change: &SwitchChange) -> Result<WatchdogReport, ControlError> {
+    let request = Request { switch: Some(change.clone()), ..Request::new("watchdog") };
+    ask(runtime_dir, request, STEP_LIMIT, |reply| if let Reply::Watchdog(it) = reply { Some(*it) } else { None })
 }
 
 /// Sends one request and returns what `wanted` selects from the answer, unless the supervisor refused.
 fn ask<T>(
     runtime_dir: &Path,
-    verb: &str,
-    now: bool,
+    request: Request,
     limit: Duration,
     wanted: impl FnOnce(Reply) -> Option<T>,
 ) -> Result<T, ControlError> {
@@ -314,12 +356,11 @@ fn ask<T>(
         _ => ControlError::NotRunning { path: path.clone(), error },
     })?;
     let no_answer = |reason| ControlError::NoAnswer { path: path.clone(), reason };
-    let request = Request { version: VERSION, verb: verb.to_owned(), now };
     let line = exchange(stream, &request, limit).map_err(|error| no_answer(error.to_string()))?;
     match serde_json::from_slice(&line) {
         Ok(Answer { reply: Reply::Error(reason), .. }) => Err(ControlError::Refused { reason }),
         Ok(Answer { reply, .. }) => {
-            wanted(reply).ok_or_else(|| no_answer(format!("the response does not contain {verb}")))
+            wanted(reply).ok_or_else(|| no_answer(format!("the response does not contain {}", request.verb)))
         }
         Err(error) => Err(no_answer(format!("invalid response: {error}"))),
     }
@@ -377,6 +418,7 @@ mod tests {
                 while let Some(asked) = asked.recv().await {
                     match asked {
                         ControlRequest::Status(sender) | ControlRequest::Metrics(sender) => drop(sender),
+                        ControlRequest::Watchdog(_, answer) => drop(answer),
                         ControlRequest::Reboot(answer) => drop(answer.send(GateOutcome::Allowed(Vec::new()))),
                         // The two kinds of stop differ in whether the client receives an answer.
                         ControlRequest::Stop { now: true, answer, .. } => drop(answer.send(())),
@@ -396,7 +438,7 @@ mod tests {
     #[test]
     fn bad_requests_are_answered_in_words() {
         for (request, expected) in [
-            (&b"{\"verb\":\"dance\"}\n"[..], "unknown verb \\\"dance\\\" (known: status, stop, reboot)"),
+            (&b"{\"verb\":\"dance\"}\n"[..], "unknown verb \\\"dance\\\" (known: status, stop, reboot, watchdog)"),
             (
                 b"{\"verb\":\"status\",\"version\":2}\n",
                 "the request has protocol version 2, but the running kafka-node supports only version 1; after a package update, run systemctl reload kafka-node",

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::cluster::{LockDoc, RollDoc};
-use crate::model::GateMessage;
+use crate::model::{GateMessage, WatchdogOff};
 
 use super::status::StatusReport;
 
@@ -75,6 +75,8 @@ pub struct PresenceReport {
     pub status: String,
     pub for_seconds: u64,
     pub version: String,
+    /// The switch that turns the watchdog off on that node alone.
+    pub watchdog_off: Option<WatchdogOff>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize)]

@@ -12,6 +12,7 @@ use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet, 
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
+use crate::model::WatchdogOff;
 use crate::model::clock::from_rfc3339;
 
 use super::figures::{BOUNDS, CertificateFigures, JvmFigures, ProcessFigures, Tally};
@@ -44,7 +45,7 @@ pub const RESPONSE_TIMES: (&str, &str) =
     ("kafka_node_answer_seconds", "Response time of each service to the health checks of kafka-node");
 
 /// All other metrics, in the order of the text.
-pub static METRICS: [Metric; 42] = [
+pub static METRICS: [Metric; 46] = [
     gauge(
         "kafka_node_info",
         "Always 1; its labels are the node, the version of kafka-node and the fingerprint of the configuration",
@@ -76,6 +77,32 @@ pub static METRICS: [Metric; 42] = [
         };
         services(report).map(|(name, ..)| (service_label(name), count(name))).collect()
     }),
+    gauge("kafka_node_watchdog_off", "1 if the watchdog is off on this node", |report| {
+        unlabelled(f64::from(report.watchdog.off.is_some()))
+    }),
+    gauge(
+        "kafka_node_watchdog_off_since_seconds",
+        "When the watchdog was switched off, in seconds since 1970; the labels say where, by whom and why; absent if it is on",
+        |report| {
+            let since = |off: &WatchdogOff| {
+                let who = [("scope", off.scope.label()), ("by", &off.by), ("because", &off.because)];
+                Some((labels(&who), seconds(&off.since)?))
+            };
+            report.watchdog.off.iter().filter_map(since).collect()
+        },
+    ),
+    gauge(
+        "kafka_node_watchdog_off_until_seconds",
+        "When the watchdog is on again automatically, in seconds since 1970; absent if it is on, or off without a time limit",
+        |report| {
+            report.watchdog.off.iter().filter_map(|off| seconds(off.until.as_ref()?)).flat_map(unlabelled).collect()
+        },
+    ),
+    gauge(
+        "kafka_node_watchdog_budget_exhausted",
+        "1 for each automatic action that kafka-node withholds, because it was needed too often",
+        |report| report.watchdog.exhausted.iter().map(|action| (labels(&[("action", action)]), 1.0)).collect(),
+    ),
     gauge(
         "kafka_node_waiting_seconds",
         "How long a service has been waiting, by service and reason; absent if it is not waiting",
@@ -348,11 +375,14 @@ mod tests {
     use super::*;
     use crate::report::figures::{DiskFigures, Figures};
     use crate::report::status::{NodeReport, ServicesReport};
+    use crate::report::watchdog::WatchdogReport;
 
     fn report(text: &str) -> StatusReport {
         let disks = vec![DiskFigures { path: text.to_owned(), size: 2, free: 1 }];
         let (kind, service, cause, count) = ("end".to_owned(), "kafka".to_owned(), text.to_owned(), 3);
         let happened = vec![Tally { kind, service, cause, count }];
+        let (by, because, since) = (text.to_owned(), text.to_owned(), "2026-01-01T00:00:00Z".to_owned());
+        let off = WatchdogOff { by, because, since, until: None, scope: crate::model::OffScope::Node };
         StatusReport {
             node: NodeReport { name: text.to_owned(), ..NodeReport::default() },
             services: ServicesReport::default(),
@@ -361,6 +391,7 @@ mod tests {
             history: Vec::new(),
             figures: Figures { disks, happened, ..Figures::default() },
             troubles: Vec::new(),
+            watchdog: WatchdogReport { off: Some(off), exhausted: vec![text.to_owned()], ..WatchdogReport::default() },
         }
     }
 

@@ -12,3 +12,5 @@ pub mod page;
 pub mod peers;
 pub mod status;
 pub mod timeline;
+pub mod watchdog;
+pub mod watchdog_files;

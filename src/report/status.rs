@@ -13,6 +13,7 @@ use crate::supervisor::{NodeView, ServiceView};
 
 use super::figures::Figures;
 use super::history::Entry;
+use super::watchdog::WatchdogReport;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StatusReport {
@@ -30,6 +31,8 @@ pub struct StatusReport {
     /// Known troubles that the running JVMs report; empty if there are none.
     #[serde(default)]
     pub troubles: Vec<TroubleReport>,
+    #[serde(default)]
+    pub watchdog: WatchdogReport,
 }
 
 /// Since when each service waits for each reason, by the reason's code.
@@ -206,8 +209,17 @@ impl StatusReport {
         });
         let waiting_for = waiting_for.collect();
         let figures = Figures::default();
-        let troubles = Vec::new();
-        StatusReport { node, services: services(view, time_of), waiting_for, events, history, figures, troubles }
+        let (troubles, watchdog) = (Vec::new(), WatchdogReport::default());
+        StatusReport {
+            node,
+            services: services(view, time_of),
+            waiting_for,
+            events,
+            history,
+            figures,
+            troubles,
+            watchdog,
+        }
     }
 }
 
@@ -356,7 +368,8 @@ mod tests {
             r#""text":"zookeeper lost its quorum because other nodes are down or unreachable; kafka-node does not restart it"}],"#,
             r#""history":[{"at":"2026-01-01T00:00:08.000Z","kind":"kill","text":"SIGKILL"}],"#,
             r#""figures":{"at":"","processes":[],"disks":[],"partitions":null,"peers":[],"log":{"said":0,"folded":0,"dropped":0},"#,
-            r#""happened":[],"answers":[],"gate":null,"troubles":[]},"troubles":[]}"#,
+            r#""happened":[],"answers":[],"gate":null,"troubles":[]},"troubles":[],"#,
+            r#""watchdog":{"off":null,"switches":[],"exhausted":[],"unsaved":null}}"#,
         );
         assert_eq!(serde_json::to_string(&report).expect("json"), expected);
         assert_eq!(serde_json::from_str::<StatusReport>(expected).expect("read back"), report);

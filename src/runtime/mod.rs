@@ -12,11 +12,13 @@ mod node;
 mod orphans;
 mod probes;
 mod reporter;
+mod saver;
 mod share;
 mod signal;
 pub mod systemd;
 mod turns;
 mod upgrade;
+mod watchdog;
 
 pub use begin::{exec_successor, run, successor_runs};
 pub use node::{Before, NodeEnd, SuccessorCheck};

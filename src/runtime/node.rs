@@ -39,6 +39,7 @@ use super::damaged::DamagedDocuments;
 use super::probes::Probes;
 use super::reporter::Reporter;
 use super::signal::SignalRequest;
+use super::watchdog::WatchdogState;
 
 /// Maximum number of queued events of the JVMs. If the queue is full, the task of the JVM waits, not the loop.
 const EVENT_QUEUE: usize = 64;
@@ -83,6 +84,7 @@ pub(super) struct Node {
     children: Children,
     probes: Probes,
     damaged: DamagedDocuments,
+    watchdog: WatchdogState,
     events: mpsc::Receiver<Event>,
     check: SuccessorCheck,
     /// The client that requested a reboot of the machine and is waiting for the answer.
@@ -159,8 +161,12 @@ impl Node {
                 ),
             );
         }
+        let mut watchdog = WatchdogState::load(&plan.config, &mut reporter).await;
         let policy = Policy::from_config(&plan.config, first_run);
         let mut supervisor = Supervisor::new(policy, &found, reporter.clock.now(), rng);
+        for event in watchdog.poll().into_iter().chain([watchdog.recall()]) {
+            supervisor.handle_event(reporter.clock.now(), event);
+        }
         if controller_is_of_earlier_phase(&plan) {
             supervisor.restart_controller(reporter.clock.now());
         }
@@ -179,6 +185,7 @@ impl Node {
             events,
             check,
             damaged: DamagedDocuments::default(),
+            watchdog,
             reboot: None,
             measure: Measure::default(),
             gate: Arc::default(),
@@ -212,7 +219,9 @@ impl Node {
             if std::mem::take(&mut status_outdated) {
                 self.show();
             }
-            match self.next().await {
+            let wakeup = self.next().await;
+            self.follow_switches();
+            match wakeup {
                 Wakeup::Event(event) => self.handle_event(event),
                 Wakeup::Signal(SignalRequest::Stop(cause)) => self.handle_event(Event::Stop { cause }),
                 Wakeup::Signal(SignalRequest::Reload) => {
@@ -232,12 +241,22 @@ impl Node {
     }
 
     fn handle_event(&mut self, event: Event) {
-        if let Event::SharedState { outcome: SharedOutcome::Seen(shared), .. } = &event {
+        if let Event::SharedState { ask, outcome: SharedOutcome::Seen(shared) } = &event {
+            // The supervisor must know the switch before it acts on the other documents.
+            self.watchdog.follow(*ask, shared);
+            self.follow_switches();
             for (severity, text) in self.damaged.update(&shared.damaged) {
                 self.reporter.log(severity, None, text);
             }
         }
         self.supervisor.handle_event(self.reporter.clock.now(), event);
+    }
+
+    /// Tells the supervisor if a switch of the watchdog has changed or expired.
+    fn follow_switches(&mut self) {
+        if let Some(event) = self.watchdog.poll() {
+            self.supervisor.handle_event(self.reporter.clock.now(), event);
+        }
     }
 
     /// Answers a request from the control socket. The client may have disconnected.
@@ -257,6 +276,11 @@ impl Node {
                 }
                 let _ = answer.send(());
             }
+            ControlRequest::Watchdog(change, answer) => {
+                let exhausted = self.supervisor.view(self.reporter.clock.now()).watchdog.exhausted;
+                self.watchdog.change(change, &exhausted, answer);
+                self.follow_switches();
+            }
             ControlRequest::Reboot(answer) if self.reboot.as_ref().is_some_and(|waiting| !waiting.is_closed()) => {
                 let _ = answer.send(GateOutcome::Denied(vec![Denial::Leaving.message()]));
             }
@@ -275,6 +299,7 @@ impl Node {
         let peers =
             view.machines.iter().map(|(node, reachable)| PeerFigures { node: node.to_string(), reachable: *reachable });
         report.figures.at = rfc3339_millis(SystemTime::now());
+        report.watchdog = self.watchdog.report(&view.watchdog.exhausted);
         report.figures.peers = peers.collect();
         report.figures.partitions = view.partitions;
         report.figures.certificates = self.probes.certificates.figures();
@@ -346,7 +371,7 @@ impl Node {
 
     /// Closes the ZooKeeper session.
     pub(super) async fn close(self) {
-        self.probes.close().await;
+        tokio::join!(self.watchdog.close(), self.probes.close());
     }
 
     async fn next(&mut self) -> Wakeup {
@@ -383,7 +408,7 @@ impl Node {
             }
             Action::Kill { role, run } => self.children.order(role, run, Order::Kill),
             Action::Dump { role, run } => self.children.order(role, run, Order::Dump),
-            Action::RecordIntervention(_) => {}
+            Action::RecordIntervention(action) => self.watchdog.record(action),
             Action::SyncSnapshots => self.children.sync_snapshots(),
             Action::RecordFact { role, run, fact } => self.children.record_fact(role, run, fact),
             Action::ForgetRun { role, run } => {
@@ -399,7 +424,8 @@ impl Node {
                 self.probes
                     .probe_disks(Role::ALL.into_iter().filter(|role| self.children.pid(*role).is_some()).collect());
             }
-            Action::Probe(probe) => {
+            Action::Probe(mut probe) => {
+                self.watchdog.before_probe(&mut probe);
                 let (pid, reported) = match &probe {
                     Probe::Progress { role, run } => self.children.progress(*role, *run),
                     _ => (None, Progress::default()), // any: no other probe reads a process

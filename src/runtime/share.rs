@@ -333,6 +333,7 @@ mod tests {
             powers_off: false,
             session: None,
             silent: Vec::new(),
+            watchdog_off: None,
         };
         for (line, request) in [
             (
@@ -361,6 +362,7 @@ mod tests {
             witnesses: Vec::new(),
             upgrade: None,
             damaged: Vec::new(),
+            watchdog_off: None,
         };
         let reply = r#"{"Seen":{"lock":"Free","roll":"Rest","power_down":null,"witnesses":[]}}"#;
         assert_eq!(SharedReply::State(SharedOutcome::Seen(state)).line(), reply);

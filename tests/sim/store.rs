@@ -209,7 +209,15 @@ impl World {
             roll.task_of(&name(node), &boot, &instance)
         });
         let cluster_stop = self.store.cluster_stop.map(|number| ClusterStop { number, text: number.to_string() });
-        SharedOutcome::Seen(SharedState { lock, roll, cluster_stop, witnesses, upgrade: None, damaged: Vec::new() })
+        SharedOutcome::Seen(SharedState {
+            lock,
+            roll,
+            cluster_stop,
+            witnesses,
+            upgrade: None,
+            damaged: Vec::new(),
+            watchdog_off: None,
+        })
     }
 
     /// The session of a supervisor ends, as soon as the quorum has a leader.

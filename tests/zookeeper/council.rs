@@ -24,6 +24,7 @@ fn well() -> Presence {
         powers_off: false,
         session: None,
         silent: Vec::new(),
+        watchdog_off: None,
     }
 }
 
@@ -34,6 +35,7 @@ fn unwell() -> Presence {
         powers_off: false,
         session: None,
         silent: Vec::new(),
+        watchdog_off: None,
     }
 }
 
@@ -59,6 +61,7 @@ async fn a_presence_is_written_when_it_changes_and_never_else() {
             witnesses: Vec::new(),
             upgrade: None,
             damaged: Vec::new(),
+            watchdog_off: None,
         }
     );
     let first = room.stat(PRESENCE).await.expect("a presence");
@@ -69,8 +72,8 @@ async fn a_presence_is_written_when_it_changes_and_never_else() {
     }
     assert_eq!(room.stat(PRESENCE).await, Some(first));
     assert_eq!((proxy.passed(SET_DATA), proxy.passed(MULTI)), writes);
-    // A read consists of seven requests. One of the replies may belong to a ping.
-    assert!((21..=22).contains(&(proxy.answered() - answers)), "{} answers", proxy.answered() - answers);
+    // A read consists of eight requests. One of the replies may belong to a ping.
+    assert!((24..=25).contains(&(proxy.answered() - answers)), "{} answers", proxy.answered() - answers);
     exchange(&session, &identity(1), &unwell()).await;
     let changed = room.stat(PRESENCE).await.expect("a presence");
     assert_eq!((changed.czxid, changed.version), (first.czxid, 1));

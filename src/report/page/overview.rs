@@ -1,5 +1,6 @@
 //! The first part of the page: whether the cluster is healthy, the rolling restart, and one row for each node. `page::render` calls it. Pure.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -164,6 +165,9 @@ impl<'a> Overview<'a> {
                 "unknown"
             });
         }
+        for line in self.watchdog() {
+            html.tag("</dd><dt>Watchdog</dt><dd class=\"busy\">").text(line);
+        }
         html.tag("</dd></dl>\n");
         if let Ok(age) = &self.read {
             html.tag("<p class=\"soft\">Other nodes as of ").text(age).tag(" ago.</p>\n");
@@ -253,6 +257,18 @@ impl<'a> Overview<'a> {
             (0, 0) => format!("{}, all in sync", count.all),
             (behind, offline) => format!("{}: {behind} under-replicated, {offline} offline", count.all),
         }
+    }
+
+    /// What limits the watchdog on any node. Every node reports the switch of the cluster, but it is shown once.
+    fn watchdog(&self) -> Vec<String> {
+        let of_node = |node: &NodeSeen| match (&node.report, &node.presence) {
+            (Some(report), _) => report.watchdog.lines(&node.name),
+            (None, presence) => {
+                presence.iter().flat_map(|it| &it.watchdog_off).map(|off| off.describe(&node.name)).collect()
+            }
+        };
+        let mut shown = BTreeSet::new();
+        self.rows.iter().flat_map(|row| of_node(&row.node)).filter(|line| shown.insert(line.clone())).collect()
     }
 
     fn lock(&self) -> String {

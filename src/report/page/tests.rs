@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::model::OffScope;
 use crate::report::cluster::ClusterReport;
 
 const NOW: &str = "2026-01-01T03:00:00Z";
@@ -261,4 +262,21 @@ fn no_text_becomes_markup() {
             assert_eq!(count(&page, sign), count(&harmless, sign), "{sign} in {page}");
         }
     }
+}
+
+#[test]
+fn the_page_says_where_the_watchdog_is_off_or_has_no_budget() {
+    let off = |scope: OffScope| json!({"by": "ada", "because": "<b>dump", "since": "2026-01-01T02:00:00Z", "until": null, "scope": scope});
+    let mut cluster = cluster();
+    cluster["nodes"][1]["report"]["watchdog"] = json!({"switches": [off(OffScope::Cluster)], "exhausted": ["fence"]});
+    cluster["nodes"][2]["report"] = Value::Null;
+    cluster["nodes"][2]["presence"]["watchdog_off"] = off(OffScope::Node);
+    check(
+        Some(Ok(cluster)),
+        &[
+            "Watchdog | off in the whole cluster since 2026-01-01T02:00:00Z, by ada: &lt;b&gt;dump",
+            "is exhausted on kafkanode2",
+            "Watchdog | off on kafkanode3 since",
+        ],
+    );
 }

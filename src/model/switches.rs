@@ -1,0 +1,190 @@
+//! The switches that can keep the watchdog of a node off: the key in the configuration, the node's own switch, and the
+//! switch of the cluster. The watchdog is on only if none of them is off.
+//!
+//! Times are RFC 3339 by the wall clock, because a switch survives reboots and is shared between machines.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Intervention, OffScope, WatchdogOff, since_1970};
+
+/// Replaces the holder of the restart token in the reply to a request, while the watchdog is off for the cluster. A
+/// supervisor of an earlier release would not understand a new kind of reply.
+pub const TOKEN_WITHHELD: &str = "(the watchdog is off)";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Switches {
+    configuration: Option<WatchdogOff>,
+    node: Option<WatchdogOff>,
+    /// A switch for the cluster that a command on this node has not stored in the cluster yet. It applies to this node.
+    unshared: Option<WatchdogOff>,
+    /// The switch of the cluster as last read. It applies while the cluster cannot be read.
+    cluster: Option<WatchdogOff>,
+}
+
+/// What `kafka-node watchdog` changes on its own node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SwitchChange {
+    NodeOff(WatchdogOff),
+    NodeOn,
+    /// The command is about to store this switch in the cluster.
+    ClusterRequested(WatchdogOff),
+    /// The command has stored this switch in the cluster.
+    ClusterOff(WatchdogOff),
+    ClusterOn,
+}
+
+impl Switches {
+    pub fn apply(&mut self, change: SwitchChange) {
+        let scoped = |scope, off| Some(WatchdogOff { scope, ..off });
+        match change {
+            SwitchChange::NodeOff(off) => self.node = scoped(OffScope::Node, off),
+            SwitchChange::NodeOn => (self.node, self.unshared) = (None, None),
+            SwitchChange::ClusterRequested(off) => self.unshared = scoped(OffScope::Node, off),
+            SwitchChange::ClusterOff(off) => (self.cluster, self.unshared) = (scoped(OffScope::Cluster, off), None),
+            SwitchChange::ClusterOn => (self.cluster, self.unshared) = (None, None),
+        }
+    }
+
+    /// Follows `[watchdog] enabled`. The time since when it is false survives a reload.
+    pub fn configure(&mut self, enabled: bool, now: &str) {
+        let off = self.configuration.take().unwrap_or_else(|| WatchdogOff {
+            by: "the configuration".to_owned(),
+            because: "[watchdog] enabled = false".to_owned(),
+            since: now.to_owned(),
+            until: None,
+            scope: OffScope::Configuration,
+        });
+        self.configuration = (!enabled).then_some(off);
+    }
+
+    /// Follows the switch of the cluster, as just read. A damaged one has no time, and gets that of the first read.
+    pub fn follow_cluster(&mut self, mut read: Option<WatchdogOff>, now: &str) {
+        if let Some(off) = read.as_mut().filter(|off| off.since.is_empty()) {
+            let known = self.cluster.as_ref().filter(|known| known.because == off.because);
+            off.since = known.map_or(now, |known| &known.since).to_owned();
+        }
+        // The command has stored its switch, but was interrupted or has lost the reply.
+        self.unshared.take_if(|own| read == Some(WatchdogOff { scope: OffScope::Cluster, ..own.clone() }));
+        self.cluster = read.filter(|off| !off.has_expired(now));
+    }
+
+    /// Removes the switches whose time is over.
+    pub fn expire(&mut self, now: &str) {
+        for switch in [&mut self.node, &mut self.unshared, &mut self.cluster] {
+            switch.take_if(|off| off.has_expired(now));
+        }
+    }
+
+    /// All switches that are off. The first one lasts longest, so it tells until when the watchdog is off.
+    pub fn all_off(&self) -> Vec<WatchdogOff> {
+        let all = [&self.cluster, &self.node, &self.unshared, &self.configuration];
+        let mut off: Vec<WatchdogOff> = all.into_iter().flatten().cloned().collect();
+        off.sort_by_key(|off| off.until.as_deref().and_then(since_1970).map(std::cmp::Reverse));
+        off
+    }
+}
+
+impl WatchdogOff {
+    pub fn has_expired(&self, now: &str) -> bool {
+        self.until.as_deref().and_then(since_1970).zip(since_1970(now)).is_some_and(|(until, now)| until <= now)
+    }
+
+    /// `off on this node since 2026-01-01T02:00:00Z, by ada on kafkanode1: heap dump`, with `node` for "this node".
+    pub fn describe(&self, node: &str) -> String {
+        let place =
+            if self.scope == OffScope::Cluster { "in the whole cluster".to_owned() } else { format!("on {node}") };
+        let since = if self.since.is_empty() { String::new() } else { format!(" since {}", self.since) };
+        let until = self.until.as_ref().map(|until| format!(" until {until}")).unwrap_or_default();
+        format!("off {place}{since}{until}, by {}: {}", self.by, self.because)
+    }
+}
+
+impl OffScope {
+    /// The stable word in the metrics.
+    pub fn label(self) -> &'static str {
+        match self {
+            OffScope::Configuration => "configuration",
+            OffScope::Node => "node",
+            OffScope::Cluster => "cluster",
+        }
+    }
+
+    /// How an operator turns such a switch on again.
+    pub fn remedy(self) -> &'static str {
+        match self {
+            OffScope::Configuration => "set [watchdog] enabled = true, then: systemctl reload kafka-node",
+            OffScope::Node => "kafka-node watchdog on",
+            OffScope::Cluster => "kafka-node watchdog on --cluster",
+        }
+    }
+}
+
+impl Intervention {
+    /// The stable word in JSON, in the metrics and in `state_dir`.
+    pub fn label(self) -> String {
+        match self {
+            Intervention::Fence => "fence".to_owned(),
+            Intervention::Restart(role) => format!("restart-{role}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(hour: u32) -> String {
+        format!("2026-01-01T{hour:02}:00:00Z")
+    }
+
+    fn off(because: &str, until: Option<u32>) -> WatchdogOff {
+        let (by, because) = ("ada".to_owned(), because.to_owned());
+        WatchdogOff { by, because, since: at(0), until: until.map(at), scope: OffScope::Cluster }
+    }
+
+    fn scopes(switches: &Switches) -> Vec<&'static str> {
+        switches.all_off().iter().map(|off| off.scope.label()).collect()
+    }
+
+    #[test]
+    fn the_switch_that_lasts_longest_is_first_and_each_ends_on_its_own() {
+        let mut switches = Switches::default();
+        switches.follow_cluster(Some(off("peak", Some(2))), &at(0));
+        switches.apply(SwitchChange::NodeOff(off("dump", Some(3))));
+        switches.configure(false, &at(1));
+        switches.configure(false, &at(2));
+        assert_eq!(scopes(&switches), ["configuration", "node", "cluster"]);
+        assert_eq!(switches.all_off()[0].since, at(1));
+        switches.configure(true, &at(2));
+        switches.expire(&at(2));
+        switches.follow_cluster(Some(off("peak", Some(2))), &at(2));
+        assert_eq!(scopes(&switches), ["node"]);
+        switches.expire(&at(3));
+        assert_eq!(switches, Switches::default());
+    }
+
+    #[test]
+    fn a_request_that_the_cluster_has_not_stored_stays_on_this_node() {
+        let mut switches = Switches::default();
+        switches.apply(SwitchChange::ClusterRequested(off("peak", None)));
+        switches.follow_cluster(None, &at(1));
+        assert_eq!(scopes(&switches), ["node"]);
+        switches.follow_cluster(Some(off("peak", None)), &at(1));
+        assert_eq!(scopes(&switches), ["cluster"], "only the reply was lost");
+        switches.apply(SwitchChange::NodeOn);
+        assert_eq!(scopes(&switches), ["cluster"]);
+        switches.follow_cluster(None, &at(2));
+        assert_eq!(switches, Switches::default());
+    }
+
+    #[test]
+    fn a_damaged_switch_of_the_cluster_keeps_the_time_of_its_first_read() {
+        let mut switches = Switches::default();
+        for hour in [1, 2] {
+            switches.follow_cluster(Some(WatchdogOff { since: String::new(), ..off("damaged", None) }), &at(hour));
+            assert_eq!(switches.all_off()[0].since, at(1));
+        }
+    }
+}
