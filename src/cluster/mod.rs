@@ -48,6 +48,7 @@ mod sasl;
 pub mod shared;
 pub mod srvr;
 mod stage;
+mod stop_order;
 mod store_cache;
 mod stores;
 mod tls;

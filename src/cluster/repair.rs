@@ -14,7 +14,8 @@ use crate::machine::numbers;
 use crate::model::RollVerb;
 
 use super::identity::wall_clock;
-use super::shared::{CLUSTER_STOP, Document, LOCK, ROLL, Store, StoreError, UPGRADE, WATCHDOG, cluster_stop};
+use super::shared::{CLUSTER_STOP, Document, LOCK, ROLL, Store, StoreError, UPGRADE, WATCHDOG};
+use super::stop_order::cluster_stop;
 use super::{LockDoc, ParseError, RollDoc, RollState, UpgradeDoc, document};
 
 /// How many bytes of a replaced document are shown.

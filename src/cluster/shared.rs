@@ -14,7 +14,6 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
@@ -22,15 +21,16 @@ use thiserror::Error;
 
 use crate::config::Config;
 use crate::model::{
-    BrokerId, ClusterStop, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, MigrationPhase, NodeName, Presence, RollTask,
-    SharedOutcome, SharedState, StepResult, TOKEN_WITHHELD, TokenOutcome,
+    BrokerId, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, MigrationPhase, NodeName, Presence, RollTask, SharedOutcome,
+    SharedState, StepResult, TOKEN_WITHHELD, TokenOutcome,
 };
 
 use super::identity::{NodeIdentity, OnlineNode, wall_clock, witness};
 use super::repair::remedy;
+use super::stop_order::cluster_stop;
 use super::topic::Topic;
 use super::zookeeper::ZooKeeperSession;
-use super::{Holder, LockDoc, ParseError, RollDoc, UpgradeDoc, document, watchdog};
+use super::{Holder, LockDoc, ParseError, RollDoc, UpgradeDoc, watchdog};
 
 /// The paths of the documents, as znodes and as keys in the topic.
 pub(super) const LOCK: &str = "/kafka-node/lock";
@@ -302,24 +302,6 @@ impl Store {
         self.change_parsed(limit, UPGRADE, UpgradeDoc::parse, edit).await
     }
 
-    /// Orders every node to stop, within `limit`. Replaces an earlier order. Returns the order as a text for people.
-    pub async fn order_cluster_stop(&self, by: &str, because: &str, limit: Duration) -> Result<String, StoreError> {
-        let line = document::render(&Order { by: by.to_owned(), because: because.to_owned(), since: wall_clock() });
-        let text = order_text(line.as_bytes()).map_err(|why| StoreError::Invalid(CLUSTER_STOP, why))?;
-        self.change(limit, CLUSTER_STOP, |_| Ok((Some(line.clone()), text.clone()))).await
-    }
-
-    /// Withdraws the current order, within `limit`. Returns whether there was one.
-    pub async fn withdraw_cluster_stop(&self, limit: Duration) -> Result<bool, StoreError> {
-        // If an earlier try withdrew the order but its reply was lost, the next try finds none.
-        let found = AtomicBool::new(false);
-        let withdraw = |current: &Document| {
-            let exists = current.number.is_some();
-            Ok((exists.then(String::new), found.fetch_or(exists, Ordering::Relaxed) || exists))
-        };
-        self.change(limit, CLUSTER_STOP, withdraw).await
-    }
-
     /// Acquires the restart token for `holder`, within `limit`. No node gets it while the watchdog is off on all nodes.
     ///
     /// A token of the same node is replaced: only one supervisor runs a node, so that token belongs to this supervisor, to an earlier one or to a lost
@@ -470,28 +452,6 @@ fn shared_state(me: &NodeIdentity, documents: FollowedDocuments) -> SharedState 
         damaged,
         watchdog_off: watchdog::switch(&documents.watchdog.text).map(Box::new),
     }
-}
-
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Order {
-    by: String,
-    because: String,
-    since: String,
-}
-
-/// The order to stop all nodes, if there is one.
-pub(super) fn cluster_stop(document: &Document) -> Result<Option<ClusterStop>, ParseError> {
-    let order = |number| Ok(ClusterStop { number, text: order_text(&document.text)? });
-    document.number.map(order).transpose()
-}
-
-/// `requested by ada on kafkanode1, since 2026-01-01T02:00:00Z: rack moves`.
-fn order_text(data: &[u8]) -> Result<String, ParseError> {
-    let Order { by, because, since } = document::parse(data, "the request to stop all nodes")?;
-    let parts = [(" by ", by), (", since ", since), (": ", because)];
-    let given = parts.into_iter().filter(|(_, value)| !value.is_empty());
-    Ok(given.fold("requested".to_owned(), |text, (before, value)| text + before + &value))
 }
 
 /// The nodes that acquired this lock because their machine powered off.

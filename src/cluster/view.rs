@@ -27,7 +27,8 @@ use super::kafka::{BrokerClient, KafkaError, KafkaErrorKind};
 use super::kafka_topics::{ClusterMetadata, DESCRIBE_CONFIGS, Reason, Reassigning};
 use super::parallel::in_parallel;
 use super::quorum::{self, Controller};
-use super::shared::{CLUSTER_STOP, Registered, Store, StoreError, cluster_stop, powered_off};
+use super::shared::{CLUSTER_STOP, Registered, Store, StoreError, powered_off};
+use super::stop_order::cluster_stop;
 use super::topic::TOPIC;
 use super::{
     BrokerSeen, ClusterView, MemberSeen, MemberState, NodeSeen, PartitionSeen, TopicSeen, srvr, zookeeper_topics,

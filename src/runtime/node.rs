@@ -7,6 +7,8 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+mod control;
+
 use std::fs;
 use std::future::pending;
 use std::path::{Path, PathBuf};
@@ -25,8 +27,7 @@ use crate::machine::node_lock::{StartError, mark_stop, unmark_stop};
 use crate::machine::reboot::{self, wall};
 use crate::model::clock::rfc3339_millis;
 use crate::model::{
-    Denial, DownKind, GateOutcome, Moment, Notice, Priority, Progress, Rng, Role, RunId, SharedOutcome, StopCause,
-    UpgradeSeen,
+    DownKind, GateOutcome, Moment, Notice, Priority, Progress, Rng, Role, RunId, SharedOutcome, StopCause, UpgradeSeen,
 };
 use crate::plan::{MIGRATION_KEY, Plan, properties};
 use crate::report::ask::ControlRequest;
@@ -250,45 +251,6 @@ impl Node {
             }
         }
         self.supervisor.handle_event(self.reporter.clock.now(), event);
-    }
-
-    /// Tells the supervisor if a switch of the watchdog has changed or expired.
-    fn follow_switches(&mut self) {
-        if let Some(event) = self.watchdog.poll() {
-            self.supervisor.handle_event(self.reporter.clock.now(), event);
-        }
-    }
-
-    /// Answers a request from the control socket. The client may have disconnected.
-    fn answer(&mut self, request: ControlRequest) {
-        match request {
-            ControlRequest::Status(answer) => self.report(answer),
-            ControlRequest::Metrics(answer) => {
-                self.query_gate();
-                self.report(answer);
-            }
-            ControlRequest::Stop { now, uid, answer } => {
-                let cause = StopCause::Command { uid };
-                let stop_twice = now && !self.supervisor.is_stopping();
-                self.handle_event(Event::Stop { cause });
-                if stop_twice {
-                    self.handle_event(Event::Stop { cause });
-                }
-                let _ = answer.send(());
-            }
-            ControlRequest::Watchdog(change, answer) => {
-                let exhausted = self.supervisor.view(self.reporter.clock.now()).watchdog.exhausted;
-                self.watchdog.change(change, &exhausted, answer);
-                self.follow_switches();
-            }
-            ControlRequest::Reboot(answer) if self.reboot.as_ref().is_some_and(|waiting| !waiting.is_closed()) => {
-                let _ = answer.send(GateOutcome::Denied(vec![Denial::Leaving.message()]));
-            }
-            ControlRequest::Reboot(answer) => {
-                self.reboot = Some(answer);
-                self.handle_event(Event::Reboot);
-            }
-        }
     }
 
     /// Answers with the complete report: first collects the known facts, then measures the rest in a separate task.

@@ -1,0 +1,49 @@
+//! The part of the loop that passes the wishes of operators to the supervisor: requests from the control socket, and the
+//! switches of the watchdog.
+
+use crate::model::{Denial, GateOutcome, StopCause};
+use crate::report::ask::ControlRequest;
+use crate::supervisor::Event;
+
+use super::Node;
+
+impl Node {
+    /// Tells the supervisor if a switch of the watchdog has changed or expired.
+    pub(super) fn follow_switches(&mut self) {
+        if let Some(event) = self.watchdog.poll() {
+            self.supervisor.handle_event(self.reporter.clock.now(), event);
+        }
+    }
+
+    /// Answers a request from the control socket. The client may have disconnected.
+    pub(super) fn answer(&mut self, request: ControlRequest) {
+        match request {
+            ControlRequest::Status(answer) => self.report(answer),
+            ControlRequest::Metrics(answer) => {
+                self.query_gate();
+                self.report(answer);
+            }
+            ControlRequest::Stop { now, uid, answer } => {
+                let cause = StopCause::Command { uid };
+                let stop_twice = now && !self.supervisor.is_stopping();
+                self.handle_event(Event::Stop { cause });
+                if stop_twice {
+                    self.handle_event(Event::Stop { cause });
+                }
+                let _ = answer.send(());
+            }
+            ControlRequest::Watchdog(change, answer) => {
+                let exhausted = self.supervisor.view(self.reporter.clock.now()).watchdog.exhausted;
+                self.watchdog.change(change, &exhausted, answer);
+                self.follow_switches();
+            }
+            ControlRequest::Reboot(answer) if self.reboot.as_ref().is_some_and(|waiting| !waiting.is_closed()) => {
+                let _ = answer.send(GateOutcome::Denied(vec![Denial::Leaving.message()]));
+            }
+            ControlRequest::Reboot(answer) => {
+                self.reboot = Some(answer);
+                self.handle_event(Event::Reboot);
+            }
+        }
+    }
+}
