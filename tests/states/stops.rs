@@ -87,8 +87,15 @@ fn a_power_off_waits_only_briefly_for_a_start_or_an_older_node() {
 impl Driver {
     /// The node reads that it holds the lock, and has this task.
     fn reads(&mut self, roll: RollTask) {
-        let shared =
-            SharedState { lock: LockSeen::Ours, roll, cluster_stop: None, witnesses: Vec::new(), upgrade: None };
+        let shared = SharedState {
+            lock: LockSeen::Ours,
+            roll,
+            cluster_stop: None,
+            witnesses: Vec::new(),
+            upgrade: None,
+            damaged: Vec::new(),
+            watchdog_off: None,
+        };
         self.tell(Event::SharedState { ask: self.council().0, outcome: SharedOutcome::Seen(shared) });
     }
 

@@ -290,7 +290,15 @@ impl World {
         let witnesses: Vec<Witness> = readable.iter().enumerate().filter_map(witness).collect();
         count(&mut self.nodes[node].presences_read, self.now, witnesses.len(), MOST_PRESENCES_READ);
         self.nodes[node].presence = Some(presence);
-        SharedState { lock: LockSeen::Free, roll: RollTask::Rest, cluster_stop: None, witnesses, upgrade: None }
+        SharedState {
+            lock: LockSeen::Free,
+            roll: RollTask::Rest,
+            cluster_stop: None,
+            witnesses,
+            upgrade: None,
+            damaged: Vec::new(),
+            watchdog_off: None,
+        }
     }
 
     /// The kernel does not respond to `node`, and the supervisor is gone; or both were so a moment ago.
