@@ -189,7 +189,7 @@ impl World {
             && this.frozen_until.max(this.delayed_until) <= since;
         if undisturbed && alive.observer.stopping && this.plan.roles.kafka && this.plan.roles.member() {
             let waited = self.now - since;
-            hold!(every_stop_ends_without_waiting_for_another_node(waited, work, self.schedule.grace));
+            hold!(every_stop_ends_without_waiting_for_another_node(waited, work));
         }
         Ok(())
     }

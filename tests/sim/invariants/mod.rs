@@ -414,10 +414,10 @@ pub fn a_stop_ends_in_bounded_time(observer: &Observer, now: Time, slack: Time) 
 }
 
 /// `work` is the time that the broker still needed when it received SIGTERM, `waited` the time since then.
-pub fn every_stop_ends_without_waiting_for_another_node(waited: Time, work: Time, grace: Time) -> Verdict {
-    // The time to notice that there is no quorum (including an election) or to reach SIGKILL, plus the stop of ZooKeeper and the delivery of the
-    // messages.
-    let bound = work + grace.min(45 * SEC) + 15 * SEC;
+pub fn every_stop_ends_without_waiting_for_another_node(waited: Time, work: Time) -> Verdict {
+    // The time to notice that there is no quorum (including an election), plus the stop of ZooKeeper and the delivery of the
+    // messages. A short grace period does not shorten it: a stop that makes progress is not killed.
+    let bound = work + 60 * SEC;
     require(waited <= bound, || format!("the broker was sent SIGTERM {} ago, bound {}", s(waited), s(bound)))
 }
 
