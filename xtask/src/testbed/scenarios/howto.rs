@@ -67,6 +67,8 @@ pub fn replace_machine(bed: &Bed<'_>) -> Result<String> {
 fn replace(dead: Node<'_>) -> Result<()> {
     let (bed, name) = (dead.bed, dead.to_string());
     let one = bed.node(1);
+    // A power-off waits only briefly for the safety check, and takes the lock only if that passes.
+    bed.wait("the node to be safe to stop", || dead.command(&["kafka-node", "can-reboot"]))?;
     dead.off_cleanly()?;
     dead.unmount_disk()?;
     files::remove(dead.dir())?;

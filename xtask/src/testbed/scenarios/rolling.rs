@@ -132,6 +132,8 @@ fn lock_held_by(holder: Node<'_>) -> Result<String> {
 pub fn holder_gone(bed: &Bed<'_>) -> Result<String> {
     let (two, gone) = (bed.node(2), bed.node(3));
     let name = gone.to_string();
+    // A power-off waits only briefly for the safety check, and takes the lock only if that passes.
+    bed.wait("the node to be safe to stop", || gone.command(&["kafka-node", "can-reboot"]))?;
     gone.off_cleanly()?;
     let held = lock_held_by(gone)?;
     let denied = two.run_refused(&["kafka-node", "can-reboot"])?;
