@@ -346,9 +346,6 @@ impl Service {
         let role = self.role;
         let State::Running(live) = &mut self.state else { return };
         let run = live.run.id;
-        if let Some(ask) = live.registration.ask(now, out) {
-            out.probe(Probe::Registration { ask });
-        }
         if live.in_sync.poll(now) != Poll::NotDue {
             out.probe(Probe::InSync { run });
         }
@@ -358,6 +355,13 @@ impl Service {
         }
         if live.look_at.take_if(|at| *at <= now).is_some() {
             live.progress.bring_forward(now);
+            // An adopted broker may never have responded, and only its registration shows which session to close.
+            if (role, out.policy.quorum) == (Role::Kafka, Role::ZooKeeper) && live.served() {
+                live.registration.start(now);
+            }
+        }
+        if let Some(ask) = live.registration.ask(now, out) {
+            out.probe(Probe::Registration { ask });
         }
         match (poll, role) {
             (Poll::Due, Role::ZooKeeper | Role::Controller) => out.probe(Probe::QuorumMember { role, run }),

@@ -16,7 +16,7 @@ use crate::model::{FencedBroker, Moment, Remedy, Role, RunId};
 
 use super::node::Supervisor;
 use super::permit::Needs;
-use super::policy::STALLED_AGAIN;
+use super::policy::{EAGER_INTERVAL, STALLED_AGAIN};
 
 #[derive(Debug)]
 pub(super) struct Suspicion {
@@ -44,8 +44,11 @@ impl Supervisor {
             None if serves_nothing && self.member.role == Role::ZooKeeper => FencedBroker::Hung(run),
             None | Some(_) => return,
         };
+        // Closing another session of the broker, such as its authorizer's, would move no leader.
+        let holder = self.kafka.live().and_then(|live| live.holder(now)).map(|(session, _)| session);
+        let session = self.session().filter(|session| self.member.role == Role::Controller || holder == Some(*session));
         // This node's quorum member may wait for the same disk.
-        let Some(session) = self.session().filter(|_| self.quorum(now) || self.others_serve(now)) else { return };
+        let Some(session) = session.filter(|_| self.quorum(now) || self.others_serve(now)) else { return };
         let remedy = Remedy::Fence(whose.clone());
         if self.permit(now, &remedy, Needs::Failover) {
             self.commit(now, remedy);
@@ -61,7 +64,7 @@ impl Supervisor {
         if let Some(live) = self.kafka.live_run(run).filter(|_| fenced.is_some()) {
             // Other brokers led its partitions in the meantime.
             live.sync = None;
-            live.in_sync.bring_forward(now);
+            live.in_sync.bring_forward(now + EAGER_INTERVAL);
         }
     }
 }

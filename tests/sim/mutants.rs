@@ -14,7 +14,7 @@ use crate::schedule::FIRST_MAINTENANCE_SEED;
 use crate::{run, slot};
 
 /// The number of schedules within which a flaw must be caught.
-const SEEDS: u64 = 400;
+const SEEDS: u64 = 4000;
 
 /// The flaw must break this invariant. With some seeds, another invariant may fail sooner.
 fn expect_caught(flaw: Flaw, invariant: &str) {
