@@ -16,6 +16,8 @@ mod migration;
 mod names;
 #[path = "plan/proof.rs"]
 mod proof;
+#[path = "plan/running.rs"]
+mod running;
 #[path = "plan/secrets.rs"]
 mod secrets;
 #[path = "plan/snapshots.rs"]

@@ -317,3 +317,57 @@ fn a_configuration_that_broke_meanwhile_hides_nothing_of_the_node() {
     let (_, err, code) = node.cli(&["status"]);
     assert!(code == 78 && !err.contains("the node runs on"), "{code}: {err}");
 }
+
+#[test]
+fn a_changed_port_counts_only_from_the_next_start_of_the_jvm() {
+    let mut node = Node::new(81, "");
+    node.run();
+    let jvm = node.jvm(&node.status_with("ready", |status| status["node"]["ready"] == true));
+    let old = std::fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
+    let new = old.replace("[zookeeper]\n", "[zookeeper]\nclient_port = 2281\n");
+    std::fs::write(node.path("kafka-node.toml"), new).expect("written");
+    node.crash();
+    node.run();
+    assert_eq!(node.jvm(&node.status_with("ready", |status| status["node"]["ready"] == true)), jvm);
+    let (status, ..) = node.cli(&["status"]);
+    assert!(status.contains("the configuration has changed since the start"), "{status}");
+    node::kill(jvm, "KILL");
+    node.status_with("ready on the new port", |status| {
+        status["node"]["ready"] == true && status["services"]["zookeeper"]["restarts"] == 1
+    });
+    assert!(TcpStream::connect((node.address().as_str(), 2281)).is_ok());
+    node.terminate();
+    assert_eq!(node.end(), 0);
+}
+
+#[test]
+fn a_jvm_whose_role_was_removed_is_read_and_stopped_but_not_started_again() {
+    for (number, crashes) in [(82, false), (83, true)] {
+        let mut node = Node::new(number, "");
+        node.run();
+        let jvm = node.jvm(&node.status_with("ready", |status| status["node"]["ready"] == true));
+        node.crash();
+        // The broker waits for its missing directory, so it never starts.
+        let old = std::fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
+        let new = old.replace("[\"zookeeper\"]", "[\"kafka\"]").replace(
+            "[kafka]\n",
+            &format!("[kafka]\nheap = \"256m\"\nlog_dirs = [\"{}\"]\n", node.path("missing").display()),
+        );
+        let other =
+            format!("[[node]]\nname = \"z\"\naddress = \"127.0.34.1{number}\"\nid = 1\nroles = [\"zookeeper\"]\n");
+        std::fs::write(node.path("kafka-node.toml"), new + &other).expect("written");
+        node.run();
+        let adopted = node.status_with("adopted", |status| status["services"]["zookeeper"]["state"] == "ready");
+        assert_eq!(node.jvm(&adopted), jvm);
+        std::fs::write(format!("/proc/{jvm}/fd/1"), "still heard\n").expect("its output");
+        until("the line to be logged", || node.log().contains("still heard").then_some(()), || node.log());
+        assert!(node.cli(&["plan", "--diff"]).0.contains("zookeeper role: zookeeper -> not set"));
+        if crashes {
+            node::kill(jvm, "KILL");
+            node.status_with("without it", |it| it["node"].is_object() && it["services"]["zookeeper"].is_null());
+        }
+        node.terminate();
+        assert_eq!(node.end(), 0, "{}", node.log());
+        assert!(!is_running(jvm), "the JVM outlived the stop");
+    }
+}

@@ -28,7 +28,7 @@ pub(super) fn child() -> Exit {
         Err(_) => return fail(Exit::Usage, "stdin has no request: only kafka-node itself runs this command"),
     };
     block_on(async {
-        let reply = match call.origin.config() {
+        let reply = match call.origin.as_running() {
             Ok(config) => answer(&config, call.request).await,
             Err(error) => Reply::Failed(error.one_line().to_owned()),
         };
@@ -47,7 +47,11 @@ async fn answer(config: &Config, request: Request) -> Reply {
             outcome_from_json(verdict.as_bytes()).map(Reply::Gate).map_err(|error| error.to_string())
         }
         Request::Failover => Ok(Reply::Failover(check_failover(config, &store, limit).await)),
-        Request::Shared { life, request } => fulfil(config, &store, life, request, limit).await.map(Reply::Shared),
+        Request::Shared { life, request } => {
+            let reply = fulfil(config, &store, life, request, limit).await;
+            let brokers = if let Store::Topic(topic) = &store { topic.brokers() } else { Default::default() };
+            reply.map(|reply| Reply::Shared(reply, brokers))
+        }
         Request::Elect => elect_preferred(config, limit).await.map(Reply::Elected),
         Request::ReadCluster => Ok(Reply::Cluster(cluster_status::json(config, &store, limit).await)),
         Request::UpgradeWork => upgrade_work::work(config).await.map(Reply::UpgradeWork),
@@ -68,7 +72,7 @@ pub(super) fn share(config: &Config, argument: &str) -> Exit {
 pub(super) fn for_earlier_release(config: &Config, request: Request) -> Exit {
     block_on(async {
         let text = match answer(config, request).await {
-            Reply::Shared(reply) => reply.line(),
+            Reply::Shared(reply, _) => reply.line(),
             Reply::Elected(moved) => moved.to_string(),
             Reply::UpgradeWork(lines) => lines.join("\n"),
             Reply::Failed(reason) => return fail(Exit::No, &reason),

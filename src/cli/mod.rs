@@ -43,6 +43,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use crate::config::{self, Config, Source};
+use crate::jvm::started;
 use crate::machine::last_broker;
 use crate::report::ask;
 use crate::runtime::child::Request;
@@ -353,7 +354,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Plan { diff } => with_config(&line.source, |config| plan::plan(config, diff)),
         Command::Warm => with_config(&line.source, warm::warm),
         Command::Status { cluster: true, json, .. } => {
-            with_config(&line.source, |config| cluster_status::show(&config, json))
+            with_running(&line.source, |config| cluster_status::show(&config, json))
         }
         Command::Status { json, watch, .. } => with_paths(&line.source, |node| status::status(&node, json, watch)),
         Command::Why => with_paths(&line.source, |node| status::why(&node.runtime_dir)),
@@ -362,26 +363,26 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
             timeline::timeline(&node.name, &node.state_dir, node.config.as_ref(), &args)
         }),
         Command::Logs(args) => logs::logs(&line.source, args),
-        Command::Verify(args) => with_config(&line.source, |config| verify::verify(&config, &args)),
+        Command::Verify(args) => with_running(&line.source, |config| verify::verify(&config, &args)),
         Command::Setup(args) => {
             with_config(&line.source, |config| setup::setup(&config, args.with_migration(&line.source.resolve())))
         }
         Command::Import(args) => import::import(args),
         Command::Takeover(args) => with_config(&line.source, |config| takeover::takeover(&config, args)),
         Command::CanReboot { json, powering_off } => {
-            with_config(&line.source, |config| can_reboot::can_reboot(&config, json, powering_off))
+            with_running(&line.source, |config| can_reboot::can_reboot(&config, json, powering_off))
         }
-        Command::Reboot(args) => with_config(&line.source, |config| reboot::reboot(&config, &args)),
-        Command::Lock(args) => with_config(&line.source, |config| lock::lock(&config, args)),
-        Command::Roll(args) => with_config(&line.source, |config| roll::roll(&config, &args)),
-        Command::Upgrade(args) => with_config(&line.source, |config| upgrade::upgrade(&config, &line.source, &args)),
+        Command::Reboot(args) => with_running(&line.source, |config| reboot::reboot(&config, &args)),
+        Command::Lock(args) => with_running(&line.source, |config| lock::lock(&config, args)),
+        Command::Roll(args) => with_running(&line.source, |config| roll::roll(&config, &args)),
+        Command::Upgrade(args) => with_running(&line.source, |config| upgrade::upgrade(&config, &line.source, &args)),
         Command::UpgradeWork => {
-            with_config(&line.source, |config| child::for_earlier_release(&config, Request::UpgradeWork))
+            with_running(&line.source, |config| child::for_earlier_release(&config, Request::UpgradeWork))
         }
-        Command::Stop(args) => with_config(&line.source, |config| stop::stop(&config, &args)),
-        Command::Share { request } => with_config(&line.source, |config| child::share(&config, &request)),
+        Command::Stop(args) => with_running(&line.source, |config| stop::stop(&config, &args)),
+        Command::Share { request } => with_running(&line.source, |config| child::share(&config, &request)),
         Command::ElectLeaders => {
-            with_config(&line.source, |config| child::for_earlier_release(&config, Request::Elect))
+            with_running(&line.source, |config| child::for_earlier_release(&config, Request::Elect))
         }
         Command::Child => child::child(),
         Command::Watchdog(args) => watchdog::watchdog(&line.source, args),
@@ -442,6 +443,11 @@ fn with_paths(source: &SourceArgs, command: impl FnOnce(NodePaths) -> Exit) -> E
 
 fn with_config(source: &SourceArgs, command: impl FnOnce(Config) -> Exit) -> Exit {
     load(source).map_or_else(|exit| exit, command)
+}
+
+/// Runs a command that connects to the cluster, with the addresses and logins of the JVMs that run.
+fn with_running(source: &SourceArgs, command: impl FnOnce(Config) -> Exit) -> Exit {
+    with_config(source, |config| command(config.as_running(&started::running(&config))))
 }
 
 /// The definition of the command line, from which the manual pages, the completions and `docs/commands.md` are generated.

@@ -112,6 +112,11 @@ fn compare(config: Config) -> Result<(Vec<Difference>, Vec<Role>), String> {
             running_roles.push(spec.role);
         }
     }
+    for removed in crate::jvm::started::running(&plan.config).jvms.iter().filter(|jvm| plan.service(jvm.role).is_none())
+    {
+        let (what, from) = ("role".to_owned(), Some(removed.role.to_string()));
+        found.push(Difference { role: removed.role, what, from, to: None, mode: UpdateMode::Restart });
+    }
     // An upgrade writes the protocol even if it is the default of the release. Without that line the broker uses the same one.
     let planned = protocol::planned(&plan).map(|run| run.protocol.to_string());
     found.retain(|it| !(it.what == protocol::KEY && it.to.is_none() && it.from == planned));

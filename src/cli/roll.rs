@@ -125,6 +125,9 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
         Err(error) => obstacles.push(format!("cannot read which nodes run kafka-node: {error}")),
     }
     obstacles.extend(in_upgrade(config, store).await);
+    if verb != RollVerb::Reload {
+        obstacles.extend(config.origin.config().ok().and_then(|next| next.check_rolling(&config.origin.running).err()));
+    }
     if !obstacles.is_empty() {
         return fail(Exit::No, &format!("cannot start the rolling restart:\n  {}", obstacles.join("\n  ")));
     }

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::cluster::{next_start, providers};
-use crate::jvm::{NODE_TAG, RunFile, alive, tagged_state_dirs};
+use crate::jvm::{NODE_TAG, RunFile, alive, started, tagged_state_dirs};
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, waits_for_fix};
 use crate::machine::reboot::wall;
 use crate::machine::{NodeLock, StartError, host, jvm_options, last_broker, preflight};
-use crate::model::{Priority, WaitReason};
+use crate::model::{Priority, RollVerb, WaitReason};
 use crate::plan::{self, Plan};
 use crate::runtime::{self, Before, NodeEnd, Obstacle, OrphansEnd, SuccessorCheck};
 
@@ -111,7 +111,10 @@ fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> Successor
         runtime::successor_runs()?;
         let config = last_broker::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string())?;
         config.require_secrets()?;
-        if before == Before::RollStep {
+        if matches!(before, Before::RollStep(RollVerb::Restart | RollVerb::Reboot)) {
+            config.check_rolling(&started::running(&config))?;
+        }
+        if before != Before::Reload {
             next_start::check_key_stores(&config)?;
         }
         if preflight::changed_voters(&config, config.quorum()).is_some() {

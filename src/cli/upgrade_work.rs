@@ -47,10 +47,11 @@ impl<E: ToString> From<E> for TaskError {
 /// Returns what happened as lines for the journal, or why the task must be repeated.
 pub(super) async fn work(config: &Config) -> Result<Vec<String>, String> {
     // An earlier task may have chosen another phase for this node, which its supervisor enters only at its restart.
-    let config =
+    let planned =
         config.origin.in_phase(None).config().and_then(in_phase).map_err(|error| error.one_line().to_owned())?;
+    let config = planned.as_running(&config.origin.running);
     let store = Store::of(&config);
-    let done = next(&config, &store).await;
+    let done = next(&config, &planned, &store).await;
     store.close().await;
     match done {
         Ok(lines) => Ok(lines),
@@ -59,13 +60,13 @@ pub(super) async fn work(config: &Config) -> Result<Vec<String>, String> {
     }
 }
 
-/// Does the next task, and returns what happened as lines for the journal.
-async fn next(config: &Config, store: &Store) -> Result<Vec<String>, TaskError> {
+/// Does the next task, and returns what happened as lines for the journal. `planned` is the configuration of the next start.
+async fn next(config: &Config, planned: &Config, store: &Store) -> Result<Vec<String>, TaskError> {
     let (doc, roll) = tokio::try_join!(store.read_upgrade(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT))?;
     let task = doc.seen_by(&config.this_node().name, roll.as_ref()).and_then(|seen| seen.task);
     match (task.map(|task| task.work), &doc.check, &doc.upgrade) {
         (Some(UpgradeWork::Check), Some(check), _) => {
-            let (own, asked) = (config.clone(), check.clone());
+            let (own, asked) = (planned.clone(), check.clone());
             let mut answer = spawn_blocking(move || answer(&own, &asked)).await?;
             if check.cluster.is_some() {
                 answer.problems.extend(unreachable_controllers(config).await);
@@ -83,7 +84,7 @@ async fn next(config: &Config, store: &Store) -> Result<Vec<String>, TaskError> 
             Ok(Vec::new())
         }
         (Some(UpgradeWork::Prepare), _, Some(upgrade)) => {
-            let (own, kafka) = (config.clone(), upgrade.next_release().to_owned());
+            let (own, kafka) = (planned.clone(), upgrade.next_release().to_owned());
             let made = spawn_blocking(move || prepare(&own, &kafka)).await?;
             let node = &config.this_node().name;
             change(store, upgrade, |upgrade| {

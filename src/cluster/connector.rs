@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::config::{CONTROLLER_MECHANISM, Config, Listener, Property, pairs};
+use crate::config::{CONTROLLER_MECHANISM, Config, Listener, Node, Property, pairs};
 use crate::model::Role;
 use crate::plan::properties;
 
@@ -100,17 +100,19 @@ impl Connector {
 
     /// For the listener that kafka-node uses according to the configuration. A node without a broker uses the properties of the first broker.
     pub fn of(config: &Config) -> Connector {
-        let this = config.this_node();
-        let node = Some(this).filter(|node| node.roles.kafka).or_else(|| config.nodes_with(Role::Kafka).next());
-        let Some((node, listener)) = node.and_then(|node| Some((node, node.client_listener()?))) else {
+        let listener = config.own_or_first_broker().and_then(Node::client_listener);
+        listener.map_or_else(Connector::plain, |listener| Connector::to_listener(config, listener))
+    }
+
+    /// For one of [`Node::client_listeners`]. A file with client properties applies only to the first.
+    pub(super) fn to_listener(config: &Config, listener: &Listener) -> Connector {
+        let Some(node) = config.own_or_first_broker().filter(|_| listener.protocol != "PLAINTEXT") else {
             return Connector::plain();
         };
-        if listener.protocol == "PLAINTEXT" {
-            return Connector::plain();
-        }
+        let file = config.kafka.client.properties_file.clone().filter(|_| listener.for_kafka_node);
         let secured = Secured {
             protocol: listener.protocol.clone(),
-            source: config.kafka.client.properties_file.clone().map_or_else(|| Ok(listener.name.clone()), Err),
+            source: file.map_or_else(|| Ok(listener.name.clone()), Err),
             properties: pairs(&node.properties),
             asks_for_identity: asks_for_identity(&node.properties, &listener.name),
             jaas_file: jaas_file(config),

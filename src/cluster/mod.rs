@@ -7,6 +7,7 @@
 //! Absent on purpose: what this node does with a result (`supervisor`).
 
 mod access;
+mod bootstrap;
 pub mod broker;
 pub mod certificates;
 mod challenge;

@@ -11,6 +11,7 @@
 //! Effects: reads and writes a Kafka topic; the clock for time limits.
 
 use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use serde::Deserialize;
@@ -49,6 +50,8 @@ const TOKEN_LASTS: Duration = Duration::from_secs(660);
 #[derive(Debug)]
 pub struct Topic {
     config: Box<Config>,
+    /// The addresses of the brokers in the last metadata.
+    brokers: Mutex<BTreeMap<BrokerId, String>>,
 }
 
 /// The partitions of the topic and their leaders.
@@ -89,7 +92,13 @@ impl From<KafkaError> for StoreError {
 
 impl Topic {
     pub fn of(config: &Config) -> Topic {
-        Topic { config: Box::new(config.clone()) }
+        Topic { config: Box::new(config.clone()), brokers: Mutex::default() }
+    }
+
+    /// The `host:port` of each broker that the last request has seen, by its id.
+    pub fn brokers(&self) -> BTreeMap<i32, String> {
+        let brokers = self.brokers.lock().unwrap_or_else(PoisonError::into_inner);
+        brokers.iter().map(|(broker, address)| (broker.0, address.clone())).collect()
     }
 
     /// After a lost connection or a conflict, this function tries again until `limit`, because leaders move.
@@ -211,6 +220,7 @@ impl Topic {
         };
         let mut client = client.map_err(StoreError::NotSent)?;
         let mut metadata = client.metadata(Some(&[TOPIC]), time_left(deadline)).await?;
+        self.brokers.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&metadata.brokers);
         match (metadata.topics.remove(TOPIC), metadata.refused.pop()) {
             (Some(topic), _) => {
                 let connector = client.connector().clone();

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 use crate::config::{Config, Node};
 use crate::model::{BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, QuorumAnswer, Role};
 
+pub(super) use super::bootstrap::connect_to_any;
 use super::connector::Connector;
 use super::failover::judge_failover;
 use super::hidden::hidden;
@@ -38,7 +39,7 @@ use super::{
 const MEMBER_LIMIT: Duration = Duration::from_secs(3);
 /// The remaining time divided by this number is the time limit for the first reply: first for the brokers on other nodes, then for the one on this
 /// node.
-const FIRST_REPLY_DIVISOR: u32 = 4;
+pub(super) const FIRST_REPLY_DIVISOR: u32 = 4;
 /// Topics in one DescribeConfigs request. The broker reads each of them from ZooKeeper, one after the other.
 const BATCH: usize = 50;
 /// The number of connections that send these requests in parallel.
@@ -222,37 +223,6 @@ pub(super) async fn connect(config: &Config, deadline: Instant) -> Result<Broker
         return Err("no broker has current metadata, according to the active controller; check that the brokers are running and can reach the controllers".to_owned());
     }
     connect_to_any(config, deadline, |node| state.is_fresh(node.broker.0)).await
-}
-
-/// Connects to the first broker that responds, of the nodes that are `wanted`: first on other nodes, then on this one. A KRaft broker may have old
-/// metadata. The error names all brokers that failed.
-pub(super) async fn connect_to_any(
-    config: &Config,
-    deadline: Instant,
-    wanted: impl Fn(&Node) -> bool,
-) -> Result<BrokerClient, String> {
-    let (patience, connector) = (time_left(deadline) / FIRST_REPLY_DIVISOR, Connector::of(config));
-    let mut errors = Vec::new();
-    let this_node = &config.this_node().name;
-    for is_own in [false, true] {
-        let mut connections = JoinSet::new();
-        let nodes = config.nodes.iter().filter(|node| (node.name == *this_node) == is_own && wanted(node));
-        for listener in nodes.filter_map(Node::client_listener) {
-            let mut client = connector.client(listener.advertised.to_string());
-            connections.spawn(async move { client.connect(patience).await.map(|()| client) });
-        }
-        while let Some(answer) = connections.join_next().await {
-            match answer {
-                Ok(Ok(client)) => return Ok(client),
-                Ok(Err(error)) => errors.push(error.to_string()),
-                Err(error) => errors.push(error.to_string()),
-            }
-        }
-    }
-    match errors.is_empty() {
-        true => Err("no node in the configuration has a broker".to_owned()),
-        false => Err(format!("no broker responds: {}", errors.join("; "))),
-    }
 }
 
 /// Returns the brokers that are online according to the metadata.

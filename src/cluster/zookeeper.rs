@@ -223,6 +223,34 @@ impl ZooKeeperSession {
         }
     }
 
+    /// The `host:port` that each registered broker advertises for the listener with this name.
+    pub(super) async fn addresses(
+        &self,
+        listener: &str,
+        limit: Duration,
+    ) -> Result<Vec<(BrokerId, String)>, StoreError> {
+        let prefix = &format!("{listener}://");
+        let read = |client: Client| async move {
+            let ids = client.list_children(IDS).await?.into_iter().filter_map(|name| name.parse().ok());
+            // The client sends each request when it is made, so they all travel together.
+            let replies: Vec<_> = ids.map(|id| (BrokerId(id), client.get_data(&format!("{IDS}/{id}")))).collect();
+            let mut found = Vec::new();
+            for (broker, reply) in replies {
+                let Ok((data, _)) = reply.await else { continue };
+                let Registration { endpoints, .. } = serde_json::from_slice(&data).unwrap_or_default();
+                found.extend(endpoints.iter().find_map(|it| Some((broker, it.strip_prefix(prefix)?.to_owned()))));
+            }
+            Ok(found)
+        };
+        self.ask(limit, read).await
+    }
+
+    /// Whether both sessions connect to the same servers in the same way.
+    pub fn is_like(&self, other: &ZooKeeperSession) -> bool {
+        (&self.servers, &self.chroot, &self.jaas_file, self.has_acls, self.tls.is_some())
+            == (&other.servers, &other.chroot, &other.jaas_file, other.has_acls, other.tls.is_some())
+    }
+
     /// Whether the cluster has at least one topic.
     pub async fn has_topics(&self, limit: Duration) -> Result<bool, StoreError> {
         match self.ask(limit, |client| async move { Ok(client.list_children("/brokers/topics").await?) }).await {

@@ -35,7 +35,7 @@ impl Endpoint {
     }
 
     /// Parses `host:port`. Accepts the characters that Kafka accepts.
-    fn parse(text: &str) -> Option<Endpoint> {
+    pub(super) fn parse(text: &str) -> Option<Endpoint> {
         let (host, port) = text.rsplit_once(':')?;
         let port = port.parse().ok()?;
         let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
@@ -222,7 +222,7 @@ pub(super) fn has_plaintext_at(port: u16, properties: &[Property]) -> bool {
 const ANY: &str = "0.0.0.0";
 
 /// `NAME://host:port`. Only Kafka knows a host that a config provider supplies, such as `${env:HOST}`: it is read like an empty one.
-fn parse_listener(listener: &str) -> Option<(String, Endpoint)> {
+pub(super) fn parse_listener(listener: &str) -> Option<(String, Endpoint)> {
     let (name, place) = listener.split_once("://")?;
     let place = place.strip_prefix("${").and_then(|rest| Some(rest.split_once('}')?.1)).unwrap_or(place);
     let mut at = Endpoint::parse(place)?;
@@ -280,6 +280,11 @@ impl Ensemble {
 const OWN_SERVER: usize = 6;
 
 impl Config {
+    /// The node whose properties kafka-node uses to connect to brokers: this one, or without a broker the first with one.
+    pub fn own_or_first_broker(&self) -> Option<&Node> {
+        Some(self.this_node()).filter(|node| node.roles.kafka).or_else(|| self.nodes_with(Role::Kafka).next())
+    }
+
     /// The broker's `zookeeper.connect`: every ZooKeeper server, this node's own [`OWN_SERVER`] times, and the chroot.
     pub fn zookeeper_connect(&self) -> String {
         let Ensemble { servers, chroot, .. } = &self.ensemble;

@@ -11,7 +11,7 @@ use std::net::Ipv4Addr;
 use super::endpoints::{DEFAULT_PROTOCOLS, Endpoint, Listener};
 use super::valid::{self, Config, Node, Property};
 
-const NAME: &str = "KAFKANODE";
+pub(super) const NAME: &str = "KAFKANODE";
 /// The property with the login.
 pub const LOGIN_KEY: &str = "listener.name.kafkanode.plain.sasl.jaas.config";
 /// Placeholders for the login and its user in the plan. The first is not valid JAAS, so no broker can start with it.

@@ -18,7 +18,9 @@ mod notation;
 mod origin;
 mod ports;
 mod properties;
+mod rolling;
 mod rules;
+mod running;
 mod secret;
 mod secret_files;
 mod shared;
@@ -35,6 +37,7 @@ pub use migration::{Migrating, rewritten};
 pub use notation::{WindowTimes, window_times};
 pub use origin::Origin;
 pub use rules::SHUTDOWN_LIMIT;
+pub use running::{OFFLINE, Running, StartedWith};
 pub use secret::{HIDDEN, is_secret, masked, masked_command, secret_values};
 pub use secret_files::{FROM_FILE, SecretFile, Secrets, unread, why_unread};
 pub use valid::{

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::MigrationPhase;
 
 use super::secret_files::{self, Content};
-use super::{Config, ConfigError, read_as};
+use super::{Config, ConfigError, Running, read_as};
 
 /// The texts of a configuration. It contains secrets, so `Debug` shows nothing of it.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -21,6 +21,7 @@ pub struct Origin {
     pub(super) secrets: BTreeMap<String, Content>,
     /// The node's phase in the migration to KRaft, and the id of the cluster.
     pub(super) migration: Option<(MigrationPhase, String)>,
+    pub running: Running,
 }
 
 impl fmt::Debug for Origin {
@@ -37,6 +38,11 @@ impl PartialEq for Origin {
 }
 
 impl Origin {
+    /// The configuration as the JVMs run with it.
+    pub fn as_running(&self) -> Result<Config, ConfigError> {
+        Ok(self.config()?.as_running(&self.running))
+    }
+
     /// The configuration that these texts describe.
     pub fn config(&self) -> Result<Config, ConfigError> {
         let config = self.read(None)?;

@@ -52,6 +52,7 @@ pub(super) fn validate(
         secrets: super::Secrets::default(),
         warnings: Vec::new(),
         fingerprint: String::new(),
+        bootstrap: Vec::new(),
         origin: super::Origin::default(),
     };
     ensemble(files, &mut config)?;

@@ -120,6 +120,8 @@ pub struct Config {
     /// A hash of the files. Nodes with the same fingerprint have the same configuration.
     pub fingerprint: String,
     pub origin: Origin,
+    /// Further addresses (`host:port`) at which brokers may respond while a rolling restart changes their listeners.
+    pub bootstrap: Vec<(BrokerId, String)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -25,7 +25,7 @@ use crate::logs::entries::Journal;
 use crate::logs::{ReportedTrouble, Step};
 use crate::machine::host::uptime;
 use crate::model::{Moment, Priority, Progress, Role, RunId, SessionId};
-use crate::plan::Plan;
+use crate::plan::{Plan, ServiceSpec};
 use crate::supervisor::{Event, FoundRun, FoundRuns, Liveness, RunFact};
 
 use super::archive::Archive;
@@ -106,13 +106,23 @@ impl Children {
 
     /// Starts the process of `run`.
     pub fn spawn(&mut self, role: Role, run: RunId) {
-        self.start_task(role, run, Watches::new(role), |task, orders| tokio::spawn(task.start(orders)));
+        let Some(spec) = self.plan.service(role).cloned() else { return };
+        self.start_task(spec, run, Watches::new(role), |task, orders| tokio::spawn(task.start(orders)));
     }
 
-    /// Adopts the process of `record`, which an earlier supervisor started.
-    pub fn adopt(&mut self, record: RunRecord) {
+    /// Adopts the process of `record`, which an earlier supervisor started. `running` is the plan as the JVMs run with it.
+    pub fn adopt(&mut self, record: RunRecord, running: &Plan) {
         let (role, run) = (record.role, record.run);
-        self.start_task(role, run, Watches::adopted(role), |task, orders| tokio::spawn(task.adopt(record, orders)));
+        // If nothing is known about the JVM, its output must still be read.
+        let any = || running.services.first().map(|spec| ServiceSpec { role, ..spec.clone() });
+        let Some(spec) = running.service(role).cloned().or_else(any) else { return };
+        // The files may no longer contain the secrets that this JVM knows.
+        let known = running.config.secret_values().into_iter().map(String::into_bytes);
+        let mut secrets: Vec<_> = known.chain(self.secrets.iter().cloned()).collect();
+        secrets.sort_by(|one, other| other.len().cmp(&one.len()).then_with(|| one.cmp(other)));
+        secrets.dedup();
+        self.secrets = secrets.into();
+        self.start_task(spec, run, Watches::adopted(role), |task, orders| tokio::spawn(task.adopt(record, orders)));
     }
 
     /// Stops the process of `record`, because this node does not have its service any more.
@@ -136,12 +146,12 @@ impl Children {
 
     fn start_task(
         &mut self,
-        role: Role,
+        spec: ServiceSpec,
         run: RunId,
         watches: Watches,
         start: impl FnOnce(RunTask, mpsc::UnboundedReceiver<Order>) -> JoinHandle<()>,
     ) {
-        let Some(spec) = self.plan.service(role).cloned() else { return };
+        let role = spec.role;
         let (orders, receiver) = mpsc::unbounded_channel();
         let (sender, pid) = watch::channel(None);
         let task = RunTask {

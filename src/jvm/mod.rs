@@ -19,6 +19,7 @@ mod reader;
 mod run_file;
 mod run_process;
 mod run_task;
+pub mod started;
 mod sweep;
 
 pub use files::{Durability, write_whole};

@@ -134,6 +134,11 @@ impl Roles {
         }
     }
 
+    pub fn without(self, role: Role) -> Roles {
+        let keeps = |kept: Role| self.has(kept) && kept != role;
+        Roles { zookeeper: keeps(Role::ZooKeeper), controller: keeps(Role::Controller), kafka: keeps(Role::Kafka) }
+    }
+
     /// Whether the node has a quorum member: a ZooKeeper server or a controller.
     pub fn member(self) -> bool {
         self.zookeeper || self.controller

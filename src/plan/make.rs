@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::config::{Config, ConfigWarning, Property};
+use crate::config::{Config, ConfigWarning, OFFLINE, Property, Running};
 use crate::model::{MigrationPhase, Role};
 
 use super::java_flags::{self, JavaSupport, JvmInputs, reasoned};
@@ -132,13 +132,6 @@ fn service(
         let why = "the migration to KRaft has ended; the next step of the upgrade restarts this controller with the Kafka version that the brokers already run";
         properties.own(MIGRATION_KEY, "false", why);
     }
-    let node = config.this_node();
-    let probe_address = match (role, node.client_listener()) {
-        (Role::ZooKeeper, _) => config.zookeeper_plain(node).to_string(),
-        (Role::Controller, _) => format!("{}:{}", node.address, config.controller.port),
-        (Role::Kafka, Some(listener)) => listener.bind.on_this_machine().to_string(),
-        (Role::Kafka, None) => String::new(), // the configuration requires such a listener
-    };
     let (_, operator) = config.jvm(role);
     let operator_heap = &memory::operator_heap(operator, budget.total.bytes);
     let heap = budget.heap(role);
@@ -162,17 +155,36 @@ fn service(
         environment: environment(facts, &directory, variables),
         files,
         identity: identity(role, config, facts, &directory),
-        probe_address,
+        probe_address: probe_address(role, config),
         main_class,
         proof_args,
         directory,
     }
 }
 
-/// Prefix for the path of a log directory that cannot be used. Nothing can be created under `/dev/null`, so Kafka counts the directory as offline.
-/// With the original path Kafka would create a missing directory, and without the entry it would copy all partitions to the other disks
-/// (`LogManager`, 2.6 to 4.4).
-pub const OFFLINE: &str = "/dev/null";
+/// `plan` for whatever connects to the JVMs that run: with their addresses, and with the services that only they have.
+/// Nothing may be started with it.
+pub fn as_running(plan: &Plan, running: &Running) -> Plan {
+    let mut result = Plan { config: plan.config.as_running(running), services: Vec::new(), ..plan.clone() };
+    for role in Role::ALL {
+        let config = result.config_of(role);
+        let removed = || service(role, config, None, &plan.facts, &plan.memory);
+        let spec = plan.service(role).cloned().or_else(|| running.jvm(role).map(|_| removed()));
+        let spec = spec.map(|spec| ServiceSpec { probe_address: probe_address(role, config), ..spec });
+        result.services.extend(spec);
+    }
+    result
+}
+
+fn probe_address(role: Role, config: &Config) -> String {
+    let node = config.this_node();
+    match (role, node.client_listener()) {
+        (Role::ZooKeeper, _) => config.zookeeper_plain(node).to_string(),
+        (Role::Controller, _) => format!("{}:{}", node.address, config.controller.port),
+        (Role::Kafka, Some(listener)) => listener.bind.on_this_machine().to_string(),
+        (Role::Kafka, None) => String::new(), // the configuration requires such a listener
+    }
+}
 
 /// Returns `spec`, the broker of `plan`, changed to start without the log directories in `failed`.
 pub fn without_directories(plan: &Plan, mut spec: ServiceSpec, failed: &[PathBuf]) -> ServiceSpec {

@@ -21,7 +21,8 @@ pub mod removed;
 pub mod spec;
 mod zookeeper;
 
+pub use crate::config::OFFLINE;
 pub use describe::describe;
-pub use make::{ARGV_LIMIT, MIGRATION_KEY, OFFLINE, make, without_directories};
+pub use make::{ARGV_LIMIT, MIGRATION_KEY, as_running, make, without_directories};
 pub use spec::{HostFacts, Java, KafkaInstall};
 pub use spec::{MemoryBudget, MemoryShare, Plan, Reasoned, RenderedFile, ServiceSpec};

@@ -10,15 +10,18 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::Command;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Config, Origin};
-use crate::machine::programs;
+use crate::config::{Config, Origin, Running};
+use crate::jvm::started::save_brokers;
+use crate::machine::{background, programs};
 use crate::model::{Denial, FailoverOutcome, GateOutcome};
 
 use super::share::{SharedReply, SharedRequest};
@@ -49,7 +52,8 @@ pub enum Request {
 pub enum Reply {
     Gate(GateOutcome),
     Failover(FailoverOutcome),
-    Shared(SharedReply),
+    /// With the addresses of the brokers that the child has seen.
+    Shared(SharedReply, BTreeMap<i32, String>),
     /// How many partitions got a new leader.
     Elected(usize),
     /// The output of `status --cluster --json`.
@@ -89,11 +93,32 @@ impl Request {
 #[derive(Clone, Debug)]
 pub(super) struct Child {
     origin: Arc<Mutex<Origin>>,
+    state_dir: PathBuf,
 }
 
 impl Child {
     pub(super) fn of(config: &Config) -> Child {
-        Child { origin: Arc::new(Mutex::new(config.origin.clone())) }
+        Child { origin: Arc::new(Mutex::new(config.origin.clone())), state_dir: config.paths.state_dir.clone() }
+    }
+
+    /// Changes what children are told about the processes that run, and returns the result.
+    pub(super) fn change_running(&self, change: impl FnOnce(&mut Running)) -> Running {
+        let mut origin = self.origin();
+        change(&mut origin.running);
+        origin.running.clone()
+    }
+
+    fn origin(&self) -> MutexGuard<'_, Origin> {
+        self.origin.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn remember(&self, seen: BTreeMap<i32, String>) {
+        let before = self.origin().running.brokers.clone();
+        let (brokers, state_dir) = (self.change_running(|it| it.brokers.extend(seen)).brokers, self.state_dir.clone());
+        if brokers != before {
+            // The disk may hang. Without the file, a later supervisor only has fewer addresses to try.
+            background::spawn(move || save_brokers(&state_dir, &brokers));
+        }
     }
 
     /// Whether this node can stop without harm to the cluster. Without an answer it cannot.
@@ -114,7 +139,10 @@ impl Child {
 
     pub(super) fn shared(&self, life: String, request: SharedRequest) -> Result<SharedReply, String> {
         match self.ask(Request::Shared { life, request }) {
-            Reply::Shared(reply) => Ok(reply),
+            Reply::Shared(reply, brokers) => {
+                self.remember(brokers);
+                Ok(reply)
+            }
             other => Err(other.failure()),
         }
     }
@@ -141,7 +169,7 @@ impl Child {
     }
 
     fn ask(&self, request: Request) -> Reply {
-        let origin = self.origin.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let origin = self.origin().clone();
         run(&Call { origin, request }).unwrap_or_else(Reply::Failed)
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Entry point: [`run`]. Not here: decisions (`supervisor`).
 
+mod adoption;
 mod begin;
 mod certificates;
 pub mod child;

@@ -9,7 +9,6 @@
 
 mod control;
 
-use std::fs;
 use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,20 +20,22 @@ use tokio::time::sleep_until;
 
 use crate::config::Gate;
 use crate::jvm::children::{Children, find_runs};
-use crate::jvm::{Order, remove_stale_pipes};
+use crate::jvm::{Order, remove_stale_pipes, started};
 use crate::machine::checks::data_directories;
 use crate::machine::node_lock::{StartError, mark_stop, unmark_stop};
 use crate::machine::reboot::{self, wall};
 use crate::model::clock::rfc3339_millis;
 use crate::model::{
-    DownKind, GateOutcome, Moment, Notice, Priority, Progress, Rng, Role, RunId, SharedOutcome, StopCause, UpgradeSeen,
+    DownKind, GateOutcome, Moment, Notice, Priority, Progress, Rng, Role, RollVerb, RunId, SharedOutcome, StopCause,
+    UpgradeSeen,
 };
-use crate::plan::{MIGRATION_KEY, Plan, properties};
+use crate::plan::{self, Plan};
 use crate::report::ask::ControlRequest;
 use crate::report::figures::{GateFigures, Measure, PeerFigures};
 use crate::report::status::StatusReport;
-use crate::supervisor::{Action, Event, NodeView, Policy, Probe, Supervisor};
+use crate::supervisor::{Action, Event, NodeView, Probe, Supervisor};
 
+use super::adoption::{adopt, controller_is_of_earlier_phase};
 use super::begin;
 use super::damaged::DamagedDocuments;
 use super::probes::Probes;
@@ -59,7 +60,7 @@ pub enum Before {
     /// Only the supervisor restarts.
     Reload,
     /// This node's step in a rolling restart, in which the broker may restart too.
-    RollStep,
+    RollStep(RollVerb),
 }
 
 /// How a node ended.
@@ -120,9 +121,13 @@ impl Node {
             error,
         })?;
         let runs = Arc::new(reporter.open_record(&state_dir)?);
-        let (found, running) = {
-            let runs = Arc::clone(&runs);
-            let found = spawn_blocking(move || find_runs(&runs)).await;
+        let ((found, running), started) = {
+            let (runs, plan) = (Arc::clone(&runs), Arc::clone(&plan));
+            let found = spawn_blocking(move || {
+                let started = started::running(&plan.config);
+                (find_runs(&runs), started)
+            })
+            .await;
             found.map_err(|error| StartError::System {
                 what: "start, because the search for running JVMs failed (a bug in kafka-node; report it)".into(),
                 error: error.into(),
@@ -137,21 +142,7 @@ impl Node {
         let rng = Rng::new(u64::try_from(seed.as_nanos()).unwrap_or_default() ^ u64::from(std::process::id()));
         let mut children = Children::new(Arc::clone(&plan), reporter.journal.clone(), runs, sender);
         let keep: Vec<_> = running.iter().map(|record| (record.role, record.run)).collect();
-        for record in running {
-            if plan.service(record.role).is_some() {
-                children.adopt(record);
-            } else if is_left_by_migration(&plan, record.role) {
-                children.retire(record);
-            } else {
-                let text = format!(
-                    "a {} process is running (run id {}), but the configuration has no such service on this node; stop it with: kill {}",
-                    record.role,
-                    record.run,
-                    record.process.map_or_else(|| "PID".to_owned(), |process| process.pid.to_string())
-                );
-                reporter.log(Priority::Warning, Some(record.role), text);
-            }
-        }
+        let adopted = adopt(&plan, running, started, &mut children, &mut reporter);
         if let Err(error) = remove_stale_pipes(&state_dir, &keep) {
             reporter.log(
                 Priority::Warning,
@@ -163,24 +154,27 @@ impl Node {
             );
         }
         let mut watchdog = WatchdogState::load(&plan.config, &mut reporter).await;
-        let policy = Policy::from_config(&plan.config, first_run);
+        let policy = adopted.policy(first_run);
         let mut supervisor = Supervisor::new(policy, &found, reporter.clock.now(), rng);
+        adopted.mark_removed(&mut supervisor);
         for event in watchdog.poll().into_iter().chain([watchdog.recall()]) {
             supervisor.handle_event(reporter.clock.now(), event);
         }
         if controller_is_of_earlier_phase(&plan) {
             supervisor.restart_controller(reporter.clock.now());
         }
+        let mut probes = Probes::new(
+            Arc::clone(&plan),
+            reporter.child.clone(),
+            Arc::clone(&check),
+            reporter.journal.clone(),
+            first_run.to_string(),
+        );
+        probes.follow(adopted.plan);
         Ok(Node {
             supervisor,
             children,
-            probes: Probes::new(
-                Arc::clone(&plan),
-                reporter.child.clone(),
-                Arc::clone(&check),
-                reporter.journal.clone(),
-                first_run.to_string(),
-            ),
+            probes,
             plan,
             reporter,
             events,
@@ -356,14 +350,19 @@ impl Node {
 
     fn perform(&mut self, action: Action) {
         match action {
-            Action::Spawn { role, run } => self.children.spawn(role, run),
+            Action::Spawn { role, run } => {
+                // The new JVM gets the settings of the configuration.
+                let running = self.reporter.child.change_running(|it| it.jvms.retain(|jvm| jvm.role != role));
+                self.probes.follow(plan::as_running(&self.plan, &running));
+                self.children.spawn(role, run);
+            }
             Action::Terminate { role, run } => {
                 let epoch = self.children.session(run).filter(|_| role == Role::Kafka);
                 let stop = self.children.deferred_order(role, run, Order::Terminate);
                 match (self.probes.controllers(), epoch) {
                     (Some(controllers), Some(epoch)) => {
                         let (recorded, journal) = (self.children.recorded(), self.reporter.journal.clone());
-                        tokio::spawn(controllers.stop_broker(Arc::clone(&self.plan), epoch, recorded, journal, stop));
+                        tokio::spawn(controllers.stop_broker(self.probes.plan(), epoch, recorded, journal, stop));
                     }
                     _ => stop(),
                 }
@@ -465,26 +464,6 @@ impl Node {
         // An upgrade creates the class data archives of the next release. Creating those of the current one would block that work and replace its result.
         let soaks = |upgrade: UpgradeSeen| upgrade.task.is_some_and(|task| task.after_seconds > 0);
         self.children.archive(view.healthy_since().filter(|_| self.probes.upgrade().is_none_or(soaks)), now);
-    }
-}
-
-/// Whether the controller was started for an earlier phase of a migration from ZooKeeper, and must restart for the current phase.
-fn controller_is_of_earlier_phase(plan: &Plan) -> bool {
-    let Some(service) = plan.service(Role::Controller) else { return false };
-    let planned = service.files.iter().find(|file| file.path.to_str() == service.properties_path());
-    planned.is_some_and(|planned| {
-        let setting = |text: &[u8]| properties::parse(text).into_iter().find(|(key, _)| key == MIGRATION_KEY);
-        let running = setting(&fs::read(&planned.path).unwrap_or_default());
-        running.is_some() && running != setting(planned.text.as_bytes())
-    })
-}
-
-/// Whether a migration has removed this service from the plan: a controller on the way back, or ZooKeeper at the end.
-fn is_left_by_migration(plan: &Plan, role: Role) -> bool {
-    match role {
-        Role::Controller => plan.config.migration.is_some(),
-        Role::ZooKeeper => plan.facts.kafka.chosen.as_ref().is_some_and(|chosen| chosen.migration.is_some()),
-        Role::Kafka => false,
     }
 }
 

@@ -59,7 +59,10 @@ const REPLY_LIMIT: Duration = Duration::from_secs(4);
 
 /// The probes in progress, and the connections and facts that are kept between probes.
 pub struct Probes {
+    /// The plan as the JVMs run with it.
     plan: Arc<Plan>,
+    /// The plan for their next start.
+    planned: Arc<Plan>,
     /// Name and `host:port` of every other voting member of the ensemble.
     other_voters: Vec<(NodeName, String)>,
     to_zookeeper: Connector,
@@ -134,8 +137,30 @@ impl Probes {
             )),
             tasks: JoinSet::new(),
             in_progress: HashMap::new(),
+            planned: Arc::clone(&plan),
             plan,
         }
+    }
+
+    /// From now on, connects to the JVMs as `plan` says: the result of `plan::as_running`.
+    pub fn follow(&mut self, plan: Plan) {
+        if plan.config == self.plan.config {
+            return;
+        }
+        let (child, check, journal) = (self.child.clone(), Arc::clone(&self.check), self.journal.clone());
+        let new = Probes::new(Arc::new(plan), child, check, journal, String::new());
+        // The session holds this node's presence and the restart token.
+        if !self.session.is_like(&new.session) {
+            self.session = new.session;
+        }
+        (self.other_voters, self.to_zookeeper, self.machines) = (new.other_voters, new.to_zookeeper, new.machines);
+        (self.controllers, self.new_controllers) = (new.controllers, new.new_controllers);
+        (self.plan, self.certificates) = (new.plan, new.certificates);
+    }
+
+    /// The plan as the JVMs run with it.
+    pub fn plan(&self) -> Arc<Plan> {
+        Arc::clone(&self.plan)
     }
 
     /// Starts a probe. For [`Probe::Progress`], `reported` is the progress that the run's output reports, and `pid` is its process.
@@ -148,7 +173,7 @@ impl Probes {
         let late = probe.unanswered("no response in time");
         match probe {
             Probe::Preflight { role } => {
-                let plan = Arc::clone(&self.plan);
+                let plan = Arc::clone(&self.planned);
                 self.begin_blocking(kind, move || {
                     let sightings = preflight::examine(&plan, role);
                     let findings = checks::judge(&plan, role, &sightings);
@@ -245,9 +270,9 @@ impl Probes {
             Probe::System { ask } => {
                 self.begin_blocking(kind, move || Event::System { ask, outcome: reboot::ask_going_down() });
             }
-            Probe::Successor { ask } => {
+            Probe::Successor { ask, verb } => {
                 let check = Arc::clone(&self.check);
-                self.begin_blocking(kind, move || Event::Successor { ask, outcome: check(Before::RollStep) });
+                self.begin_blocking(kind, move || Event::Successor { ask, outcome: check(Before::RollStep(verb)) });
             }
             Probe::Progress { role, run } => {
                 // /proc responds at once, but the JVM's counters are a file in /tmp, whose disk may hang.

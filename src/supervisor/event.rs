@@ -9,8 +9,8 @@ use crate::model::{
     BrokerOutcome, BrokerReadiness, ChallengeOutcome, Denial, EnsembleView, Evidence, ExitCause, ExitStatus,
     FailoverOutcome, FenceOutcome, GateOutcome, InSyncOutcome, Intervention, MachineAnswer, MarkOutcome, Moment,
     NodeName, NodeState, Notice, Partitions, PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole,
-    RegistrationOutcome, Remedy, Role, RunId, ServiceState, SessionId, SharedOutcome, SpawnFailure, StalledDirectory,
-    StepResult, StopCause, SystemOutcome, TokenOutcome, WaitReason, WatchdogOff,
+    RegistrationOutcome, Remedy, Role, RollVerb, RunId, ServiceState, SessionId, SharedOutcome, SpawnFailure,
+    StalledDirectory, StepResult, StopCause, SystemOutcome, TokenOutcome, WaitReason, WatchdogOff,
 };
 
 pub use crate::model::RunFact;
@@ -169,7 +169,7 @@ pub enum Probe {
     /// Check whether the whole machine is about to go down.
     System { ask: u64 },
     /// Check whether this program can restart in place with the current program file and configuration.
-    Successor { ask: u64 },
+    Successor { ask: u64, verb: RollVerb },
     /// Send ApiVersions and Metadata requests to this node's broker.
     Broker { run: RunId },
     /// Read the ISR of every partition from this node's broker.
@@ -206,7 +206,7 @@ impl Probe {
             Probe::Disks => return None,
             Probe::Elect { ask } => Event::Elect { ask, moved: false },
             Probe::System { ask } => Event::System { ask, outcome: SystemOutcome::Unknown(reason) },
-            Probe::Successor { ask } => Event::Successor { ask, outcome: Err(reason) },
+            Probe::Successor { ask, .. } => Event::Successor { ask, outcome: Err(reason) },
             Probe::Preflight { .. } | Probe::Progress { .. } | Probe::Ensemble | Probe::Machines { .. } => return None,
         })
     }

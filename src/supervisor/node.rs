@@ -131,6 +131,12 @@ impl Supervisor {
         supervisor
     }
 
+    /// The configuration no longer has `role`. Its adopted run is supervised and stopped like any other, but it is not
+    /// started again.
+    pub fn remove_role(&mut self, role: Role) {
+        self.service_mut(role).0.is_removed = true;
+    }
+
     /// Handles something that happened.
     pub fn handle_event(&mut self, now: Moment, event: Event) {
         if self.has_stopped() {

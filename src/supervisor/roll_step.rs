@@ -155,7 +155,7 @@ impl Supervisor {
         match stage {
             Stage::Check(timer) => {
                 if let Some(ask) = timer.ask(now, &mut self.out) {
-                    self.out.probe(Probe::Successor { ask });
+                    self.out.probe(Probe::Successor { ask, verb: *verb });
                 }
             }
             Stage::Record(result, timer) => {

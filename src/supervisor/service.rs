@@ -130,6 +130,8 @@ pub(super) struct Service {
     pub(super) last_exit: Option<(Moment, ExitCause)>,
     /// Every stop that the supervisor requested was clean.
     pub(super) clean: bool,
+    /// The configuration no longer has this service, so its present run is the last.
+    pub(super) is_removed: bool,
     backoff: Backoff,
 }
 
@@ -171,6 +173,7 @@ impl Service {
             starts: 0,
             last_exit: None,
             clean: true,
+            is_removed: false,
             backoff: Backoff::default(),
         };
         if !out.policy.roles.has(role) && out.policy.other_member != Some(role) {
@@ -323,9 +326,13 @@ impl Service {
         let lived = now.since(ended.born);
         self.last_exit = Some((now, cause.clone()));
         let served = ended.served.map_or(Duration::ZERO, |since| now.since(since));
-        let pause = wanted.then(|| self.backoff.after(served, &cause, &mut out.rng));
+        let pause = (wanted && !self.is_removed).then(|| self.backoff.after(served, &cause, &mut out.rng));
         out.say(Notice::Exited { role, run, cause: cause.clone(), lived, again_in: pause, last_lines });
         self.clean &= wanted || cause == ExitCause::Stopped;
+        if self.is_removed {
+            out.policy.roles = out.policy.roles.without(role);
+            out.policy.other_member = out.policy.other_member.filter(|other| *other != role);
+        }
         self.enter(now, pause.map_or(State::Down, |pause| State::Backoff { until: now + pause, cause }));
         Some(ended)
     }

@@ -102,8 +102,10 @@ impl World {
         let (node, fails) = (request.node, self.rng.chance(self.request_faults.failed));
         let machine = &self.nodes[node].machine;
         let reply = match request.probe {
-            Probe::Successor { ask } if self.rng.chance(3) => Event::Successor { ask, outcome: Err("invalid".into()) },
-            Probe::Successor { ask } => Event::Successor { ask, outcome: Ok(()) },
+            Probe::Successor { ask, .. } if self.rng.chance(3) => {
+                Event::Successor { ask, outcome: Err("invalid".into()) }
+            }
+            Probe::Successor { ask, .. } => Event::Successor { ask, outcome: Ok(()) },
             Probe::Elect { ask } => Event::Elect { ask, moved: self.rng.chance(50) },
             Probe::Gate { ask, .. } => {
                 self.note_safety_check(node, ask, request.sent);

@@ -1,0 +1,115 @@
+//! Finds a broker to ask, for `view` and `topic`. Its metadata then has the addresses of all others.
+//!
+//! While a rolling restart changes the listeners of the brokers, some have the addresses that this node knows and some
+//! do not, and a broker lists only those brokers that have the listener on which it is asked.
+//!
+//! Effects: connects to brokers and to ZooKeeper; the clock for time limits.
+
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::config::{Config, Listener, Node};
+use crate::model::Role;
+
+use super::connector::Connector;
+use super::kafka::BrokerClient;
+use super::view::{FIRST_REPLY_DIVISOR, time_left};
+use super::zookeeper::ZooKeeperSession;
+
+/// Connects to the first broker that responds, of the nodes that are `wanted`: first on other nodes, then on this one,
+/// then at the other addresses that they may have. A KRaft broker may have old metadata. The error names the brokers
+/// that failed.
+pub(super) async fn connect_to_any(
+    config: &Config,
+    deadline: Instant,
+    wanted: impl Fn(&Node) -> bool,
+) -> Result<BrokerClient, String> {
+    let nodes: Vec<&Node> = config.nodes_with(Role::Kafka).filter(|node| wanted(node)).collect();
+    let listeners: Vec<&Listener> = config.own_or_first_broker().into_iter().flat_map(Node::client_listeners).collect();
+    let (mut errors, mut best) = (Vec::new(), None::<(usize, BrokerClient)>);
+    for listener in &listeners {
+        let Some(mut client) = connect_at(config, &nodes, listener, deadline, &mut errors).await else { continue };
+        if listeners.len() == 1 {
+            return Ok(client);
+        }
+        let listed = client.metadata(Some(&[]), patience(deadline)).await.map_or(0, |cluster| cluster.brokers.len());
+        if listed >= config.nodes_with(Role::Kafka).count() {
+            return Ok(client);
+        }
+        if best.as_ref().is_none_or(|(most, _)| listed > *most) {
+            best = Some((listed, client));
+        }
+    }
+    best.map(|(_, client)| client).ok_or_else(|| match errors.is_empty() {
+        true => "no node in the configuration has a broker".to_owned(),
+        false => format!("no broker responds: {}", errors.join("; ")),
+    })
+}
+
+fn patience(deadline: Instant) -> Duration {
+    time_left(deadline) / FIRST_REPLY_DIVISOR
+}
+
+/// Connects to the listener with the name of `listener` on one of `nodes`.
+async fn connect_at(
+    config: &Config,
+    nodes: &[&Node],
+    listener: &Listener,
+    deadline: Instant,
+    errors: &mut Vec<String>,
+) -> Option<BrokerClient> {
+    let (connector, limit) = (Connector::to_listener(config, listener), patience(deadline));
+    // Operators may give the listeners of each node other names.
+    let address = |node: &Node| {
+        let named = node.listeners.iter().find(|other| other.name == listener.name);
+        Some(named.or(node.client_listener().filter(|_| listener.for_kafka_node))?.advertised.to_string())
+    };
+    for is_own in [false, true] {
+        let nodes = nodes.iter().filter(|node| (node.name == config.this_node().name) == is_own);
+        let addresses = nodes.filter_map(|node| address(node)).collect();
+        if let Some(client) = first(&connector, addresses, limit, errors).await {
+            return Some(client);
+        }
+    }
+    let mut further = Vec::new();
+    if config.quorum() == Role::ZooKeeper && !nodes.is_empty() {
+        let session = ZooKeeperSession::of(config);
+        further = session.addresses(&listener.name, patience(deadline)).await.unwrap_or_default();
+        let _ = tokio::time::timeout(patience(deadline), session.close()).await;
+    } else {
+        further.clone_from(&config.bootstrap);
+    }
+    // The known addresses of all listeners have been tried or will be, each with its own protocol.
+    let known = |address: &String| {
+        nodes.iter().flat_map(|node| &node.listeners).any(|it| it.advertised.to_string() == *address)
+    };
+    further.retain(|(broker, address)| nodes.iter().any(|node| node.broker == *broker) && !known(address));
+    let mut addresses: Vec<String> = further.into_iter().map(|(_, address)| address).collect();
+    addresses.sort();
+    addresses.dedup();
+    first(&connector, addresses, patience(deadline), errors).await
+}
+
+/// Connects to all `addresses` at once, and returns the first connection.
+async fn first(
+    connector: &Connector,
+    addresses: Vec<String>,
+    limit: Duration,
+    errors: &mut Vec<String>,
+) -> Option<BrokerClient> {
+    let mut connections = JoinSet::new();
+    for address in addresses {
+        let mut client = connector.client(address);
+        connections.spawn(async move { client.connect(limit).await.map(|()| client) });
+    }
+    while let Some(answer) = connections.join_next().await {
+        match answer {
+            Ok(Ok(client)) => return Some(client),
+            Ok(Err(error)) => errors.push(error.to_string()),
+            Err(error) => errors.push(error.to_string()),
+        }
+    }
+    None
+}

@@ -1,0 +1,172 @@
+//! Which changes a rolling restart can make. Halfway through, some nodes run with the old settings and some with the
+//! new ones, and each side must still reach the other. `cli::roll` asks before it begins, and each node before its step.
+
+use crate::model::Role;
+
+use super::endpoints::{Listener, MECHANISMS};
+use super::running::Running;
+use super::valid::{Config, Node, value};
+
+const MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
+const ALL_AT_ONCE: &str =
+    "undo the change, or stop all nodes (kafka-node stop --cluster --because TEXT) and start them again";
+
+impl Config {
+    /// Fails with the reason and what to do, if nodes that run like this one could not work with nodes that were
+    /// restarted with this configuration.
+    pub fn check_rolling(&self, running: &Running) -> Result<(), String> {
+        if self.nodes.len() == 1 {
+            return Ok(());
+        }
+        let old = self.as_running(running);
+        let quorum = match self.quorum() {
+            Role::Controller => controllers(&old, self, running),
+            Role::ZooKeeper | Role::Kafka => zookeeper(&old, self, running),
+        };
+        let problem = kind(self, running).or(quorum).or_else(|| brokers(old.this_node(), self.this_node()));
+        problem.map_or(Ok(()), |problem| Err(format!("a rolling restart cannot change {problem}")))
+    }
+}
+
+impl Node {
+    /// The listeners at which kafka-node can ask this node's broker: its own choice, and then the one between brokers
+    /// if it can log in there like a broker. A rolling restart may add or remove the first, but never the second.
+    pub fn client_listeners(&self) -> impl Iterator<Item = &Listener> {
+        let can_log_in = |listener: &&Listener| !has_sasl(listener) || MECHANISMS.contains(&mechanism(self).as_str());
+        let second = between_brokers(self).filter(|listener| !listener.for_kafka_node).filter(can_log_in);
+        self.client_listener().into_iter().chain(second)
+    }
+}
+
+fn kind(new: &Config, running: &Running) -> Option<String> {
+    let has_controllers = running.jvm(Role::Kafka)?.properties.iter().any(|(key, _)| key == "process.roles");
+    (new.migration.is_none() && has_controllers != new.cluster_id.is_some()).then(|| {
+        "whether the cluster uses ZooKeeper or KRaft: undo the change of [cluster] id; kafka-node upgrade migrates a \
+         cluster to KRaft"
+            .to_owned()
+    })
+}
+
+fn brokers(old: &Node, new: &Node) -> Option<String> {
+    let (from, to) = (between_brokers(old)?, between_brokers(new)?);
+    if !has(old, to) || !has(new, from) {
+        return Some(format!(
+            "the listener between brokers from {} to {} in one step, because restarted brokers could not replicate with \
+             the others: use three rolling restarts, to add a listener with a new name, to let the brokers use it, and \
+             to remove the old one",
+            named(from),
+            named(to)
+        ));
+    }
+    let is_refused =
+        |by: &Node, client: &Node, listener| has_sasl(listener) && !offers(by, listener, &mechanism(client));
+    if is_refused(old, new, to) || is_refused(new, old, from) {
+        return Some(format!(
+            "the SASL mechanism between brokers from {} to {} in one step, because restarted brokers and the others \
+             could not log in to each other: use three rolling restarts, to add the new one to sasl.enabled.mechanisms, \
+             to set {MECHANISM}, and to remove the old one",
+            mechanism(old),
+            mechanism(new)
+        ));
+    }
+    // With a loopback listener kafka-node asks only its own broker.
+    let reaches = |from: &Node, to: &Node| from.client_listeners().any(|it| it.is_loopback || has(to, it));
+    let (from, to) = (old.client_listener()?, new.client_listener()?);
+    (!reaches(old, new) || !reaches(new, old)).then(|| {
+        format!(
+            "the listener that kafka-node connects to from {} to {} in one step, because the safety check could not see \
+             all brokers: keep both listeners during this rolling restart, and select the one that all brokers have in \
+             [kafka] client.listener",
+            named(from),
+            named(to)
+        )
+    })
+}
+
+fn between_brokers(node: &Node) -> Option<&Listener> {
+    node.listeners.iter().find(|listener| listener.between_brokers)
+}
+
+/// Brokers find each other's address by the name of the listener, so its host and port may differ.
+fn has(node: &Node, wanted: &Listener) -> bool {
+    node.listeners.iter().any(|listener| listener.name == wanted.name && listener.protocol == wanted.protocol)
+}
+
+fn named(listener: &Listener) -> String {
+    format!("{}:{}", listener.name, listener.protocol)
+}
+
+fn has_sasl(listener: &Listener) -> bool {
+    listener.protocol.starts_with("SASL_")
+}
+
+fn mechanism(node: &Node) -> String {
+    value(&node.properties, MECHANISM).unwrap_or("GSSAPI").to_ascii_uppercase()
+}
+
+fn offers(node: &Node, listener: &Listener, mechanism: &str) -> bool {
+    const KEY: &str = "sasl.enabled.mechanisms";
+    let own = value(&node.properties, &format!("listener.name.{}.{KEY}", listener.name.to_ascii_lowercase()));
+    let list = own.or(value(&node.properties, KEY)).unwrap_or("GSSAPI");
+    // Only Kafka knows what a config provider supplies.
+    list.contains("${") || list.split(',').any(|offered| offered.trim().eq_ignore_ascii_case(mechanism))
+}
+
+fn zookeeper(old: &Config, new: &Config, running: &Running) -> Option<String> {
+    if old.ensemble.chroot != new.ensemble.chroot {
+        return Some(
+            "the path in [zookeeper] connect, because restarted brokers would form another cluster: undo the change"
+                .to_owned(),
+        );
+    }
+    if new.ensemble.is_external {
+        return None;
+    }
+    let has_server = running.jvm(Role::ZooKeeper).is_some();
+    let is_open = |config: &Config, port: u16| {
+        let secure = value(&config.zookeeper.properties, "secureClientPort").and_then(|port| port.parse().ok());
+        config.zookeeper.client_port == port || secure == Some(port)
+    };
+    let (from, to) = (old.ensemble.servers.first()?.at.port, new.zookeeper_network_port());
+    if !is_open(new, from) || has_server && !is_open(old, to) {
+        return Some(format!(
+            "ZooKeeper's client port from {from} to {to}, because restarted nodes and the others would not find each \
+             other's servers: {ALL_AT_ONCE}"
+        ));
+    }
+    if !has_server || new.ensemble.servers.len() == 1 {
+        return None;
+    }
+    let ports = |config: &Config| (config.zookeeper.peer_port, config.zookeeper.election_port);
+    if ports(old) != ports(new) {
+        return Some(format!(
+            "[zookeeper] peer_port or election_port, because a restarted server could not join the others: {ALL_AT_ONCE}"
+        ));
+    }
+    let is_on = |config: &Config, key| {
+        value(&config.zookeeper.properties, key).is_some_and(|text| text.eq_ignore_ascii_case("true"))
+    };
+    let accept_both = is_on(old, "portUnification") && is_on(new, "portUnification");
+    (is_on(old, "sslQuorum") != is_on(new, "sslQuorum") && !accept_both).then(|| {
+        "sslQuorum, because a restarted ZooKeeper server could not join the others: first set portUnification = true in \
+         [zookeeper.properties] with a rolling restart of its own, and keep it during this one"
+            .to_owned()
+    })
+}
+
+fn controllers(old: &Config, new: &Config, running: &Running) -> Option<String> {
+    let opens = |by: &Config, used: &Config| {
+        by.controller.listeners().any(|listener| listener == (&used.controller.listener, used.controller.port))
+    };
+    let is_possible = opens(new, old) && (running.jvm(Role::Controller).is_none() || opens(old, new));
+    let used = |config: &Config| format!("{} on port {}", config.controller.listener, config.controller.port);
+    (!is_possible).then(|| {
+        format!(
+            "the listener of the controllers from {} to {} in one step, because a restarted controller could not join \
+             the others: use three rolling restarts, to add the new one with another name as [controller] \
+             second_listener and second_port, to swap the two, and to remove the old one; or {ALL_AT_ONCE}",
+            used(old),
+            used(new)
+        )
+    })
+}
