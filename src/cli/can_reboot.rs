@@ -3,6 +3,7 @@
 //!
 //! Effects: queries brokers, ZooKeeper and the other nodes.
 
+use std::os::unix::process::parent_id;
 use std::time::Duration;
 
 use crate::cluster::identity::NodeIdentity;
@@ -10,10 +11,12 @@ use crate::cluster::shared::Store;
 use crate::cluster::view::read_view;
 use crate::cluster::{GatePolicy, Verdict, judge};
 use crate::config::Config;
+use crate::jvm::RunFile;
 use crate::model::{Denial, GateRemark};
+use crate::supervisor::GATE_LIMIT;
 
 use super::Exit;
-use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, print, with_store};
+use super::common::{REQUEST_TIMEOUT, print, with_store};
 
 /// A supervisor of release 0.1.0 or 0.2.0 runs this command with `--json`, and kills it after 4.5 s. Stop before that,
 /// to report by name what did not respond.
@@ -22,9 +25,9 @@ const CHILD_LIMIT: Duration = Duration::from_millis(3500);
 pub(super) fn can_reboot(config: &Config, json: bool, powers_off: bool) -> Exit {
     with_store(config, async |store| {
         let identity = NodeIdentity::here(config, String::new()).ok();
-        let verdict =
-            ask_gate(config, store, identity.as_ref(), powers_off, if json { CHILD_LIMIT } else { CLUSTER_TIMEOUT })
-                .await;
+        let supervisor = RunFile::read(&config.paths.state_dir).ok().and_then(|runs| runs.running_supervisor());
+        let limit = if supervisor == Some(parent_id().cast_signed()) { CHILD_LIMIT } else { GATE_LIMIT };
+        let verdict = ask_gate(config, store, identity.as_ref(), powers_off, limit).await;
         let node = &config.this_node().name;
         let (exit, head) = match verdict.allows() {
             true => (Exit::Yes, format!("yes: {node} is safe to stop now")),

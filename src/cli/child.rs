@@ -12,6 +12,7 @@ use crate::cluster::outcome_from_json;
 use crate::cluster::shared::Store;
 use crate::cluster::view::{check_failover, elect_preferred};
 use crate::config::Config;
+use crate::machine::processes::set_own_name;
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::fulfil;
 
@@ -21,7 +22,7 @@ use super::{Exit, cluster_status, upgrade_work};
 
 pub(super) fn child() -> Exit {
     // The kernel has named this process after /proc/self/exe.
-    let _ = nix::sys::prctl::set_name(c"kafka-node");
+    set_own_name(c"kafka-node");
     let call: Call = match serde_json::from_reader(std::io::stdin().lock()) {
         Ok(call) => call,
         // The error could quote a secret.
@@ -40,7 +41,7 @@ pub(super) fn child() -> Exit {
 async fn answer(config: &Config, request: Request) -> Reply {
     let (store, limit) = (Store::of(config), request.limit());
     let reply = match request {
-        Request::Gate { powers_off } => {
+        Request::Gate { powers_off, .. } => {
             let me = NodeIdentity::here(config, String::new()).ok();
             let verdict = ask_gate(config, &store, me.as_ref(), powers_off, limit).await.json(&config.this_node().name);
             // The parser shortens the texts and replaces control characters: other machines wrote parts of them.

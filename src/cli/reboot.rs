@@ -18,10 +18,11 @@ use crate::machine::reboot::{RebootError, local_time, reboot as reboot_machine};
 use crate::machine::reboot_needed::{RebootNeeds, look};
 use crate::model::{Denial, GateOutcome, LockSeen, Priority, Role, Span, TokenOutcome};
 use crate::report::ask;
+use crate::supervisor::GATE_LIMIT;
 
 use super::Exit;
 use super::can_reboot::{ask_gate, denial_lines};
-use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, fail, interrupted, print_or_log, print_remark, with_store};
+use super::common::{REQUEST_TIMEOUT, fail, interrupted, print_or_log, print_remark, with_store};
 use super::status::jvms;
 use clap::Args;
 
@@ -60,7 +61,7 @@ pub(super) fn reboot(config: &Config, args: &RebootArgs) -> Exit {
 /// Prints the results of all checks and what would happen. Returns the exit code of the real reboot.
 async fn dry_run_report(config: &Config, args: &RebootArgs, window: &Window, store: &Store) -> Exit {
     let identity = NodeIdentity::here(config, String::new());
-    let verdict = ask_gate(config, store, identity.as_ref().ok(), false, CLUSTER_TIMEOUT).await;
+    let verdict = ask_gate(config, store, identity.as_ref().ok(), false, GATE_LIMIT).await;
     let (needs, window) = (needs(config), window_now(window));
     let window_allows = needs.ordered.is_some() || window.is_ok();
     let unneeded = args.if_needed && !needs.any();
@@ -185,9 +186,8 @@ async fn reboot_without_supervisor(config: &Config, store: &Store) -> Exit {
         .is_ok_and(|lock| lock.seen(&identity.machine, &identity.node) == LockSeen::Ours);
     // Once requested, the lock may have been taken, even if the reply was an error.
     let lock_requested = Cell::new(false);
-    let safety_check = async || {
-        print_verdict(config, ask_gate(config, store, Some(&identity), false, CLUSTER_TIMEOUT).await.outcome())
-    };
+    let safety_check =
+        async || print_verdict(config, ask_gate(config, store, Some(&identity), false, GATE_LIMIT).await.outcome());
     let steps = async {
         safety_check().await?;
         lock_requested.set(true);

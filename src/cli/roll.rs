@@ -15,11 +15,11 @@ use crate::cluster::view::read_view;
 use crate::cluster::{OnlineNode, RollDoc, RollState, StepState, order};
 use crate::config::Config;
 use crate::model::{NodeName, RollVerb, Span};
+use crate::supervisor::GATE_LIMIT;
 
 use super::Exit;
 use super::common::{
-    CLUSTER_TIMEOUT, REQUEST_TIMEOUT, describe_failure, fail, interrupted, new_id, now, print, user_and_node,
-    with_store,
+    REQUEST_TIMEOUT, describe_failure, fail, interrupted, new_id, now, print, user_and_node, with_store,
 };
 use super::reset::{ResetArgs, reset};
 
@@ -102,7 +102,7 @@ pub(super) fn roll(config: &Config, args: &RollArgs) -> Exit {
 }
 
 async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs) -> Exit {
-    let (view, online) = tokio::join!(read_view(config, CLUSTER_TIMEOUT), store.presences(REQUEST_TIMEOUT));
+    let (view, online) = tokio::join!(read_view(config, GATE_LIMIT), store.presences(REQUEST_TIMEOUT));
     let names: Vec<NodeName> = config.nodes.iter().map(|node| node.name.clone()).collect();
     let order = order(&view, &names);
     let places = order.iter().enumerate().map(|(at, (node, why))| format!("{:>2}. {node}: {why}\n", at + 1));

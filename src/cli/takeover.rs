@@ -27,6 +27,7 @@ use crate::migrate::takeover::{
 use crate::model::{Denial, Role, TokenOutcome, WaitReason};
 use crate::report::ask;
 use crate::report::status::StatusReport;
+use crate::supervisor::GATE_LIMIT;
 
 use super::Exit;
 use super::can_reboot::{ask_gate, help};
@@ -192,7 +193,7 @@ fn can_start(config: &Config, running: &[OldService], user: &str) -> bool {
 /// Runs the safety check for this node.
 async fn denials(config: &Config, store: &Store) -> Vec<Denial> {
     let identity = NodeIdentity::here(config, String::new()).ok();
-    let mut denials = ask_gate(config, store, identity.as_ref(), false, CLUSTER_TIMEOUT).await.denials;
+    let mut denials = ask_gate(config, store, identity.as_ref(), false, GATE_LIMIT).await.denials;
     // Nodes that were not migrated yet run no kafka-node. Their brokers and ZooKeeper servers are queried directly.
     denials.retain(|denial| !matches!(denial, Denial::NodesAbsent { .. }));
     denials

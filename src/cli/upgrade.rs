@@ -106,7 +106,7 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
     if let Some(archive) = &args.kafka
         && !args.dry_run
     {
-        let exit = setup(config, SetupArgs::unpack(archive, args.yes));
+        let exit = super::with_config(source, |next| setup(&next, SetupArgs::unpack(archive, args.yes)));
         if exit != Exit::Yes {
             return exit;
         }

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::config::{Config, Listener, Node};
 use crate::model::Role;
@@ -73,14 +73,14 @@ async fn connect_at(
             return Some(client);
         }
     }
-    let mut further = Vec::new();
-    if config.quorum() == Role::ZooKeeper && !nodes.is_empty() {
+    let mut further = if config.quorum() == Role::ZooKeeper && !nodes.is_empty() {
         let session = ZooKeeperSession::of(config);
-        further = session.addresses(&listener.name, patience(deadline)).await.unwrap_or_default();
-        let _ = tokio::time::timeout(patience(deadline), session.close()).await;
+        let registered = session.addresses(&listener.name, patience(deadline)).await;
+        let _ = timeout(patience(deadline), session.close()).await;
+        registered.unwrap_or_default()
     } else {
-        further.clone_from(&config.bootstrap);
-    }
+        config.bootstrap.clone()
+    };
     // The known addresses of all listeners have been tried or will be, each with its own protocol.
     let known = |address: &String| {
         nodes.iter().flat_map(|node| &node.listeners).any(|it| it.advertised.to_string() == *address)

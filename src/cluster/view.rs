@@ -37,6 +37,8 @@ use super::{
 
 /// The time limit for the reply of a quorum member. The reply needs no quorum and normally arrives within a millisecond.
 const MEMBER_LIMIT: Duration = Duration::from_secs(3);
+/// The time limit for the list of brokers and supervisors, which does not grow with the number of partitions.
+const REGISTERED_LIMIT: Duration = Duration::from_secs(20);
 /// The remaining time divided by this number is the time limit for the first reply: first for the brokers on other nodes, then for the one on this
 /// node.
 pub(super) const FIRST_REPLY_DIVISOR: u32 = 4;
@@ -52,8 +54,11 @@ pub async fn read_view(config: &Config, limit: Duration) -> ClusterView {
     let mut view = ClusterView::default();
     let store = Store::of(config);
     let deciding = deciding(config).await;
-    let (members, registered, live) =
-        tokio::join!(members(config, limit), store.registered(limit), read_topics(deciding, deadline, true, &mut view));
+    let (members, registered, live) = tokio::join!(
+        members(config, limit),
+        store.registered(limit.min(REGISTERED_LIMIT)),
+        read_topics(deciding, deadline, true, &mut view)
+    );
     let has_controllers = deciding.quorum() == Role::Controller;
     if registered.is_ok() && !has_controllers {
         let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));

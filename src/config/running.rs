@@ -79,7 +79,7 @@ impl Config {
         let seen = running.brokers.iter().map(|(id, address)| (BrokerId(*id), address.clone()));
         let configured = self.nodes.iter().flat_map(|node| {
             let listeners = node.listeners_for_nodes();
-            listeners.map(|listener| (node.broker, listener.advertised.to_string()))
+            listeners.map(move |listener| (node.broker, listener.advertised.to_string()))
         });
         config.bootstrap = seen.chain(configured).collect();
         // The broker names the quorum too, but a member knows best where it listens.
@@ -106,10 +106,10 @@ impl Config {
             let path = |path: &str| PathBuf::from(path.strip_prefix(OFFLINE).unwrap_or(path));
             self.kafka.log_dirs = list.split(',').map(path).collect();
         }
-        match (&self.cluster_id, value(&properties, "zookeeper.connect").and_then(Ensemble::parse)) {
-            (Some(_), _) => self.follow_voters(&properties),
-            (None, Some(ensemble)) if !ensemble.servers.is_empty() => self.follow_connect(ensemble, &properties),
-            (None, _) => {}
+        match (self.cluster_id.is_some(), value(&properties, "zookeeper.connect").and_then(Ensemble::parse)) {
+            (true, _) => self.follow_voters(&properties),
+            (false, Some(ensemble)) if !ensemble.servers.is_empty() => self.follow_connect(ensemble, &properties),
+            (false, _) => {}
         }
         let id = value(&properties, "node.id").or(value(&properties, "broker.id")).and_then(|id| id.parse().ok());
         (self.kafka.jvm_options, self.kafka.properties) = (broker.options(), properties.clone());

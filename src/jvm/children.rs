@@ -118,7 +118,7 @@ impl Children {
         let Some(spec) = running.service(role).cloned().or_else(any) else { return };
         // The files may no longer contain the secrets that this JVM knows.
         let known = running.config.secret_values().into_iter().map(String::into_bytes);
-        let mut secrets: Vec<_> = known.chain(self.secrets.iter().cloned()).collect();
+        let mut secrets: Vec<Vec<u8>> = known.chain(self.secrets.iter().cloned()).collect();
         secrets.sort_by(|one, other| other.len().cmp(&one.len()).then_with(|| one.cmp(other)));
         secrets.dedup();
         self.secrets = secrets.into();

@@ -51,6 +51,11 @@ pub fn command_line(directory: &Path) -> io::Result<Vec<u8>> {
     })
 }
 
+/// Sets the name under which `ps` and `top` show this process.
+pub fn set_own_name(name: &std::ffi::CStr) {
+    let _ = nix::sys::prctl::set_name(name);
+}
+
 /// Whether a command line may be truncated: its length is a multiple of the page size, which is at least 4 KiB.
 pub fn may_be_truncated(command: &[u8]) -> bool {
     !command.is_empty() && command.len().is_multiple_of(4096)

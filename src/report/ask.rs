@@ -43,8 +43,8 @@ const ANSWER_LIMIT: u64 = 1 << 20;
 pub const TALK_LIMIT: Duration = Duration::from_secs(2);
 /// The client's time limit for each step. It is longer than the supervisor's limit, so that the client receives the supervisor's error message.
 const STEP_LIMIT: Duration = Duration::from_secs(5);
-/// How long a reboot request may wait for the safety check, the maintenance lock and the second safety check. Each of them may need two attempts.
-const REBOOT_LIMIT: Duration = Duration::from_secs(60);
+/// How long a reboot request may wait for the safety check, the maintenance lock and the second safety check.
+const REBOOT_LIMIT: Duration = crate::supervisor::GATE_LIMIT.saturating_mul(2).saturating_add(Duration::from_secs(30));
 /// Connections at a time. One more receives an error message and is closed.
 const CONNECTION_LIMIT: usize = 16;
 

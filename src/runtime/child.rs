@@ -34,8 +34,8 @@ const MARGIN: Duration = Duration::from_secs(1);
 /// What a child can do. A new request needs a limit, a [`Reply`], a method of [`Child`] and an arm in `cli::child`.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Request {
-    /// The safety check. `powers_off`: the machine will power off, not reboot.
-    Gate { powers_off: bool },
+    /// The safety check. `powers_off`: the machine will power off, not reboot. The supervisor chooses `limit`.
+    Gate { powers_off: bool, limit: Duration },
     /// Check whether other brokers can take over from this node's broker.
     Failover,
     /// Read or change the shared documents in the topic. `life` identifies the supervisor's process.
@@ -74,7 +74,7 @@ impl Request {
     /// The time that the child has for this request.
     pub fn limit(&self) -> Duration {
         match self {
-            Request::Gate { .. } => Duration::from_millis(3500),
+            Request::Gate { limit, .. } => *limit,
             // The answer about the restart token is valid only for two seconds after the request.
             Request::Shared { request: SharedRequest::Token { .. }, .. } => Duration::from_millis(1500),
             Request::Shared { .. } => Duration::from_secs(4),
@@ -122,8 +122,8 @@ impl Child {
     }
 
     /// Whether this node can stop without harm to the cluster. Without an answer it cannot.
-    pub(super) fn gate(&self, powers_off: bool) -> GateOutcome {
-        match self.ask(Request::Gate { powers_off }) {
+    pub(super) fn gate(&self, powers_off: bool, limit: Duration) -> GateOutcome {
+        match self.ask(Request::Gate { powers_off, limit }) {
             Reply::Gate(outcome) => outcome,
             other => GateOutcome::Denied(vec![Denial::ViewUnread { what: other.failure() }.message()]),
         }

@@ -33,7 +33,7 @@ use crate::plan::{self, Plan};
 use crate::report::ask::ControlRequest;
 use crate::report::figures::{GateFigures, Measure, PeerFigures};
 use crate::report::status::StatusReport;
-use crate::supervisor::{Action, Event, NodeView, Probe, Supervisor};
+use crate::supervisor::{Action, Event, GATE_LIMIT, NodeView, Probe, Supervisor};
 
 use super::adoption::{adopt, controller_is_of_earlier_phase};
 use super::begin;
@@ -282,7 +282,7 @@ impl Node {
         let (gate, child) = (Arc::clone(&self.gate), self.reporter.child.clone());
         spawn_blocking(move || {
             let at = rfc3339_millis(SystemTime::now());
-            let denials = match child.gate(false) {
+            let denials = match child.gate(false, GATE_LIMIT) {
                 GateOutcome::Allowed(_) => Vec::new(),
                 GateOutcome::Denied(denials) => denials,
             };

@@ -10,9 +10,10 @@ use std::future::{Future, pending};
 use std::mem::{Discriminant, discriminant};
 use std::path::Path;
 use std::sync::{Arc, Mutex as Lock, PoisonError};
+use std::thread;
 use std::time::{Duration, Instant};
 
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, oneshot};
 use tokio::task::{AbortHandle, JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
@@ -34,8 +35,8 @@ use crate::machine::checks;
 use crate::machine::disks::Disks;
 use crate::machine::{preflight, reboot};
 use crate::model::{
-    EnsembleView, FenceOutcome, MachineAnswer, NodeName, PeerView, Priority, Progress, QuorumAnswer,
-    RegistrationOutcome, Role, RunId, UpgradeSeen,
+    Denial, EnsembleView, FenceOutcome, GateOutcome, MachineAnswer, NodeName, PeerView, Priority, Progress,
+    QuorumAnswer, RegistrationOutcome, Role, RunId, UpgradeSeen,
 };
 use crate::plan::Plan;
 use crate::report::figures::ResponseTimes;
@@ -254,9 +255,16 @@ impl Probes {
                     Event::InSync { run, outcome }
                 });
             }
-            Probe::Gate { ask, powers_off } => {
-                let child = self.child.clone();
-                self.begin_blocking(kind, move || Event::Gate { ask, outcome: child.gate(powers_off) });
+            Probe::Gate { ask, powers_off, limit } => {
+                // A stop must not wait for the check of an earlier request, nor the end of the process for this one.
+                let (child, (sender, outcome)) = (self.child.clone(), oneshot::channel());
+                let check = move || drop(sender.send(child.gate(powers_off, limit)));
+                let _ = thread::Builder::new().name("gate".to_owned()).spawn(check);
+                self.begin(kind, None, async move {
+                    let what = "kafka-node cannot start a thread".to_owned();
+                    let failed = |_| GateOutcome::Denied(vec![Denial::ViewUnread { what }.message()]);
+                    Event::Gate { ask, outcome: outcome.await.unwrap_or_else(failed) }
+                });
             }
             Probe::Failover { ask } => {
                 let child = self.child.clone();

@@ -26,13 +26,17 @@ use crate::model::{
     RollVerb, StepResult, StopCause, TokenOutcome, WaitReason,
 };
 
-use super::event::{Action, Probe};
+use super::event::{Action, GATE_LIMIT, Probe};
 use super::leaving::Leaving;
 use super::node::Supervisor;
 use super::policy::{GATE_INTERVAL, LOCK_AGAIN};
 use super::poll_timer::{PollTimer, earliest};
 use super::roll_step::{RollStep, Stage};
 use super::stop::After;
+
+/// The check of a stop ends this long before the time limit of the stop, but has at least [`SHORTEST_GATE`].
+const GATE_MARGIN: Duration = Duration::from_secs(2);
+const SHORTEST_GATE: Duration = Duration::from_millis(3500);
 
 /// A request to go down; see the head of this file.
 #[derive(Debug)]
@@ -142,7 +146,13 @@ impl Supervisor {
         let Some(ask) = request.timer.ask(now, &mut self.out) else { return };
         let powers_off = request.powers_off;
         self.out.probe(match request.phase {
-            Phase::System | Phase::Gate | Phase::GateAgain => Probe::Gate { ask, powers_off },
+            Phase::System | Phase::Gate | Phase::GateAgain => {
+                // A stop should learn what does not respond before its own time is over.
+                let left = request.until.map_or(GATE_LIMIT, |until| until.since(now).saturating_sub(GATE_MARGIN));
+                let limit = left.clamp(SHORTEST_GATE, GATE_LIMIT);
+                request.timer.allow(limit);
+                Probe::Gate { ask, powers_off, limit }
+            }
             Phase::Lock => {
                 // Users see this reason.
                 let (reason, roll) = match &request.purpose {
@@ -187,7 +197,12 @@ impl Supervisor {
                 self.allow_request(now, remarks);
             }
             GateOutcome::Allowed(_) => request.enter(now, Phase::Lock),
-            GateOutcome::Denied(denials) => self.deny_request(now, denials, GATE_INTERVAL),
+            GateOutcome::Denied(denials) => {
+                // A stop must have time left to ask again.
+                let pause = request.timer.paced(now, GATE_INTERVAL);
+                let most = request.until.map_or(pause, |until| until.since(now) / 2).max(GATE_INTERVAL);
+                self.deny_request(now, denials, pause.min(most));
+            }
         }
     }
 
@@ -257,5 +272,68 @@ impl Supervisor {
             Purpose::Step { roll, verb } => (roll, verb, Stage::Record(StepResult::Began, PollTimer::due(now))),
         };
         self.leaving = Leaving::Step(RollStep { id, verb, stage });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{Rng, Role, RunId};
+    use crate::supervisor::{Event, FoundRun, FoundRuns, Liveness, Policy};
+
+    fn at(seconds: u64) -> Moment {
+        Moment::ZERO + Duration::from_secs(seconds)
+    }
+
+    /// A node that has been asked to reboot in a rolling restart, or to stop by `until`.
+    fn asking(until: Option<Moment>) -> Supervisor {
+        let files = [("a".to_owned(), "[[node]]\nname = \"a\"\nid = 1\n")];
+        let config = crate::config::read(&files, Some("a"), &[]).expect("a configuration");
+        let liveness = Liveness::Alive { pid: 9, age: Duration::ZERO };
+        let (role, run, sessions) = (Role::Kafka, RunId(1), Vec::new());
+        let past = FoundRuns {
+            runs: vec![FoundRun { role, run, liveness, sessions, served: true, shutdown_announced: false }],
+        };
+        let mut node = Supervisor::new(Policy::from_config(&config, RunId(2)), &past, at(0), Rng::new(1));
+        let purpose = Purpose::Step { roll: "r".to_owned(), verb: RollVerb::Reboot };
+        node.leaving = Leaving::Asking(DownRequest { until, ..DownRequest::new(at(0), purpose) });
+        node
+    }
+
+    /// The requests for a safety check or for the lock that are due at this second.
+    fn asked(node: &mut Supervisor, second: u64) -> Vec<Probe> {
+        node.advance_request(at(second));
+        let probes = std::iter::from_fn(|| node.poll_action()).filter_map(|action| {
+            if let Action::Probe(probe @ (Probe::Gate { .. } | Probe::Lock { .. })) = action {
+                Some(probe)
+            } else {
+                None
+            }
+        });
+        probes.collect()
+    }
+
+    #[test]
+    fn a_slow_check_counts_and_is_repeated_less_often() {
+        let mut node = asking(None);
+        let [Probe::Gate { ask, limit: GATE_LIMIT, .. }] = asked(&mut node, 0)[..] else { panic!("no check") };
+        assert_eq!(asked(&mut node, 12), []);
+        let outcome = GateOutcome::Denied(vec![Denial::Leaving.message()]);
+        node.handle_event(at(12), Event::Gate { ask, outcome });
+        assert_eq!(asked(&mut node, 59), []);
+        let [Probe::Gate { ask, .. }] = asked(&mut node, 60)[..] else { panic!("no second check") };
+        assert_eq!(asked(&mut node, 120), []);
+        node.handle_event(at(120), Event::Gate { ask, outcome: GateOutcome::Allowed(Vec::new()) });
+        assert!(matches!(asked(&mut node, 120)[..], [Probe::Lock { .. }]));
+    }
+
+    #[test]
+    fn a_time_limit_shortens_the_check_and_does_not_wait_for_it() {
+        let mut node = asking(Some(at(20)));
+        let [Probe::Gate { limit, .. }] = asked(&mut node, 0)[..] else { panic!("no check") };
+        assert_eq!(limit, Duration::from_secs(18));
+        assert_eq!(node.leaving.request().and_then(|request| request.wakeup(false)), Some(at(20)));
+        asked(&mut node, 20);
+        assert!(node.leaving.request().is_none());
     }
 }

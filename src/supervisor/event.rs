@@ -156,8 +156,9 @@ pub enum Probe {
     Disks,
     /// Read the documents that the supervisors share, through a separate ZooKeeper session, and publish this node's health (`presence`).
     SharedState { ask: u64, presence: Presence },
-    /// Ask the gate (the safety check of `kafka-node can-reboot`) whether the cluster can do without this node.
-    Gate { ask: u64, powers_off: bool },
+    /// Ask the gate (the safety check of `kafka-node can-reboot`) whether the cluster can do without this node. The check
+    /// may take `limit`, in place of [`PROBE_LIMIT`].
+    Gate { ask: u64, powers_off: bool, limit: Duration },
     /// Acquire the maintenance lock, which a node holds while it may be down, or confirm that this node holds it.
     Lock { ask: u64, reason: &'static str, roll: String },
     /// Release the maintenance lock, if this node holds it.
@@ -215,6 +216,10 @@ impl Probe {
 /// Every probe is answered within this time, if only by a `TimedOut` or `Unreadable`. If an answer is lost, the supervisor sends the probe again
 /// after twice this time, so that a lost answer causes a delay but never blocks the supervisor.
 pub const PROBE_LIMIT: Duration = Duration::from_secs(5);
+
+/// The time that the safety check has for planned maintenance. It reads the state of every partition and the
+/// configuration of every topic, which takes many seconds in a large cluster or with a distant ensemble.
+pub const GATE_LIMIT: Duration = Duration::from_secs(60);
 
 /// Every run in the record on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

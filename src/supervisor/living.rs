@@ -270,8 +270,8 @@ impl Service {
         let before = live.behind();
         live.sync = Some(outcome);
         let interval = out.policy.probe_interval;
-        live.in_sync
-            .schedule(next_aligned(now, if live.is_in_sync() { IN_SYNC_INTERVAL.max(interval) } else { interval }));
+        let interval = if live.is_in_sync() { IN_SYNC_INTERVAL.max(interval) } else { interval };
+        live.in_sync.schedule(next_aligned(now, live.in_sync.paced(now, interval)));
         match live.behind() {
             Some(0) if before != Some(0) => out.say(Notice::BrokerInSync),
             Some(behind) if behind > 0 && before == Some(0) => out.say(Notice::BrokerBehind { behind }),

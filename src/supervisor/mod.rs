@@ -33,8 +33,8 @@ mod waiting;
 mod watchdog;
 
 pub use event::{
-    Action, Event, FoundRun, FoundRuns, Liveness, NodeView, PROBE_LIMIT, Probe, RunFact, ServiceView, Waiting,
-    WatchdogView,
+    Action, Event, FoundRun, FoundRuns, GATE_LIMIT, Liveness, NodeView, PROBE_LIMIT, Probe, RunFact, ServiceView,
+    Waiting, WatchdogView,
 };
 pub use kill_timer::{KillTimer, KillVerdict};
 pub use node::Supervisor;

@@ -12,12 +12,19 @@ use super::service::Context;
 /// A reply that has not arrived this long after its request counts as lost.
 const LOST_AFTER: Duration = PROBE_LIMIT.saturating_mul(2);
 
+/// The pause after a read of the whole cluster is this many times as long as the read, so that a node keeps the brokers
+/// and ZooKeeper busy for at most a fifth of the time; but not longer than [`LONGEST_PAUSE`].
+const PAUSE_PER_READ: u32 = 4;
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+
 /// A timer for a repeated request; see the head of this file.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct PollTimer {
     when: When,
     /// The number of the last request from [`PollTimer::ask`]: replies to earlier requests are outdated.
     number: u64,
+    /// How much longer than usual the pending reply may take.
+    extension: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,7 +52,7 @@ pub(super) enum Poll {
 impl PollTimer {
     /// A timer whose first request is due at `at`.
     pub(super) fn due(at: Moment) -> PollTimer {
-        PollTimer { when: When::Due(at), number: 0 }
+        PollTimer { when: When::Due(at), ..PollTimer::default() }
     }
 
     /// Whether to send a request now. For requests without a number: the id of the run identifies their reply. After `Due` and `TimedOut` the request
@@ -54,11 +61,22 @@ impl PollTimer {
     pub(super) fn poll(&mut self, now: Moment) -> Poll {
         let due = match self.when {
             When::Due(at) if at <= now => Poll::Due,
-            When::Sent(at) if at + LOST_AFTER <= now => Poll::TimedOut,
+            When::Sent(at) if at + LOST_AFTER + self.extension <= now => Poll::TimedOut,
             When::Idle | When::Due(_) | When::Sent(_) => return Poll::NotDue,
         };
-        self.when = When::Sent(now);
+        (self.when, self.extension) = (When::Sent(now), Duration::ZERO);
         due
+    }
+
+    /// The reply to the request that was just sent may take `limit`.
+    pub(super) fn allow(&mut self, limit: Duration) {
+        self.extension = limit.saturating_sub(PROBE_LIMIT);
+    }
+
+    /// The pause after a read of the whole cluster whose reply has just arrived: `interval`, or longer after a slow read.
+    pub(super) fn paced(&self, now: Moment, interval: Duration) -> Duration {
+        let took = self.sent_at().map_or(Duration::ZERO, |at| now.since(at));
+        interval.max((took * PAUSE_PER_READ).min(LONGEST_PAUSE))
     }
 
     /// The number for the request to send now; `None` if no request is due.
@@ -95,7 +113,7 @@ impl PollTimer {
         match self.when {
             When::Idle => None,
             When::Due(at) => Some(at),
-            When::Sent(at) => Some(at + LOST_AFTER),
+            When::Sent(at) => Some(at + LOST_AFTER + self.extension),
         }
     }
 
@@ -111,7 +129,7 @@ impl PollTimer {
 
     /// Stops polling, but accepts the reply that is still in flight, so that there are never two requests at a time.
     pub(super) fn stop_after_reply(&mut self, now: Moment) {
-        if self.sent_at().is_none_or(|at| at + LOST_AFTER <= now) {
+        if self.sent_at().is_none_or(|at| at + LOST_AFTER + self.extension <= now) {
             self.when = When::Idle;
         }
     }

@@ -387,7 +387,7 @@ impl Service {
                 InSyncOutcome::Seen(counts) => Some(Drain { leads: counts.leads, replicas: counts.replicas }),
                 InSyncOutcome::Unreadable(_) => None,
             };
-            stopping.leaders.schedule(now + PROGRESS_INTERVAL);
+            stopping.leaders.schedule(now + stopping.leaders.paced(now, PROGRESS_INTERVAL));
         }
     }
 
