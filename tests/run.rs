@@ -326,9 +326,14 @@ fn a_changed_port_counts_only_from_the_next_start_of_the_jvm() {
     let old = std::fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
     let new = old.replace("[zookeeper]\n", "[zookeeper]\nclient_port = 2281\n");
     std::fs::write(node.path("kafka-node.toml"), new).expect("written");
-    node.crash();
-    node.run();
-    assert_eq!(node.jvm(&node.status_with("ready", |status| status["node"]["ready"] == true)), jvm);
+    // Release 0.2.0 wrote no record, and the record alone is enough too.
+    for lost in ["state/zookeeper.started", "run/zookeeper.properties"] {
+        until("a record", || node.path("state/zookeeper.started").exists().then_some(()), || node.log());
+        node.crash();
+        std::fs::remove_file(node.path(lost)).expect("removed");
+        node.run();
+        assert_eq!(node.jvm(&node.status_with("ready", |status| status["node"]["ready"] == true)), jvm);
+    }
     let (status, ..) = node.cli(&["status"]);
     assert!(status.contains("the configuration has changed since the start"), "{status}");
     node::kill(jvm, "KILL");

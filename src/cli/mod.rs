@@ -447,7 +447,11 @@ fn with_config(source: &SourceArgs, command: impl FnOnce(Config) -> Exit) -> Exi
 
 /// Runs a command that connects to the cluster, with the addresses and logins of the JVMs that run.
 fn with_running(source: &SourceArgs, command: impl FnOnce(Config) -> Exit) -> Exit {
-    with_config(source, |config| command(config.as_running(&started::running(&config))))
+    load_running(source).map_or_else(|exit| exit, command)
+}
+
+fn load_running(source: &SourceArgs) -> Result<Config, Exit> {
+    load(source).map(|config| config.as_running(&started::running(&config)))
 }
 
 /// The definition of the command line, from which the manual pages, the completions and `docs/commands.md` are generated.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use crate::config::Config;
+use crate::jvm::started;
 use crate::report::history::read;
 use crate::report::timeline::{Timeline, episodes, of_roll};
 
@@ -37,15 +38,19 @@ pub(super) struct TimelineArgs {
 /// `config` is `None` if the configuration is invalid.
 pub(super) fn timeline(node: &str, state_dir: &Path, config: Option<&Config>, args: &TimelineArgs) -> Exit {
     match config {
-        Some(config) if args.roll => with_store(config, async |store| match store.read_roll(REQUEST_TIMEOUT).await {
-            Ok(roll) => show(
-                roll.as_ref().and_then(of_roll),
-                "the cluster",
-                "there was no rolling restart yet, or the last one has not restarted any node",
-                args,
-            ),
-            Err(error) => fail(Exit::Unavailable, &format!("cannot read the rolling restart: {error}")),
-        }),
+        Some(config) if args.roll => {
+            with_store(&config.as_running(&started::running(config)), async |store| {
+                match store.read_roll(REQUEST_TIMEOUT).await {
+                    Ok(roll) => show(
+                        roll.as_ref().and_then(of_roll),
+                        "the cluster",
+                        "there was no rolling restart yet, or the last one has not restarted any node",
+                        args,
+                    ),
+                    Err(error) => fail(Exit::Unavailable, &format!("cannot read the rolling restart: {error}")),
+                }
+            })
+        }
         None if args.roll => fail(Exit::BadConfig, "--roll needs a valid configuration, to find ZooKeeper"),
         _ => match read(state_dir) {
             Ok(history) => {

@@ -31,7 +31,7 @@ use super::release_check::{CHECK_LIMIT, ask_nodes, obstacles, refuse};
 use super::reset::{ResetArgs, reset};
 use super::roll::{PAUSE, Screen, StatusArgs, lines};
 use super::setup::{SetupArgs, setup, version};
-use super::{Exit, SourceArgs, load};
+use super::{Exit, SourceArgs, load_running};
 
 /// Arguments of `kafka-node upgrade`.
 #[derive(Clone, Debug, Args)]
@@ -138,7 +138,7 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
         }
     });
     // A migration has moved the upgrade's plan out of ZooKeeper. Load the configuration of the new phase, and continue to watch there.
-    match moved.get().then(|| load(source)) {
+    match moved.get().then(|| load_running(source)) {
         Some(Ok(config)) => with_store(&config, async |store| follow(store, until_soak, &moved).await),
         Some(Err(exit)) => exit,
         None => exit,

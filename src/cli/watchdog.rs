@@ -19,7 +19,7 @@ use crate::report::watchdog::WatchdogReport;
 
 use super::common::{REQUEST_TIMEOUT, fail, log_change, print, user_on, with_store};
 use super::watchdog_node::{LocalNode, NodeError};
-use super::{Exit, SourceArgs, load};
+use super::{Exit, SourceArgs, load_running};
 
 /// The first release that follows the switch of the cluster.
 const FIRST_RELEASE: &str = "0.3.0";
@@ -128,7 +128,7 @@ fn switch_cluster(source: &SourceArgs, node: &LocalNode, off: Option<WatchdogOff
     let here = here + &unsaved.map(|error| format!("; that is not stored yet: {error}")).unwrap_or_default();
     let failed =
         |exit, what: &str| fail(exit, &format!("{what}\n{here}\n  help: repeat this command, or run it on each node"));
-    let config = match load(source) {
+    let config = match load_running(source) {
         Ok(config) => config,
         Err(exit) => return failed(exit, "the other nodes were not changed, because the configuration is invalid"),
     };

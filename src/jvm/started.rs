@@ -1,10 +1,12 @@
-//! Finds out what the JVMs of this node were started with. The record of a run is its command line and the properties
-//! file that this names: kafka-node writes that file before the start and leaves it alone until the next one, as every
-//! earlier release did.
+//! Finds out what the JVMs of this node were started with: from the command line of each, and from the properties file
+//! that this names. Every release writes that file before a start and leaves it alone until the next one.
+//!
+//! Only its owner can read that file. So each run also has a record in `state_dir` with its addresses and listeners,
+//! for other users and in case the file is lost. The record has no secrets: with it they come from the configuration.
 //!
 //! Also remembers where the brokers of a KRaft cluster were last seen, because controllers do not tell that.
 //!
-//! Effects: reads `/proc`, the run file and the rendered properties; reads and writes a file in `state_dir`.
+//! Effects: reads `/proc`, the run file and the rendered properties; reads and writes files in `state_dir`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -13,15 +15,71 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::config::{Config, Running, StartedWith};
+use crate::config::{Config, Running, StartedWith, pairs};
 use crate::machine::processes::{command_line, strings};
-use crate::model::Role;
+use crate::model::{Role, RunId};
 use crate::plan::properties::parse;
 
 use super::files::{Durability, PLAIN_MODE, write_whole};
 use super::{RunFile, RunRecord, find_process};
 
 const BROKERS: &str = "brokers";
+
+/// The properties that `config::running` and `config::rolling` read, except for logins.
+const RECORDED: [&str; 23] = [
+    "advertised.listeners",
+    "broker.id",
+    "client.portUnification",
+    "clientPort",
+    "clientPortAddress",
+    "controller.listener.names",
+    "controller.quorum.voters",
+    "dataDir",
+    "inter.broker.listener.name",
+    "listener.security.protocol.map",
+    "listeners",
+    "log.dirs",
+    "node.id",
+    "peerType",
+    "portUnification",
+    "process.roles",
+    "sasl.mechanism.controller.protocol",
+    "sasl.mechanism.inter.broker.protocol",
+    "secureClientPort",
+    "security.inter.broker.protocol",
+    "sslQuorum",
+    "zookeeper.connect",
+    "zookeeper.ssl.client.enable",
+];
+
+type Properties = Vec<(String, String)>;
+
+fn is_recorded(key: &str) -> bool {
+    let is_server = key.strip_prefix("server.").is_some_and(|id| id.parse::<u32>().is_ok());
+    RECORDED.contains(&key) || is_server || key.ends_with("sasl.enabled.mechanisms")
+}
+
+fn record_file(state_dir: &Path, role: Role) -> PathBuf {
+    state_dir.join(format!("{role}.started"))
+}
+
+/// Records the addresses and listeners among the `properties` of `run`. Blocks.
+pub fn record(state_dir: &Path, role: Role, run: RunId, mut properties: Properties) -> io::Result<()> {
+    properties.retain(|(key, _)| is_recorded(key));
+    let text = serde_json::to_vec(&(run.0, properties))?;
+    write_whole(&record_file(state_dir, role), &text, PLAIN_MODE, Durability::Process)
+}
+
+/// The recorded properties of `record`, and the configured ones that are never recorded.
+fn recorded(config: &Config, record: &RunRecord) -> Option<Properties> {
+    let text = fs::read(record_file(&config.paths.state_dir, record.role)).ok()?;
+    let (run, recorded): (u64, Properties) = serde_json::from_slice(&text).ok()?;
+    let of_role = config.other_member().filter(|other| other.quorum() == record.role).unwrap_or(config).this_node();
+    let mut properties =
+        pairs(if record.role == Role::Kafka { &of_role.properties } else { &of_role.member_properties });
+    properties.retain(|(key, _)| !is_recorded(key));
+    (run == record.run.0).then(|| [properties, recorded].concat())
+}
 
 /// What runs on this node, as far as this user may read it. Blocks.
 pub fn running(config: &Config) -> Running {
@@ -45,7 +103,10 @@ fn started_with(config: &Config, record: &RunRecord) -> io::Result<Option<Starte
     let name = format!("{name}.properties");
     // Old kernels show only the beginning of a long command line.
     let named = arguments.last().map(PathBuf::from).filter(|path| path.ends_with(&name));
-    let properties = parse(&fs::read(named.unwrap_or_else(|| config.paths.runtime_dir.join(name)))?);
+    let properties = match fs::read(named.unwrap_or_else(|| config.paths.runtime_dir.join(name))) {
+        Ok(rendered) => parse(&rendered),
+        Err(error) => recorded(config, record).ok_or(error)?,
+    };
     let options = arguments.into_iter().filter(|argument| argument.starts_with("-D")).collect();
     Ok(Some(StartedWith { role: record.role, properties, options }))
 }

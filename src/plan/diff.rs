@@ -8,9 +8,10 @@ use std::path::Path;
 use crate::config::{FROM_FILE, HIDDEN, Property, masked};
 use crate::model::Role;
 
+use super::OFFLINE;
 use super::ServiceSpec;
 use super::dynamic::{UpdateMode, update_mode};
-use super::make::{METADATA_DIR, OFFLINE};
+use super::make::METADATA_DIR;
 use super::properties::parse;
 
 /// The name of a difference in the command line.

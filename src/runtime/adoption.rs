@@ -1,14 +1,15 @@
 //! Takes over the JVMs of an earlier supervisor for `node`, whatever the configuration has become since their start.
 //!
-//! Effects: adopts and stops processes; reads the rendered properties of the controller.
+//! Effects: adopts and stops processes; reads the rendered properties of the controller; writes the records of runs.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::fs;
 
 use crate::config::Running;
-use crate::jvm::RunRecord;
 use crate::jvm::children::Children;
+use crate::jvm::{RunRecord, started};
+use crate::machine::background;
 use crate::model::{Priority, Role, RunId};
 use crate::plan::{self, MIGRATION_KEY, Plan, properties};
 use crate::supervisor::{Policy, Supervisor};
@@ -40,7 +41,12 @@ pub(super) fn adopt(
             children.retire(record);
             continue;
         }
-        if running.jvm(role).is_none() {
+        if let Some(jvm) = running.jvm(role) {
+            // Earlier releases wrote no record.
+            let (state_dir, run, properties) =
+                (plan.config.paths.state_dir.clone(), record.run, jvm.properties.clone());
+            background::spawn(move || started::record(&state_dir, role, run, properties));
+        } else {
             let text = format!(
                 "cannot read the properties file with which {role} was started, so kafka-node assumes the ports of the configuration"
             );

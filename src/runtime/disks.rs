@@ -32,7 +32,7 @@ pub(super) fn pending(disks: &Disks, plan: &Plan, running: &[Role], offline: &[P
 }
 
 fn directories(plan: &Plan, role: Role) -> Vec<PathBuf> {
-    // The file is written at each start of the JVM. systemd 219 deletes it if the supervisor crashes.
+    // The file is written at each start of the JVM.
     match plan.service(role).and_then(|service| fs::read(service.properties_path()?).ok()) {
         Some(rendered) => named_in(&rendered),
         None => data_directories(plan.config_of(role), role).into_iter().map(|(_, path)| path).collect(),
