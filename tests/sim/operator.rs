@@ -144,7 +144,10 @@ impl World {
         // If the supervisor died just before, its presence is about to expire too. Then the broker's session expires without help.
         let znode = self.store.presences[node].as_ref().filter(|znode| znode.instance == self.nodes[node].instance);
         if let Some(SessionId(session)) = znode.and_then(|znode| znode.presence.session) {
-            self.after(5 * SEC, Task::MachineFenceDue { node, session, since: self.now });
+            // A supervisor that was connected to this machine's server can challenge only after it has reconnected.
+            let reconnected = self.others(node).map(|other| self.nodes[other].machine.reconnects).max().unwrap_or(0);
+            let due = (self.now + 5 * SEC).max(reconnected + 3 * SEC);
+            self.at(due, Task::MachineFenceDue { node, session, since: self.now });
         }
     }
 

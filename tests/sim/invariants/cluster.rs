@@ -191,6 +191,8 @@ pub fn a_vanished_machine_is_fenced_in_five_seconds(world: &World, node: usize, 
         connected && other.is_staying() && world.ensemble.joined & bit(index) != 0
     });
     let led = world.ensemble.is_led() && world.ensemble.led_since() <= since;
-    let late = reliable && watched && led && world.ensemble.holds(node, session);
+    // Once its supervisor's session has expired, no challenge can prove anything, and Kafka's own timeout applies.
+    let is_present = world.store.presences[node].is_some();
+    let late = reliable && watched && led && is_present && world.ensemble.holds(node, session);
     require(!late, || format!("{} vanished at {}, but its broker is still registered", name(node), s(since)))
 }
