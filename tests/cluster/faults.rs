@@ -36,7 +36,9 @@ fn sessions_ended(log: &str) -> usize {
 
 #[test]
 fn a_killed_and_a_frozen_broker_are_fenced_and_serve_again_and_zookeeper_is_left_alone() {
-    let mut bed = Bed::new("127.0.44", 1, JAVA_11, "");
+    // The session of the frozen broker must outlast `slow_after`, so that there is one to close.
+    let more = "[watchdog]\nslow_after = \"15s\"\n[kafka.properties]\nzookeeper.session.timeout.ms = 40000\n";
+    let mut bed = Bed::new("127.0.44", 1, JAVA_11, more);
     bed.start(1);
     let before = bed.until(1, "ready", START, ready);
     signal(pid(&before, "kafka"), Signal::SIGKILL);
@@ -47,6 +49,7 @@ fn a_killed_and_a_frozen_broker_are_fenced_and_serve_again_and_zookeeper_is_left
     assert_eq!(thawed["services"]["kafka"]["last_exit"]["cause"], "frozen", "{thawed:#}");
     assert_eq!(pid(&thawed, "zookeeper"), pid(&before, "zookeeper"), "ZooKeeper was touched: {thawed:#}");
     let log = bed.log_text(1);
+    assert!(log.contains("other brokers cannot take over safely"), "the only broker must wait\n{}", bed.story(1));
     assert!(!log.contains("NodeExists"), "a broker was started against its own registration\n{}", bed.story(1));
     assert_eq!(sessions_ended(&log), 2, "not fenced twice\n{}", bed.story(1));
     stop_all_cleanly(&mut bed, &[1]);

@@ -125,7 +125,9 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     if options.stock {
         return stock::kill_leader(task, options.runs, &options.common);
     }
-    let spec = ClusterSpec { addresses: &THREE, heaps: ("256m", "512m"), properties: &PROPERTIES, more: "" };
+    // The same fault is repeated more often than the watchdog's default budget allows.
+    let more = "[watchdog]\nbudget = 100\n";
+    let spec = ClusterSpec { addresses: &THREE, heaps: ("256m", "512m"), properties: &PROPERTIES, more };
     let work = |cluster: &mut Cluster, load| measure(task, options, cluster, load);
     options.common.under_load(task, "faults", &spec, (IDEMPOTENT, 0), work)
 }
