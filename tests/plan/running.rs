@@ -43,7 +43,8 @@ fn listeners(list: &str, between: &str, mechanisms: &str) -> String {
 fn connections(plan: &Plan) -> String {
     let config = &plan.config;
     let probes: Vec<_> = plan.services.iter().map(|spec| (spec.role, &spec.probe_address)).collect();
-    let listeners: Vec<_> = config.nodes.iter().map(|node| (node.roles, node.client_listener())).collect();
+    let listeners = config.nodes.iter().map(|node| node.client_listener().map(|it| (&it.protocol, &it.advertised)));
+    let listeners: Vec<_> = listeners.collect();
     let quorum = (&config.ensemble, config.voters(), &config.controller.listener, config.zookeeper_tls_port());
     let login = config.this_node().properties.iter().find(|it| it.key.ends_with("jaas.config")).map(|it| &it.value);
     format!("{probes:#?} {listeners:#?} {quorum:#?} {login:?} {:?}", config.kafka.log_dirs)
