@@ -46,9 +46,10 @@ pub fn read(proc_root: &Path, pid: i32) -> io::Result<ProcessCounters> {
 
 /// The state of the busiest thread. The main thread of a JVM always sleeps, and so says nothing.
 fn state_of_threads(process: &Path) -> ProcessState {
-    let threads = fs::read_dir(process.join("task")).into_iter().flatten().flatten();
+    let Ok(threads) = fs::read_dir(process.join("task")) else { return ProcessState::Unknown };
     let mut state = ProcessState::Normal;
-    for thread in threads.filter_map(|thread| Stat::parse(&bounded(&thread.path().join("stat")).ok()?)) {
+    // A thread may exit meanwhile.
+    for thread in threads.flatten().filter_map(|thread| Stat::parse(&bounded(&thread.path().join("stat")).ok()?)) {
         match thread.state {
             'D' => return ProcessState::Uninterruptible,
             'R' => state = ProcessState::Running,
@@ -124,7 +125,7 @@ mod tests {
 
     fn process(stat: &str, io: Option<&str>) -> (tempfile::TempDir, io::Result<ProcessCounters>) {
         let root = tempfile::tempdir().unwrap();
-        fs::create_dir(root.path().join("42")).unwrap();
+        fs::create_dir_all(root.path().join("42/task")).unwrap();
         fs::write(root.path().join("42/stat"), stat).unwrap();
         if let Some(io) = io {
             fs::write(root.path().join("42/io"), io).unwrap();

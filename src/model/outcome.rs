@@ -155,9 +155,11 @@ pub enum TokenOutcome {
 /// The state of a process, from field 3 of `stat` of all its threads in `/proc`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ProcessState {
-    /// All threads sleep; or the state could not be read.
+    /// All threads sleep.
     #[default]
     Normal,
+    /// `/proc` could not be read, for example for lack of file descriptors. The process may be working.
+    Unknown,
     /// `R`: a thread runs or waits for a CPU.
     Running,
     /// `T`: stopped by a signal (SIGSTOP). It does nothing until it receives SIGCONT.

@@ -35,8 +35,8 @@ use crate::machine::checks;
 use crate::machine::disks::Disks;
 use crate::machine::{preflight, reboot};
 use crate::model::{
-    Denial, EnsembleView, FenceOutcome, GateOutcome, MachineAnswer, NodeName, PeerView, Priority, Progress,
-    QuorumAnswer, RegistrationOutcome, Role, RunId, UpgradeSeen,
+    Denial, EnsembleView, FenceOutcome, GateOutcome, MachineAnswer, NodeName, PeerView, Priority, ProcessState,
+    Progress, QuorumAnswer, RegistrationOutcome, Role, RunId, UpgradeSeen,
 };
 use crate::plan::Plan;
 use crate::report::figures::ResponseTimes;
@@ -526,7 +526,7 @@ fn with_counters(pid: Option<i32>, reported: Progress) -> Progress {
     let jvm = hsperf::read(Path::new("/tmp"), pid);
     match progress::read(Path::new("/proc"), pid) {
         Ok(ProcessCounters { cpu, storage_bytes, state }) => Progress { cpu, storage_bytes, state, jvm, ..reported },
-        Err(_) => Progress { jvm, ..reported },
+        Err(_) => Progress { state: ProcessState::Unknown, jvm, ..reported },
     }
 }
 

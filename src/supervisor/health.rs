@@ -230,6 +230,7 @@ impl Health {
             | ProcessState::Running
             | ProcessState::Stopped
             | ProcessState::Uninterruptible
+            | ProcessState::Unknown
             | ProcessState::Exited => Verdict::Slow { since },
         }
     }
@@ -291,7 +292,8 @@ impl ProgressWatch {
         let busy = is_share(cpu, PROGRESS_CPU_PERCENT) || wants_cpu;
         let moved = progress.storage_bytes.saturating_sub(before.storage_bytes) >= PROGRESS_BYTES;
         let stepped = progress.recovery_steps > before.recovery_steps;
-        let uses_disk = moved || stepped || progress.state == ProcessState::Uninterruptible;
+        let uses_disk =
+            moved || stepped || matches!(progress.state, ProcessState::Uninterruptible | ProcessState::Unknown);
         let counters = before.jvm.zip(progress.jvm);
         self.is_paused =
             counters.is_some_and(|(old, new)| is_share(new.stopped.saturating_sub(old.stopped), PAUSED_PERCENT));
@@ -363,10 +365,13 @@ mod tests {
     }
 
     #[test]
-    fn a_jvm_that_computes_wants_a_cpu_or_waits_for_a_disk_is_neither_hung_nor_fenced() {
-        for (cpu, state) in
-            [(500, ProcessState::Normal), (0, ProcessState::Running), (0, ProcessState::Uninterruptible)]
-        {
+    fn a_jvm_that_works_waits_for_cpu_or_disk_or_cannot_be_read_is_neither_hung_nor_fenced() {
+        for (cpu, state) in [
+            (500, ProcessState::Normal),
+            (0, ProcessState::Running),
+            (0, ProcessState::Uninterruptible),
+            (0, ProcessState::Unknown),
+        ] {
             let health = silent(Probed::Silent, 3700, using(cpu, state));
             assert_eq!(health.judge(at(3700), Duration::ZERO, &policy()), Verdict::Slow { since: secs(3600) });
             assert!(!health.serves_nothing(at(3700), Duration::ZERO), "{state:?}");
