@@ -12,8 +12,8 @@ use kafka_node::model::{
     BrokerId, BrokerOutcome, Counted, Denial, EnsembleView, Evidence, ExitCause, ExitStatus, FailoverOutcome,
     FenceOutcome, HangKind, InSyncOutcome, LockSeen, Moment, NodeName, Partitions, PeerView, PreflightOutcome,
     Presence, Progress, QuorumAnswer, QuorumRole, ReadinessLevel, RegistrationOutcome, Remedy, Rng, Role, Roles,
-    RollTask, RunId, ServiceState, SessionId, SharedOutcome, SharedState, SpawnFailure, StopCause, TokenOutcome,
-    WaitReason, Witness,
+    RollTask, RunId, ServiceState, SessionId, SharedOutcome, SharedState, SpawnFailure, StalledDirectory, StopCause,
+    TokenOutcome, WaitReason, Witness,
 };
 use kafka_node::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, Policy, Probe, RunFact, Supervisor};
 
@@ -301,6 +301,7 @@ fn outcome(driver: &Driver, before: ServiceState) -> String {
             Action::Dump { role, .. } => format!("SIGQUIT {role}"),
             Action::SyncSnapshots => "sync ZooKeeper's snapshots".to_owned(),
             Action::RecordIntervention(action) => format!("record {action:?}"),
+            Action::KeepFenced { session } => format!("keep session {session} fenced"),
             Action::ReleaseToken => "give the token back".to_owned(),
             Action::AnswerAsZooKeeper { .. } => "answer kafka as ZooKeeper".to_owned(),
             Action::Announce(notice) => format!("\"{notice}\""),
@@ -580,6 +581,37 @@ fn a_broker_that_cannot_change_its_in_sync_replicas_is_restarted_with_the_token(
     let outcome = FailoverOutcome::Unsafe(vec![Denial::UnderReplicated { partitions: Counted::default() }.message()]);
     driver.tell(Event::Failover { ask: asked.expect("a failover check"), outcome });
     assert!(driver.ends(Role::Kafka) && driver.says("needs a restart"), "{:?}", driver.done);
+}
+
+#[test]
+fn a_broker_on_a_stalled_disk_is_kept_fenced_until_the_disk_works_and_is_never_signalled() {
+    let mut driver = without_zookeeper();
+    let report = |driver: &mut Driver, seconds: Option<u64>| {
+        driver.done.clear();
+        driver.pass(Duration::from_secs(3));
+        let stalled = |since| StalledDirectory { role: Role::Kafka, path: "/data".to_owned(), since };
+        driver.tell(Event::Disks { pending: seconds.map(Duration::from_secs).map(stalled).into_iter().collect() });
+    };
+    let asked = |driver: &Driver| {
+        let asked = driver.done.iter().rev().find_map(|action| match action {
+            Action::Probe(Probe::Token { ask, .. } | Probe::Failover { ask }) => Some(*ask),
+            _ => None,
+        });
+        asked.expect("a request")
+    };
+    let keeps = |driver: &Driver| driver.done.contains(&Action::KeepFenced { session: SessionId(26) });
+    report(&mut driver, Some(2));
+    report(&mut driver, Some(5));
+    assert!(driver.supervisor.view(driver.now).status.contains("disk-stalled: the disk of /data"));
+    driver.tell(Event::Token { ask: asked(&driver), outcome: TokenOutcome::Held });
+    assert!(!keeps(&driver), "it is not known yet whether other brokers can take over");
+    driver.tell(Event::Failover { ask: asked(&driver), outcome: FailoverOutcome::Safe });
+    driver.tell(Event::Fence { ask: driver.fence, outcome: FenceOutcome::Closed });
+    report(&mut driver, Some(8));
+    assert!(keeps(&driver) && !driver.ends(Role::Kafka), "{:?}", driver.done);
+    report(&mut driver, None);
+    report(&mut driver, None);
+    assert!(!keeps(&driver), "{:?}", driver.done);
 }
 
 #[test]

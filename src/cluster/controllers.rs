@@ -24,6 +24,7 @@ use crate::model::{
 };
 use crate::plan::Plan;
 use crate::supervisor::PROBE_LIMIT;
+use crate::supervisor::policy::KEEP_FENCED;
 
 use super::liveness::LATE_LIMIT;
 use super::quorum::{self, Controller, ControllerOutcome};
@@ -147,6 +148,11 @@ impl Controllers {
     /// This node's broker, registered with this epoch, has exited. Fences it, so that other brokers take over its partitions at once.
     pub(crate) async fn fence(&self, epoch: SessionId) -> FenceOutcome {
         quorum::fence(&self.all, self.broker, epoch.0, PROBE_LIMIT).await
+    }
+
+    /// Keeps this node's running broker, which is registered with this epoch, fenced for a moment.
+    pub(crate) async fn keep_fenced(self: Arc<Self>, epoch: SessionId) {
+        quorum::keep_fenced(&self.all, self.broker, epoch.0, KEEP_FENCED).await;
     }
 
     /// Stops this node's broker, which is registered with this epoch: first the controller moves its partition leaders to other brokers, then `stop`

@@ -151,6 +151,17 @@ pub async fn fence(controllers: &[Controller], broker: BrokerId, epoch: i64, lim
     done.unwrap_or(if fenced { FenceOutcome::Closed } else { FenceOutcome::Failed(last_error) })
 }
 
+/// Fences a running broker again and again for this `time`, because each of its own heartbeats unfences it.
+pub async fn keep_fenced(controllers: &[Controller], broker: BrokerId, epoch: i64, time: Duration) {
+    let repeat = async {
+        let Ok(leader) = leading(controllers, EXCHANGE_LIMIT).await else { return };
+        while let Ok(Some(_)) = heartbeat_to(leader, broker, epoch, HeartbeatRequest::Fence).await {
+            sleep(RETRY_PAUSE).await;
+        }
+    };
+    let _ = timeout(time, repeat).await;
+}
+
 /// Makes the active controller move the partition leaders of a running broker to other brokers. The broker would do that itself in its controlled
 /// shutdown, but without a quorum it would wait 5 minutes. Returns when the broker leads no partition. Gives up after `patience` without a valid
 /// reply, and at the latest after `limit`.
@@ -289,7 +300,15 @@ async fn heartbeat(
     request: HeartbeatRequest,
 ) -> Result<Option<[u8; 3]>, String> {
     // Only ask the leader: other controllers would log the heartbeat as an error.
-    let leader = leading(controllers, EXCHANGE_LIMIT).await?;
+    heartbeat_to(leading(controllers, EXCHANGE_LIMIT).await?, broker, epoch, request).await
+}
+
+async fn heartbeat_to(
+    leader: &Controller,
+    broker: BrokerId,
+    epoch: i64,
+    request: HeartbeatRequest,
+) -> Result<Option<[u8; 3]>, String> {
     let flags = [u8::from(request == HeartbeatRequest::Fence), u8::from(request == HeartbeatRequest::ShutDown)];
     // Request: no tagged fields; broker id; broker epoch; metadata offset, which matters only for a broker that wants to be unfenced; the two
     // flags of `request`; no tagged fields.

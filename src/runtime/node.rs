@@ -370,6 +370,9 @@ impl Node {
             Action::Kill { role, run } => self.children.order(role, run, Order::Kill),
             Action::Dump { role, run } => self.children.order(role, run, Order::Dump),
             Action::RecordIntervention(action) => self.watchdog.record(action),
+            Action::KeepFenced { session } => {
+                drop(self.probes.controllers().map(|it| tokio::spawn(it.keep_fenced(session))))
+            }
             Action::SyncSnapshots => self.children.sync_snapshots(),
             Action::RecordFact { role, run, fact } => self.children.record_fact(role, run, fact),
             Action::ForgetRun { role, run } => {

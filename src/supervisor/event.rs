@@ -101,6 +101,8 @@ pub enum Action {
     Dump { role: Role, run: RunId },
     /// Respond to the broker of `run` in place of this node's ZooKeeper, which has stopped: the broker's session has expired.
     AnswerAsZooKeeper { run: RunId },
+    /// Fence this node's KRaft broker whenever it unfences itself, for [`super::policy::KEEP_FENCED`].
+    KeepFenced { session: SessionId },
     /// Sync ZooKeeper's snapshots to disk, so that they survive a power failure.
     SyncSnapshots,
     /// Write this fact about `run` to the record on disk, so that the next supervisor knows it, even after a power failure.

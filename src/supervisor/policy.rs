@@ -145,6 +145,10 @@ pub const FAILOVER_AGAIN: Duration = Duration::from_secs(2);
 pub const FAILOVER_AGAIN_CAP: Duration = Duration::from_secs(30);
 /// A broker whose disk is still stalled this long after it was fenced is fenced again, if it is back in an ISR.
 pub const STALLED_AGAIN: Duration = Duration::from_secs(20);
+/// How long one `Action::KeepFenced` lasts.
+pub const KEEP_FENCED: Duration = Duration::from_secs(2);
+/// How long a stalled KRaft broker is kept fenced at most: ten times the default of `replica.lag.time.max.ms`.
+pub const KEEP_FENCED_LIMIT: Duration = Duration::from_secs(300);
 /// Time between polls of the data directories while a write is pending.
 pub const DISK_AGAIN: Duration = Duration::from_millis(250);
 /// Time between rounds of probes of the other nodes' machines.

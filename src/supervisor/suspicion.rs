@@ -14,15 +14,18 @@
 
 use crate::model::{FencedBroker, Moment, Remedy, Role, RunId};
 
+use super::event::Action;
 use super::node::Supervisor;
 use super::permit::Needs;
-use super::policy::{EAGER_INTERVAL, STALLED_AGAIN};
+use super::policy::{EAGER_INTERVAL, KEEP_FENCED, KEEP_FENCED_LIMIT, STALLED_AGAIN};
 
 #[derive(Debug)]
 pub(super) struct Suspicion {
     run: RunId,
     /// When its session was last queued for closing.
     fenced: Option<Moment>,
+    /// When `Action::KeepFenced` is next due.
+    renew_at: Moment,
 }
 
 impl Supervisor {
@@ -36,7 +39,10 @@ impl Supervisor {
             self.end_suspicion(now);
         }
         let Some((run, serves_nothing)) = suspect else { return };
-        let whose = match self.suspicion.get_or_insert(Suspicion { run, fenced: None }).fenced {
+        if is_stalled {
+            self.keep_fenced(now);
+        }
+        let whose = match self.suspicion.get_or_insert(Suspicion { run, fenced: None, renew_at: now }).fenced {
             fenced if is_stalled && fenced.is_none_or(|at| now.since(at) >= STALLED_AGAIN) => {
                 FencedBroker::Stalled(run)
             }
@@ -53,13 +59,27 @@ impl Supervisor {
         if self.permit(now, &remedy, Needs::Failover) {
             self.commit(now, remedy);
             self.fencing.add(now, whose, session);
-            self.suspicion = Some(Suspicion { run, fenced: Some(now) });
+            self.suspicion = Some(Suspicion { run, fenced: Some(now), renew_at: now });
+        }
+    }
+
+    /// A KRaft broker unfences itself with its next heartbeat. Leaders then expect it back in the ISR, and delay all
+    /// writes until it has lagged for `replica.lag.time.max.ms` (`Partition.maybeIncrementLeaderHW`, 3.9 and 4).
+    fn keep_fenced(&mut self, now: Moment) {
+        let session = self.session().filter(|_| self.member.role == Role::Controller && !self.watchdog.is_off());
+        let (Some(session), Some(Suspicion { fenced: Some(since), renew_at, .. })) = (session, &mut self.suspicion)
+        else {
+            return;
+        };
+        if now >= *renew_at && now.since(*since) < KEEP_FENCED_LIMIT {
+            *renew_at = now + KEEP_FENCED / 2;
+            self.out.act(Action::KeepFenced { session });
         }
     }
 
     /// The broker serves again, stops, or is gone: a session that is not closed yet stays open.
     pub(super) fn end_suspicion(&mut self, now: Moment) {
-        let Some(Suspicion { run, fenced }) = self.suspicion.take() else { return };
+        let Some(Suspicion { run, fenced, .. }) = self.suspicion.take() else { return };
         self.fencing.cancel_running(Some(run));
         if let Some(live) = self.kafka.live_run(run).filter(|_| fenced.is_some()) {
             // Other brokers led its partitions in the meantime.

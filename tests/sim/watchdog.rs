@@ -114,6 +114,10 @@ impl World {
             {
                 (Intervention::Fence, Role::Kafka, session.0, true)
             }
+            Action::KeepFenced { .. } => {
+                hold!(no_action_while_the_watchdog_is_off(Intervention::Fence, alive.observer.watchdog_off));
+                return Ok(());
+            }
             Action::Terminate { role, run } | Action::Kill { role, run } => {
                 let first = alive.observer.run_with_id(role, run).filter(|it| it.terminated.or(it.killed).is_none());
                 let Some(kind) = first.and_then(|it| it.health) else { return Ok(()) };
