@@ -7,10 +7,11 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use crate::cluster::election::elect_preferred;
 use crate::cluster::identity::NodeIdentity;
 use crate::cluster::outcome_from_json;
 use crate::cluster::shared::Store;
-use crate::cluster::view::{check_failover, elect_preferred};
+use crate::cluster::view::check_failover;
 use crate::config::Config;
 use crate::machine::processes::set_own_name;
 use crate::runtime::child::{Call, Reply, Request};

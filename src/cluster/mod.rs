@@ -17,6 +17,7 @@ mod controller_client;
 pub mod controllers;
 pub mod dial;
 pub mod document;
+pub mod election;
 mod entities;
 mod failover;
 pub mod features;

@@ -17,9 +17,10 @@ use zookeeper_client::{Client, CreateMode};
 use crate::config::Config;
 use crate::model::BrokerId;
 
+use super::election::{ELECTED_AT_ONCE, NEW_LEADER_LIMIT};
 use super::kafka_topics::{ClusterMetadata, Topic};
 use super::shared::StoreError;
-use super::view::{ELECTED_AT_ONCE, NEW_LEADER_LIMIT, connect_to_any, min_insync, time_left};
+use super::view::{connect_to_any, min_insync, time_left};
 use super::znodes::{created, read, read_all};
 use super::zookeeper::ZooKeeperSession;
 use super::{ClusterView, PartitionSeen, TopicSeen};
@@ -71,7 +72,7 @@ pub(super) async fn read_topics(config: &Config, deadline: Instant, view: &mut C
     Ok(())
 }
 
-/// As `view::elect_preferred`.
+/// As `election::elect_preferred`.
 pub(super) async fn elect_preferred(config: &Config, deadline: Instant) -> Result<usize, String> {
     let (session, own) = (&ZooKeeperSession::of(config), config.this_node().broker);
     let moved = session.ask(time_left(deadline), |client| async move {

@@ -6,9 +6,10 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
+use kafka_node::cluster::election::elect_preferred;
 use kafka_node::cluster::kafka::BrokerClient;
 use kafka_node::cluster::kafka_topics::NewTopic;
-use kafka_node::cluster::view::{elect_preferred, read_view};
+use kafka_node::cluster::view::read_view;
 use kafka_node::cluster::{ClusterView, MemberState, PartitionSeen, TopicSeen};
 use kafka_node::config::{self, Config, Source};
 use kafka_node::model::{BrokerId, NodeName, QuorumRole};
