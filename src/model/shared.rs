@@ -68,6 +68,7 @@ pub struct Witness {
 
 /// The result of reading the documents that the supervisors share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "one exists at a time, and almost always the large one")]
 pub enum SharedOutcome {
     /// Everything was read, and this node's [`Presence`] is published.
     Seen(SharedState),

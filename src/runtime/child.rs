@@ -49,6 +49,7 @@ pub enum Request {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "one exists at a time")]
 pub enum Reply {
     Gate(GateOutcome),
     Failover(FailoverOutcome),

@@ -10,6 +10,7 @@ mod damaged;
 mod directories;
 mod disks;
 mod node;
+mod notices;
 mod orphans;
 mod probes;
 mod reporter;

@@ -1,4 +1,4 @@
-//! Queries the services, the machine and the cluster for the supervisor, and sends its messages to the other nodes. Each query (a probe) is a separate task
+//! Queries the services, the machine and the cluster for the supervisor. Each query (a probe) is a separate task
 //! with a time limit, and `node` receives its answer as an event. At most one probe of each kind is in progress.
 //!
 //! Effects: TCP connections, a task for each probe, a thread for each probe that blocks, a child process for the safety check.
@@ -14,20 +14,20 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Mutex, oneshot};
-use tokio::task::{AbortHandle, JoinSet, spawn_blocking};
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use crate::cluster::broker::BrokerProber;
 use crate::cluster::connector::Connector;
-use crate::cluster::controllers::{self, Controllers};
+use crate::cluster::controllers::Controllers;
 use crate::cluster::identity::NodeIdentity;
 use crate::cluster::isr::in_sync;
 use crate::cluster::liveness::{BrokerLiveness, LATE_LIMIT, MemberLiveness};
 use crate::cluster::parallel::in_parallel;
 use crate::cluster::peer_machine::PeerMachine;
 use crate::cluster::shared::with_documents;
+use crate::cluster::srvr;
 use crate::cluster::zookeeper::ZooKeeperSession;
-use crate::cluster::{fence, srvr};
 use crate::jvm::progress::ProcessCounters;
 use crate::jvm::{hsperf, progress};
 use crate::logs::entries::Journal;
@@ -41,14 +41,14 @@ use crate::model::{
 use crate::plan::Plan;
 use crate::report::figures::ResponseTimes;
 use crate::supervisor::policy::MACHINE_LIMIT;
-use crate::supervisor::{Action, Event, PROBE_LIMIT, Probe};
+use crate::supervisor::{Event, PROBE_LIMIT, Probe};
 
 use super::certificates::WatchedCertificates;
 use super::child::Child;
 use super::directories::FailedDirectories;
 use super::disks;
 use super::node::{Before, SuccessorCheck};
-use super::share::{Notification, SharedDocuments};
+use super::share::SharedDocuments;
 use super::upgrade::UpgradeFollower;
 
 /// Time limit for closing the ZooKeeper session. A server confirms it within milliseconds, but if the last server has just
@@ -61,7 +61,7 @@ const REPLY_LIMIT: Duration = Duration::from_secs(4);
 /// The probes in progress, and the connections and facts that are kept between probes.
 pub struct Probes {
     /// The plan as the JVMs run with it.
-    plan: Arc<Plan>,
+    pub(super) plan: Arc<Plan>,
     /// The plan for their next start.
     planned: Arc<Plan>,
     /// Name and `host:port` of every other voting member of the ensemble.
@@ -80,7 +80,7 @@ pub struct Probes {
     child: Child,
     check: SuccessorCheck,
     upgrade: Arc<UpgradeFollower>,
-    journal: Journal,
+    pub(super) journal: Journal,
     connections: Option<BrokerConnections>,
     /// The requests to the current run of each quorum member.
     members: HashMap<Role, (RunId, Arc<Mutex<MemberLiveness>>)>,
@@ -339,7 +339,7 @@ impl Probes {
         self.begin_blocking((discriminant(&Probe::Disks), None), probe);
     }
 
-    fn shared_documents(&self) -> SharedDocuments {
+    pub(super) fn shared_documents(&self) -> SharedDocuments {
         let session = with_documents(&self.plan.config).map(|_| Arc::clone(&self.session));
         let (plan, identity) = (Arc::clone(&self.plan), self.identity.clone());
         SharedDocuments {
@@ -352,58 +352,9 @@ impl Probes {
         }
     }
 
-    /// Sends a notification to the other nodes without waiting for the result. The next probe shows its effect. If the session is unreachable,
-    /// it loses the restart token anyway, and an order to stop all nodes that already exists needs no second one.
-    pub fn notify_nodes(&self, action: Action) {
-        let name = self.plan.config.this_node().name.clone();
-        let (by, because) = (format!("kafka-node of {name}"), "all machines are powering off".to_owned());
-        let notification = match action {
-            Action::ReleaseToken => Notification::ReleaseToken,
-            Action::WithdrawClusterStop => Notification::WithdrawClusterStop,
-            Action::OrderClusterStop => Notification::OrderClusterStop { by, because },
-            _ => return, // any: nothing else concerns other nodes
-        };
-        tokio::spawn(self.shared_documents().notify(notification));
-    }
-
     /// The KRaft controllers, if the cluster has no ZooKeeper.
     pub(super) fn controllers(&self) -> Option<Arc<Controllers>> {
         self.controllers.clone()
-    }
-
-    /// This node's controller has exited. If it was the leader, tells the other controllers, so that they elect a new one at once.
-    pub fn end_epoch(&self) {
-        let (Some(controllers), journal, plan) = (self.controllers.clone(), self.journal.clone(), self.plan.clone())
-        else {
-            return;
-        };
-        tokio::spawn(async move {
-            // Runs on a blocking thread, because the disk may hang.
-            let led = spawn_blocking(move || controllers::led_epoch(&plan.config)).await;
-            if let Ok(Some(epoch)) = led
-                && let Err(error) = controllers.end_epoch(epoch).await
-            {
-                let text = format!(
-                    "could not notify the other controllers that the active controller has exited: {error}; they elect a new one only \
-                     after their timeout"
-                );
-                journal.say(Priority::Debug, text);
-            }
-        });
-    }
-
-    /// Responds to the broker with this pid in place of this node's stopped ZooKeeper, until this process exits.
-    pub fn answer_as_zookeeper(&self, broker: i32) {
-        let (address, journal) = (self.address(Role::ZooKeeper), self.journal.clone());
-        tokio::spawn(async move {
-            let error = fence::report_expired_session(&address, broker).await;
-            journal.say(
-                Priority::Warning,
-                format!(
-                    "the broker may not finish its shutdown: ZooKeeper is down, and kafka-node cannot listen on {address} to tell the broker that its session has expired: {error}; check that port with ss -ltnp"
-                ),
-            );
-        });
     }
 
     /// Waits for the next answer. No answer is lost if the future is dropped and the method is called again.
@@ -461,7 +412,7 @@ impl Probes {
         }
     }
 
-    fn address(&self, role: Role) -> String {
+    pub(super) fn address(&self, role: Role) -> String {
         self.plan.service(role).map(|service| service.probe_address.clone()).unwrap_or_default()
     }
 
