@@ -3,6 +3,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -54,8 +55,8 @@ fn pings_come_while_the_loop_turns_and_stop_when_it_stands() {
     // One message may still be in the socket. After that there must be silence while the event loop hangs.
     let quiet = systemd.quiet_for(limit * 3);
     assert!(quiet, "pings went on from a loop that stands");
-    child.say("beat");
-    systemd.until(|message| message == "WATCHDOG=1");
+    // The process then ends itself, because systemd's watchdog does not cover a unit that is stopping.
+    assert_eq!(child.child.wait().unwrap().signal(), Some(nix::libc::SIGABRT));
 }
 
 #[test]

@@ -144,12 +144,12 @@ mod zookeeper {
     }
 
     #[test]
-    fn a_reset_is_no_answer_and_garbage_without_end_is_cut() {
+    fn a_reset_is_not_silence_and_garbage_without_end_is_cut() {
         let seen = outcome(AMPLE, |mut stream, _| async move {
             word(&mut stream).await;
             reset(stream);
         });
-        assert_eq!(seen, QuorumAnswer::TimedOut);
+        assert!(matches!(&seen, QuorumAnswer::Invalid(why) if why.contains("closed the connection")), "{seen:?}");
         let seen =
             outcome(AMPLE, |mut stream, _| async move { while stream.write_all(&[b'x'; 4096]).await.is_ok() {} });
         assert_eq!(seen, QuorumAnswer::Invalid("the reply to srvr has more than 65536 bytes".into()));
