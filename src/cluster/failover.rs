@@ -1,5 +1,5 @@
 //! The failover check: decides whether other brokers can take over the partitions of this node's broker, before the
-//! watchdog fences or restarts it. `view::read_failover` collects the input.
+//! watchdog fences or restarts it. `view::check_failover` collects the input.
 //!
 //! It differs from the safety check (`judge`) because the broker is in trouble already. The quorum and
 //! partitions whose ISR lacks this broker do not matter. A partition with too few replicas does: planned maintenance may

@@ -27,6 +27,11 @@ use nix::sys::stat::{major, minor};
 pub const PROBE_FILE: &str = ".kafka-node-probe";
 const CONTENT: &[u8] = b"kafka-node overwrites this file to notice a stalled disk. It is safe to delete.\n";
 
+/// A disk that struggles gets no further write for this multiple of the time that the last one took, as long as it
+/// completes those of others. So the probes take no noticeable share from the JVM.
+const REST_FACTOR: u32 = 20;
+const LONGEST_REST: Duration = Duration::from_secs(60);
+
 /// The writes in progress. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Disks(Arc<(Mutex<BTreeMap<PathBuf, Directory>>, Condvar)>);
@@ -37,6 +42,8 @@ struct Directory {
     device: Option<u64>,
     /// While a write is pending: since when the device has completed no write, and how many it had completed then.
     pending: Option<(Instant, Option<u64>)>,
+    /// After a write: until when the disk may rest, and how many writes the device had completed at the last look.
+    rest: Option<(Instant, u64)>,
 }
 
 impl Disks {
@@ -66,10 +73,19 @@ impl Disks {
             if directory.pending.is_some() {
                 continue;
             }
-            let (disks, path) = (self.clone(), path.clone());
+            if let Some((until, before)) = directory.rest.take()
+                && Instant::now() < until
+                && let Some(completed) = directory.device.and_then(completed_writes).filter(|now| *now != before)
+            {
+                directory.rest = Some((until, completed));
+                continue;
+            }
+            let (disks, path, begun) = (self.clone(), path.clone(), Instant::now());
             let started = thread::Builder::new().name("disk".to_owned()).spawn(move || {
                 let device = write(&path).ok();
-                disks.lock().insert(path, Directory { device, pending: None });
+                let until = Instant::now() + (begun.elapsed() * REST_FACTOR).min(LONGEST_REST);
+                let rest = device.and_then(completed_writes).map(|completed| (until, completed));
+                disks.lock().insert(path, Directory { device, pending: None, rest });
                 disks.0.1.notify_all();
             });
             directory.pending = started.ok().map(|_| (Instant::now(), directory.device.and_then(completed_writes)));
@@ -130,6 +146,25 @@ mod tests {
         assert_eq!(disks.probe(&[dir.path().to_owned(), dir.path().join("missing")], AMPLE), []);
         assert_eq!(fs::read(dir.path().join(PROBE_FILE)).unwrap(), CONTENT);
         assert_eq!(disks.finish(SHORT), Ok(()));
+    }
+
+    #[test]
+    fn a_slow_disk_gets_no_write_while_it_completes_those_of_others() {
+        static WRITES: AtomicU64 = AtomicU64::new(0);
+        static COMPLETED: AtomicU64 = AtomicU64::new(0);
+        let slow = |_: &Path| {
+            if WRITES.fetch_add(1, Ordering::SeqCst) == 0 {
+                (0..25).for_each(|_| thread::sleep(SHORT));
+            }
+            Ok(7)
+        };
+        let (disks, paths) = (Disks::default(), [PathBuf::from("/data")]);
+        let writes_after = |others| {
+            COMPLETED.fetch_add(others, Ordering::SeqCst);
+            assert_eq!(disks.probe_by(&paths, AMPLE, slow, |_| Some(COMPLETED.load(Ordering::SeqCst))), []);
+            WRITES.load(Ordering::SeqCst)
+        };
+        assert_eq!([0, 3, 1, 0].map(writes_after), [1, 1, 1, 2]);
     }
 
     #[test]
