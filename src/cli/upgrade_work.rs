@@ -17,7 +17,7 @@ use crate::cluster::{CheckAnswer, ReleaseCheck, RollDoc, RollState, Stage, Upgra
 use crate::config::Config;
 use crate::jvm::next_release::{ReleaseReport, examine, prepare};
 use crate::machine::host::{HostRoot, facts};
-use crate::machine::last_broker::{chosen_release, in_phase, last_run, release_of};
+use crate::machine::last_broker::{chosen_release, in_phase, last_run, load_in_phase, release_of};
 use crate::model::{Migration, MigrationPhase, NodeName, Release, Role, UpgradeWork};
 use crate::plan::protocol::Protocol;
 use crate::report::ask;
@@ -67,7 +67,7 @@ async fn next(config: &Config, planned: &Config, store: &Store) -> Result<Vec<St
     match (task.map(|task| task.work), &doc.check, &doc.upgrade) {
         (Some(UpgradeWork::Check), Some(check), _) => {
             let (own, asked) = (planned.clone(), check.clone());
-            let mut answer = spawn_blocking(move || answer(&own, &asked)).await?;
+            let mut answer = spawn_blocking(move || answer_by_files(&own, &asked)).await?;
             if check.cluster.is_some() {
                 answer.problems.extend(unreachable_controllers(config).await);
             }
@@ -118,6 +118,20 @@ async fn next(config: &Config, planned: &Config, store: &Store) -> Result<Vec<St
             ])
         }
         _ => Ok(Vec::new()), // any: another node was faster
+    }
+}
+
+/// As [`answer`], for the configuration files as they are now: each restart of the upgrade reads them.
+fn answer_by_files(planned: &Config, check: &ReleaseCheck) -> CheckAnswer {
+    match load_in_phase(&planned.origin.source()) {
+        Ok(config) => answer(&config, check),
+        Err(error) => {
+            let mut answer = answer(planned, check);
+            answer
+                .problems
+                .push(format!("this node would not start again; fix its configuration: {}", error.one_line()));
+            answer
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::MigrationPhase;
 
 use super::secret_files::{self, Content};
-use super::{Config, ConfigError, Running, read_as};
+use super::{Config, ConfigError, Running, Source, read_as};
 
 /// The texts of a configuration. It contains secrets, so `Debug` shows nothing of it.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -56,6 +56,12 @@ impl Origin {
     /// The same texts for a node in this phase of the migration to the KRaft cluster with this id.
     pub fn in_phase(&self, migration: Option<(MigrationPhase, String)>) -> Origin {
         Origin { migration, ..self.clone() }
+    }
+
+    /// Where these texts came from: the files that a reload or restart reads, whatever they contain by then.
+    pub fn source(&self) -> Source {
+        let path = self.files.first().map(|(name, _)| name.into()).unwrap_or_default();
+        Source { path, node: Some(self.node.clone()), host_names: Vec::new() }
     }
 
     fn read(&self, cluster: Option<&str>) -> Result<Config, ConfigError> {
