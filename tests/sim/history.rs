@@ -60,6 +60,8 @@ pub struct Permission {
     lock_ask: u64,
     /// The same for the request that records the beginning of a step, with the id of its rolling restart.
     step_ask: Option<(u64, String)>,
+    /// The last request for a safety check has no reply.
+    is_checking: bool,
     /// The safety check whose reply is on its way, and the last one that was answered.
     pending: Option<SafetyCheck>,
     pub check: Option<SafetyCheck>,
@@ -173,6 +175,7 @@ impl World {
             }
             Event::System { outcome: SystemOutcome::Staying, .. } => permission.exempt |= gate == Gate::Shutdown,
             Event::Gate { ask, outcome } if *ask == permission.gate_ask => {
+                permission.is_checking = false;
                 permission.denied = matches!(outcome, GateOutcome::Denied(_));
                 (permission.may_lock, permission.check) = (!permission.denied, permission.pending.take());
             }
@@ -215,6 +218,10 @@ impl World {
             Action::Probe(Probe::SharedState { ask, .. }) => permission.shared_ask = *ask,
             Action::Probe(Probe::Gate { ask, .. }) => {
                 permission.gate_ask = *ask;
+                // No supervisor can show the result of a check that the simulation has lost.
+                if std::mem::replace(&mut permission.is_checking, true) {
+                    permission.unexplained = None;
+                }
                 permission.unexplained.get_or_insert(self.now);
             }
             Action::Probe(Probe::Lock { ask, .. }) => {

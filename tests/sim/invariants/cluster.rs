@@ -1,7 +1,7 @@
 //! The invariants of a cluster: safety check, maintenance lock, rolling restart, cluster stop, and machines that vanish.
 
 use kafka_node::cluster::RollState;
-use kafka_node::supervisor::NodeView;
+use kafka_node::supervisor::{GATE_LIMIT, NodeView};
 
 use super::{Verdict, require, s};
 use crate::clock::{MIN, SEC, Time};
@@ -73,9 +73,10 @@ pub fn a_denied_stop_waits_until_its_limit(permission: &Permission, limit: Time,
     require(permission.requested.is_some_and(|since| now - since >= limit), || format!("{permission:?}"))
 }
 
-/// The bound allows for several lost requests in a row.
+/// The bound allows for one safety check, and several other lost requests in a row.
 pub fn a_wait_for_the_gate_gets_a_reason(permission: &Permission, now: Time) -> Verdict {
-    require(permission.unexplained.is_none_or(|since| now - since <= 90 * SEC), || format!("{permission:?}"))
+    let bound = (90 + GATE_LIMIT.as_secs()) * SEC;
+    require(permission.unexplained.is_none_or(|since| now - since <= bound), || format!("{permission:?}"))
 }
 
 pub fn a_delayed_stop_shows_its_reason(view: &NodeView, waits: bool, hides_denial: bool) -> Verdict {
