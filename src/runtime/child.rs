@@ -102,7 +102,7 @@ impl Child {
         Child { origin: Arc::new(Mutex::new(config.origin.clone())), state_dir: config.paths.state_dir.clone() }
     }
 
-    /// Changes what children are told about the processes that run, and returns the result.
+    /// Updates the record of the running JVMs that each child process receives, and returns the new record.
     pub(super) fn change_running(&self, change: impl FnOnce(&mut Running)) -> Running {
         let mut origin = self.origin();
         change(&mut origin.running);
