@@ -1,5 +1,5 @@
 # The package, for CentOS 7 (rpm 4.11, systemd 219), EL8 and EL9: one file for all of them. Built by "cargo xtask rpm"
-# (rpm/pack.rs names what it defines below); its file list and scriptlets are held by tests/rpm.rs.
+# (rpm/pack.rs names what it defines below); its file list and scriptlets are held by tests/system/rpm.rs.
 #
 # Three promises of every scriptlet here:
 #   1. An upgrade never restarts a broker, nor a supervisor: the new program takes over in place, or the old one goes on.

@@ -1,21 +1,28 @@
 //! kafka-node: one binary per node that runs ZooKeeper and Kafka under systemd.
 //!
 //! Each folder of `src/` owns one subject. Folders import in one direction: `model <- config <- plan <- supervisor <- machine <- logs <- cluster <-
-//! jvm <- report <- setup <- migrate <- runtime <- cli`. `tests/tidy.rs` checks that; `docs/ARCHITECTURE.md` is the map.
+//! jvm <- report <- setup <- migrate <- runtime <- cli`. `tests/functions/tidy.rs` checks that; `docs/ARCHITECTURE.md` is the map.
 
 // No file may have effects, unless its head says which (`//! Effects: ..`) and allows them.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+// A panic needs `#[expect(.., reason = "why it cannot happen")]`.
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
+#![cfg_attr(not(feature = "program"), allow(dead_code, unused_imports))]
 
+#[cfg(feature = "program")]
 pub mod cli;
 pub mod cluster;
 pub mod config;
 pub mod jvm;
 pub mod logs;
 pub mod machine;
+#[cfg(feature = "program")]
 pub mod migrate;
 pub mod model;
 pub mod plan;
 pub mod report;
+#[cfg(feature = "program")]
 pub mod runtime;
+#[cfg(feature = "program")]
 pub mod setup;
 pub mod supervisor;

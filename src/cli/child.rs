@@ -78,7 +78,7 @@ pub(super) fn for_earlier_release(config: &Config, request: Request) -> Exit {
             Reply::Elected(moved) => moved.to_string(),
             Reply::UpgradeWork(lines) => lines.join("\n"),
             Reply::Failed(reason) => return fail(Exit::No, &reason),
-            _ => String::new(), // any: earlier releases have no other request
+            _ => String::new(), // earlier releases have no other request
         };
         if !text.is_empty() {
             print(&text);

@@ -117,7 +117,7 @@ async fn next(config: &Config, planned: &Config, store: &Store) -> Result<Vec<St
                     .to_owned(),
             ])
         }
-        _ => Ok(Vec::new()), // any: another node was faster
+        _ => Ok(Vec::new()), // another node was faster
     }
 }
 

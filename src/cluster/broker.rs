@@ -359,9 +359,9 @@ mod tests {
     use super::*;
     use crate::cluster::wire::is_whole;
 
-    const VERSIONS: &[u8] = include_bytes!("../../tests/probes/api-versions-2.6.0.bin");
-    const LIVENESS: &[u8] = include_bytes!("../../tests/probes/metadata-liveness-2.6.0.bin");
-    const ALL: &[u8] = include_bytes!("../../tests/probes/metadata-all-2.6.0.bin");
+    const VERSIONS: &[u8] = include_bytes!("../../tests/processes/probes/api-versions-2.6.0.bin");
+    const LIVENESS: &[u8] = include_bytes!("../../tests/processes/probes/metadata-liveness-2.6.0.bin");
+    const ALL: &[u8] = include_bytes!("../../tests/processes/probes/metadata-all-2.6.0.bin");
     /// The correlation id in the recorded replies.
     const ASKED: i32 = 7;
 

@@ -78,7 +78,7 @@ impl ListenerCertificate {
             Some(AccessError::Expired) => Some("certificate-expired"),
             Some(AccessError::WrongName { .. }) => Some("certificate-name"),
             Some(AccessError::Store { .. }) => Some("certificate-unreadable"),
-            Some(_) => Some("certificate-invalid"), // any: its sentence names the problem
+            Some(_) => Some("certificate-invalid"), // its sentence names the problem
         }
     }
 }

@@ -44,7 +44,7 @@ pub fn of_zookeeper(znodes: &BTreeMap<String, String>) -> Entities {
             ["users", user, "clients", client] => {
                 Some(format!("user {}, client-id {}", decoded(user), decoded(client)))
             }
-            _ => None, // any: topics, brokers and directories
+            _ => None, // topics, brokers and directories
         };
         let Some(entity) = entity else { continue };
         let znode: ConfigZnode = serde_json::from_str(text).unwrap_or_default();

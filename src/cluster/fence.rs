@@ -234,7 +234,7 @@ fn request_reply(request: &[u8]) -> Option<(Vec<u8>, bool)> {
     let error = match kind {
         _ if READS.contains(&kind) => NO_NODE,
         _ if HARMLESS.contains(&kind) || kind == CLOSE_SESSION => 0,
-        _ => NO_AUTH, // any: a write, or a request that a broker does not need
+        _ => NO_AUTH, // a write, or a request that a broker does not need
     };
     Some(([number, &[0; 8], &error.to_be_bytes()].concat(), kind == CLOSE_SESSION))
 }

@@ -59,7 +59,7 @@ pub enum KafkaErrorKind {
 fn remedy(code: &ResponseError) -> String {
     match code {
         ResponseError::ClusterAuthorizationFailed | ResponseError::TopicAuthorizationFailed => format!("; {RIGHTS}"),
-        _ => String::new(), // any: its name says what is wrong
+        _ => String::new(), // its name says what is wrong
     }
 }
 

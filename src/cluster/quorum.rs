@@ -234,7 +234,7 @@ pub async fn end_epoch(
 pub fn active(outcomes: &[(i32, ControllerOutcome)]) -> Option<&QuorumSeen> {
     let leads = outcomes.iter().filter_map(|(_, outcome)| match outcome {
         ControllerOutcome::Leads(quorum) if quorum.high_watermark >= 0 => Some(quorum),
-        _ => None, // any: it does not lead
+        _ => None, // it does not lead
     });
     leads.max_by_key(|quorum| quorum.epoch)
 }
@@ -419,10 +419,10 @@ mod tests {
 
     use super::*;
 
-    const LEADER: &[u8] = include_bytes!("../../tests/probes/quorum-leader-4.4.0.bin");
-    const LEADER_3: &[u8] = include_bytes!("../../tests/probes/quorum-leader-3.9.1.bin");
+    const LEADER: &[u8] = include_bytes!("../../tests/processes/probes/quorum-leader-4.4.0.bin");
+    const LEADER_3: &[u8] = include_bytes!("../../tests/processes/probes/quorum-leader-3.9.1.bin");
     /// The reply of 3.9.1 is the same.
-    const FOLLOWER: &[u8] = include_bytes!("../../tests/probes/quorum-follower-4.4.0.bin");
+    const FOLLOWER: &[u8] = include_bytes!("../../tests/processes/probes/quorum-follower-4.4.0.bin");
 
     #[test]
     fn replies_recorded_from_kafka_3_9_1_and_4_4_0_are_read() {

@@ -132,9 +132,9 @@ mod tests {
 
     use super::*;
 
-    const FOLLOWER: &[u8] = include_bytes!("../../tests/probes/srvr-follower-3.5.8.txt");
-    const LEADER: &[u8] = include_bytes!("../../tests/probes/srvr-leader-3.5.8.txt");
-    const NO_QUORUM: &[u8] = include_bytes!("../../tests/probes/srvr-no-quorum-3.5.8.txt");
+    const FOLLOWER: &[u8] = include_bytes!("../../tests/processes/probes/srvr-follower-3.5.8.txt");
+    const LEADER: &[u8] = include_bytes!("../../tests/processes/probes/srvr-leader-3.5.8.txt");
+    const NO_QUORUM: &[u8] = include_bytes!("../../tests/processes/probes/srvr-no-quorum-3.5.8.txt");
 
     #[test]
     fn replies_recorded_from_zookeeper_3_5_8_are_understood() {

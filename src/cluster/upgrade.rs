@@ -197,7 +197,7 @@ impl Upgrade {
                 (Stage::Release(_), 1) => {
                     "all replicas are in sync and the broker reports the API versions of this Kafka release"
                 }
-                _ => stage.proof(), // any: for several brokers
+                _ => stage.proof(), // for several brokers
             };
             let soak = match self.soak_before(number) {
                 0 => String::new(),

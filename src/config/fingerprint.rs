@@ -123,7 +123,7 @@ mod tests {
     /// different configurations during an upgrade.
     #[test]
     fn a_file_has_the_same_fingerprint_in_every_version() {
-        let some = include_str!("../../tests/config/fingerprint.toml");
+        let some = include_str!("../../tests/functions/config/fingerprint.toml");
         assert_eq!(of("", "a1"), "2-7e5df5dbb54f4451");
         assert_eq!(of_files(&[some], "kafkanode1"), "2-e97b2c2aafd2a8f7");
     }

@@ -353,7 +353,7 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
     struct File {
         signature: Vec<Row>,
     }
-    // invariant: the file is part of the program, and tests parse it
+    #[expect(clippy::expect_used, reason = "the file is part of the program, and tests parse it")]
     let file: File = toml::from_str(include_str!("signatures.toml")).expect("the table of known problems");
     let (at_any_level, others): (Vec<Row>, Vec<Row>) =
         file.signature.into_iter().partition(|row: &Row| row.at_any_level);

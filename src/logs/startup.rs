@@ -145,8 +145,8 @@ mod tests {
 
     use super::*;
 
-    const UNCLEAN_RUN: &[u8] = include_bytes!("../../tests/probes/recovery-unclean-2.6.0.log");
-    const CLEAN_RUN: &[u8] = include_bytes!("../../tests/probes/recovery-clean-2.6.0.log");
+    const UNCLEAN_RUN: &[u8] = include_bytes!("../../tests/processes/probes/recovery-unclean-2.6.0.log");
+    const CLEAN_RUN: &[u8] = include_bytes!("../../tests/processes/probes/recovery-clean-2.6.0.log");
 
     fn lines(log: &[u8]) -> impl Iterator<Item = &[u8]> {
         log.split(|byte| *byte == b'\n')
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_start_of_kafka_2_6_0_has_its_steps_in_order_and_each_once() {
-        let log = include_str!("../../tests/probes/recovery-clean-2.6.0.log");
+        let log = include_str!("../../tests/processes/probes/recovery-clean-2.6.0.log");
         let rest =
             "Registered broker 1 at path /brokers/ids/1\nRegistered broker 1 at path /brokers/ids/1\nLoading logs";
         assert_eq!(steps(Role::Kafka, &format!("first\n{log}\n{rest}")), ["speaks", "loads", "loaded", "registered"]);

@@ -45,7 +45,7 @@ fn named_in(rendered: &[u8]) -> Vec<PathBuf> {
         match key.as_str() {
             "log.dirs" => paths.extend(value.split(',').map(|path| PathBuf::from(path.trim()))),
             "metadata.log.dir" | "dataDir" | "dataLogDir" => paths.push(PathBuf::from(value.trim())),
-            _ => {} // any: no other property names a data directory
+            _ => {} // no other property names a data directory
         }
     }
     paths.sort();

@@ -204,7 +204,7 @@ impl Node {
                         self.children.hand_over().await;
                         return NodeEnd::HandedOver;
                     }
-                    _ => {} // any: the code below performs every other action
+                    _ => {} // the code below performs every other action
                 }
                 // Every change of the state comes with a notice or another action. An idle node only sends probes; its status
                 // line is updated at the next tick.
@@ -392,7 +392,7 @@ impl Node {
                 self.watchdog.before_probe(&mut probe);
                 let (pid, reported) = match &probe {
                     Probe::Progress { role, run } => self.children.progress(*role, *run),
-                    _ => (None, Progress::default()), // any: no other probe reads a process
+                    _ => (None, Progress::default()), // no other probe reads a process
                 };
                 self.probes.start(probe, pid, reported);
             }
@@ -406,7 +406,7 @@ impl Node {
                     Notice::MemberReady { .. } | Notice::BrokerReady { .. } | Notice::Exited { .. } => {
                         notice.role().map_or_else(Vec::new, |role| self.children.take_steps(role))
                     }
-                    _ => Vec::new(), // any: other notices do not end a start
+                    _ => Vec::new(), // other notices do not end a start
                 };
                 self.reporter.announce(&notice, steps);
                 self.wall(&notice);
@@ -441,7 +441,7 @@ impl Node {
     fn wall(&self, notice: &Notice) {
         let goes_down = match notice {
             Notice::GateWaits { kind: DownKind::Stop, .. } | Notice::GateExpired { .. } => true,
-            _ => false, // any: no other notice delays a shutdown
+            _ => false, // no other notice delays a shutdown
         };
         if goes_down && self.plan.config.stop.gate == Gate::Shutdown {
             let (journal, text) = (self.reporter.journal.clone(), format!("kafka-node: {notice}"));

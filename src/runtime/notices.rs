@@ -23,7 +23,7 @@ impl Probes {
             Action::ReleaseToken => Notification::ReleaseToken,
             Action::WithdrawClusterStop => Notification::WithdrawClusterStop,
             Action::OrderClusterStop => Notification::OrderClusterStop { by, because },
-            _ => return, // any: nothing else concerns other nodes
+            _ => return, // nothing else concerns other nodes
         };
         tokio::spawn(self.shared_documents().notify(notification));
     }

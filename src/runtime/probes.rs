@@ -168,7 +168,7 @@ impl Probes {
     pub fn start(&mut self, probe: Probe, pid: Option<i32>, reported: Progress) {
         let role = match probe {
             Probe::Preflight { role } | Probe::Progress { role, .. } | Probe::QuorumMember { role, .. } => Some(role),
-            _ => None, // any: one at a time, whatever it carries
+            _ => None, // one at a time, whatever it carries
         };
         let kind = (discriminant(&probe), role);
         let late = probe.unanswered("no response in time");

@@ -144,7 +144,7 @@ impl SharedDocuments {
                 Event::StepRecorded { ask, outcome }
             }
             Probe::Token { ask, remedy } => self.token(ask, &remedy).await,
-            _ => pending().await, // any: no other probe comes here
+            _ => pending().await, // no other probe comes here
         }
     }
 

@@ -6,6 +6,9 @@
 //! Names in all files: a *run* is one JVM process from its start to its exit. A *quorum member* is a ZooKeeper server or a KRaft controller. `ask` is
 //! the number that matches a reply to its request. `out` is the `Context`, which holds the policy and collects the actions.
 
+// Every combination of state and event is written out.
+#![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants))]
+
 mod cluster_sync;
 mod disks;
 mod down_request;

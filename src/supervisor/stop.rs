@@ -316,11 +316,7 @@ impl StoppingRun {
 impl Service {
     /// Sends SIGTERM to the current run, if it is running. The run gets `grace` to exit, and more while it makes progress.
     pub(super) fn terminate(&mut self, now: Moment, reason: SignalReason, grace: Duration, out: &mut Context) {
-        let hang = match reason {
-            SignalReason::Health(kind) => Some(kind),
-            // any: with all other reasons the service does not hang
-            _ => None,
-        };
+        let hang = if let SignalReason::Health(kind) = reason { Some(kind) } else { None };
         let Some(run) = self.begin_stopping(now, hang, grace) else { return };
         if (self.role, out.policy.quorum) == (Role::Kafka, Role::Controller) {
             out.act(Action::RecordFact { role: self.role, run, fact: RunFact::ShutdownAnnounced });
@@ -393,10 +389,8 @@ impl Service {
 
     /// The run, if it got SIGTERM but no SIGKILL.
     fn terminating(&mut self, run: RunId) -> Option<&mut StoppingRun> {
-        match &mut self.state {
-            State::Stopping(stopping) if stopping.run.id == run && stopping.killed.is_none() => Some(stopping),
-            _ => None, // any: this run is not stopping, or it was killed
-        }
+        let State::Stopping(stopping) = &mut self.state else { return None };
+        (stopping.run.id == run && stopping.killed.is_none()).then_some(stopping)
     }
 
     /// Sends the probes of a stopping run that are due.

@@ -144,7 +144,7 @@ impl Service {
                 let since = match (&wait.registration_seen, &outcome) {
                     (Some((since, RegistrationOutcome::Unreadable(_))), RegistrationOutcome::Unreadable(_)) => *since,
                     (Some((since, before @ RegistrationOutcome::Held { .. })), current) if before == current => *since,
-                    // any: a different result starts its own waiting time
+                    // a different result starts its own waiting time
                     _ => now,
                 };
                 let waited = now.since(since);

@@ -48,7 +48,7 @@
 //!   not use that Kafka 3.9 lets a fenced broker return immediately.
 //! - If messages are unreliable, a timeout that is reported late counts against a JVM even if its later responses were lost. Real probes reply once
 //!   and in time.
-//! - The effect of a signal on a pid that no longer belongs to the run: `tests/process.rs` covers it.
+//! - The effect of a signal on a pid that no longer belongs to the run: `tests/processes/process.rs` covers it.
 //!
 //! # Replay
 //! `KAFKA_NODE_SIM_SEED=n cargo test --test sim replay -- --nocapture` prints all events of a seed. `KAFKA_NODE_SIM_SCHEDULES=n` sets how many seeds
@@ -75,6 +75,7 @@ mod stages;
 mod store;
 mod supervisors;
 mod topics;
+mod upgrade;
 mod watchdog;
 mod world;
 
@@ -105,6 +106,11 @@ fn broker_id(node: usize) -> BrokerId {
 
 fn from_environment(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
+}
+
+/// How many of `full` schedules to run: a hundredth in the unoptimised build of a plain `cargo test`.
+fn scaled(full: u64) -> u64 {
+    if cfg!(debug_assertions) { full / 100 } else { full }
 }
 
 fn run(seed: u64, flaw: Option<Flaw>) -> Result<Counts, Broken> {
@@ -147,12 +153,12 @@ fn run_schedules(first: u64, number: u64) -> Counts {
 
 #[test]
 fn schedules() {
-    run_schedules(0, from_environment("KAFKA_NODE_SIM_SCHEDULES").unwrap_or(2000));
+    run_schedules(0, from_environment("KAFKA_NODE_SIM_SCHEDULES").unwrap_or(scaled(10_000)));
 }
 
 #[test]
 fn maintenance_schedules() {
-    let number = from_environment("KAFKA_NODE_SIM_MAINTENANCE").unwrap_or(150);
+    let number = from_environment("KAFKA_NODE_SIM_MAINTENANCE").unwrap_or(scaled(2000));
     let counts = run_schedules(FIRST_MAINTENANCE_SEED, number);
     assert!(counts.permissions > number / 4, "the safety check hardly ever lets a node go down");
 }
@@ -220,7 +226,7 @@ fn survey() {
 
 #[test]
 fn events_per_second() {
-    let number = from_environment("KAFKA_NODE_SIM_SCHEDULES").unwrap_or(200).min(2000);
+    let number = from_environment("KAFKA_NODE_SIM_SCHEDULES").unwrap_or(scaled(200)).min(2000);
     let began = Instant::now();
     let counts = expect_all_hold(0..number);
     let seconds = began.elapsed().as_secs_f64();

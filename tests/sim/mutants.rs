@@ -16,18 +16,33 @@ use crate::{run, slot};
 /// The number of schedules within which a flaw must be caught.
 const SEEDS: u64 = 4000;
 
+/// Seeds that are tried first, because each catches a flaw that only one schedule in hundreds catches. After a change to the models they may catch
+/// nothing; the search is only slower then. `--show-output` prints the seed that caught each flaw.
+const PROMISING: [u64; 0] = [];
+const PROMISING_MAINTENANCE: [u64; 0] = [];
+
+/// The invariant that the flaw breaks in this schedule.
+fn broken_by(flaw: Flaw, seed: u64) -> Option<&'static str> {
+    let invariant = run(seed, Some(flaw)).err()?.invariant;
+    println!("seed {seed} breaks {invariant}");
+    Some(invariant)
+}
+
 /// The flaw must break this invariant. With some seeds, another invariant may fail sooner.
 fn expect_caught(flaw: Flaw, invariant: &str) {
     let mut all = Vec::new();
-    let broken = (0..SEEDS).filter_map(|seed| Some(run(seed, Some(flaw)).err()?.invariant));
+    let broken = PROMISING.into_iter().chain(0..SEEDS).filter_map(|seed| broken_by(flaw, seed));
     let caught = broken.inspect(|name| all.push(*name)).any(|name| name == invariant);
     assert!(caught, "`{invariant}` held in {SEEDS} schedules; these failed: {all:?}");
 }
 
 /// The flaw must break one of these invariants in a maintenance schedule, and no other one before.
 fn expect_caught_in_maintenance(flaw: Flaw, invariants: &[&str]) {
-    let broken = (0..SEEDS).find_map(|seed| run(FIRST_MAINTENANCE_SEED + seed, Some(flaw)).err());
-    assert!(broken.as_ref().is_some_and(|it| invariants.contains(&it.invariant)), "{broken:?}, not {invariants:?}");
+    let broken = PROMISING_MAINTENANCE
+        .into_iter()
+        .chain(0..SEEDS)
+        .find_map(|seed| broken_by(flaw, FIRST_MAINTENANCE_SEED + seed));
+    assert!(broken.is_some_and(|it| invariants.contains(&it)), "{broken:?}, not {invariants:?}");
 }
 
 fn terminate(role: Role, run: RunId) -> Vec<Action> {

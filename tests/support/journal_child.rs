@@ -1,4 +1,4 @@
-//! The two processes that tests/journald.rs runs in its own mount namespace: `send` logs with the production code, and `hold` starts journald as
+//! The two processes that tests/system/journald.rs runs in its own mount namespace: `send` logs with the production code, and `hold` starts journald as
 //! systemd does.
 //!
 //! Both read commands from stdin, answer each with one line on stdout, and exit at the end of stdin. Commands of `send`: `full` (an entry with every

@@ -257,7 +257,8 @@ pub type Program = (&'static str, &'static str, &'static str);
 const MVN: Program = ("mvn", "maven", "maven");
 const PIP: Program = ("pip3", "python3-pip", "python3-pip");
 pub const RPMBUILD: Program = ("rpmbuild", "rpm", "rpm-build");
-/// This package contains journald. Installing it does not change how the machine boots.
+pub const GROFF: Program = ("groff", "groff-base", "groff-base");
+/// This package contains journald and systemd-analyze. Installing it does not change how the machine boots.
 pub const JOURNALCTL: Program = ("journalctl", "systemd", "systemd");
 
 /// Checks that programs are installed. Installs the missing ones when the task runs as root; otherwise the error names the command to run.

@@ -32,12 +32,8 @@ struct Cli {
 enum Command {
     /// Start three nodes on this machine, check that they work, stop them cleanly
     Demo(demo::Options),
-    /// Run all checks: format, lints, all tests (real JVMs included), simulations
-    Test {
-        /// Run only this step
-        #[arg(long, value_enum)]
-        only: Option<suite::Step>,
-    },
+    /// Run format, lints, tests, two real clusters and the simulations; with --long, the other real clusters
+    Test(suite::Options),
     /// Print figures: startup time compared with the stock command lines, idle cost, size, simulation speed, faults, logs
     Bench {
         #[command(subcommand)]
@@ -64,7 +60,7 @@ fn run(command: &Command) -> Result<()> {
     let task = &Task::begin()?;
     match command {
         Command::Demo(options) => demo::run(task, options),
-        Command::Test { only } => suite::run(task, *only),
+        Command::Test(options) => suite::run(task, options),
         Command::Rpm(options) => rpm::run(task, options).map(|_| ()),
         Command::Bench { figure } => bench::run(task, figure),
         Command::Testbed(options) => testbed::run(task, options),

@@ -1,51 +1,70 @@
-//! `cargo xtask test`: the one test command, which `.ci/run` calls. It runs all steps even if one fails, so that a formatting error does not hide a
+//! `cargo xtask test`: the one test command. `.ci/run` calls it twice, the second time with `--long`. It runs all steps even if one fails, so that a formatting error does not hide a
 //! failing test, and prints the time of each step and a summary. It downloads what a step needs; if that is impossible, the step fails and names what
 //! is missing.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+use std::sync::mpsc;
 use std::time::Instant;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use clap::ValueEnum;
+use clap::{Args, ValueEnum};
 
 use crate::cargo::{self, cargo};
 use crate::fetch;
-use crate::files;
 use crate::process;
 use crate::task::{KAFKA_3, KAFKA_4, Task, check_interrupt, name, seconds};
 use crate::testbed;
 
-/// The simulations in `tests/`. They run in an optimised build, so the step `test` leaves them out.
-const SIMULATIONS: [&str; 2] = ["sim", "upgrade"];
-/// The number of simulated schedules: of faults, and of maintenance with its safety check, lock and rolling restarts.
-const SCHEDULES: &str = "10000";
-const MAINTENANCE: &str = "2000";
+/// The test programs that the step `test` runs. `kafka` and `sim` have steps of their own.
+const QUICK: [&str; 3] = ["functions", "processes", "system"];
+/// The modules of the program `kafka` with whole clusters.
+const CLUSTERS: &str = "cluster::";
+const LONG: &str = "cluster::long::";
+
+/// The options of `cargo xtask test`.
+#[derive(Debug, Args)]
+pub struct Options {
+    /// Run only this step
+    #[arg(long, value_enum)]
+    only: Option<Step>,
+    /// Run the real clusters that are left out otherwise: faults, upgrades, the migration, secured clusters
+    #[arg(long, conflicts_with = "only")]
+    long: bool,
+}
 
 /// The steps of the test command, in the order in which they run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Step {
-    /// Download Kafka, ZooKeeper, Java 11, Java 17 and promtool into the cache; install rpmbuild and journald
+enum Step {
+    /// Download Kafka, ZooKeeper, Java 11, Java 17 and promtool into the cache; install rpmbuild, groff and journald
     Fetch,
     /// cargo fmt --check
     Fmt,
     /// cargo clippy; warnings are errors
     Clippy,
-    /// cargo test: all tests except the simulations, including those on real JVMs
+    /// All tests that need no Kafka, except the simulations
     Test,
-    /// The simulations in an optimised build: 10,000 schedules of faults, 2,000 of maintenance
+    /// One real cluster with ZooKeeper, and one with KRaft
+    Cluster,
+    /// kafka-node's clients with real ZooKeeper servers, brokers and controllers
+    Kafka,
+    /// The simulations in an optimised build
     Sim,
+    /// The other real clusters (runs only if named, or with --long)
+    Long,
     /// Build the release binary and check its size (runs only if named: it takes minutes, and `cargo xtask rpm` builds it too)
     Size,
     /// One node under systemd in a container: start, kill -9, stop (needs root; runs only if named)
     Bed,
 }
 
-pub fn run(task: &Task, only: Option<Step>) -> Result<()> {
+pub fn run(task: &Task, options: &Options) -> Result<()> {
     process::adopt_orphans()?;
+    let only = options.only.or(options.long.then_some(Step::Long));
     let steps = Step::value_variants().iter().copied();
-    let steps = steps.filter(|step| only.map_or(![Step::Size, Step::Bed].contains(step), |only| *step == only));
+    let steps =
+        steps.filter(|step| only.map_or(![Step::Long, Step::Size, Step::Bed].contains(step), |only| *step == only));
     run_all(task, "cargo xtask test", steps.map(|step| (name(&step), step)), |step| {
         let done = perform(task, step, only.is_none());
         // A step that leaves processes running fails, even if it reported success.
@@ -98,43 +117,44 @@ fn perform(task: &Task, step: Step, all: bool) -> Result<String> {
         }
         Step::Clippy => {
             add_component("clippy", "clippy");
-            process::run(&mut cargo(task, &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]))?;
+            // `--all-targets` leaves out the programs that `cargo test` does not run.
+            for targets in [&["--all-targets"][..], &["--test", "*"]] {
+                process::run(cargo(task, &["clippy", "--workspace"]).args(targets).args(["--", "-D", "warnings"]))?;
+            }
         }
         Step::Test => {
             let programs = fetch_all(task)?;
-            // `cargo test` does not build the examples when tests are named, but the tests run the examples as child processes.
-            process::run(&mut cargo(task, &["build", "--workspace", "--examples"]))?;
-            let mut command = cargo(task, &["test", "--workspace", "--no-fail-fast", "--lib", "--bins"]);
-            for test in tests(task)?.iter().filter(|test| !SIMULATIONS.contains(&test.as_str())) {
-                command.args(["--test", test]);
-            }
-            // The tests on real JVMs mostly wait. Meanwhile the simulations of the next step are built, at the lowest priority.
-            let next = all.then(|| process::spawn(simulations(task).arg("--no-run"))).transpose()?;
-            return counted(command.envs(programs), next);
+            // `cargo test` does not build the examples when tests are named, but the tests run the examples as child processes. Built
+            // together, the targets keep all cores busy.
+            process::run(&mut cargo(task, &["test", "--workspace", "--no-run"]))?;
+            let mut command = cargo(task, &["test", "--workspace", "--no-fail-fast", "--lib", "--bin", "xtask"]);
+            return counted(command.args(QUICK.iter().flat_map(|test| ["--test", test])).envs(programs), None);
         }
-        Step::Sim => {
-            let mut command = simulations(task);
-            command.env("KAFKA_NODE_SIM_SCHEDULES", SCHEDULES).env("KAFKA_NODE_SIM_MAINTENANCE", MAINTENANCE);
-            return counted(&mut command, None);
+        Step::Cluster => return counted(&mut on_kafka(task, &[CLUSTERS, "--skip", LONG])?, None),
+        // These tests mostly wait. Meanwhile the simulations of the next step are built.
+        Step::Kafka => {
+            let mut build = simulations(task);
+            return counted(&mut on_kafka(task, &["--skip", CLUSTERS])?, all.then_some(build.arg("--no-run")));
         }
+        Step::Sim => return counted(&mut simulations(task), None),
+        Step::Long => return counted(&mut on_kafka(task, &[LONG])?, None),
         Step::Size => return cargo::size(&cargo::kafka_node(task, "release")?),
         Step::Bed => testbed::short(task)?,
     }
     Ok(String::new())
 }
 
-/// The names of the tests in `tests/`: a file each, or a folder with a `main.rs`.
-fn tests(task: &Task) -> Result<Vec<String>> {
-    let entries = files::entries(task.root.join("tests"))?;
-    let tests =
-        entries.iter().filter(|path| path.extension().is_some_and(|it| it == "rs") || path.join("main.rs").is_file());
-    Ok(tests.filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned())).collect())
+/// The command that runs these tests of the program `kafka`.
+fn on_kafka(task: &Task, filter: &[&str]) -> Result<Command> {
+    let mut command = cargo(task, &["test", "--workspace", "--test", "kafka", "--"]);
+    command.args(filter).envs(fetch_all(task)?);
+    Ok(command)
 }
 
 /// Downloads what the tests on real JVMs need, and returns the environment variables that tell them the paths.
 fn fetch_all(task: &Task) -> Result<[(&'static str, PathBuf); 6]> {
     let kafka_home = fetch::fetch(task)?.kafka_home;
-    fetch::programs(task, &[fetch::RPMBUILD, fetch::JOURNALCTL], "the tests need them")?;
+    fetch::programs(task, &[fetch::RPMBUILD, fetch::GROFF, fetch::JOURNALCTL], "the tests need them")?;
     Ok([
         ("KAFKA_NODE_TEST_KAFKA_HOME", kafka_home),
         ("KAFKA_NODE_TEST_KAFKA_3_HOME", fetch::release(task, KAFKA_3)?.kafka_home),
@@ -152,33 +172,40 @@ fn add_component(subcommand: &str, component: &str) {
     }
 }
 
-/// The command that builds and runs the simulations.
+/// The command that builds and runs the simulations, at the lowest priority. Only what they call is optimised: the libraries are those of the other tests, and the
+/// feature `program` is off. Without debug assertions the simulations run their full number of schedules.
 fn simulations(task: &Task) -> Command {
-    let cargo = cargo(task, &["test", "--profile", "fast", "--package", "kafka-node"]);
+    let cargo = cargo(task, &["test", "--workspace", "--no-default-features", "--test", "sim"]);
     let mut command = Command::new("nice");
     command.args(["-n", "19"]).arg(cargo.get_program()).args(cargo.get_args());
     command.current_dir(&task.root);
     for (removed, _) in cargo.get_envs() {
         command.env_remove(removed);
     }
-    command.args(SIMULATIONS.iter().flat_map(|test| ["--test", test]));
+    for setting in ["opt-level=1", "debug=false", "debug-assertions=false", "incremental=false"] {
+        command.args(["--config", &format!("profile.dev.package.kafka-node.{setting}")]);
+    }
     command
 }
 
-/// Runs `cargo test`, passes its output through line by line, and adds up its "test result:" lines. Also waits for `next`, a build for the next step,
+/// Runs `cargo test`, passes its output through line by line, and adds up its "test result:" lines. Also runs `next`, a build for the next step,
 /// which reports its errors.
-fn counted(command: &mut Command, next: Option<Child>) -> Result<String> {
+fn counted(command: &mut Command, next: Option<&mut Command>) -> Result<String> {
     let mut child = process::spawn(command.stdout(Stdio::piped()))?;
     let stdout = child.stdout.take().context("cargo has no stdout")?;
+    let (has_output, first_output) = mpsc::channel();
     let reader = std::thread::spawn(move || {
         let mut counts = [0; 3];
         for line in BufReader::new(stdout).split(b'\n').map_while(Result::ok) {
+            let _ = has_output.send(());
             let mut out = std::io::stdout().lock();
             let _ = out.write_all(&line).and_then(|()| out.write_all(b"\n"));
             count(&String::from_utf8_lossy(&line), &mut counts);
         }
         counts
     });
+    // cargo locks the directory `target` until the first test runs.
+    let next = next.filter(|_| first_output.recv().is_ok()).map(process::spawn).transpose()?;
     let status = process::wait(&mut child);
     next.map(|mut next| process::wait(&mut next)).transpose()?;
     // A leftover grandchild that holds the pipe open would block the reader forever, so stop it first.
@@ -217,5 +244,19 @@ mod tests {
             count(line, &mut counts);
         }
         assert_eq!(counts, [15, 2, 1]);
+    }
+
+    #[test]
+    fn every_test_program_has_a_step() -> Result<()> {
+        let entries = crate::files::entries(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests"))?;
+        let is_program =
+            |path: &&PathBuf| path.extension().is_some_and(|it| it == "rs") || path.join("main.rs").is_file();
+        let mut found: Vec<_> =
+            entries.iter().filter(is_program).filter_map(|path| path.file_stem()?.to_str()).collect();
+        let mut known = [&QUICK[..], &["kafka", "sim"]].concat();
+        found.sort_unstable();
+        known.sort_unstable();
+        assert_eq!(found, known);
+        Ok(())
     }
 }

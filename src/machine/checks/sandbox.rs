@@ -126,7 +126,7 @@ fn rules(unit: &UnitSettings) -> Vec<Rule<'_>> {
             }
             "full" => add(setting, ReadOnly, &["/usr", "/boot", "/efi", "/etc"]),
             value if is_yes(value) => add(setting, ReadOnly, &["/usr", "/boot", "/efi"]),
-            _ => {} // any: no
+            _ => {} // no
         }
     }
     if let Some(setting) = unit.last(&["ProtectHome"]) {
@@ -134,7 +134,7 @@ fn rules(unit: &UnitSettings) -> Vec<Rule<'_>> {
             "read-only" => add(setting, ReadOnly, &HOMES),
             "tmpfs" => add(setting, Replaced, &HOMES),
             value if is_yes(value) => add(setting, Inaccessible, &HOMES),
-            _ => {} // any: as above
+            _ => {} // as above
         }
     }
     if let Some(setting) = unit.last(&["PrivateTmp"]).filter(|it| is_yes(&it.value) || it.value == "disconnected") {
@@ -216,7 +216,7 @@ fn finding(setting: &Setting, paths: Vec<Forbidden>, read_write: &str, max_weigh
         }
         "ProtectHome" => ("unit-protect-home", Some("\"ProtectHome=no\"".to_owned())),
         "PrivateTmp" => ("unit-paths", Some("\"PrivateTmp=no\"".to_owned())),
-        _ => ("unit-paths", allows.filter(|_| can_allow && is_read_only)), // any: a list of paths
+        _ => ("unit-paths", allows.filter(|_| can_allow && is_read_only)), // a list of paths
     };
     let remedy = match lines {
         Some(lines) => format!("allow it with a drop-in: systemctl edit kafka-node, with \"[Service]\" and {lines}"),

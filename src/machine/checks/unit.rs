@@ -68,7 +68,7 @@ fn broken(plan: &Plan, code: &str, value: &str) -> Option<String> {
             "process" => return None,
             "mixed" => "when kafka-node exits, systemd kills both JVMs: an unclean shutdown",
             "none" => "systemd never kills JVMs that are still running after a stop",
-            // any: control-group, and every value that systemd treats as control-group
+            // control-group, and every value that systemd treats as control-group
             _ => "a stop sends SIGTERM to both JVMs at the same time, and ZooKeeper stops before the broker",
         },
         "unit-restart" if !["always", "on-failure"].contains(&value) => {
@@ -116,7 +116,7 @@ fn broken(plan: &Plan, code: &str, value: &str) -> Option<String> {
             "this is too few, because each thread of both JVMs is a task"
         }
         "unit-private-network" if is_yes(value) => "other nodes and clients cannot connect",
-        _ => return None, // any: the value is good
+        _ => return None, // the value is good
     };
     Some(effect.to_owned())
 }
@@ -222,7 +222,7 @@ fn is_accepted(key: &str, value: &str) -> bool {
         "PrivateNetwork" | "MemoryDenyWriteExecute" => &[],
         "Restart" | "Type" | "NotifyAccess" | "OOMPolicy" | "WatchdogSec" | "TimeoutSec" | "TimeoutStartSec"
         | "TimeoutStopSec" | "LimitNOFILE" | "LimitNPROC" => return !value.is_empty(),
-        _ => return true, // any: an empty value restores the default
+        _ => return true, // an empty value restores the default
     };
     is_yes(value) || is_no(value) || special_values.contains(&value)
 }

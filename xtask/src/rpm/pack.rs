@@ -1,6 +1,6 @@
 //! The rpmbuild command line with the macros that `rpm/kafka-node.spec` reads. It builds in a directory of its own.
 //!
-//! Shared by `cargo xtask rpm` and `tests/rpm.rs`, which includes this file, so that the test builds the package in the same way. Therefore this file
+//! Shared by `cargo xtask rpm` and `tests/system/rpm.rs`, which includes this file, so that the test builds the package in the same way. Therefore this file
 //! uses only the standard library.
 
 use std::path::{Path, PathBuf};

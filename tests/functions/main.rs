@@ -1,0 +1,22 @@
+//! Functions of the library against files, snapshots and random inputs, and the manual against the code. These tests need nothing but cargo.
+
+#[allow(dead_code)] // each test program needs a part of it
+#[path = "../support/builder.rs"]
+mod builder;
+mod check;
+mod codes;
+mod config;
+mod flow;
+mod framed_stream;
+mod framing;
+mod handover;
+mod hsperf;
+mod import;
+mod pages;
+mod plan;
+mod recorded;
+mod safety;
+mod signatures;
+mod states;
+mod tidy;
+mod units;

@@ -1,0 +1,10 @@
+//! The plan: whole plans as text, the files of a typical three-node cluster, and the facts that are read on a machine.
+
+mod controllers;
+mod defaults;
+mod every_plan;
+mod machine;
+mod migration;
+mod running;
+mod secrets;
+mod snapshots;

@@ -1,0 +1,50 @@
+//! Defaults that must suit large nodes as well as small ones.
+
+use kafka_node::model::Role;
+use kafka_node::plan::{HostFacts, make};
+
+use crate::builder::{GIB, THREE_NODES, facts, read};
+
+const KRAFT: &str = include_str!("../../../config/three-nodes-kraft.toml");
+const SESSION: &str = "broker.session.timeout.ms";
+
+/// The value of `key` in the files of `role` on kafkanode1.
+fn value(text: &str, facts: HostFacts, role: Role, key: &str) -> Option<String> {
+    let plan = make(read("kafkanode1", text), facts);
+    let mut lines = plan.service(role).expect("the service").files.iter().flat_map(|file| file.text.lines());
+    lines.find_map(|line| Some(line.strip_prefix(key)?.strip_prefix('=')?.to_owned()))
+}
+
+fn machine(gigabytes: u64, cores: u32) -> HostFacts {
+    HostFacts { memory: gigabytes * GIB, cores, ..facts("17.0.12") }
+}
+
+#[test]
+fn a_quorum_survives_a_pause_as_with_the_sample_configuration() {
+    assert_eq!(value(THREE_NODES, machine(8, 2), Role::ZooKeeper, "syncLimit").as_deref(), Some("5"));
+}
+
+#[test]
+fn only_brokers_with_a_small_heap_get_a_short_session() {
+    let is_short = |settings: &str, nodes: &str, gigabytes| {
+        value(&format!("{settings}\n{nodes}"), machine(gigabytes, 2), Role::Controller, SESSION).is_some()
+    };
+    assert!(is_short("", KRAFT, 8));
+    assert!(!is_short("", KRAFT, 16));
+    assert!(is_short("kafka.heap = \"1G\"", KRAFT, 64));
+
+    let apart = KRAFT.replacen("\nid = 1\n", "\nid = 1\nroles = [\"controller\"]\n", 1);
+    assert!(!is_short("", &apart, 8), "the memory of the brokers is unknown");
+    assert!(!is_short("kafka.jvm_options = [\"-XX:MaxRAMPercentage=10\"]", &apart, 8));
+    assert!(is_short("kafka.jvm_options = [\"-Xmx1g\"]", &apart, 8));
+}
+
+#[test]
+fn all_log_directories_together_get_about_one_recovery_thread_for_each_core() {
+    for (cores, directories, threads) in [(64, 12, "6"), (2, 12, "1"), (8, 1, "8")] {
+        let paths: Vec<String> = (0..directories).map(|disk| format!("/disk{disk}/kafka")).collect();
+        let text = format!("kafka.log_dirs = {paths:?}\n{THREE_NODES}");
+        let found = value(&text, machine(8, cores), Role::Kafka, "num.recovery.threads.per.data.dir");
+        assert_eq!(found.as_deref(), Some(threads));
+    }
+}

@@ -1,0 +1,340 @@
+//! The structure of the source tree: folders import in one direction, files without effects have none, and tests do not sleep.
+//!
+//! Each rule is a function from a file to its complaints, and has a test with a bad sample. Panics, wildcard arms and unsafe code are left to clippy.
+
+use std::fs;
+use std::path::Path;
+
+/// The folders of `src` in the order of their imports: a folder imports only earlier ones.
+const FOLDERS: &[&str] = &[
+    "model",
+    "config",
+    "plan",
+    "supervisor",
+    "machine",
+    "logs",
+    "cluster",
+    "jvm",
+    "report",
+    "setup",
+    "migrate",
+    "runtime",
+    "cli",
+];
+
+/// What a pure file may not mention. The addresses of `std::net` are only numbers and are allowed, but its sockets are not.
+const EFFECTS: &[&str] = &[
+    "std::fs",
+    "std::process",
+    "std::env",
+    "std::thread",
+    "std::os",
+    "io::stdin",
+    "io::stdout",
+    "io::stderr",
+    "println!",
+    "TcpStream",
+    "TcpListener",
+    "UdpSocket",
+    "UnixStream",
+    "UnixListener",
+    "ToSocketAddrs",
+    "Instant",
+    "SystemTime",
+    "tokio::",
+    "nix::",
+    ".await",
+    ".exists()",
+    ".is_dir()",
+    ".is_file()",
+    ".read_dir()",
+    ".canonicalize()",
+];
+const NOT_IN_PURE: &[&str] = &["HashMap", "HashSet", "async fn", "async move", "thread_local!", "static mut"];
+
+/// A shorter sleep is the interval of a polling loop; a longer one is a fixed wait, which makes a test slow and unreliable.
+const LONGEST_POLL_MS: u64 = 50;
+
+/// A file of `src` or `tests`.
+struct Source {
+    path: String,
+    text: String,
+    /// The text without comments, contents of strings and unit tests. Lines keep their numbers.
+    code: String,
+}
+
+impl Source {
+    fn new(path: &str, text: &str) -> Source {
+        let without_tests = match text.find("#[cfg(test)]\nmod ") {
+            Some(at) => &text[..at],
+            None => text,
+        };
+        Source { path: path.to_owned(), text: text.to_owned(), code: blank(without_tests) }
+    }
+
+    /// The first folder below `src`; empty for `lib.rs` and `main.rs`.
+    fn folder(&self) -> &str {
+        let inner = self.path.strip_prefix("src/").unwrap_or("");
+        inner.split_once('/').map_or("", |(folder, _)| folder)
+    }
+
+    /// A file that declares no effects may not use clocks, files, sockets, processes, the environment, threads or async code.
+    fn is_pure(&self) -> bool {
+        !gives_reason(&self.text)
+    }
+
+    /// A file that contains only the tests of another file.
+    fn is_test(&self) -> bool {
+        self.path.starts_with("tests/") || self.path.ends_with("tests.rs") || self.path.contains("/tests/")
+    }
+
+    /// Lines of code, numbered from 1.
+    fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
+        self.code.lines().enumerate().map(|(i, line)| (i + 1, line))
+    }
+}
+
+/// Blanks comments and contents of strings, so that only code is checked. Lines keep their numbers.
+fn blank(text: &str) -> String {
+    let chars: Vec<char> = text.chars().collect();
+    let mut out = String::with_capacity(text.len());
+    let mut i = 0;
+    while i < chars.len() {
+        let rest = &chars[i..];
+        let end = match rest {
+            ['/', '/', ..] => i + rest.iter().position(|c| *c == '\n').unwrap_or(rest.len()),
+            ['/', '*', ..] => {
+                (i + 2..chars.len()).find(|n| chars[*n - 1] == '*' && chars[*n] == '/').map_or(chars.len(), |n| n + 1)
+            }
+            ['r', '"' | '#', ..] if !preceded_by_word(&chars, i) && raw_string(rest).is_some() => {
+                i + raw_string(rest).unwrap_or(1)
+            }
+            ['"', ..] => string_end(&chars, i),
+            ['\'', '\\', ..] => (i + 3..chars.len()).find(|n| chars[*n] == '\'').map_or(chars.len(), |n| n + 1),
+            ['\'', _, '\'', ..] => i + 3,
+            _ => {
+                out.push(chars[i]);
+                i += 1;
+                continue;
+            }
+        };
+        // Keep the line ends of blanked text, and put a space in place of a string, so that it still separates words.
+        out.push(' ');
+        out.extend(chars[i..end].iter().filter(|c| **c == '\n'));
+        i = end;
+    }
+    out
+}
+
+fn preceded_by_word(chars: &[char], i: usize) -> bool {
+    i > 0 && (chars[i - 1].is_alphanumeric() || chars[i - 1] == '_')
+}
+
+/// The length of the raw string at the beginning of `rest`.
+fn raw_string(rest: &[char]) -> Option<usize> {
+    let hashes = rest[1..].iter().take_while(|c| **c == '#').count();
+    if rest.get(1 + hashes) != Some(&'"') {
+        return None;
+    }
+    let body = 2 + hashes;
+    let closes =
+        |n: usize| rest[n] == '"' && rest[n + 1..].iter().take(hashes).filter(|c| **c == '#').count() == hashes;
+    (body..rest.len()).find(|n| closes(*n)).map(|n| n + 1 + hashes)
+}
+
+fn string_end(chars: &[char], start: usize) -> usize {
+    let mut i = start + 1;
+    while i < chars.len() && chars[i] != '"' {
+        i += if chars[i] == '\\' { 2 } else { 1 };
+    }
+    (i + 1).min(chars.len())
+}
+
+/// Returns `true` if `word` is in `line` as a whole name.
+fn names(line: &str, word: &str) -> bool {
+    let part = |c: char| c.is_alphanumeric() || c == '_';
+    let (first, last) = (word.chars().next().is_some_and(part), word.chars().last().is_some_and(part));
+    line.match_indices(word).any(|(at, _)| {
+        let before = line[..at].chars().next_back().is_some_and(part);
+        let after = line[at + word.len()..].chars().next().is_some_and(part);
+        (!first || !before) && (!last || !after)
+    })
+}
+
+type Complaints = Vec<String>;
+type Rule = (&'static str, fn(&Source) -> Complaints);
+
+const RULES: &[Rule] = &[
+    ("every file says what it owns", every_file_says_what_it_owns),
+    ("folders import in one direction", folders_import_in_one_direction),
+    ("pure files are pure", pure_files_are_pure),
+    ("a file that claims effects has some", effects_exist),
+    ("tests never sleep", tests_never_sleep),
+];
+
+fn every_file_says_what_it_owns(source: &Source) -> Complaints {
+    let first = source.text.lines().next().unwrap_or("");
+    if first.starts_with("//! ") { vec![] } else { vec![format!("1: opens with `{first}`, not with `//! `")] }
+}
+
+fn folders_import_in_one_direction(source: &Source) -> Complaints {
+    let rank = |name: &str| FOLDERS.iter().position(|folder| *folder == name);
+    let Some(own) = rank(source.folder()) else { return vec![] };
+    let mut complaints = vec![];
+    for (number, line) in source.lines() {
+        for (at, _) in line.match_indices("crate::").filter(|(at, _)| !line[..*at].ends_with("$")) {
+            let rest = &line[at + "crate::".len()..];
+            let list = rest.strip_prefix('{').map_or(rest, |inner| inner.split('}').next().unwrap_or(inner));
+            let several = rest.starts_with('{');
+            let targets = list.split(',').take(if several { usize::MAX } else { 1 });
+            for target in
+                targets.map(|t| t.trim().split(|c: char| !(c.is_alphanumeric() || c == '_')).next().unwrap_or(""))
+            {
+                if rank(target).is_some_and(|other| other > own) {
+                    complaints.push(format!("{number}: {} may not import {target}", source.folder()));
+                }
+            }
+        }
+    }
+    complaints
+}
+
+fn pure_files_are_pure(source: &Source) -> Complaints {
+    if !source.is_pure() {
+        return vec![];
+    }
+    let words = EFFECTS.iter().chain(NOT_IN_PURE);
+    let found = source.lines().flat_map(|(n, line)| words.clone().filter(move |w| names(line, w)).map(move |w| (n, w)));
+    found.map(|(n, word)| format!("{n}: a pure file mentions `{word}`")).collect()
+}
+
+/// The previous rule finds a pure file that mentions an effect.
+fn effects_exist(source: &Source) -> Complaints {
+    let has_effect = source.lines().any(|(_, line)| EFFECTS.iter().any(|word| names(line, word)));
+    if source.is_pure() || has_effect { vec![] } else { vec![String::from("1: a pure file claims effects")] }
+}
+
+/// Returns `true` if the head of the file lists its effects.
+fn gives_reason(text: &str) -> bool {
+    text.lines().take_while(|line| line.starts_with("//!")).any(|line| line.starts_with("//! Effects:"))
+}
+
+fn tests_never_sleep(source: &Source) -> Complaints {
+    // Programs that tests run as child processes may sleep, because that is their purpose.
+    if !source.is_test() || source.path.starts_with("tests/support/") {
+        return vec![];
+    }
+    let long = |line: &str| {
+        let argument = line.split("from_millis(").nth(1).and_then(|rest| rest.split(')').next()?.parse::<u64>().ok());
+        argument.is_none_or(|ms| ms > LONGEST_POLL_MS)
+    };
+    let sleeps = source.lines().filter(|(_, line)| names(line, "sleep(") && long(line));
+    sleeps.map(|(n, line)| format!("{n}: `{}`: wait for a fact instead", line.trim())).collect()
+}
+
+fn sources(folder: &str) -> Vec<Source> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut folders = vec![root.join(folder)];
+    let mut found = vec![];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(&folder).expect("a readable folder") {
+            let path = entry.expect("a readable entry").path();
+            if path.is_dir() {
+                folders.push(path);
+            } else if path.extension().is_some_and(|ext| ext == "rs") {
+                let name = path.strip_prefix(root).expect("below the root").display().to_string();
+                found.push(Source::new(&name, &fs::read_to_string(&path).expect("readable text")));
+            }
+        }
+    }
+    found.sort_by(|a, b| a.path.cmp(&b.path));
+    found
+}
+
+/// Returns `true` if a rule applies to this file. Only the rules about heads and sleeps apply to tests.
+fn applies(rule: &str, source: &Source) -> bool {
+    match rule {
+        "tests never sleep" | "every file says what it owns" => true,
+        _ => !source.is_test(),
+    }
+}
+
+#[test]
+fn every_file_follows_the_rules() {
+    let all: Vec<Source> = sources("src").into_iter().chain(sources("tests")).collect();
+    assert!(all.len() > 20, "only {} files were found", all.len());
+    let mut report = String::new();
+    for (rule, judge) in RULES {
+        for source in all.iter().filter(|source| applies(rule, source)) {
+            report.extend(judge(source).iter().map(|complaint| format!("{}:{complaint} ({rule})\n", source.path)));
+        }
+    }
+    assert!(report.is_empty(), "\n{report}");
+}
+
+/// `judge` must complain about `bad` and not about `good`.
+#[track_caller]
+fn check(judge: fn(&Source) -> Complaints, path: &str, bad: &str, good: &str) {
+    assert!(!judge(&Source::new(path, bad)).is_empty(), "not caught in {path}: {bad}");
+    let complaints = judge(&Source::new(path, good));
+    assert!(complaints.is_empty(), "wrongly caught in {path}: {good}: {complaints:?}");
+}
+
+#[test]
+fn a_file_without_a_head_is_caught() {
+    check(every_file_says_what_it_owns, "src/model/id.rs", "use std::fmt;\n", "//! Names.\n");
+}
+
+#[test]
+fn an_import_to_the_right_is_caught() {
+    let rule = folders_import_in_one_direction;
+    check(rule, "src/plan/make.rs", "use crate::runtime::Loop;", "use crate::config::Config;");
+    check(rule, "src/logs/lines.rs", "use crate::jvm::RunProcess;", "use crate::logs::Lines;");
+    check(rule, "src/logs/lines.rs", "fn f() { crate::report::f() }", "// crate::report\nlet a = \"crate::cli\";");
+    check(rule, "src/config/mod.rs", "use crate::{model::Role, cli};", "use crate::{model::Role};");
+    check(
+        rule,
+        "src/model/mod.rs",
+        "use crate::config::Config;",
+        "#[cfg(test)]\nmod tests {\n use crate::config::Config;\n}",
+    );
+}
+
+#[test]
+fn an_effect_in_a_pure_file_is_caught() {
+    let rule = pure_files_are_pure;
+    check(
+        rule,
+        "src/supervisor/stop.rs",
+        "let now = std::time::Instant::now();",
+        "let now: Moment = Moment::ZERO; // Instant",
+    );
+    check(rule, "src/plan/make.rs", "use std::collections::HashMap;", "use std::collections::BTreeMap;");
+    check(rule, "src/config/valid.rs", "use std::fs::File;", "use std::path::PathBuf;");
+    check(rule, "src/logs/recovery.rs", "async fn f() {}", "fn is_async() {}");
+    check(rule, "src/plan/address.rs", "use std::net::TcpStream;", "use std::net::IpAddr;");
+    check(rule, "src/logs/lines.rs", "if path.exists() {}", "let existing = 1;");
+    check(rule, "src/setup/x.rs", "//! Judges.\nuse std::fs;", "//! Looks.\n//! Effects: reads files.\nuse std::fs;");
+}
+
+#[test]
+fn a_claim_of_effects_without_any_is_caught() {
+    check(
+        effects_exist,
+        "src/plan/make.rs",
+        "//! Plan.\n//! Effects: none.\n",
+        "//! Files.\n//! Effects: writes files.\nuse std::fs;",
+    );
+}
+
+#[test]
+fn a_long_sleep_in_a_test_is_caught() {
+    let rule = tests_never_sleep;
+    check(
+        rule,
+        "tests/processes/run.rs",
+        "thread::sleep(Duration::from_secs(1));",
+        "thread::sleep(Duration::from_millis(10));",
+    );
+    check(rule, "tests/processes/run.rs", "tokio::time::sleep(LIMIT).await;", "// thread::sleep(LONG)");
+}

@@ -1,0 +1,243 @@
+//! Real nodes for tests: one configuration file, and a directory and a supervisor process per node, on loopback addresses.
+//!
+//! The tests wait only for conditions, with generous limits. A failure shows the last status and the end of the log. Dropping the bed always stops
+//! its processes, by pid.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant, SystemTime};
+
+use serde_json::Value;
+
+use crate::server_jvm::provided;
+
+/// Two cores cannot run more than one cluster of several nodes, and one single node beside it.
+static ONE_CLUSTER: Mutex<()> = Mutex::new(());
+static ONE_SINGLE_NODE: Mutex<()> = Mutex::new(());
+
+/// The interval of polling loops.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// A cluster with up to three nodes.
+pub struct Bed {
+    dir: tempfile::TempDir,
+    running: Vec<Option<Child>>,
+    /// The nodes use the class data archives of earlier clusters, and leave theirs for later ones.
+    shares_archives: bool,
+    _turn: MutexGuard<'static, ()>,
+}
+
+/// Up to six JVMs start on two cores, and the second compiler would use most of their time.
+pub const QUICK: &str = "jvm_options = [\"-XX:TieredStopAtLevel=1\"]";
+
+impl Bed {
+    /// A cluster of `nodes` nodes at `net`.1, .2, .3 (a loopback /24 that only this test uses), with the Java that the variable `java` names.
+    pub fn new(net: &str, nodes: usize, java: &str, more: &str) -> Bed {
+        let turn = if nodes == 1 { &ONE_SINGLE_NODE } else { &ONE_CLUSTER };
+        let turn = turn.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let dir = tempfile::Builder::new().prefix("kafka-node-test-").tempdir().expect("a temporary directory");
+        let root = dir.path().display();
+        // An archive belongs to one Java, one release and one path. The clusters on Java 17 differ in their releases.
+        let shares_archives = nodes > 1 && java == super::JAVA_11;
+        let caches = if shares_archives { env!("CARGO_TARGET_TMPDIR").to_owned() } else { root.to_string() };
+        let mut text = String::from("[cluster]\nname = \"test\"\n");
+        for n in 1..=nodes {
+            let _ = write!(text, "[[node]]\nname = \"kafkanode{n}\"\naddress = \"{net}.{n}\"\nid = {n}\n");
+            for sub in ["zookeeper", "kafka-a", "kafka-b", "run", "state"] {
+                fs::create_dir_all(dir.path().join(format!("kafkanode{n}/{sub}"))).expect("a directory of the bed");
+            }
+            fs::create_dir_all(format!("{caches}/kafkanode{n}/cache")).expect("a directory for archives");
+        }
+        let _ = write!(
+            text,
+            "[java]\nhome = \"{}\"\n[zookeeper]\ndata_dir = \"{root}/{{node}}/zookeeper\"\nheap = \"128m\"\n{QUICK}\n\
+             [kafka]\nhome = \"{}\"\nlog_dirs = [\"{root}/{{node}}/kafka-a\", \"{root}/{{node}}/kafka-b\"]\nheap = \"256m\"\n{QUICK}\n\
+             bind = \"address\"\nadvertised = \"address\"\n\
+             [http]\nlisten = \"{{address}}:9645\"\n[paths]\nruntime_dir = \"{root}/{{node}}/run\"\nstate_dir = \"{root}/{{node}}/state\"\n\
+             cache_dir = \"{caches}/{{node}}/cache\"\nallow_temporary = true\n{more}",
+            provided(java),
+            provided("KAFKA_NODE_TEST_KAFKA_HOME"),
+        );
+        fs::write(dir.path().join("kafka-node.toml"), text).expect("the configuration");
+        Bed { dir, running: (0..nodes).map(|_| None).collect(), shares_archives, _turn: turn }
+    }
+
+    /// A `kafka-node` command with the configuration of this cluster, as node `n`.
+    pub fn command(&self, n: usize) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kafka-node"));
+        command.arg("--config").arg(self.dir.path().join("kafka-node.toml"));
+        command.arg("--node").arg(format!("kafkanode{n}")).env_remove("NOTIFY_SOCKET").stdin(Stdio::null());
+        command.env("CREDENTIALS_DIRECTORY", self.node_dir(n));
+        command
+    }
+
+    /// Starts the supervisor of node `n`.
+    pub fn start(&mut self, n: usize) {
+        let log = fs::File::options().create(true).append(true).open(self.log(n)).expect("the log file");
+        let errors = log.try_clone().expect("the log file again");
+        let child = self.command(n).arg("run").stdout(log).stderr(errors).spawn().expect("kafka-node run");
+        self.running[n - 1] = Some(child);
+    }
+
+    /// SIGTERM to the supervisor of node `n`.
+    pub fn terminate(&self, n: usize) {
+        let pid = self.running[n - 1].as_ref().expect("the node was started").id();
+        signal(pid, nix::sys::signal::Signal::SIGTERM);
+    }
+
+    /// Waits until the supervisor of node `n` has exited.
+    pub fn ended(&mut self, n: usize, limit: Duration) -> ExitStatus {
+        let begin = Instant::now();
+        loop {
+            let child = self.running[n - 1].as_mut().expect("the node was started");
+            if let Some(status) = child.try_wait().expect("the supervisor is our child") {
+                self.running[n - 1] = None;
+                return status;
+            }
+            assert!(begin.elapsed() < limit, "kafkanode{n} has not ended in {limit:?}\n{}", self.story(n));
+            pause();
+        }
+    }
+
+    /// The output of `status --json` for node `n`; `Null` if its supervisor does not respond.
+    pub fn status(&self, n: usize) -> Value {
+        let output = self.command(n).args(["status", "--json"]).output().expect("kafka-node status");
+        serde_json::from_slice(&output.stdout).unwrap_or(Value::Null)
+    }
+
+    /// Waits until the status of node `n` meets the condition `fact`, which `what` describes.
+    pub fn until(&self, n: usize, what: &str, limit: Duration, fact: impl Fn(&Value) -> bool) -> Value {
+        let begin = Instant::now();
+        loop {
+            let status = self.status(n);
+            if fact(&status) {
+                return status;
+            }
+            assert!(begin.elapsed() < limit, "kafkanode{n}: not {what} in {limit:?}\n{}", self.story(n));
+            pause();
+        }
+    }
+
+    /// Repeats a command on node `n` until its output contains `wanted`, and returns the output.
+    pub fn until_printed(&self, n: usize, command: &str, wanted: &str) -> String {
+        let begin = Instant::now();
+        loop {
+            let output = self.command(n).args(command.split(' ')).output().expect("a command");
+            let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            if text.contains(wanted) {
+                return text;
+            }
+            assert!(begin.elapsed() < super::STOP, "{command} does not print {wanted}: {text}\n{}", self.story(n));
+            pause();
+        }
+    }
+
+    /// Asserts that the condition `fact` is true at every check during `span`.
+    pub fn throughout(&self, n: usize, what: &str, span: Duration, fact: impl Fn(&Value) -> bool) {
+        let begin = Instant::now();
+        while begin.elapsed() < span {
+            let status = self.status(n);
+            assert!(fact(&status), "kafkanode{n}: not {what} any more\n{}", self.story(n));
+            pause();
+        }
+    }
+
+    /// Returns `true` if every log directory of node `n` contains the marker of a clean stop.
+    pub fn stopped_cleanly(&self, n: usize) -> bool {
+        ["kafka-a", "kafka-b"].iter().all(|sub| self.node_dir(n).join(sub).join(".kafka_cleanshutdown").exists())
+    }
+
+    /// The command lines of the processes of this cluster, except for the supervisors.
+    pub fn processes(&self) -> Vec<(u32, String)> {
+        let root = self.dir.path().display().to_string();
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+        pids.filter_map(|pid| {
+            let line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+            let line = String::from_utf8_lossy(&line).replace('\0', " ");
+            (line.contains(&root) && line.contains("java")).then_some((pid, line))
+        })
+        .collect()
+    }
+
+    /// The configuration file of all nodes.
+    pub fn config(&self) -> PathBuf {
+        self.dir.path().join("kafka-node.toml")
+    }
+
+    /// The directory of node `n`.
+    pub fn node_dir(&self, n: usize) -> PathBuf {
+        self.dir.path().join(format!("kafkanode{n}"))
+    }
+
+    /// The log of the supervisor of node `n`, including the lines of its JVMs.
+    pub fn log_text(&self, n: usize) -> String {
+        String::from_utf8_lossy(&fs::read(self.log(n)).unwrap_or_default()).into_owned()
+    }
+
+    /// When the supervisor of node `n` last wrote to its log.
+    pub fn last_word(&self, n: usize) -> SystemTime {
+        fs::metadata(self.log(n)).and_then(|log| log.modified()).expect("the log's time")
+    }
+
+    fn log(&self, n: usize) -> PathBuf {
+        self.dir.path().join(format!("kafkanode{n}.log"))
+    }
+
+    /// The last status and the end of the log, for error messages.
+    pub fn story(&self, n: usize) -> String {
+        let log = self.log_text(n);
+        let lines: Vec<&str> = log.lines().collect();
+        let end = lines[lines.len().saturating_sub(60)..].join("\n");
+        format!("last status: {:#}\nend of its log:\n{end}", self.status(n))
+    }
+}
+
+impl Drop for Bed {
+    fn drop(&mut self) {
+        for child in self.running.iter().flatten() {
+            signal(child.id(), nix::sys::signal::Signal::SIGTERM);
+        }
+        let begin = Instant::now();
+        for child in self.running.iter_mut().flatten() {
+            while begin.elapsed() < Duration::from_secs(40) && matches!(child.try_wait(), Ok(None)) {
+                pause();
+            }
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+        for (pid, _) in self.processes() {
+            signal(pid, nix::sys::signal::Signal::SIGKILL);
+        }
+        if self.shares_archives {
+            let warm = |n| self.command(n).arg("warm").stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
+            let children: Vec<Child> = (1..=self.running.len()).filter_map(warm).collect();
+            children.into_iter().for_each(|mut child| drop(child.wait()));
+        }
+    }
+}
+
+/// Sends `signal` to `pid`. It is no error if the process has already exited.
+pub fn signal(pid: u32, signal: nix::sys::signal::Signal) {
+    let pid = nix::unistd::Pid::from_raw(i32::try_from(pid).expect("a pid"));
+    let _ = nix::sys::signal::kill(pid, signal);
+}
+
+/// The pid of a service in a status.
+pub fn pid_of(status: &Value, service: &str) -> Option<u64> {
+    status["services"][service]["pid"].as_u64()
+}
+
+/// Returns `true` if the status shows a wait with this code.
+pub fn waits_for(status: &Value, code: &str) -> bool {
+    status["waiting_for"].as_array().is_some_and(|list| list.iter().any(|w| w["code"] == code))
+}
+
+/// Sleeps between two checks, so that the test does not use the CPU that the nodes need.
+pub fn pause() {
+    let (_keep, nobody) = std::sync::mpsc::channel::<()>();
+    let _ = nobody.recv_timeout(LOOK);
+}

@@ -1,0 +1,75 @@
+//! Kafka 2.6.0 with ZooKeeper becomes Kafka 4.4.0 without it, by one command: once with the way back from the middle, and then all the way. On one node, which
+//! has every stage; the test bed and `cargo xtask demo --upgrade` do it on three.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+
+use serde_json::Value;
+
+use crate::cluster::bed::{Bed, QUICK, pid_of};
+use crate::cluster::claims::say;
+use crate::cluster::{JAVA_17, START, assert_nothing_left, ready, stop_all_cleanly};
+
+/// A node with ZooKeeper, and all releases beside `[kafka] home`.
+fn bed() -> Bed {
+    let bed = Bed::new("127.0.55", 1, JAVA_17, "[reboot]\nsettle = \"1s\"\n");
+    let root = bed.config().parent().expect("a directory").to_owned();
+    let releases = [("2.6.0", "KAFKA_HOME"), ("3.9.1", "KAFKA_3_HOME"), ("4.4.0", "KAFKA_4_HOME")];
+    for (version, variable) in releases {
+        let home = std::env::var(format!("KAFKA_NODE_TEST_{variable}")).expect("run `cargo xtask test`, which sets it");
+        symlink(home, root.join(format!("kafka-{version}"))).expect("a release");
+    }
+    symlink("kafka-2.6.0", root.join("kafka")).expect("a link");
+    let text = format!(
+        "[kafka]\nhome = \"{0}/kafka\"\nheap = \"384m\"\n\
+         [controller]\ndata_dir = \"{0}/{{node}}/controller\"\nheap = \"128m\"\n{QUICK}\n",
+        root.display()
+    );
+    fs::create_dir(root.join("conf.d")).expect("a directory for drop-ins");
+    fs::write(root.join("conf.d/migration.toml"), text).expect("a drop-in");
+    fs::create_dir(bed.node_dir(1).join("controller")).expect("a data directory");
+    bed
+}
+
+/// Which services of the node are ready.
+fn services(bed: &Bed) -> Vec<String> {
+    let status = bed.until(1, "ready", START, ready);
+    let services = status["services"].as_object().cloned().unwrap_or_default();
+    services.into_iter().filter(|(_, service)| service["state"] == "ready").map(|(name, _)| name).collect()
+}
+
+#[test]
+fn a_cluster_with_zookeeper_becomes_one_without_it_and_returns_before_that() {
+    let mut bed = bed();
+    bed.start(1);
+    assert_eq!(services(&bed), ["kafka", "zookeeper"]);
+
+    let (planned, said) = say(&bed, 1, &["upgrade", "--to", "4.4.0", "--dry-run", "--soak", "0"]);
+    assert!(planned && said.contains("way back from step 5 on"), "{said}");
+    let (waits, said) = say(&bed, 1, &["upgrade", "--to", "4.4.0", "--yes", "--soak", "0"]);
+    assert!(waits && said.contains("kafka-node upgrade resume"), "{said}\n{}", bed.story(1));
+    assert_eq!(services(&bed), ["controller", "kafka", "zookeeper"]);
+    assert!(say(&bed, 1, &["verify"]).0, "{}", bed.story(1));
+
+    // The way back, as long as the controller still writes to ZooKeeper.
+    let controller = pid_of(&bed.status(1), "controller").expect("a controller");
+    let (back, said) = say(&bed, 1, &["upgrade", "--back", "--yes", "--soak", "0"]);
+    assert!(back, "{said}\n{}", bed.story(1));
+    assert_eq!(services(&bed), ["kafka", "zookeeper"]);
+    assert!(say(&bed, 1, &["verify"]).0, "{}", bed.story(1));
+    let left = fs::read_to_string(format!("/proc/{controller}/stat")).unwrap_or_default();
+    assert!(!left.contains("(java) Z"), "the controller was not reaped: {left}");
+
+    // The second attempt starts with a new controller, takes the fast way and does not stop. Kafka raises the features only if the controller runs 4.4 too.
+    let (done, said) = say(&bed, 1, &["upgrade", "--to", "4.4.0", "--yes", "--soak", "0", "--through", "--fast"]);
+    assert!(done && said.contains("done: all nodes run Kafka 4.4.0"), "{said}\n{}", bed.story(1));
+    assert_eq!(services(&bed), ["controller", "kafka"]);
+    assert!(say(&bed, 1, &["verify"]).0, "{}", bed.story(1));
+    let (_, said) = say(&bed, 1, &["status", "--cluster", "--json"]);
+    let seen: Value = serde_json::from_str(&said).unwrap_or_default();
+    assert_eq!(seen["unread"], serde_json::json!([]), "{said}");
+    assert!(pid_of(&bed.status(1), "zookeeper").is_none());
+    assert!(!bed.log_text(1).contains("SIGTERM that kafka-node did not send"), "{}", bed.story(1));
+    stop_all_cleanly(&mut bed, &[1]);
+    assert_nothing_left(&bed);
+}

@@ -1,0 +1,105 @@
+//! Kafka 2.6.0 is upgraded to 3.9.1, one node after the other. Old and new brokers replicate from each other, because the new ones keep using
+//! the protocol of the cluster until all nodes run the new release.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+
+use crate::cluster::bed::{Bed, pause, pid_of, signal};
+use crate::cluster::claims::say;
+use crate::cluster::{JAVA_17, START, assert_nothing_left, ready, stop_all_cleanly};
+
+/// The time limit of an upgrade of three nodes. It takes a minute on an idle machine.
+const UPGRADE: Duration = Duration::from_secs(300);
+
+/// Makes `[kafka] home` a link to the old release, beside which the new one lies as `kafka-node setup` unpacks it.
+fn releases(bed: &Bed) -> [String; 2] {
+    let [old, new] = ["KAFKA_NODE_TEST_KAFKA_HOME", "KAFKA_NODE_TEST_KAFKA_3_HOME"]
+        .map(|home| std::env::var(home).expect("run `cargo xtask test`, which sets it"));
+    let home = bed.config().with_file_name("kafka");
+    symlink(&old, &home).expect("a link");
+    fs::create_dir(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
+    let text = format!("[kafka]\nhome = \"{}\"\n", home.display());
+    fs::write(bed.config().with_file_name("conf.d/home.toml"), text).expect("a drop-in");
+    [old, new]
+}
+
+/// The command line of the broker of node `n`.
+fn broker(bed: &Bed, n: usize) -> String {
+    let status = bed.until(n, "ready", START, ready);
+    let line = fs::read(format!("/proc/{}/cmdline", pid_of(&status, "kafka").expect("a broker")));
+    String::from_utf8_lossy(&line.expect("its command line")).into_owned()
+}
+
+/// The properties with which the broker of node `n` was started.
+fn properties(bed: &Bed, n: usize) -> String {
+    fs::read_to_string(bed.node_dir(n).join("run/server.properties")).expect("its properties")
+}
+
+/// Runs `kafka-node upgrade` on one node until all nodes have restarted.
+fn change_release(bed: &Bed, options: &[&str]) {
+    let mut command = bed.command(1).args(["upgrade", "--yes"]).args(options).spawn().expect("kafka-node upgrade");
+    let begin = Instant::now();
+    let status = loop {
+        if let Some(status) = command.try_wait().expect("its status") {
+            break status;
+        }
+        if begin.elapsed() > UPGRADE {
+            command.kill().and_then(|()| command.wait()).expect("it is our child");
+            panic!("not done in {UPGRADE:?}\n{}\n{}\n{}", bed.story(1), bed.story(2), bed.story(3));
+        }
+        pause();
+    };
+    assert!(status.success(), "{status}\n{}", bed.story(1));
+}
+
+#[test]
+fn one_command_upgrades_all_nodes() {
+    let mut bed = Bed::new("127.0.54", 3, JAVA_17, "[reboot]\nsettle = \"1s\"\n");
+    let [old, new] = releases(&bed);
+    for (version, home) in [("2.6.0", &old), ("3.9.1", &new)] {
+        symlink(home, bed.config().with_file_name(format!("kafka-{version}"))).expect("a release");
+    }
+    [1, 2, 3].iter().for_each(|n| bed.start(*n));
+    [1, 2, 3].iter().for_each(|n| assert!(broker(&bed, *n).contains(&old), "kafkanode{n}"));
+
+    // A new link without `upgrade` changes nothing if the broker crashes: it continues with the release that it ran.
+    let home = bed.config().with_file_name("kafka");
+    let link = |to: &str| {
+        fs::remove_file(&home).expect("the link before");
+        symlink(to, &home).expect("a link");
+    };
+    link(&new);
+    let before = pid_of(&bed.status(3), "kafka").expect("a broker");
+    signal(u32::try_from(before).expect("a pid"), Signal::SIGKILL);
+    bed.until(3, "ready with another broker", START, |s| ready(s) && pid_of(s, "kafka") != Some(before));
+    assert!(broker(&bed, 3).contains(&old));
+    link(&old);
+
+    // A property that the new release does not have stops everything before the first restart.
+    let drop_in = bed.config().with_file_name("conf.d/quota.toml");
+    fs::write(&drop_in, "[kafka.properties]\n\"quota.producer.default\" = 1000000\n").expect("a drop-in");
+    let (started, said) = say(&bed, 1, &["upgrade", "--to", "3.9.1", "--yes"]);
+    assert!(
+        !started && said.contains("kafkanode3: ") && said.contains("has no property quota.producer.default"),
+        "{said}"
+    );
+    fs::remove_file(drop_in).expect("removed");
+
+    change_release(&bed, &["--to", "3.9.1", "--soak", "0"]);
+    for n in [1, 2, 3] {
+        assert!(broker(&bed, n).contains(&new), "kafkanode{n}");
+        assert!(!properties(&bed, n).contains("\ninter.broker.protocol.version=2.5\n"), "kafkanode{n}");
+    }
+    // As after `setup --use`, which restarts nothing.
+    link(&new);
+    fs::remove_file(bed.node_dir(1).join("state/release")).expect("the choice of the upgrade");
+    let (is_unchanged, said) = say(&bed, 1, &["plan", "--diff"]);
+    assert!(is_unchanged, "{said}");
+    // `verify` writes to three replicas and reads from each of them, through each broker.
+    assert!(say(&bed, 3, &["verify"]).0, "{}", bed.story(3));
+    stop_all_cleanly(&mut bed, &[1, 2, 3]);
+    assert_nothing_left(&bed);
+}

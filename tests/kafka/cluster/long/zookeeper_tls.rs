@@ -1,0 +1,62 @@
+//! Three ZooKeeper servers get TLS for the quorum and for clients, by the three rolling restarts of `docs/zookeeper-security.md`.
+//! The test restarts the nodes itself and starts the broker last, because `kafka-node roll` would take minutes.
+
+use std::fs;
+use std::net::TcpStream;
+use std::process::Command;
+
+use crate::cluster::bed::Bed;
+use crate::cluster::{JAVA_11, START, STOP, assert_nothing_left, ready, stop_all_cleanly};
+
+/// One certificate for all nodes. Connections between loopback addresses come from 127.0.0.1, and quorum members check that name too.
+const STORES: &str = "openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out trust.pem -subj /CN=node -days 30 \
+    -addext subjectAltName=IP:127.0.78.4,IP:127.0.78.2,IP:127.0.78.3,IP:127.0.0.1 && echo changeit > password && \
+    openssl pkcs12 -export -in trust.pem -inkey key -out own.p12 -passout file:password";
+
+/// The drop-in of each step, from the page.
+fn steps() -> Vec<&'static str> {
+    let blocks = include_str!("../../../../docs/zookeeper-security.md").split("```toml\n").skip(1);
+    blocks.filter_map(|block| block.split("```").next()).collect()
+}
+
+#[test]
+fn tls_for_zookeeper_is_switched_on_by_three_rolling_restarts() {
+    let mut bed = Bed::new("127.0.78", 4, JAVA_11, "[reboot]\nsettle = \"0s\"\n");
+    let dir = bed.config().with_file_name("conf.d");
+    fs::create_dir(&dir).expect("a directory");
+    let made = Command::new("sh").args(["-c", STORES]).current_dir(&dir).output().expect("openssl");
+    assert!(made.status.success(), "{made:?}");
+    let mut text = fs::read_to_string(bed.config()).expect("the configuration");
+    for n in [2, 3, 4] {
+        text = text.replace(&format!("id = {n}\n"), &format!("id = {n}\nroles = [\"zookeeper\"]\n"));
+    }
+    fs::write(bed.config(), text.replace("id = 1\n", "id = 1\nroles = [\"kafka\"]\n")).expect("the configuration");
+    [2, 3, 4].iter().for_each(|n| bed.start(*n));
+    [2, 3, 4].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
+    for (text, step) in steps().into_iter().zip(1..) {
+        let text = text.replace("/etc/kafka/tls", &dir.display().to_string()).replace("127.0.0.1", "127.0.79.{id}");
+        fs::write(dir.join(format!("{step}.toml")), text).expect("a drop-in");
+        for n in [2, 3, 4] {
+            bed.terminate(n);
+            assert!(bed.ended(n, STOP).success());
+            bed.start(n);
+            bed.until(n, &format!("in the quorum in step {step}"), START, ready);
+        }
+    }
+    for n in [2, 3, 4] {
+        assert!(TcpStream::connect(format!("127.0.78.{n}:2181")).is_err(), "the plain port is open to the network");
+        assert!(bed.log_text(n).contains("Creating TLS-only quorum server socket"), "{}", bed.story(n));
+        assert!(!bed.log_text(n).contains("changeit"));
+    }
+    // This node has no server of its own, so all its connections use TLS.
+    bed.start(1);
+    bed.until(1, "ready", START, ready);
+    bed.until_printed(1, "can-reboot", "yes: ");
+    stop_all_cleanly(&mut bed, &[1]);
+    // The servers still show the old certificate, which the new trust store does not contain.
+    assert!(Command::new("sh").args(["-c", STORES]).current_dir(&dir).output().expect("openssl").status.success());
+    bed.until_printed(1, "roll status", "certificate");
+    [2, 3, 4].iter().for_each(|n| bed.terminate(*n));
+    [2, 3, 4].iter().for_each(|n| assert!(bed.ended(*n, STOP).success()));
+    assert_nothing_left(&bed);
+}

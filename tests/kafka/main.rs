@@ -1,0 +1,14 @@
+//! Real ZooKeeper servers, brokers and controllers on loopback addresses.
+//!
+//! `cargo test` leaves this program out. `cargo xtask test` downloads Kafka and Java and runs it; the tests in `cluster::long` run with `--long`.
+
+#[allow(dead_code)] // each test program needs a part of it
+#[path = "../support/builder.rs"]
+mod builder;
+mod cluster;
+mod hsperf;
+mod names;
+mod quorum;
+mod secured;
+mod server_jvm;
+mod zookeeper;

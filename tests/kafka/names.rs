@@ -1,0 +1,65 @@
+//! What real releases say about a plan. Every property that kafka-node writes exists in the release that reads it: Kafka ignores a property that it does
+//! not know, so a removed or misspelt one would silently lose its effect.
+
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+
+use kafka_node::config::JavaHome;
+use kafka_node::jvm::next_release::{examine, property_names};
+use kafka_node::machine::host::{HostRoot, facts};
+use kafka_node::machine::jvm_options::check_jvm_options;
+use kafka_node::model::Release;
+use kafka_node::plan::{make, properties};
+
+use crate::builder::read;
+
+const KRAFT: &str = "[cluster]\nid = \"MkU3OEVBNTcwNTJENDM2Qg\"\n";
+
+fn provided(name: &str) -> PathBuf {
+    crate::server_jvm::provided(name).into()
+}
+
+/// A KRaft node of 3.9.1 with the next release beside it.
+#[test]
+fn a_java_that_is_too_old_for_the_next_release_is_named_before_the_upgrade() {
+    let machine = tempfile::tempdir().expect("a directory");
+    for (name, release) in [("kafka", "KAFKA_NODE_TEST_KAFKA_3_HOME"), ("kafka-4.4.0", "KAFKA_NODE_TEST_KAFKA_4_HOME")]
+    {
+        symlink(provided(release), machine.path().join(name)).expect("a link");
+    }
+    let mut config = read("alone", &format!("{KRAFT}[[node]]\nname = \"alone\"\nid = 1\naddress = \"127.0.31.9\"\n"));
+    config.kafka.home = machine.path().join("kafka");
+    config.paths.cache_dir = machine.path().join("cache");
+    config.java = JavaHome::Path(provided("KAFKA_NODE_TEST_JAVA_11"));
+    let next = Release { kafka: "4.4.0".to_owned(), protocol: None, migration: None };
+    let problems = examine(&config, &config, next).problems;
+    assert!(problems.len() == 1 && problems[0].contains("Java 17"), "{problems:#?}");
+}
+
+#[test]
+fn each_release_has_every_property_that_is_written_for_it() {
+    let cache = tempfile::tempdir().expect("a directory");
+    for (release, cluster) in [
+        ("KAFKA_NODE_TEST_KAFKA_HOME", ""),
+        ("KAFKA_NODE_TEST_KAFKA_3_HOME", ""),
+        ("KAFKA_NODE_TEST_KAFKA_3_HOME", KRAFT),
+        ("KAFKA_NODE_TEST_KAFKA_4_HOME", KRAFT),
+    ] {
+        let text = format!("{cluster}[[node]]\nname = \"alone\"\nid = 1\naddress = \"127.0.31.9\"\n");
+        let mut config = read("alone", &text);
+        config.kafka.home = provided(release);
+        config.java = JavaHome::Path(provided("KAFKA_NODE_TEST_JAVA_17"));
+        config.paths.cache_dir = cache.path().to_owned();
+        let facts = facts(&config, &HostRoot::machine()).expect("a release and a Java");
+        let plan = make(config, facts);
+        check_jvm_options(&plan).expect("valid options");
+        let known = property_names(&plan).expect("the documentation of the release");
+        assert!(known.contains("log.dirs") && known.len() > 150, "{known:?}");
+        let files = plan.services.iter().filter(|it| it.role != kafka_node::model::Role::ZooKeeper);
+        let files = files.flat_map(|it| it.files.iter().filter(|file| it.properties_path() == file.path.to_str()));
+        let written: Vec<String> =
+            files.flat_map(|file| properties::parse(file.text.as_bytes())).map(|it| it.0).collect();
+        let unknown: Vec<&String> = written.iter().filter(|key| !known.contains(*key)).collect();
+        assert!(written.len() > 10 && unknown.is_empty(), "{release}{cluster}: {unknown:?}");
+    }
+}

@@ -1,0 +1,17 @@
+//! The program and its parts with real processes, pipes and sockets. A script takes the place of the JVM, so these tests need nothing but cargo.
+
+mod adoption;
+mod cli;
+mod expired;
+mod guard;
+mod history;
+mod http;
+mod logs;
+mod node;
+mod notify;
+mod probes;
+mod process;
+#[path = "../support/release.rs"]
+mod release;
+mod run;
+mod setup;
