@@ -7,16 +7,14 @@ use std::os::unix::process::parent_id;
 use std::time::Duration;
 
 use crate::cluster::identity::NodeIdentity;
-use crate::cluster::shared::Store;
-use crate::cluster::view::read_view;
-use crate::cluster::{GatePolicy, Verdict, judge};
+use crate::cluster::permission::ask_gate;
 use crate::config::Config;
 use crate::jvm::RunFile;
-use crate::model::{Denial, GateRemark};
+use crate::model::Denial;
 use crate::supervisor::GATE_LIMIT;
 
 use super::Exit;
-use super::common::{REQUEST_TIMEOUT, print, with_store};
+use super::common::{print, with_store};
 
 /// A supervisor of release 0.1.0 or 0.2.0 runs this command with `--json`, and kills it after 4.5 s. Stop before that,
 /// to report by name what did not respond.
@@ -42,33 +40,6 @@ pub(super) fn can_reboot(config: &Config, json: bool, powers_off: bool) -> Exit 
         }
         exit
     })
-}
-
-/// Runs the safety check within `limit`: whether this node can go down, or power off with `powers_off`. A maintenance lock of another node is a denial.
-/// The lock of `me` is not; without `me`, a lock with this node's name counts as its own.
-pub(super) async fn ask_gate(
-    config: &Config,
-    store: &Store,
-    me: Option<&NodeIdentity>,
-    powers_off: bool,
-    limit: Duration,
-) -> Verdict {
-    let (view, lock) = tokio::join!(read_view(config, limit), store.read_lock(limit.min(REQUEST_TIMEOUT)));
-    let mut verdict = judge(&view, &GatePolicy::of(config, powers_off));
-    // If all nodes power off, no node waits for another.
-    let is_cluster_stop = |remark: &GateRemark| matches!(remark, GateRemark::ClusterStop { .. });
-    if !verdict.remarks.iter().any(is_cluster_stop) {
-        let machine = me.map(|identity| identity.machine.as_str());
-        verdict.denials.extend(match lock {
-            Ok(lock) => {
-                lock.held_by(machine, config.this_node().name.as_str()).err().map(|holder| Denial::LockTaken { holder })
-            }
-            Err(error) => {
-                Some(Denial::ViewUnread { what: format!("the state of the maintenance lock is unknown: {error}") })
-            }
-        });
-    }
-    verdict
 }
 
 /// A line for each denial, and one with the help after those of the same kind.

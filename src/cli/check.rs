@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
 
@@ -20,6 +20,7 @@ use crate::machine::background::spawn;
 use crate::machine::checks::{
     Finding, ListedTopic, Survey, Weight, judge_features, judge_release, judge_survey, service_user, sorted,
 };
+use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostError, HostRoot, as_root};
 use crate::machine::jvm_options::{JvmOptionsError, check_jvm_options};
 use crate::machine::programs::SystemPrograms;
@@ -142,9 +143,9 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
             findings.push(Finding::new(Weight::Advise, RIGHTS_CODE, denied.text(), denied.remedy()));
         }
         findings.extend(judge_features(plan, &features));
-        findings.extend(certificates.wait(Instant::now() + ALL_BROKERS_LIMIT).unwrap_or_default());
-        findings.extend(secrets.wait(Instant::now() + ALL_BROKERS_LIMIT).unwrap_or_default());
-        findings.extend(judge_release(plan, &others.wait(Instant::now() + ALL_BROKERS_LIMIT).unwrap_or_default()));
+        findings.extend(certificates.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
+        findings.extend(secrets.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
+        findings.extend(judge_release(plan, &others.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default()));
         if usable {
             findings.extend(java_for_next_release(plan, &access.root));
             warnings.clone_from(&plan.warnings);
@@ -224,7 +225,7 @@ fn certificate_findings(config: &Config) -> Vec<Finding> {
 
 /// Collects the facts of machine and cluster at the same time.
 fn collect_facts(config: &Config, access: &HostAccess, running: bool) -> (Survey, Features, Option<DeniedRights>) {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Deadline::after(LIMIT);
     let thread_config = config.clone();
     let cluster = spawn(move || cluster(&thread_config));
     let machine_facts = survey::examine(access, config, deadline);

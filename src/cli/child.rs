@@ -10,6 +10,7 @@
 use crate::cluster::election::elect_preferred;
 use crate::cluster::identity::NodeIdentity;
 use crate::cluster::outcome_from_json;
+use crate::cluster::permission::ask_gate;
 use crate::cluster::shared::Store;
 use crate::cluster::view::check_failover;
 use crate::config::Config;
@@ -17,7 +18,6 @@ use crate::machine::processes::set_own_name;
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::fulfil;
 
-use super::can_reboot::ask_gate;
 use super::common::{block_on, fail, print};
 use super::{Exit, cluster_status, upgrade_work};
 

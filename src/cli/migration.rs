@@ -15,7 +15,7 @@ use crate::cluster::{
     CheckAnswer, MigrationPath, Stage, UNREADABLE_OFFSETS, Upgrade, inventory, migration, oldest_return,
 };
 use crate::config::Config;
-use crate::jvm::{Durability, write_whole};
+use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::host::bridge_version;
 use crate::model::MigrationPhase;
 

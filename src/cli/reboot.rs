@@ -5,23 +5,23 @@
 //!
 //! Effects: runs system programs, queries the supervisor, or ZooKeeper and brokers; reboots the machine.
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use crate::cluster::Window;
 use crate::cluster::identity::NodeIdentity;
+use crate::cluster::permission::{Permission, ask_gate};
 use crate::cluster::shared::Store;
 use crate::config::Config;
 use crate::machine::host::{HostRoot, as_root};
 use crate::machine::programs::{Programs, SystemPrograms};
 use crate::machine::reboot::{RebootError, local_time, reboot as reboot_machine};
 use crate::machine::reboot_needed::{RebootNeeds, look};
-use crate::model::{Denial, GateOutcome, LockSeen, Priority, Role, Span, TokenOutcome};
+use crate::model::{Denial, GateOutcome, LockSeen, Priority, Role, Span};
 use crate::report::ask;
 use crate::supervisor::GATE_LIMIT;
 
 use super::Exit;
-use super::can_reboot::{ask_gate, denial_lines};
+use super::can_reboot::denial_lines;
 use super::common::{REQUEST_TIMEOUT, fail, interrupted, print_or_log, print_remark, with_store};
 use super::status::jvms;
 use clap::Args;
@@ -184,22 +184,11 @@ async fn reboot_without_supervisor(config: &Config, store: &Store) -> Exit {
         .read_lock(REQUEST_TIMEOUT)
         .await
         .is_ok_and(|lock| lock.seen(&identity.machine, &identity.node) == LockSeen::Ours);
-    // Once requested, the lock may have been taken, even if the reply was an error.
-    let lock_requested = Cell::new(false);
+    let permission = Permission::new(store, &identity);
     let safety_check =
         async || print_verdict(config, ask_gate(config, store, Some(&identity), false, GATE_LIMIT).await.outcome());
-    let steps = async {
-        safety_check().await?;
-        lock_requested.set(true);
-        let denial = match store.take_lock(&identity, "reboot", "", REQUEST_TIMEOUT).await {
-            TokenOutcome::Held => return safety_check().await,
-            TokenOutcome::Taken(holder) => Denial::LockTaken { holder },
-            TokenOutcome::Unreadable(what) => {
-                Denial::ViewUnread { what: format!("the state of the maintenance lock is unknown: {what}") }
-            }
-        };
-        print_verdict(config, GateOutcome::Denied(vec![denial.message()]))
-    };
+    let denied = |denial: Denial| print_verdict(config, GateOutcome::Denied(vec![denial.message()]));
+    let steps = permission.acquire("reboot", safety_check, denied);
     let end = tokio::select! {
         end = steps => end,
         signal = interrupted() => Err(fail(Exit::TryLater, &format!("no reboot: interrupted by {signal}"))),
@@ -208,9 +197,8 @@ async fn reboot_without_supervisor(config: &Config, store: &Store) -> Exit {
     let stays = matches!(requested, Err(_) | Ok(Err(RebootError::Stays(_))));
     let exit = requested.map_or_else(|exit| exit, exit_of);
     if stays
-        && lock_requested.get()
         && !had_lock
-        && let Err(error) = store.release_lock(&identity, REQUEST_TIMEOUT).await
+        && let Err(error) = permission.release().await
     {
         let help =
             "wait: kafka-node releases the lock when this node is healthy; to see the lock: kafka-node lock show";

@@ -5,11 +5,12 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::cluster::shared::Store;
 use crate::cluster::{CheckAnswer, ReleaseCheck, UpgradeDoc};
 use crate::config::Config;
+use crate::machine::deadline::Deadline;
 use crate::machine::numbers;
 
 use super::Exit;
@@ -40,7 +41,7 @@ pub(super) async fn ask_nodes(
     })?;
     print(&format!("every node checks whether it can run Kafka {kafka}"));
     let names: Vec<&str> = config.nodes.iter().map(|node| node.name.as_str()).collect();
-    let (deadline, mut answered) = (Instant::now() + CHECK_LIMIT, Vec::new());
+    let (deadline, mut answered) = (Deadline::after(CHECK_LIMIT), Vec::new());
     loop {
         // While a node restarts, ZooKeeper may not respond for a moment.
         if let Ok(doc) = store.read_upgrade(REQUEST_TIMEOUT).await {
@@ -68,7 +69,7 @@ pub(super) async fn ask_nodes(
         if let Some(reason) = cannot_answer(store, &silent).await {
             return Err(fail(Exit::No, &reason));
         }
-        if Instant::now() > deadline {
+        if deadline.is_over() {
             let help = "run on each of these nodes: kafka-node why, and journalctl -u kafka-node";
             return Err(fail(Exit::No, &format!("kafka-node did not answer on {}\n  help: {help}", silent.join(", "))));
         }

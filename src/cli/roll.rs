@@ -7,13 +7,13 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use tokio::time::sleep;
 
 use crate::cluster::repair::Resettable;
 use crate::cluster::shared::Store;
 use crate::cluster::view::read_view;
 use crate::cluster::{OnlineNode, RollDoc, RollState, StepState, order};
 use crate::config::Config;
+use crate::machine::deadline::poll_forever;
 use crate::model::{NodeName, RollVerb, Span};
 use crate::supervisor::GATE_LIMIT;
 
@@ -233,64 +233,57 @@ async fn follow(store: &Store, id: Option<&str>) -> Exit {
 
 async fn show(store: &Store, id: Option<&str>) -> Exit {
     let mut screen = Screen::new();
-    loop {
-        match store.read_roll(REQUEST_TIMEOUT).await {
-            Ok(Some(roll)) if id.is_some_and(|id| id != roll.id) => {
-                return fail(
-                    Exit::No,
-                    &format!(
-                        "another rolling restart has replaced this one: roll {}, started by {}; to see it: kafka-node roll status",
-                        roll.verb, roll.by
-                    ),
-                );
-            }
-            Ok(Some(roll)) => {
-                let online = store.presences(REQUEST_TIMEOUT).await.unwrap_or_default();
-                let mut lines = lines(&roll, &online, screen.terminal);
-                if screen.terminal {
-                    lines.insert(1, bar(&roll));
-                }
-                screen.show(lines);
-                match &roll.state {
-                    // Keep watching a paused one: it may be resumed.
-                    RollState::Running | RollState::Paused { .. } => {}
-                    RollState::Done => {
-                        print("the rolling restart is done: all nodes are healthy");
-                        return Exit::Yes;
-                    }
-                    RollState::Aborted { .. } => {
-                        return fail(
-                            Exit::No,
-                            "the rolling restart was aborted: the remaining nodes were not restarted",
-                        );
-                    }
-                    RollState::Stopped { node, .. } => {
-                        let help = format!(
-                            "to find the cause, run on {node}: kafka-node why; fix it, then continue: kafka-node roll resume; or end the rolling restart: kafka-node roll abort"
-                        );
-                        return fail(
-                            Exit::No,
-                            &format!(
-                                "the rolling restart has stopped at {node}; the remaining nodes wait\n  help: {help}"
-                            ),
-                        );
-                    }
-                }
-            }
-            Ok(None) => {
-                print("there was no rolling restart yet");
-                return Exit::Yes;
-            }
-            // Usually the server that stores the plan is just being restarted.
-            Err(error) => {
-                const RETRY_PREFIX: &str = "cannot read the progress, retrying: ";
-                let mut lines = screen.drawn.clone();
-                lines.retain(|drawn| !drawn.starts_with(RETRY_PREFIX));
-                lines.push(format!("{RETRY_PREFIX}{error}"));
-                screen.show(lines);
-            }
+    poll_forever(PAUSE, async || redraw(store, id, &mut screen).await).await
+}
+
+/// Shows the progress once. Returns the exit code if there is nothing more to watch.
+async fn redraw(store: &Store, id: Option<&str>, screen: &mut Screen) -> Option<Exit> {
+    let roll = match store.read_roll(REQUEST_TIMEOUT).await {
+        Ok(Some(roll)) => roll,
+        Ok(None) => {
+            print("there was no rolling restart yet");
+            return Some(Exit::Yes);
         }
-        sleep(PAUSE).await;
+        // Usually the server that stores the plan is just being restarted.
+        Err(error) => {
+            const RETRY_PREFIX: &str = "cannot read the progress, retrying: ";
+            let mut lines = screen.drawn.clone();
+            lines.retain(|drawn| !drawn.starts_with(RETRY_PREFIX));
+            lines.push(format!("{RETRY_PREFIX}{error}"));
+            screen.show(lines);
+            return None;
+        }
+    };
+    if id.is_some_and(|id| id != roll.id) {
+        let other = format!("roll {}, started by {}", roll.verb, roll.by);
+        let text = format!("another rolling restart has replaced this one: {other}; to see it: kafka-node roll status");
+        return Some(fail(Exit::No, &text));
+    }
+    let online = store.presences(REQUEST_TIMEOUT).await.unwrap_or_default();
+    let mut lines = lines(&roll, &online, screen.terminal);
+    if screen.terminal {
+        lines.insert(1, bar(&roll));
+    }
+    screen.show(lines);
+    match &roll.state {
+        // Keep watching a paused one: it may be resumed.
+        RollState::Running | RollState::Paused { .. } => None,
+        RollState::Done => {
+            print("the rolling restart is done: all nodes are healthy");
+            Some(Exit::Yes)
+        }
+        RollState::Aborted { .. } => {
+            Some(fail(Exit::No, "the rolling restart was aborted: the remaining nodes were not restarted"))
+        }
+        RollState::Stopped { node, .. } => {
+            let help = format!(
+                "to find the cause, run on {node}: kafka-node why; fix it, then continue: kafka-node roll resume; or end the rolling restart: kafka-node roll abort"
+            );
+            Some(fail(
+                Exit::No,
+                &format!("the rolling restart has stopped at {node}; the remaining nodes wait\n  help: {help}"),
+            ))
+        }
     }
 }
 

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::cluster::{next_start, providers};
-use crate::jvm::{NODE_TAG, RunFile, alive, started, tagged_state_dirs};
+use crate::jvm::{RunFile, alive, started};
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, waits_for_fix};
+use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
 use crate::machine::reboot::wall;
 use crate::machine::{NodeLock, StartError, host, jvm_options, last_broker, preflight};
 use crate::model::{Priority, RollVerb, WaitReason};

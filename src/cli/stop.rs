@@ -9,32 +9,32 @@
 use std::time::Duration;
 
 use clap::Args;
-use tokio::time::{Instant, sleep};
 
 use crate::cluster::OnlineNode;
 use crate::cluster::repair::Resettable;
 use crate::cluster::shared::{Store, StoreError};
 use crate::config::{Config, Node};
 use crate::jvm;
+use crate::machine::deadline::{Deadline, poll, poll_forever};
 use crate::machine::node_lock::was_locked;
+use crate::machine::proc::is_running;
 use crate::machine::reboot::ask_going_down;
 use crate::machine::{NodeLock, stop_was_intended};
 use crate::model::{Presence, Priority, SystemOutcome};
 use crate::report::ask::{self, ControlError};
 
-use super::Exit;
 use super::common::{
     REQUEST_TIMEOUT, block_on, confirm, describe_failure, fail, interrupted, log_change, print, print_or_log,
     user_and_node, with_store,
 };
-use super::reset;
 use super::status::describe_control_error;
+use super::{Exit, reset};
 
 /// Interval between two queries of the status.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// How many such intervals the supervisor may take to exit after it has closed its socket. It closes its ZooKeeper sessions then.
-const EXIT_INTERVALS: u32 = 40;
+/// How long the supervisor may take to exit after it has closed its socket.
+const EXIT_LIMIT: Duration = Duration::from_secs(20);
 
 /// How long to wait for a node that has just started, and has not yet read whether a stop of all nodes is requested.
 const FIRST_READ: Duration = Duration::from_secs(15);
@@ -77,31 +77,29 @@ pub(super) fn stop(config: &Config, args: &StopArgs) -> Exit {
 
 /// Prints what the stop is waiting for, until the supervisor has exited.
 async fn watch(config: &Config) -> Exit {
-    let mut printed = String::new();
-    let mut supervisor = None;
-    loop {
-        match ask::status(&config.paths.runtime_dir) {
-            Ok(report) => {
-                supervisor = Some(report.node.supervisor_pid);
-                if report.node.status != printed {
-                    print(&report.node.status);
-                    printed = report.node.status;
-                }
+    let (mut printed, mut supervisor) = (String::new(), None);
+    let closed = poll_forever(PAUSE, async || match ask::status(&config.paths.runtime_dir) {
+        Ok(report) => {
+            supervisor = Some(report.node.supervisor_pid);
+            if report.node.status != printed {
+                print(&report.node.status);
+                printed = report.node.status;
             }
-            // The supervisor may be busy or exiting.
-            Err(ControlError::NoAnswer { .. } | ControlError::Refused { .. }) => {}
-            Err(ControlError::NotRunning { .. }) => break,
-            Err(error @ ControlError::NotAllowed { .. }) => return fail(Exit::No, &describe_control_error(&error)),
+            None
         }
-        sleep(PAUSE).await;
+        // The supervisor may be busy or exiting.
+        Err(ControlError::NoAnswer { .. } | ControlError::Refused { .. }) => None,
+        Err(ControlError::NotRunning { .. }) => Some(Ok(())),
+        Err(error @ ControlError::NotAllowed { .. }) => Some(Err(error)),
+    });
+    if let Err(error) = closed.await {
+        return fail(Exit::No, &describe_control_error(&error));
     }
     // The supervisor closes its socket shortly before it exits.
-    for _ in 0..EXIT_INTERVALS {
-        if !supervisor.is_some_and(|pid| i32::try_from(pid).is_ok_and(jvm::is_running)) {
-            print("stopped; start it again with: systemctl start kafka-node");
-            return Exit::Yes;
-        }
-        sleep(PAUSE).await;
+    let runs = || supervisor.is_some_and(|pid| i32::try_from(pid).is_ok_and(is_running));
+    if poll(Deadline::after(EXIT_LIMIT), PAUSE, async || if runs() { Err(()) } else { Ok(()) }).await.is_ok() {
+        print("stopped; start it again with: systemctl start kafka-node");
+        return Exit::Yes;
     }
     fail(
         Exit::No,
@@ -165,27 +163,26 @@ async fn request_cluster_stop(config: &Config, store: &Store, because: &str, yes
 /// Returns the running supervisors. Waits for a supervisor that has just started, because it would ignore a request to stop all nodes that is older than
 /// itself. It announces itself when it has read the stored requests.
 async fn await_supervisors(config: &Config, store: &Store) -> Result<Vec<OnlineNode>, String> {
-    let until = Instant::now() + FIRST_READ;
     let mut is_printed = false;
-    loop {
-        let online: Vec<_> =
-            store.presences(REQUEST_TIMEOUT).await.map_err(|error| error.to_string())?.into_iter().flatten().collect();
-        let is_ready = |node: &&Node| {
-            online
-                .iter()
-                .any(|online: &OnlineNode| online.node == node.name && online.seen.status != Presence::STOPPING)
+    let attempt = async || {
+        let online: Vec<OnlineNode> = match store.presences(REQUEST_TIMEOUT).await {
+            Ok(online) => online.into_iter().flatten().collect(),
+            Err(error) => return Ok(Err(error.to_string())),
         };
+        let is_ready =
+            |node: &&Node| online.iter().any(|it| it.node == node.name && it.seen.status != Presence::STOPPING);
         let missing: Vec<_> =
             config.nodes.iter().filter(|node| !is_ready(node)).map(|node| node.name.as_str()).collect();
-        if missing.is_empty() || Instant::now() >= until {
-            return Ok(online);
+        if missing.is_empty() {
+            return Ok(Ok(online));
         }
         if !std::mem::replace(&mut is_printed, true) {
             let (names, limit) = (missing.join(", "), FIRST_READ.as_secs());
             print(&format!("waiting up to {limit} s for kafka-node on {names}, which may just be starting"));
         }
-        sleep(PAUSE).await;
-    }
+        Err(online)
+    };
+    poll(Deadline::after(FIRST_READ), PAUSE, attempt).await.unwrap_or_else(Ok)
 }
 
 async fn withdraw(config: &Config, store: &Store) -> Exit {

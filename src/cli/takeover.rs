@@ -13,10 +13,12 @@ use tokio::time::sleep;
 
 use crate::cluster::GatePolicy;
 use crate::cluster::identity::NodeIdentity;
+use crate::cluster::permission::{Permission, ask_gate};
 use crate::cluster::shared::Store;
 use crate::cluster::view::read_view;
 use crate::config::Config;
 use crate::machine::checks::{Finding, Weight, service_user};
+use crate::machine::deadline::{Deadline, poll, poll_forever};
 use crate::machine::host::{HostRoot, as_root};
 use crate::machine::programs::{Programs, SystemPrograms};
 use crate::machine::survey;
@@ -24,13 +26,13 @@ use crate::migrate::takeover::{
     Machine, OldService, Step, UNIT, changes, delete_record, missing, old_services, perform, read_record,
     steps_to_kafka_node, steps_to_old, write_record,
 };
-use crate::model::{Denial, Role, TokenOutcome, WaitReason};
+use crate::model::{Denial, Role, WaitReason};
 use crate::report::ask;
 use crate::report::status::StatusReport;
 use crate::supervisor::GATE_LIMIT;
 
 use super::Exit;
-use super::can_reboot::{ask_gate, help};
+use super::can_reboot::help;
 use super::check::{access, examine, jvm_option_findings};
 use super::common::{
     CLUSTER_TIMEOUT, REQUEST_TIMEOUT, block_on, confirm, fail, print, print_error, signalled, with_store,
@@ -210,39 +212,29 @@ async fn take_lock(config: &Config, store: &Store, is_up: bool) -> Exit {
         Ok(identity) => identity,
         Err(error) => return fail(Exit::No, &format!("nothing was changed: {error}")),
     };
-    let until = Instant::now() + config.stop.gate_limit;
-    let mut printed = Vec::new();
-    loop {
-        let mut found = if is_up { denials(config, store).await } else { Vec::new() };
-        if found.is_empty() {
-            match store.take_lock(&identity, "takeover", "", REQUEST_TIMEOUT).await {
-                TokenOutcome::Held if is_up => {
-                    found = denials(config, store).await;
-                    if !found.is_empty() {
-                        // If the release fails, the next attempt finds that this node has the lock already.
-                        let _ = store.release_lock(&identity, REQUEST_TIMEOUT).await;
-                    }
-                }
-                TokenOutcome::Held => {}
-                TokenOutcome::Taken(holder) => found.push(Denial::LockTaken { holder }),
-                TokenOutcome::Unreadable(what) => found.push(Denial::ViewUnread { what }),
-            }
-        }
-        if found.is_empty() || !is_up {
-            return Exit::Yes;
-        }
+    let (permission, mut printed) = (Permission::new(store, &identity), Vec::new());
+    if !is_up {
+        let _ = store.take_lock(&identity, "takeover", "", REQUEST_TIMEOUT).await;
+        return Exit::Yes;
+    }
+    let check = async || Some(denials(config, store).await).filter(|found| !found.is_empty()).map_or(Ok(()), Err);
+    let attempt = async || {
+        let Err(found) = permission.acquire("takeover", check, |denial| Err(vec![denial])).await else { return Ok(()) };
+        // If the release fails, the next attempt finds that this node has the lock already.
+        let _ = permission.release().await;
         let codes: Vec<_> = found.iter().map(Denial::code).collect();
         if codes != printed {
             print(&format!("waiting until this node is safe to stop:{}", describe_denials(&found)));
             printed = codes;
         }
-        if Instant::now() > until {
-            return fail(
-                Exit::TryLater,
-                "nothing was changed: this node is still not safe to stop after the time in [stop] gate_limit; fix the reason above, then run the command again",
-            );
-        }
-        sleep(CHECK_PAUSE).await;
+        Err(())
+    };
+    match poll(Deadline::after(config.stop.gate_limit), CHECK_PAUSE, attempt).await {
+        Ok(()) => Exit::Yes,
+        Err(()) => fail(
+            Exit::TryLater,
+            "nothing was changed: this node is still not safe to stop after the time in [stop] gate_limit; fix the reason above, then run the command again",
+        ),
     }
 }
 
@@ -279,30 +271,29 @@ fn print_at(begun: Instant, text: &str) {
 /// Prints the status until this node is in sync. Returns `Unavailable` if the unit has failed.
 async fn follow(config: &Config, begun: Instant) -> Exit {
     let mut printed = String::new();
-    loop {
-        // Sleep first, so that systemd has started the unit.
-        sleep(PAUSE).await;
-        match ask::status(&config.paths.runtime_dir) {
-            Ok(report) if in_sync(&report) => {
-                print_at(
-                    begun,
-                    "the takeover is complete, and the node is in sync; if you need the old services again: kafka-node takeover --back",
-                );
-                return Exit::Yes;
-            }
-            Ok(report) if report.node.status != printed => {
+    // Sleep first, so that systemd has started the unit.
+    sleep(PAUSE).await;
+    let look = async || match ask::status(&config.paths.runtime_dir) {
+        Ok(report) if in_sync(&report) => {
+            print_at(
+                begun,
+                "the takeover is complete, and the node is in sync; if you need the old services again: kafka-node takeover --back",
+            );
+            Some(Exit::Yes)
+        }
+        Ok(report) => {
+            if report.node.status != printed {
                 print_at(begun, &report.node.status);
                 printed = report.node.status;
             }
-            Ok(_) => {}
-            Err(_) => {
-                let state = SystemPrograms(CLUSTER_TIMEOUT).run(&["systemctl", "is-active", UNIT]);
-                if state.is_ok_and(|answer| answer.out.trim() == "failed") {
-                    return Exit::Unavailable;
-                }
-            }
+            None
         }
-    }
+        Err(_) => {
+            let state = SystemPrograms(CLUSTER_TIMEOUT).run(&["systemctl", "is-active", UNIT]);
+            state.is_ok_and(|answer| answer.out.trim() == "failed").then_some(Exit::Unavailable)
+        }
+    };
+    poll_forever(PAUSE, look).await
 }
 
 fn in_sync(report: &StatusReport) -> bool {

@@ -10,13 +10,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::cluster::features::of_cluster;
 use crate::cluster::repair::Resettable;
 use crate::cluster::shared::{Store, StoreError};
 use crate::cluster::{RollDoc, RollState, Stage, Step, StepState, Upgrade, UpgradeDoc, target};
 use crate::config::Config;
+use crate::machine::deadline::Deadline;
 use crate::machine::host::{major, suits};
 use crate::machine::numbers;
 use crate::model::{MigrationPhase, Release, systemd_span};
@@ -218,7 +219,7 @@ fn migrates(config: &Config, to: &str) -> bool {
 
 /// Waits until no node is stopping for the rolling restart. A node that is starting again reports its new release, even if it does not become healthy.
 async fn await_no_node_stopping(store: &Store) -> Result<(), Exit> {
-    let deadline = Instant::now() + CHECK_LIMIT;
+    let deadline = Deadline::after(CHECK_LIMIT);
     loop {
         let read = tokio::try_join!(store.read_roll(REQUEST_TIMEOUT), store.presences(REQUEST_TIMEOUT));
         let blocked = match read {
@@ -236,7 +237,7 @@ async fn await_no_node_stopping(store: &Store) -> Result<(), Exit> {
             }
             Err(error) => error.to_string(),
         };
-        if Instant::now() > deadline {
+        if deadline.is_over() {
             return Err(fail(Exit::No, &blocked));
         }
         tokio::select! {

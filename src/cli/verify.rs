@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::json;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::sleep_until;
 
 use crate::cluster::connector::Connector;
 use crate::cluster::kafka::{BrokerClient, KafkaError};
 use crate::cluster::quorum::{self, Controller, ControllerOutcome};
 use crate::cluster::zookeeper::ZooKeeperSession;
 use crate::config::{Config, Node};
+use crate::machine::deadline::{Deadline, poll};
 use crate::machine::processes::running;
 use crate::model::{BrokerId, Priority, Role, systemd_span};
 
@@ -76,7 +77,7 @@ struct Verifier<'a> {
     json: bool,
     checks: Vec<Check>,
     brokers: Vec<Broker>,
-    deadline: Instant,
+    deadline: Deadline,
     /// At least one server has responded.
     answered: bool,
     /// The test topic, while it exists or may exist.
@@ -108,7 +109,7 @@ pub(super) fn verify(config: &Config, args: &VerifyArgs) -> Exit {
             json: args.json,
             checks: Vec::new(),
             brokers: config.nodes.iter().filter_map(broker).collect(),
-            deadline: Instant::now() + args.timeout,
+            deadline: Deadline::after(args.timeout),
             answered: false,
             topic: None,
             stage: "finding the JVMs",
@@ -162,14 +163,14 @@ impl Verifier<'_> {
         let deadline = self.deadline;
         let interruption = tokio::select! {
             () = self.run_checks() => None,
-            () = sleep_until(deadline) => Some(format!("the time limit of {} s has passed", limit.as_secs_f64())),
+            () = sleep_until(deadline.into()) => Some(format!("the time limit of {} s has passed", limit.as_secs_f64())),
             name = signalled() => Some(format!("interrupted by {name}")),
         };
         if let Some(why) = interruption {
             self.check("time", self.stage, Err::<(), _>(why));
         }
         // A second Ctrl-C interrupts this too, and prints the name of the topic.
-        self.deadline = Instant::now() + CLEANUP_LIMIT;
+        self.deadline = Deadline::after(CLEANUP_LIMIT);
         tokio::select! {
             () = self.remove_topic() => {}
             name = signalled() => {
@@ -336,7 +337,7 @@ impl Verifier<'_> {
     }
 
     fn call_limit(&self) -> Duration {
-        REQUEST_LIMIT.min(self.deadline.saturating_duration_since(Instant::now()))
+        REQUEST_LIMIT.min(self.deadline.left())
     }
 
     /// Retries an attempt until it succeeds, fails permanently, or `patience` or the time limit of all checks has passed. Returns the last error.
@@ -345,14 +346,13 @@ impl Verifier<'_> {
         patience: Duration,
         mut attempt: impl AsyncFnMut(&mut Self) -> Result<T, Failure>,
     ) -> Result<T, String> {
-        let until = self.deadline.min(Instant::now() + patience);
-        loop {
-            match attempt(self).await {
-                Ok(done) => return Ok(done),
-                Err(Failure::Temporary(_)) if Instant::now() + PAUSE < until => sleep(PAUSE).await,
-                Err(Failure::Temporary(error) | Failure::Permanent(error)) => return Err(error),
-            }
-        }
+        let until = self.deadline.min(Deadline::after(patience));
+        let last = poll(until, PAUSE, async || match attempt(self).await {
+            Ok(done) => Ok(Ok(done)),
+            Err(Failure::Permanent(error)) => Ok(Err(error)),
+            Err(Failure::Temporary(error)) => Err(error),
+        });
+        last.await?
     }
 }
 

@@ -6,11 +6,12 @@
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::config;
-use crate::jvm::tagged_state_dirs;
 use crate::machine::background;
+use crate::machine::deadline::Deadline;
+use crate::machine::proc::tagged_state_dirs;
 use crate::model::{Priority, SwitchChange, Switches};
 use crate::report::ask::{self, ControlError};
 use crate::report::watchdog::WatchdogReport;
@@ -130,7 +131,7 @@ impl LocalNode {
             Ok(switches)
         });
         let at = format!("kafka-node does not respond, and [paths] state_dir {}", self.state_dir.display());
-        match work.wait(Instant::now() + DISK_LIMIT) {
+        match work.wait(Deadline::after(DISK_LIMIT)) {
             Some(Ok(switches)) => Ok(WatchdogReport::new(&switches, &[], None)),
             Some(Err(error)) if error.kind() == ErrorKind::PermissionDenied => {
                 Err(NodeError::NotAllowed(format!("{at} is not accessible to this user: use sudo")))

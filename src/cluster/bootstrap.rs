@@ -8,14 +8,15 @@
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::config::{Config, Listener, Node};
+use crate::machine::deadline::Deadline;
 use crate::model::Role;
 
 use super::connector::Connector;
 use super::kafka::BrokerClient;
-use super::view::{FIRST_REPLY_DIVISOR, time_left};
+use super::view::FIRST_REPLY_DIVISOR;
 use super::zookeeper::ZooKeeperSession;
 
 /// Connects to the first broker that responds, of the nodes that are `wanted`: first on other nodes, then on this one,
@@ -23,7 +24,7 @@ use super::zookeeper::ZooKeeperSession;
 /// that failed.
 pub(super) async fn connect_to_any(
     config: &Config,
-    deadline: Instant,
+    deadline: Deadline,
     wanted: impl Fn(&Node) -> bool,
 ) -> Result<BrokerClient, String> {
     let nodes: Vec<&Node> = config.nodes_with(Role::Kafka).filter(|node| wanted(node)).collect();
@@ -48,8 +49,8 @@ pub(super) async fn connect_to_any(
     })
 }
 
-fn patience(deadline: Instant) -> Duration {
-    time_left(deadline) / FIRST_REPLY_DIVISOR
+fn patience(deadline: Deadline) -> Duration {
+    deadline.left() / FIRST_REPLY_DIVISOR
 }
 
 /// Connects to the listener with the name of `listener` on one of `nodes`.
@@ -57,7 +58,7 @@ async fn connect_at(
     config: &Config,
     nodes: &[&Node],
     listener: &Listener,
-    deadline: Instant,
+    deadline: Deadline,
     errors: &mut Vec<String>,
 ) -> Option<BrokerClient> {
     let (connector, limit) = (Connector::to_listener(config, listener), patience(deadline));

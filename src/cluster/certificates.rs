@@ -11,21 +11,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use crate::config::{Config, Endpoint, Listener, pairs};
+use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, Role};
 
 use super::access::{AccessError, Settings, StoreContent};
 use super::connector::{Connector, Target, read_file, store};
-use super::dial;
 use super::providers::resolved;
 use super::quorum::{self, Controller};
 use super::stores::Identity;
-use super::tls;
 use super::wire::{Fields, error_code, exchange, request, text};
+use super::{dial, tls};
 
 /// The limit for a handshake with the broker on this node.
 const HANDSHAKE: Duration = Duration::from_secs(2);
@@ -222,8 +222,8 @@ pub async fn reload(config: &Config, certificate: &ListenerCertificate) -> Resul
 }
 
 async fn has_loaded(listener: &Listener, certificate: &ListenerCertificate) -> bool {
-    let (address, until) = (listener.bind.on_this_machine().to_string(), Instant::now() + RELOAD);
-    while Instant::now() < until {
+    let (address, until) = (listener.bind.on_this_machine().to_string(), Deadline::after(RELOAD));
+    while !until.is_over() {
         let served = served(&address, None).await;
         if served.is_some() && served == certificate.leaf {
             return true;

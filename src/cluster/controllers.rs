@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::config::Config;
 use crate::logs::entries::Journal;
+use crate::machine::deadline::Deadline;
 use crate::machine::last_broker::chosen_release;
 use crate::model::{
     BrokerId, EnsembleView, FenceOutcome, InSyncOutcome, MigrationPhase, NodeName, PeerView, Priority, QuorumAnswer,
@@ -123,13 +124,13 @@ impl Controllers {
         if !matches!(outcome, InSyncOutcome::Seen(partitions) if partitions.behind == 0) {
             return outcome;
         }
-        let until = Instant::now() + FOLLOWS_WITHIN;
+        let until = Deadline::after(FOLLOWS_WITHIN);
         loop {
             let active = quorum::leader(&self.all, OTHERS_LIMIT).await;
             if active.as_ref().is_some_and(|(_, state)| state.is_fresh(self.broker.0)) {
                 return outcome;
             }
-            if Instant::now() + CHECK_PAUSE >= until {
+            if until.left() <= CHECK_PAUSE {
                 let reason = match active {
                     Some((leader, _)) => format!(
                         "the broker no longer receives metadata, according to the active controller ({leader}): check the network to the \

@@ -4,14 +4,15 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::config::Config;
+use crate::machine::deadline::Deadline;
 
 use super::connector::Connector;
 use super::kafka::BrokerClient;
 use super::shared::Store;
-use super::view::{ask_controller, connect, correct_isrs, hidden_topics, time_left};
+use super::view::{ask_controller, connect, correct_isrs, hidden_topics};
 use super::zookeeper_topics;
 
 /// How many partitions get a new leader at a time. A broker needs 10 to 130 ms to become the leader of one partition, and handles them one after the
@@ -31,12 +32,12 @@ pub async fn elect_preferred(config: &Config, limit: Duration) -> Result<usize, 
     if !config.rebalances_leaders() {
         return Ok(0);
     }
-    let (deadline, own) = (Instant::now() + limit, config.this_node().broker);
+    let (deadline, own) = (Deadline::after(limit), config.this_node().broker);
     if config.this_node().loopback_listener().is_some() {
         return zookeeper_topics::elect_preferred(config, deadline).await;
     }
     let mut client = connect(config, deadline).await?;
-    let mut cluster = client.metadata(None, time_left(deadline)).await.map_err(|error| error.to_string())?;
+    let mut cluster = client.metadata(None, deadline.left()).await.map_err(|error| error.to_string())?;
     let connector = client.connector();
     let store = Store::of(config);
     let each = cluster.topics.iter_mut().map(|(name, topic)| (name.as_str(), &mut topic.partitions));
@@ -62,7 +63,7 @@ pub async fn elect_preferred(config: &Config, limit: Duration) -> Result<usize, 
             }
             Err(error) => drop(refused.get_or_insert(error)),
         }
-        if time_left(deadline) < NEW_LEADER_LIMIT {
+        if deadline.left() < NEW_LEADER_LIMIT {
             break;
         }
     }
@@ -74,12 +75,11 @@ pub async fn elect_preferred(config: &Config, limit: Duration) -> Result<usize, 
 }
 
 /// Waits until these brokers lead these partitions, or until [`NEW_LEADER_LIMIT`] has passed.
-async fn await_leaders(connector: &Connector, partitions: &[(&String, (&str, i32))], deadline: Instant) {
-    let leads_by = deadline.min(Instant::now() + NEW_LEADER_LIMIT);
+async fn await_leaders(connector: &Connector, partitions: &[(&String, (&str, i32))], deadline: Deadline) {
+    let leads_by = deadline.min(Deadline::after(NEW_LEADER_LIMIT));
     for (leader, (topic, index)) in partitions {
         let mut leader = connector.client((*leader).clone());
-        while time_left(leads_by) > CHECK_PAUSE && leader.end_offset(topic, *index, time_left(leads_by)).await.is_err()
-        {
+        while leads_by.left() > CHECK_PAUSE && leader.end_offset(topic, *index, leads_by.left()).await.is_err() {
             sleep(CHECK_PAUSE).await;
         }
     }

@@ -22,9 +22,10 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use zookeeper_client::Error;
 
+use crate::machine::deadline::Deadline;
 use crate::machine::sockets::is_connection_of;
 use crate::model::{BrokerId, FenceOutcome, SessionId};
 
@@ -172,11 +173,11 @@ fn password(session: SessionId) -> [u8; 16] {
 /// The broker then opens a new session, reads znodes, and tries to become the controller. So every read gets the reply "no node" and every write "not
 /// authorized", never a success. Other processes get no reply, because they would believe it too.
 pub async fn report_expired_session(address: &str, broker: i32) -> io::Error {
-    let until = Instant::now() + BIND_LIMIT;
+    let until = Deadline::after(BIND_LIMIT);
     let listener = loop {
         match TcpListener::bind(address).await {
             Ok(listener) => break listener,
-            Err(error) if Instant::now() >= until => return error,
+            Err(error) if until.is_over() => return error,
             Err(_) => sleep(BIND_PAUSE).await,
         }
     };

@@ -13,6 +13,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
+use crate::machine::proc::boot_id;
 use crate::model::clock::rfc3339;
 use crate::model::{NodeName, Presence, WatchdogOff, Witness};
 
@@ -20,7 +21,6 @@ use super::{PresenceSeen, document};
 
 /// Created by systemd, once for each installation. The second file is older, and often a link to the first.
 const MACHINE_IDS: &[&str] = &["/etc/machine-id", "/var/lib/dbus/machine-id"];
-const BOOT: &str = "/proc/sys/kernel/random/boot_id";
 /// The kernel returns another random id at each read.
 const RANDOM: &str = "/proc/sys/kernel/random/uuid";
 /// The file in `runtime_dir` that marks the current boot.
@@ -61,7 +61,7 @@ impl NodeIdentity {
 /// would not be noticed and would be repeated (seen on systemd-nspawn). If the file cannot be created, for example because a user without permission
 /// runs a command, only the kernel's id is used.
 fn boot(runtime_dir: &Path) -> Result<String, String> {
-    let kernel = id(BOOT)?;
+    let kernel = boot_id().map_err(|error| error.to_string())?;
     let marker_file = runtime_dir.join(BOOT_MARKER);
     let read =
         || fs::read_to_string(&marker_file).ok().map(|marker| marker.trim().to_owned()).filter(|marker| is_id(marker));
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn the_boot_of_this_machine_is_known() {
-        assert_eq!(id(BOOT).map(|id| id.len()), Ok(36));
+        assert_eq!(id(RANDOM).map(|id| id.len()), Ok(36));
         assert!(wall_clock().ends_with('Z') && wall_clock().len() == 20);
     }
 
@@ -225,10 +225,10 @@ mod tests {
         assert_eq!(boot(run.path()), Ok(first.clone()));
         fs::remove_file(run.path().join(BOOT_MARKER)).expect("the marker");
         let next = boot(run.path()).expect("a boot");
-        assert!(next != first && next.starts_with(&id(BOOT).expect("the kernel's")), "{first} {next}");
+        assert!(next != first && next.starts_with(&boot_id().expect("the kernel's")), "{first} {next}");
         fs::write(run.path().join(BOOT_MARKER), "not an id\n").expect("written");
-        assert_eq!(boot(run.path()), id(BOOT));
-        assert_eq!(boot(Path::new("/nowhere")), id(BOOT));
+        assert_eq!(boot(run.path()), Ok(boot_id().expect("the kernel's")));
+        assert_eq!(boot(Path::new("/nowhere")), Ok(boot_id().expect("the kernel's")));
     }
 
     fn identity() -> NodeIdentity {

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::Deserialize;
-use tokio::time::Instant;
 use zookeeper_client::{Client, Error};
 
 use crate::config::Config;
+use crate::machine::deadline::Deadline;
 use crate::model::{Counted, MigrationPhase};
 
 use super::entities::{self, ConfigZnode};
@@ -18,7 +18,7 @@ use super::kafka::{BrokerClient, KafkaErrorKind};
 use super::migration::with_session;
 use super::quorum::{self, Controller};
 use super::shared::StoreError;
-use super::view::{connect_to_any, time_left};
+use super::view::connect_to_any;
 use super::znodes::{AT_ONCE, read_all};
 use super::zookeeper::ZooKeeperSession;
 
@@ -44,10 +44,10 @@ pub(super) struct TopicZnode {
 /// # Errors
 /// The differences, with their names.
 pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
-    let deadline = Instant::now() + limit;
+    let deadline = Deadline::after(limit);
     let (topics, znodes) = with_session(config, async |session| {
-        let topics = topics(session, time_left(deadline)).await?;
-        let read = session.ask(time_left(deadline), |client| async move { tree(&client, CONFIG).await });
+        let topics = topics(session, deadline.left()).await?;
+        let read = session.ask(deadline.left(), |client| async move { tree(&client, CONFIG).await });
         Ok((topics, read.await.map_err(|error| error.to_string())?))
     })
     .await?;
@@ -58,14 +58,14 @@ pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
     };
     let ours: BTreeMap<String, _> = topics.keys().map(|name| (name.clone(), settings(name))).collect();
     let controllers = config.with_controllers().map(Controller::all).unwrap_or_default();
-    let (address, _) = quorum::leader(&controllers, time_left(deadline)).await.ok_or("no controller is active")?;
+    let (address, _) = quorum::leader(&controllers, deadline.left()).await.ok_or("no controller is active")?;
     let mut controller = BrokerClient::new(address);
     let (mut absent, mut surplus, mut different) = (Counted::default(), Counted::default(), Counted::default());
     let names: Vec<String> = ours.keys().cloned().collect();
     for batch in names.chunks(BATCH) {
         let keys: BTreeSet<&str> = batch.iter().flat_map(|name| ours[name].keys().map(String::as_str)).collect();
         let keys: Vec<&str> = keys.into_iter().collect();
-        let theirs = match controller.topic_configs(batch, &keys, time_left(deadline)).await {
+        let theirs = match controller.topic_configs(batch, &keys, deadline.left()).await {
             // Nothing is known about the settings then, but the topics are compared below.
             Err(error) if matches!(error.kind, KafkaErrorKind::Version(_)) => break,
             theirs => theirs.map_err(|error| error.to_string())?,
@@ -78,7 +78,7 @@ pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
         }
     }
     let mut broker = connect_to_any(config, deadline, |_| true).await?;
-    let seen = broker.metadata(None, time_left(deadline)).await.map_err(|error| error.to_string())?;
+    let seen = broker.metadata(None, deadline.left()).await.map_err(|error| error.to_string())?;
     for (name, topic) in &topics {
         let Some(theirs) = seen.topics.get(name) else {
             absent.add(format!("topic {name}"));
@@ -92,7 +92,7 @@ pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
     }
     seen.topics.keys().filter(|name| !topics.contains_key(*name)).for_each(|name| surplus.add(format!("topic {name}")));
     if config.phase() >= Some(MigrationPhase::Brokers) {
-        let theirs = broker.entities(time_left(deadline)).await.map_err(|error| error.to_string())?;
+        let theirs = broker.entities(deadline.left()).await.map_err(|error| error.to_string())?;
         let ours = entities::of_zookeeper(&znodes);
         for (name, value) in &ours {
             match theirs.get(name) {

@@ -10,14 +10,13 @@
 use std::time::Duration;
 
 use serde::Deserialize;
-use tokio::time::Instant;
 
+use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, Hidden, InSyncOutcome};
 
 use super::PartitionSeen;
 use super::broker::BrokerProber;
 use super::shared::StoreError;
-use super::view::time_left;
 use super::znodes::{AT_ONCE, read_all};
 use super::zookeeper::ZooKeeperSession;
 
@@ -75,10 +74,10 @@ impl ZooKeeperSession {
         partitions: &[(String, i32)],
         limit: Duration,
     ) -> Result<bool, StoreError> {
-        let deadline = Instant::now() + limit;
+        let deadline = Deadline::after(limit);
         for batch in partitions.chunks(AT_ONCE) {
             let batch: Vec<_> = batch.iter().map(|(topic, index)| (topic.as_str(), *index)).collect();
-            let isrs = self.isrs(&batch, time_left(deadline)).await?;
+            let isrs = self.isrs(&batch, deadline.left()).await?;
             if isrs.iter().any(|isr| isr.as_ref().is_none_or(|isr| !isr.contains(&broker))) {
                 return Ok(true);
             }

@@ -11,8 +11,9 @@
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{timeout, timeout_at};
 
+use crate::machine::deadline::Deadline;
 use crate::model::{BrokerOutcome, QuorumAnswer};
 
 use super::broker::BrokerProber;
@@ -41,7 +42,7 @@ impl<T: Send + 'static> Requests<T> {
     where
         F: Future<Output = T> + Send + 'static,
     {
-        let deadline = Instant::now() + limit;
+        let deadline = Deadline::after(limit);
         let pinned = timeout(limit, resolver::pin(&self.address)).await;
         let pinned = pinned.unwrap_or_else(|_| Err("the name server does not respond".to_owned()));
         pinned.map_err(|error| format!("{} cannot be resolved: {error}", self.address))?;
@@ -50,7 +51,7 @@ impl<T: Send + 'static> Requests<T> {
             if self.waiting.len() < MOST_REQUESTS {
                 self.waiting.spawn(request());
             }
-            ended = timeout_at(deadline, self.waiting.join_next()).await.ok().flatten();
+            ended = timeout_at(deadline.into(), self.waiting.join_next()).await.ok().flatten();
         }
         let Some(ended) = ended else { return Ok(None) };
         self.waiting = JoinSet::new();

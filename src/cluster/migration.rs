@@ -14,9 +14,10 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use crate::config::{Config, Node};
+use crate::machine::deadline::Deadline;
 use crate::model::{MigrationPhase, Role};
 
 use super::connector::Connector;
@@ -25,7 +26,6 @@ use super::inventory::{self, TopicZnode};
 use super::kafka::BrokerClient;
 use super::quorum::{self, Controller};
 use super::shared::StoreError;
-use super::view::time_left;
 use super::zookeeper::ZooKeeperSession;
 
 const CONTROLLER: &str = "/controller";
@@ -80,34 +80,34 @@ pub async fn cluster_id(config: &Config, limit: Duration) -> Result<String, Stri
 /// # Errors
 /// What is missing, as text.
 pub async fn check(config: &Config, phase: MigrationPhase, limit: Duration) -> Result<(), String> {
-    let deadline = Instant::now() + limit;
+    let deadline = Deadline::after(limit);
     match phase {
         MigrationPhase::Withdrawn => {
             have_no_quorum(config).await?;
             let controller: Option<ControllerZnode> =
-                with_session(config, async |session| read(session, CONTROLLER, time_left(deadline)).await).await?;
+                with_session(config, async |session| read(session, CONTROLLER, deadline.left()).await).await?;
             missing(controller.is_some_and(|it| !it.is_kraft()), || {
                 "no broker has become the active controller yet".to_owned()
             })
         }
         MigrationPhase::Enabled => {
             for (node, mut broker) in brokers(config) {
-                let ready = broker.is_migrating(time_left(deadline)).await.map_err(|error| error.to_string())?;
+                let ready = broker.is_migrating(deadline.left()).await.map_err(|error| error.to_string())?;
                 missing(ready, || format!("the broker on {} does not report that it is ready to migrate", node.name))?;
             }
-            with_session(config, async |session| have_ids(session, time_left(deadline)).await).await
+            with_session(config, async |session| have_ids(session, deadline.left()).await).await
         }
         MigrationPhase::Copying => {
-            with_session(config, async |session| is_copied(session, time_left(deadline)).await).await?;
+            with_session(config, async |session| is_copied(session, deadline.left()).await).await?;
             let controllers = config.with_controllers().ok_or("the configuration has no controllers")?;
             follow(controllers, Role::Kafka, |node| node.broker.0, deadline).await?;
-            inventory::compare(config, time_left(deadline)).await
+            inventory::compare(config, deadline.left()).await
         }
         MigrationPhase::Brokers => use_controllers(config, deadline).await,
         MigrationPhase::Finalized => {
             for controller in config.with_controllers().map(Controller::all).unwrap_or_default() {
                 let mut client = BrokerClient::new(controller.address.clone());
-                let migrates = client.is_migrating(time_left(deadline)).await.map_err(|error| error.to_string())?;
+                let migrates = client.is_migrating(deadline.left()).await.map_err(|error| error.to_string())?;
                 missing(!migrates, || format!("the controller at {} still writes to ZooKeeper", controller.address))?;
             }
             Ok(())
@@ -122,20 +122,20 @@ pub async fn check(config: &Config, phase: MigrationPhase, limit: Duration) -> R
 /// Waits, within `limit`, until ZooKeeper has every change that the controllers have decided until now. They write it a moment later, and a broker that
 /// becomes the controller again trusts ZooKeeper: with an old list of in-sync replicas it could elect a leader that lacks records.
 pub async fn await_written(config: &Config, limit: Duration) -> Result<(), String> {
-    let deadline = Instant::now() + limit;
+    let deadline = Deadline::after(limit);
     let controllers = config.with_controllers().map(Controller::all).unwrap_or_default();
-    let Some((_, seen)) = quorum::leader(&controllers, time_left(deadline) / 2).await else {
+    let Some((_, seen)) = quorum::leader(&controllers, deadline.left() / 2).await else {
         return Ok(()); // without an active controller nothing more is written
     };
     with_session(config, async |session| {
         loop {
-            let written: Option<MigrationZnode> = read(session, MIGRATION, time_left(deadline)).await?;
+            let written: Option<MigrationZnode> = read(session, MIGRATION, deadline.left()).await?;
             let offset = written.map_or(-1, |it| it.kraft_metadata_offset);
             // A negative offset means that they have not copied the metadata, and decide nothing yet.
             if offset < 0 || offset + 1 >= seen.high_watermark {
                 return Ok(());
             }
-            missing(Instant::now() + WRITE_PAUSE < deadline, || {
+            missing(deadline.left() > WRITE_PAUSE, || {
                 "the controllers have not written their last changes to ZooKeeper yet".to_owned()
             })?;
             sleep(WRITE_PAUSE).await;
@@ -150,16 +150,16 @@ pub async fn await_written(config: &Config, limit: Duration) -> Result<(), Strin
 /// # Errors
 /// What it waits for, as text.
 pub async fn may_withdraw(config: &Config, limit: Duration) -> Result<(), String> {
-    let deadline = Instant::now() + limit;
+    let deadline = Deadline::after(limit);
     let Some(controllers) = config.with_controllers() else { return Ok(()) };
     let (all, own) = (Controller::all(controllers), controllers.this_node().controller);
-    let leader = quorum::leader(&all, time_left(deadline) / 2).await;
+    let leader = quorum::leader(&all, deadline.left() / 2).await;
     let leads = leader.is_some_and(|(address, _)| all.iter().any(|it| it.id == own && it.address == address));
     // The only controller of a cluster cannot wait for others.
     if leads && all.len() > 1 {
         have_no_quorum(config).await?;
     }
-    await_written(config, time_left(deadline)).await
+    await_written(config, deadline.left()).await
 }
 
 /// Deletes what the controllers of an attempt have left in ZooKeeper, within `limit`, so that a broker becomes the controller again. Fails if the controllers
@@ -204,9 +204,9 @@ fn brokers(config: &Config) -> impl Iterator<Item = (&Node, BrokerClient)> {
 }
 
 /// Whether each broker works without ZooKeeper.
-async fn use_controllers(config: &Config, deadline: Instant) -> Result<(), String> {
+async fn use_controllers(config: &Config, deadline: Deadline) -> Result<(), String> {
     for (node, mut broker) in brokers(config) {
-        let features = broker.features(time_left(deadline)).await.map_err(|error| error.to_string())?;
+        let features = broker.features(deadline.left()).await.map_err(|error| error.to_string())?;
         missing(features.contains_key(METADATA_VERSION), || {
             format!("the broker on {} still uses ZooKeeper", node.name)
         })?;
@@ -215,8 +215,8 @@ async fn use_controllers(config: &Config, deadline: Instant) -> Result<(), Strin
 }
 
 /// Whether each controller or broker has the current metadata, according to the active controller.
-async fn follow(config: &Config, role: Role, id: impl Fn(&Node) -> i32, deadline: Instant) -> Result<(), String> {
-    let leader = quorum::leader(&Controller::all(config), time_left(deadline)).await;
+async fn follow(config: &Config, role: Role, id: impl Fn(&Node) -> i32, deadline: Deadline) -> Result<(), String> {
+    let leader = quorum::leader(&Controller::all(config), deadline.left()).await;
     let (_, seen) = leader.ok_or("no controller is active")?;
     let late = config.nodes_with(role).find(|node| !seen.is_fresh(id(node)));
     let what = if role == Role::Kafka { "broker" } else { "controller" };
@@ -282,10 +282,10 @@ async fn have_ids(session: &ZooKeeperSession, limit: Duration) -> Result<(), Str
 /// Checks, within `limit`, whether the controllers can copy everything. They wait for every broker that has a replica, also for one that does not exist
 /// any more. And they copy a password that was set with `kafka-configs.sh` in its encrypted form, which brokers without ZooKeeper cannot read.
 pub async fn can_be_copied(config: &Config, limit: Duration) -> Result<(), String> {
-    let deadline = Instant::now() + limit;
+    let deadline = Deadline::after(limit);
     let (topics, passwords) = with_session(config, async |session| {
-        let topics = inventory::topics(session, time_left(deadline)).await?;
-        Ok((topics, inventory::passwords(session, time_left(deadline)).await?))
+        let topics = inventory::topics(session, deadline.left()).await?;
+        Ok((topics, inventory::passwords(session, deadline.left()).await?))
     })
     .await?;
     let known: BTreeSet<i32> = config.nodes_with(Role::Kafka).map(|node| node.broker.0).collect();

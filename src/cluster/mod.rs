@@ -38,6 +38,7 @@ pub mod migration;
 pub mod next_start;
 pub mod parallel;
 pub mod peer_machine;
+pub mod permission;
 pub mod protocol;
 pub mod providers;
 pub mod quorum;

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout, timeout_at};
 
+use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, FenceOutcome, QuorumAnswer, QuorumRole, Role};
 
 pub use super::controller_client::Controller;
@@ -265,13 +266,13 @@ pub async fn leader(controllers: &[Controller], limit: Duration) -> Option<(Stri
         let controller = controller.clone();
         requests.spawn(async move { (probe(&controller, limit).await, controller.address) });
     }
-    let (mut leader, mut until) = (None::<(String, QuorumSeen)>, tokio::time::Instant::now() + limit);
-    while let Ok(Some(answer)) = timeout_at(until, requests.join_next()).await {
+    let (mut leader, mut until) = (None::<(String, QuorumSeen)>, Deadline::after(limit));
+    while let Ok(Some(answer)) = timeout_at(until.into(), requests.join_next()).await {
         if let Ok((ControllerOutcome::Leads(quorum), address)) = answer
             && leader.as_ref().is_none_or(|(_, earlier)| earlier.epoch < quorum.epoch)
         {
             leader = Some((address, quorum));
-            until = until.min(tokio::time::Instant::now() + LATER_EPOCH);
+            until = until.min(Deadline::after(LATER_EPOCH));
         }
     }
     leader

@@ -15,9 +15,10 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use serde::Deserialize;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::config::Config;
+use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, NodeName, Presence, Role};
 
 use super::claims::{Claimed, Claims, Entry};
@@ -28,7 +29,7 @@ use super::kafka_topics::{NewTopic, Reason, UNCOMPRESSED};
 use super::shared::{
     CLUSTER_STOP, Document, FollowedDocuments, LOCK, ROLL, Registered, StoreError, TOKEN, UPGRADE, WATCHDOG,
 };
-use super::view::{connect, connect_to_any, time_left};
+use super::view::{connect, connect_to_any};
 use super::{PartitionSeen, document};
 
 pub(super) const TOPIC: &str = "__kafka_node";
@@ -60,14 +61,14 @@ struct Leaders {
     /// All brokers that are registered and not fenced.
     brokers: BTreeMap<BrokerId, String>,
     connector: Connector,
-    deadline: Instant,
+    deadline: Deadline,
 }
 
 /// One partition, with a connection to its leader.
 struct PartitionLog {
     client: BrokerClient,
     partition: i32,
-    deadline: Instant,
+    deadline: Deadline,
 }
 
 /// A field that only presences in the topic have: when the state began, if that was before this record was written.
@@ -108,11 +109,11 @@ impl Topic {
         path: &str,
         edit: impl Fn(&Document) -> Result<(Option<String>, T), StoreError>,
     ) -> Result<T, StoreError> {
-        let (deadline, mut failed) = (Instant::now() + limit, false);
+        let (deadline, mut failed) = (Deadline::after(limit), false);
         loop {
             match self.try_to_change(deadline, path, &edit).await {
                 Err(error @ (StoreError::Conflict | StoreError::NotSent(_) | StoreError::Failed(_)))
-                    if time_left(deadline) > RETRY_PAUSE =>
+                    if deadline.left() > RETRY_PAUSE =>
                 {
                     failed |= matches!(error, StoreError::Failed(_));
                     sleep(RETRY_PAUSE).await;
@@ -128,7 +129,7 @@ impl Topic {
 
     async fn try_to_change<T>(
         &self,
-        deadline: Instant,
+        deadline: Deadline,
         path: &str,
         edit: impl Fn(&Document) -> Result<(Option<String>, T), StoreError>,
     ) -> Result<T, StoreError> {
@@ -149,7 +150,7 @@ impl Topic {
         let superseded: Vec<_> = claims.superseded().map(|key| (key.as_bytes().to_vec(), Vec::new())).collect();
         if !superseded.is_empty() {
             // If this fails, the next node that changes a document removes these records.
-            let _ = log.client.produce(TOPIC, DOCUMENTS, &superseded, time_left(deadline)).await;
+            let _ = log.client.produce(TOPIC, DOCUMENTS, &superseded, deadline.left()).await;
         }
         Ok(answer)
     }
@@ -162,7 +163,7 @@ impl Topic {
         presence: &Presence,
         limit: Duration,
     ) -> Result<FollowedDocuments, StoreError> {
-        let leaders = self.find(Instant::now() + limit).await?;
+        let leaders = self.find(Deadline::after(limit)).await?;
         let claims = Claims::fold(&leaders.log(DOCUMENTS)?.read(0, -1).await?);
         let [lock, roll, cluster_stop, upgrade, watchdog] =
             [LOCK, ROLL, CLUSTER_STOP, UPGRADE, WATCHDOG].map(|path| Document::from(claims.current(path)));
@@ -177,14 +178,14 @@ impl Topic {
 
     /// The restart token, unless it has expired by this machine's clock. It may be outdated.
     pub(super) async fn last_token(&self, limit: Duration) -> Option<String> {
-        let mut log = self.find(Instant::now() + limit).await.ok()?.log(DOCUMENTS).ok()?;
+        let mut log = self.find(Deadline::after(limit)).await.ok()?.log(DOCUMENTS).ok()?;
         let token = Claims::fold(&log.read(0, -1).await.ok()?).current(TOKEN);
         let now = i64::try_from(UNIX_EPOCH.elapsed().ok()?.as_millis()).ok()?;
         (!token.text.is_empty() && age(now, token.at) < TOKEN_LASTS).then_some(token.text)
     }
 
     pub(super) async fn registered(&self, limit: Duration) -> Result<Registered, StoreError> {
-        let leaders = self.find(Instant::now() + limit).await?;
+        let leaders = self.find(Deadline::after(limit)).await?;
         let claims = Claims::fold(&leaders.log(DOCUMENTS)?.read(0, -1).await?);
         let [lock, cluster_stop] = [LOCK, CLUSTER_STOP].map(|path| Document::from(claims.current(path)));
         let online = match self.online_nodes(&leaders).await {
@@ -212,14 +213,14 @@ impl Topic {
     }
 
     /// Finds the topic. If it does not exist, this function creates it, and the next try finds it.
-    async fn find(&self, deadline: Instant) -> Result<Leaders, StoreError> {
+    async fn find(&self, deadline: Deadline) -> Result<Leaders, StoreError> {
         let client = match connect(&self.config, deadline).await {
             Ok(client) => Ok(client),
             // Writing to the topic needs no controller, and a broker that does not lead the partition refuses the write.
             Err(_) => connect_to_any(&self.config, deadline, |_| true).await,
         };
         let mut client = client.map_err(StoreError::NotSent)?;
-        let mut metadata = client.metadata(Some(&[TOPIC]), time_left(deadline)).await?;
+        let mut metadata = client.metadata(Some(&[TOPIC]), deadline.left()).await?;
         self.brokers.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&metadata.brokers);
         match (metadata.topics.remove(TOPIC), metadata.refused.pop()) {
             (Some(topic), _) => {
@@ -232,7 +233,7 @@ impl Topic {
     }
 
     /// The replication factor follows from the configured brokers. While too few of them are up, Kafka refuses to create the topic.
-    async fn create(&self, client: &mut BrokerClient, deadline: Instant) -> Result<Leaders, StoreError> {
+    async fn create(&self, client: &mut BrokerClient, deadline: Deadline) -> Result<Leaders, StoreError> {
         let replicas = self.config.nodes_with(Role::Kafka).take(MAX_REPLICAS).count();
         let configs = [
             ("cleanup.policy", "compact"),
@@ -246,7 +247,7 @@ impl Topic {
         ];
         let replicas = i16::try_from(replicas).unwrap_or(1);
         let topic = NewTopic { name: TOPIC, partitions: 2, replicas, configs: &configs };
-        match client.create_topic(&topic, time_left(deadline)).await {
+        match client.create_topic(&topic, deadline.left()).await {
             Err(error) if !error.is(Reason::TopicAlreadyExists) => Err(error.into()),
             Ok(()) | Err(_) => Err(StoreError::Conflict),
         }
@@ -283,14 +284,14 @@ impl Leaders {
 impl PartitionLog {
     /// The offset from which recent records are read.
     async fn recent(&mut self) -> Result<i64, KafkaError> {
-        let end = self.client.end_offset(TOPIC, self.partition, time_left(self.deadline)).await?;
+        let end = self.client.end_offset(TOPIC, self.partition, self.deadline.left()).await?;
         Ok((end - RECENT).max(0))
     }
 
     /// Appends a record and returns its offset.
     async fn write(&mut self, key: &str, value: &str) -> Result<i64, KafkaError> {
         let record = (key.as_bytes().to_vec(), value.as_bytes().to_vec());
-        self.client.produce(TOPIC, self.partition, &[record], time_left(self.deadline)).await
+        self.client.produce(TOPIC, self.partition, &[record], self.deadline.left()).await
     }
 
     /// Appends a record and reads the log from offset `from` up to this record. Returns the records and the time at which the record was appended.
@@ -309,7 +310,7 @@ impl PartitionLog {
         let (mut next, mut entries, mut has_last) = (from, Vec::new(), last < from);
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         loop {
-            let limit = time_left(self.deadline);
+            let limit = self.deadline.left();
             let fetched = self.client.fetch(TOPIC, self.partition, next, Duration::ZERO, limit).await?;
             let before = next;
             for ((offset, (key, value)), at) in fetched.records.into_iter().zip(fetched.times) {
@@ -324,7 +325,7 @@ impl PartitionLog {
             // If a fetch returns nothing more, this is the end, whatever the high watermark is.
             if next >= fetched.high_watermark || next == before {
                 if next > last && !has_last {
-                    self.client.leave_uncompressed(TOPIC, time_left(self.deadline)).await?;
+                    self.client.leave_uncompressed(TOPIC, self.deadline.left()).await?;
                 }
                 return if next > last && has_last { Ok(entries) } else { Err(self.client.ends_early(TOPIC)) };
             }

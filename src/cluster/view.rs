@@ -15,9 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 use crate::config::{Config, Node};
+use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, QuorumAnswer, Role};
 
 pub(super) use super::bootstrap::connect_to_any;
@@ -50,7 +50,7 @@ const MIN_INSYNC: &str = "min.insync.replicas";
 
 /// Reads the cluster of `config` as seen from this node, within `limit` in total.
 pub async fn read_view(config: &Config, limit: Duration) -> ClusterView {
-    let deadline = Instant::now() + limit;
+    let deadline = Deadline::after(limit);
     let mut view = ClusterView::default();
     let store = Store::of(config);
     let deciding = deciding(config).await;
@@ -88,13 +88,13 @@ pub async fn read_view(config: &Config, limit: Duration) -> ClusterView {
 /// Runs the failover check for this node's broker, within `limit`. It asks neither the active controller of a ZooKeeper
 /// cluster nor the shared topic, because the broker in question may be the one or lead the other.
 pub async fn check_failover(config: &Config, store: &Store, limit: Duration) -> FailoverOutcome {
-    let (deadline, deciding, mut view) = (Instant::now() + limit, deciding(config).await, ClusterView::default());
+    let (deadline, deciding, mut view) = (Deadline::after(limit), deciding(config).await, ClusterView::default());
     let broker = config.this_node().broker;
     read_topics(deciding, deadline, false, &mut view).await;
     let mut lagging = Vec::new();
     if deciding.quorum() == Role::Controller {
         // A broker whose disk is stalled too stays in its ISRs, but falls behind in the metadata log.
-        let leader = quorum::leader(&Controller::all(deciding), time_left(deadline)).await;
+        let leader = quorum::leader(&Controller::all(deciding), deadline.left()).await;
         let brokers = config.nodes_with(Role::Kafka).map(|node| node.broker);
         lagging.extend(brokers.filter(|broker| !leader.as_ref().is_some_and(|(_, quorum)| quorum.is_fresh(broker.0))));
     } else {
@@ -200,28 +200,23 @@ fn state(outcome: &QuorumAnswer, zxid: Option<u64>) -> MemberState {
 pub(super) async fn correct_isrs<'a>(
     store: &Store,
     partitions: impl Iterator<Item = (&'a str, &'a mut PartitionSeen)>,
-    deadline: Instant,
+    deadline: Deadline,
 ) -> Result<(), String> {
     let Store::ZooKeeper(session) = store else { return Ok(()) };
-    let corrected = session.correct_isrs(partitions, time_left(deadline)).await;
+    let corrected = session.correct_isrs(partitions, deadline.left()).await;
     corrected.map_err(|error| format!("the in-sync replicas in ZooKeeper are unknown: {error}"))
-}
-
-/// The remaining time. A call with no time left fails at once with a timeout.
-pub(super) fn time_left(deadline: Instant) -> Duration {
-    deadline.saturating_duration_since(Instant::now())
 }
 
 /// Connects to the first broker on another node that responds, or else to the broker of this node. In a KRaft cluster each broker answers from its
 /// own copy of the metadata, even if it no longer receives updates. So in that case only brokers are used whose copy is up to date according to the
 /// controllers.
-pub(super) async fn connect(config: &Config, deadline: Instant) -> Result<BrokerClient, String> {
+pub(super) async fn connect(config: &Config, deadline: Deadline) -> Result<BrokerClient, String> {
     if config.quorum() != Role::Controller {
         return connect_to_any(config, deadline, |_| true).await;
     }
     // With TLS, this first connection also decrypts the stores.
     let divisor = if config.controller.listener.has_tls() { FIRST_REPLY_DIVISOR / 2 } else { FIRST_REPLY_DIVISOR };
-    let leader = quorum::leader(&Controller::all(config), time_left(deadline) / divisor).await;
+    let leader = quorum::leader(&Controller::all(config), deadline.left() / divisor).await;
     let (_, state) =
         leader.ok_or("no controller is active, so it is unknown which brokers have up-to-date metadata; check the quorum with kafka-node status --cluster")?;
     if !config.nodes_with(Role::Kafka).any(|node| state.is_fresh(node.broker.0)) {
@@ -233,7 +228,7 @@ pub(super) async fn connect(config: &Config, deadline: Instant) -> Result<Broker
 /// Returns the brokers that are online according to the metadata.
 async fn read_topics(
     config: &Config,
-    deadline: Instant,
+    deadline: Deadline,
     with_reassignments: bool,
     view: &mut ClusterView,
 ) -> Vec<BrokerId> {
@@ -244,7 +239,7 @@ async fn read_topics(
     }
     let metadata = async {
         let mut client = connect(config, deadline).await?;
-        let cluster = client.metadata(None, time_left(deadline)).await.map_err(|error| error.to_string())?;
+        let cluster = client.metadata(None, deadline.left()).await.map_err(|error| error.to_string())?;
         Ok((client, cluster))
     };
     let (mut client, cluster) = match metadata.await {
@@ -277,7 +272,7 @@ async fn read_topics(
             Some(Err(error)) if !error.is(Reason::UnknownTopicOrPartition) => Err(error),
             Some(Ok(number)) => Ok(number),
             // A topic that is unknown a moment later was deleted, unless the metadata still contains it.
-            Some(Err(_)) | None => match client.partitions(&name, time_left(deadline)).await {
+            Some(Err(_)) | None => match client.partitions(&name, deadline.left()).await {
                 Ok(None) => continue,
                 Ok(Some(_)) => Err(client.missing(DESCRIBE_CONFIGS, "the configuration of an existing topic")),
                 Err(error) => Err(error),
@@ -321,7 +316,7 @@ type MinInsync = BTreeMap<String, Result<u32, KafkaError>>;
 
 /// Reads `min.insync.replicas` of all topics from the broker of `client`, in batches over several connections. Topics that the broker omits are
 /// omitted.
-pub(super) async fn min_insync(client: &BrokerClient, cluster: &ClusterMetadata, deadline: Instant) -> MinInsync {
+pub(super) async fn min_insync(client: &BrokerClient, cluster: &ClusterMetadata, deadline: Deadline) -> MinInsync {
     let topics: Vec<String> = cluster.topics.keys().cloned().collect();
     let mut connections = JoinSet::new();
     for connection in 0..CONNECTIONS.min(topics.len().div_ceil(BATCH)) {
@@ -337,10 +332,10 @@ pub(super) async fn min_insync(client: &BrokerClient, cluster: &ClusterMetadata,
     all
 }
 
-async fn read_min_insync(mut client: BrokerClient, batches: Vec<Vec<String>>, deadline: Instant) -> MinInsync {
+async fn read_min_insync(mut client: BrokerClient, batches: Vec<Vec<String>>, deadline: Deadline) -> MinInsync {
     let mut by_topic = MinInsync::new();
     for batch in batches {
-        match client.topic_configs(&batch, &[MIN_INSYNC], time_left(deadline)).await {
+        match client.topic_configs(&batch, &[MIN_INSYNC], deadline.left()).await {
             Ok(answers) => by_topic.extend(answers.into_iter().map(|(topic, answer)| {
                 let number = answer.map(|values| values.get(MIN_INSYNC).and_then(|value| value.parse().ok()));
                 (topic, number.and_then(|number| number.ok_or_else(|| client.missing(DESCRIBE_CONFIGS, MIN_INSYNC))))
@@ -357,7 +352,7 @@ pub(super) async fn hidden_topics(
     connector: &Connector,
     cluster: &ClusterMetadata,
     own_broker: BrokerId,
-    deadline: Instant,
+    deadline: Deadline,
 ) -> Option<String> {
     let mut requests = JoinSet::new();
     for (broker, address) in
@@ -365,8 +360,7 @@ pub(super) async fn hidden_topics(
     {
         let partitions = cluster.topics.values().flat_map(|topic| &topic.partitions);
         let replicas = partitions.filter(|partition| partition.replicas.contains(broker)).count();
-        let (connector, address, limit) =
-            (connector.clone(), address.clone(), time_left(deadline) / FIRST_REPLY_DIVISOR);
+        let (connector, address, limit) = (connector.clone(), address.clone(), deadline.left() / FIRST_REPLY_DIVISOR);
         let replicas = u32::try_from(replicas).unwrap_or(u32::MAX);
         requests.spawn(async move { hidden(&connector, &address, replicas, limit).await });
     }
@@ -398,7 +392,7 @@ pub(super) async fn hidden_topics(
 async fn reassigning(
     connector: &Connector,
     cluster: &ClusterMetadata,
-    deadline: Instant,
+    deadline: Deadline,
 ) -> Result<Reassigning, String> {
     let ask = async |client: &mut BrokerClient, limit| match client.reassigning(limit).await {
         // Before Kafka 2.4, brokers have no API that lists reassignments.
@@ -413,22 +407,22 @@ async fn reassigning(
 pub(super) async fn ask_controller<T>(
     connector: &Connector,
     address: Option<String>,
-    deadline: Instant,
+    deadline: Deadline,
     ask: impl AsyncFn(&mut BrokerClient, Duration) -> Result<T, KafkaError>,
 ) -> Result<T, String> {
     let client_for =
         |address: Option<String>| address.map(|it| connector.client(it)).ok_or("the broker knows no active controller");
     let mut client = client_for(address)?;
-    let answer = match ask(&mut client, time_left(deadline)).await {
+    let answer = match ask(&mut client, deadline.left()).await {
         Err(error) if error.is(Reason::NotController) => {
-            ask(&mut client_for(find_controller(&mut client, deadline).await?)?, time_left(deadline)).await
+            ask(&mut client_for(find_controller(&mut client, deadline).await?)?, deadline.left()).await
         }
         answer => answer,
     };
     answer.map_err(|error| error.to_string())
 }
 
-async fn find_controller(client: &mut BrokerClient, deadline: Instant) -> Result<Option<String>, String> {
-    let cluster = client.metadata(Some(&[]), time_left(deadline)).await.map_err(|error| error.to_string())?;
+async fn find_controller(client: &mut BrokerClient, deadline: Deadline) -> Result<Option<String>, String> {
+    let cluster = client.metadata(Some(&[]), deadline.left()).await.map_err(|error| error.to_string())?;
     Ok(cluster.controller_address())
 }

@@ -11,16 +11,17 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use zookeeper_client::{Client, CreateMode};
 
 use crate::config::Config;
+use crate::machine::deadline::Deadline;
 use crate::model::BrokerId;
 
 use super::election::{ELECTED_AT_ONCE, NEW_LEADER_LIMIT};
 use super::kafka_topics::{ClusterMetadata, Topic};
 use super::shared::StoreError;
-use super::view::{connect_to_any, min_insync, time_left};
+use super::view::{connect_to_any, min_insync};
 use super::znodes::{created, read, read_all};
 use super::zookeeper::ZooKeeperSession;
 use super::{ClusterView, PartitionSeen, TopicSeen};
@@ -53,9 +54,9 @@ struct Controller {
 }
 
 /// Adds the topics and the controller to `view`.
-pub(super) async fn read_topics(config: &Config, deadline: Instant, view: &mut ClusterView) -> Result<(), String> {
+pub(super) async fn read_topics(config: &Config, deadline: Deadline, view: &mut ClusterView) -> Result<(), String> {
     let session = ZooKeeperSession::of(config);
-    let seen = session.ask(time_left(deadline), metadata).await;
+    let seen = session.ask(deadline.left(), metadata).await;
     session.close().await;
     let seen = seen.map_err(|error| format!("the topics in ZooKeeper are unknown: {error}"))?;
     view.controller = seen.controller;
@@ -73,11 +74,11 @@ pub(super) async fn read_topics(config: &Config, deadline: Instant, view: &mut C
 }
 
 /// As `election::elect_preferred`.
-pub(super) async fn elect_preferred(config: &Config, deadline: Instant) -> Result<usize, String> {
+pub(super) async fn elect_preferred(config: &Config, deadline: Deadline) -> Result<usize, String> {
     let (session, own) = (&ZooKeeperSession::of(config), config.this_node().broker);
-    let moved = session.ask(time_left(deadline), |client| async move {
+    let moved = session.ask(deadline.left(), |client| async move {
         let before = displaced(&metadata(client.clone()).await?, own);
-        for batch in before.chunks(ELECTED_AT_ONCE).take_while(|_| time_left(deadline) > NEW_LEADER_LIMIT) {
+        for batch in before.chunks(ELECTED_AT_ONCE).take_while(|_| deadline.left() > NEW_LEADER_LIMIT) {
             let partitions: Vec<_> =
                 batch.iter().map(|(topic, index)| json!({"topic": topic, "partition": index})).collect();
             let text = json!({"version": 1, "partitions": partitions}).to_string();

@@ -24,6 +24,7 @@ use tokio::time::timeout;
 use crate::logs::entries::Journal;
 use crate::logs::{ReportedTrouble, Step};
 use crate::machine::host::uptime;
+use crate::machine::proc::ProcessId;
 use crate::model::{Moment, Priority, Progress, Role, RunId, SessionId};
 use crate::plan::{Plan, ServiceSpec};
 use crate::supervisor::{Event, FoundRun, FoundRuns, Liveness, RunFact};
@@ -33,7 +34,7 @@ use super::reader::Watches;
 use super::run_file::RunWriter;
 use super::run_task::RunTask;
 use super::sweep::{SweepResult, SweptRun, end};
-use super::{Order, ProcessId, RunRecord, RunStore, find_process};
+use super::{Order, RunRecord, RunStore, find_process};
 
 /// Delay before a process is checked again if its state could not be determined. Waiting is better than starting a second JVM beside a running one.
 const CHECK_AGAIN: Duration = Duration::from_millis(500);

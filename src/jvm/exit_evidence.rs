@@ -25,10 +25,9 @@ use nix::unistd::geteuid;
 
 use crate::machine::cgroup::memory_directory;
 use crate::machine::host::HostRoot;
+use crate::machine::progress::bounded;
 use crate::model::ExitStatus;
 use crate::plan::ServiceSpec;
-
-use super::progress::bounded;
 
 /// The kill counters, the position in the kernel log and the crash reports as they were before the JVM exited.
 #[derive(Debug)]

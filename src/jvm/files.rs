@@ -8,12 +8,12 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::ffi::OsString;
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
 
+use crate::machine::atomic_write::{Durability, create_whole, write_whole};
 use crate::machine::checks::is_blank;
 use crate::model::SpawnFailure;
 use crate::plan::{RenderedFile, ServiceSpec, features, login, properties};
@@ -68,36 +68,6 @@ fn remove_blank(path: &Path) -> io::Result<()> {
     }
 }
 
-/// The events that a finished write survives.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Durability {
-    /// A crash of this process. Sufficient for files that are written again before each start.
-    Process,
-    PowerCut,
-}
-
-/// Writes `path` with a temporary file beside it and a rename, so that readers see either the old or the new text, even if the disk is full. A
-/// file that already has this text is not rewritten, so that a full disk does not prevent a start with an unchanged configuration.
-///
-/// # Errors
-/// The reason why the old text is still there.
-pub fn write_whole(path: &Path, text: &[u8], mode: u32, durability: Durability) -> io::Result<()> {
-    if durability == Durability::Process && fs::read(path).is_ok_and(|present| present == text) {
-        // Restore the mode if an operator changed it. If that is impossible (a link, a file of another user), replace the file.
-        if restore_mode(path, mode).is_ok_and(|is_file| is_file) {
-            return Ok(());
-        }
-    }
-    let temporary = temporary_path(path)?;
-    let written = write_new(&temporary, text, mode, durability).and_then(|()| fs::rename(&temporary, path));
-    if written.is_err() {
-        // Return the first error; a failure to remove the incomplete temporary file does not matter.
-        let _ = fs::remove_file(&temporary);
-        return written;
-    }
-    if durability == Durability::PowerCut { sync_directory(path) } else { Ok(()) }
-}
-
 /// Writes `myid` or `meta.properties` if the file does not exist. Fails if it exists with another id.
 fn write_once(file: &RenderedFile) -> Result<(), SpawnFailure> {
     let path = &file.path;
@@ -114,23 +84,8 @@ fn write_features(file: &RenderedFile) -> Result<(), SpawnFailure> {
     }
 }
 
-/// Writes a file if it does not exist, by a hard link to a finished temporary file. link(2) fails if the name exists, like O_EXCL, and a power
-/// cut leaves either the complete file or none, never an empty one.
 fn write_if_absent(path: &Path, content: &[u8]) -> Result<(), SpawnFailure> {
-    let write = || -> io::Result<()> {
-        let temporary = temporary_path(path)?;
-        let linked = write_new(&temporary, content, PLAIN_MODE, Durability::PowerCut)
-            .and_then(|()| fs::hard_link(&temporary, path));
-        let removed = fs::remove_file(&temporary);
-        linked.and(removed).and_then(|()| sync_directory(path))
-    };
-    if fs::symlink_metadata(path).is_err()
-        && let Err(error) = write()
-        && error.kind() != io::ErrorKind::AlreadyExists
-    {
-        return Err(failure(path, &error));
-    }
-    Ok(())
+    create_whole(path, content, PLAIN_MODE).map_err(|error| failure(path, &error))
 }
 
 /// Compares the ids like the services do: ZooKeeper reads the first line of `myid` as a number, and Kafka adds its own
@@ -161,43 +116,6 @@ fn check_id(file: &RenderedFile, present: &[u8]) -> Result<(), SpawnFailure> {
          to another node",
         file.path.display()
     )))
-}
-
-/// Sets the mode of a regular file. Returns `false` if the path is not a regular file.
-fn restore_mode(path: &Path, mode: u32) -> io::Result<bool> {
-    let present = fs::symlink_metadata(path)?;
-    if present.is_file() && present.permissions().mode() & 0o7777 != mode {
-        fs::set_permissions(path, Permissions::from_mode(mode))?;
-    }
-    Ok(present.is_file())
-}
-
-fn write_new(path: &Path, text: &[u8], mode: u32, durability: Durability) -> io::Result<()> {
-    // Remove the leftover of a run that died during a write. This also avoids following a link that another user created under this name.
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
-    file.write_all(text)?;
-    if durability == Durability::PowerCut { file.sync_all() } else { Ok(()) }
-}
-
-/// Name of the temporary file. It is in the same directory, because a rename cannot cross file systems.
-fn temporary_path(path: &Path) -> io::Result<PathBuf> {
-    let name =
-        path.file_name().ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "the path has no file name"))?;
-    let mut hidden = OsString::from(".");
-    hidden.push(name);
-    hidden.push(".new");
-    Ok(path.with_file_name(hidden))
-}
-
-fn sync_directory(path: &Path) -> io::Result<()> {
-    match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => File::open(parent)?.sync_all(),
-        _ => Ok(()),
-    }
 }
 
 pub(super) fn make_directory(path: &Path) -> Result<(), SpawnFailure> {
@@ -285,16 +203,5 @@ mod tests {
         let error = write_once(&rendered(&path, "1\n")).expect_err("no directory").to_string();
         assert!(error.contains("not-mounted/myid"), "{error}");
         assert!(!dir.path().join("not-mounted").exists());
-    }
-
-    #[test]
-    fn a_file_is_replaced_atomically_despite_a_leftover_temporary_file() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let path = dir.path().join("server.properties");
-        fs::write(dir.path().join(".server.properties.new"), "half").expect("leftover");
-        write_whole(&path, b"first", RENDERED_MODE, Durability::Process).expect("first");
-        write_whole(&path, b"second", PLAIN_MODE, Durability::PowerCut).expect("second");
-        assert_eq!(fs::read(&path).expect("text"), b"second");
-        assert_eq!(fs::read_dir(dir.path()).expect("entries").count(), 1);
     }
 }

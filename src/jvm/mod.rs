@@ -12,8 +12,6 @@ mod files;
 pub mod hsperf;
 pub mod next_release;
 mod pipes;
-mod proc;
-pub mod progress;
 mod protocol;
 mod reader;
 mod run_file;
@@ -22,12 +20,10 @@ mod run_task;
 pub mod started;
 mod sweep;
 
-pub use files::{Durability, write_whole};
 pub use pipes::{
     ByteHandler, DRAIN_LIMIT, Drained, Stream, UNFINISHED_CAP, drain, keep_over_exec, remove_stale_pipes,
     save_unfinished_output, take_unfinished_output,
 };
-pub use proc::{NODE_TAG, ProcessId, ProcessTag, boot_id, is_running, tagged_state_dirs};
 pub use run_file::{RunFile, RunFileError, RunRecord, RunStore, alive, find_process};
 pub use run_process::{RunProcess, adopt, spawn};
 pub use run_task::Order;

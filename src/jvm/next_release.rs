@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::config::{Config, HIDDEN, Property};
+use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::checks::{Finding, Weight, judge_services};
 use crate::machine::host::{HostRoot, facts, facts_of_release};
 use crate::machine::jvm_options::{check_jvm_options, jvm};
@@ -23,7 +24,6 @@ use crate::plan::spec::line_of;
 use crate::plan::{self, Plan, ServiceSpec, properties, protocol, removed};
 
 use super::archive::Archive;
-use super::files::{Durability, write_whole};
 
 /// Time limit for one Java process. It needs 2 s, but more on a busy node.
 const LIMIT: Duration = Duration::from_secs(60);

@@ -14,7 +14,7 @@ use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl};
@@ -24,10 +24,12 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::unix::pipe;
 use tokio::task::yield_now;
 
+use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::deadline::Deadline;
+use crate::machine::proc::ProcessTag;
 use crate::model::{Role, RunId, SpawnFailure};
 
-use super::files::{self, Durability, write_whole};
-use super::proc::ProcessTag;
+use super::files;
 
 const FOLDER: &str = "pipes";
 /// Pipe sizes to request, the largest first. 1 MiB is the default maximum for an unprivileged user (fs.pipe-max-size). If the kernel refuses
@@ -254,11 +256,11 @@ pub async fn drain(
     handler: &mut impl ByteHandler,
 ) -> Drained {
     let mut buffer = vec![0; READ_SIZE];
-    let mut deadline: Option<Instant> = None;
+    let mut deadline: Option<Deadline> = None;
     tokio::pin!(exited);
     loop {
         let quiet_after = handler.quiet_after();
-        let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+        let left = deadline.map(|deadline| deadline.left());
         let read = tokio::select! {
             read = pipe.read(&mut buffer) => read,
             () = tokio::time::sleep(quiet_after.unwrap_or_default()), if quiet_after.is_some() => {
@@ -266,7 +268,7 @@ pub async fn drain(
                 continue;
             }
             () = &mut exited, if deadline.is_none() => {
-                deadline = Some(Instant::now() + limit);
+                deadline = Some(Deadline::after(limit));
                 continue;
             }
             () = tokio::time::sleep(left.unwrap_or_default()), if left.is_some() => return Drained::HeldOpen,
@@ -278,7 +280,7 @@ pub async fn drain(
             Err(error) => return Drained::Failed(error),
         }
         // If a forked process writes without a pause, the timer branch above may never be chosen.
-        if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+        if deadline.is_some_and(|deadline| deadline.is_over()) {
             return Drained::HeldOpen;
         }
         // tokio would interrupt this task only after 128 reads: 2 MB of a flood, during which the loop answers no request.

@@ -15,13 +15,12 @@ use tokio::task::spawn_blocking;
 use crate::cluster::protocol::ask_others;
 use crate::cluster::zookeeper::ZooKeeperSession;
 use crate::logs::entries::Journal;
+use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::checks::protocol_unknown;
 use crate::machine::last_broker::{has_data, last_run, memory, release_of};
 use crate::model::Priority;
 use crate::plan::protocol::{BrokerProtocol, ClusterProtocol, LastRun, Protocol, is_ours};
 use crate::plan::{self, Plan, ServiceSpec};
-
-use super::{Durability, write_whole};
 
 /// Time limit for other brokers. They respond within milliseconds, and a machine that is down must not delay a start for long.
 const BROKERS_LIMIT: Duration = Duration::from_secs(1);

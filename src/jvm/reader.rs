@@ -17,11 +17,11 @@ use crate::logs::{
     EvidenceWatch, Framer, Lines, LogRecord, QUIET, RecordHandler, ReportedTrouble, StartupWatch, Step, lock,
     session_of,
 };
+use crate::machine::proc::ProcessTag;
 use crate::model::{Evidence, Priority, Progress, Role, RunId, SessionId};
 
 use super::{
-    ByteHandler, DRAIN_LIMIT, Drained, ProcessTag, Stream, drain, keep_over_exec, save_unfinished_output,
-    take_unfinished_output,
+    ByteHandler, DRAIN_LIMIT, Drained, Stream, drain, keep_over_exec, save_unfinished_output, take_unfinished_output,
 };
 
 /// The code in `signatures.toml` for a broker that keeps running, but can no longer change its in-sync replicas.

@@ -10,22 +10,22 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
+use std::{fs, io};
 
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 
 use crate::logs::entries::Journal;
+use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::proc::{ProcessId, ProcessTag, boot_id};
 use crate::model::{Priority, Role, RunFact, RunId, SessionId};
 
-use super::files::{Durability, PLAIN_MODE, write_whole};
+use super::files::PLAIN_MODE;
 use super::pipes::remove_pipes;
-use super::proc::{ProcessId, ProcessTag, boot_id};
 use super::run_process::is_child;
 
 const FILE: &str = "runs";

@@ -25,12 +25,12 @@ use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
+use crate::machine::proc::{ProcessId, ProcessTag};
 use crate::model::{ExitStatus, SpawnFailure};
 use crate::plan::ServiceSpec;
 
 use super::files;
 use super::pipes::{self, Stream};
-use super::proc::{ProcessId, ProcessTag};
 use super::run_file::{RunRecord, find_process};
 
 /// Longest interval between two checks of a child, in case SIGCHLD does not arrive: a parent that blocked the signal passes the blocked mask

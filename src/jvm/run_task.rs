@@ -18,6 +18,7 @@ use crate::logs::entries::Journal;
 use crate::machine::checks::spec_for_start;
 use crate::machine::host::HostRoot;
 use crate::machine::preflight;
+use crate::machine::proc::ProcessTag;
 use crate::model::{Evidence, ExitStatus, Priority, Role, RunId, SpawnFailure};
 use crate::plan::properties::parse;
 use crate::plan::{Plan, ServiceSpec};
@@ -27,7 +28,7 @@ use super::archive::Archive;
 use super::exit_evidence::Baseline;
 use super::reader::{Reader, Stage, Watches};
 use super::run_file::{RunWriter, unwritten};
-use super::{ProcessTag, RunProcess, RunRecord, Stream, adopt, protocol, started};
+use super::{RunProcess, RunRecord, Stream, adopt, protocol, started};
 
 /// Maximum delay of the report of an exit, so that the last log lines come first. A pipe stays open longer only if another process that the
 /// JVM started still holds it; then it is read for a while longer, but the report does not wait for it.

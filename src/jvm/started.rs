@@ -11,16 +11,16 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use crate::config::{Config, Running, StartedWith, pairs};
+use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::processes::{command_line, strings};
 use crate::model::{Role, RunId};
 use crate::plan::properties::parse;
 
-use super::files::{Durability, PLAIN_MODE, write_whole};
+use super::files::PLAIN_MODE;
 use super::{RunFile, RunRecord, find_process};
 
 const BROKERS: &str = "brokers";

@@ -9,10 +9,9 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::fmt;
-use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
+use std::{fmt, io};
 
 use nix::errno::Errno;
 use nix::sys::signal::kill;
@@ -21,12 +20,12 @@ use thiserror::Error;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::machine::progress;
 use crate::machine::reboot::ask_going_down;
 use crate::model::{Moment, Progress, Role, RunId, SystemOutcome};
 use crate::supervisor::policy::{PROGRESS_INTERVAL, SHUTDOWN_INTERVAL};
 use crate::supervisor::{KillTimer, KillVerdict};
 
-use super::progress;
 use super::run_file::{RunFile, RunFileError, RunRecord, find_process, remove_stopped};
 use super::run_process::RunProcess;
 

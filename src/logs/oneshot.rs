@@ -12,7 +12,7 @@ use std::io::{self, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libsystemd::logging::connected_to_journal;
 use nix::errno::Errno;
@@ -20,6 +20,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::sockopt::SndBuf;
 use nix::sys::socket::{MsgFlags, send, setsockopt};
 
+use crate::machine::deadline::Deadline;
 use crate::model::Priority;
 
 use super::{Entry, journal};
@@ -54,9 +55,9 @@ fn push_through(socket: BorrowedFd<'_>) {
     if setsockopt(&socket, SndBuf, &0).is_err() {
         return; // stderr is not a socket
     }
-    let until = Instant::now() + PATIENCE;
+    let until = Deadline::after(PATIENCE);
     let mut left = 16 * LINES.len();
-    while left > 0 && Instant::now() < until {
+    while left > 0 && !until.is_over() {
         match send(socket.as_raw_fd(), &LINES, MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL) {
             Ok(sent) => left = left.saturating_sub(sent),
             Err(Errno::EAGAIN) => {

@@ -8,7 +8,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::thread;
-use std::time::Instant;
+
+use super::deadline::Deadline;
 
 /// Maximum number of threads at a time; only operations that hang can add up to it. Above it, a new operation does not start, and has no result.
 const MOST_THREADS: usize = 64;
@@ -42,7 +43,7 @@ pub fn spawn<T: Send + 'static>(operation: impl FnOnce() -> T + Send + 'static) 
 
 impl<T> Pending<T> {
     /// The result; `None` if the operation has not finished by `deadline`.
-    pub fn wait(&self, deadline: Instant) -> Option<T> {
-        self.0.as_ref()?.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok()
+    pub fn wait(&self, deadline: Deadline) -> Option<T> {
+        self.0.as_ref()?.recv_timeout(deadline.left()).ok()
     }
 }

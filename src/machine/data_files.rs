@@ -8,13 +8,14 @@
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::unistd::{AccessFlags, access};
 
 use crate::model::Role;
 
 use super::checks::{Defect, Fact};
+use super::deadline::Deadline;
 
 /// Maximum number of files that are examined, and the time limit for it: a broker can have a million files.
 const FILES: usize = 100_000;
@@ -65,8 +66,8 @@ pub(super) fn opened_files(path: &Path, role: Role) -> impl Iterator<Item = Data
         [entry].into_iter().chain(within)
     });
     let files = files.filter_map(|(is_written, path)| Some(DataFile { path, is_written: is_written? }));
-    let deadline = Instant::now() + TIME_LIMIT;
-    files.take(FILES).take_while(move |_| Instant::now() < deadline)
+    let deadline = Deadline::after(TIME_LIMIT);
+    files.take(FILES).take_while(move |_| !deadline.is_over())
 }
 
 /// Whether the service writes to a file in its data directory; `None` if it does not open the file.

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use crate::model::Role;
 
 use super::checks::DirectoryFacts;
+use super::deadline::Deadline;
 
 /// A result that came too late for a caller is kept this long for the next ones. Otherwise a slow disk would never
 /// have a result, and two slow disks never at the same time.
@@ -72,8 +73,8 @@ impl DirectoryCheck {
     }
 
     /// The facts, or how long the check has lasted if it has not finished by `deadline`.
-    pub(super) fn wait(&self, deadline: Instant) -> Result<DirectoryFacts, Duration> {
-        let limit = deadline.saturating_duration_since(Instant::now());
+    pub(super) fn wait(&self, deadline: Deadline) -> Result<DirectoryFacts, Duration> {
+        let limit = deadline.left();
         let waited = self.finished.wait_timeout_while(locked(&self.state), limit, |state| state.result.is_none());
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         state.is_late |= state.result.is_none();
@@ -110,7 +111,7 @@ mod tests {
 
     fn state_of(path: &'static str, found: DirectoryState, limit: Duration) -> Option<DirectoryState> {
         let check = DirectoryCheck::begin(Role::Kafka, Path::new(path), move || facts(path, found));
-        check.wait(Instant::now() + limit).ok().map(|facts| facts.state)
+        check.wait(Deadline::after(limit)).ok().map(|facts| facts.state)
     }
 
     #[test]

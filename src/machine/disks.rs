@@ -22,6 +22,8 @@ use std::time::{Duration, Instant};
 use nix::fcntl::OFlag;
 use nix::sys::stat::{major, minor};
 
+use super::deadline::Deadline;
+
 /// Kafka and ZooKeeper ignore files that they do not know. This one is overwritten in place: a new file would make ext4
 /// commit its journal, and with it the broker's unwritten data.
 pub const PROBE_FILE: &str = ".kafka-node-probe";
@@ -43,7 +45,7 @@ struct Directory {
     /// While a write is pending: since when the device has completed no write, and how many it had completed then.
     pending: Option<(Instant, Option<u64>)>,
     /// After a write: until when the disk may rest, and how many writes the device had completed at the last look.
-    rest: Option<(Instant, u64)>,
+    rest: Option<(Deadline, u64)>,
 }
 
 impl Disks {
@@ -74,7 +76,7 @@ impl Disks {
                 continue;
             }
             if let Some((until, before)) = directory.rest.take()
-                && Instant::now() < until
+                && !until.is_over()
                 && let Some(completed) = directory.device.and_then(completed_writes).filter(|now| *now != before)
             {
                 directory.rest = Some((until, completed));
@@ -83,7 +85,7 @@ impl Disks {
             let (disks, path, begun) = (self.clone(), path.clone(), Instant::now());
             let started = thread::Builder::new().name("disk".to_owned()).spawn(move || {
                 let device = write(&path).ok();
-                let until = Instant::now() + (begun.elapsed() * REST_FACTOR).min(LONGEST_REST);
+                let until = Deadline::after((begun.elapsed() * REST_FACTOR).min(LONGEST_REST));
                 let rest = device.and_then(completed_writes).map(|completed| (until, completed));
                 disks.lock().insert(path, Directory { device, pending: None, rest });
                 disks.0.1.notify_all();

@@ -8,18 +8,18 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::hash_map::DefaultHasher;
-use std::fmt;
-use std::fs;
 use std::hash::{Hash, Hasher};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
+use std::{fmt, fs};
 
 use crate::config::{HIDDEN, masked};
 use crate::model::Role;
 use crate::plan::{Plan, ServiceSpec};
 
+use super::atomic_write::{Durability, write_whole};
 use super::programs::run;
 
 /// Time limit for one check. It takes 0.1 s, but longer on a machine that is busy booting.
@@ -100,10 +100,7 @@ fn stored(plan: &Plan, service: &ServiceSpec, directory: &Path) -> Option<Vec<St
 fn store(plan: &Plan, service: &ServiceSpec, directory: &Path, warnings: &[String]) {
     let key = key(plan, service);
     let path = cache_file(&key, directory);
-    let written = path.with_extension(format!("new-{}", std::process::id()));
-    let stored = fs::write(&written, key + &warnings.join("\n")).and_then(|()| fs::rename(&written, &path));
-    if let Err(error) = stored {
-        let _ = fs::remove_file(&written);
+    if let Err(error) = write_whole(&path, (key + &warnings.join("\n")).as_bytes(), 0o644, Durability::Process) {
         tracing::info!(path = %path.display(), %error, "cannot store the result of the check of the JVM options: each start repeats the check");
     }
 }

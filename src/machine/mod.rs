@@ -3,10 +3,12 @@
 //! `preflight`, `survey` and the files that they use read the machine; `checks` judges the results without effects. Absent on purpose: whether it
 //! is safe for the cluster that this node goes down (`cluster`).
 
+pub mod atomic_write;
 pub mod background;
 pub mod cgroup;
 pub mod checks;
 mod data_files;
+pub mod deadline;
 mod directory_check;
 pub mod disks;
 pub mod firewall;
@@ -18,8 +20,10 @@ pub mod last_broker;
 mod mounts;
 pub mod node_lock;
 pub mod preflight;
+pub mod proc;
 pub mod processes;
 pub mod programs;
+pub mod progress;
 pub mod reboot;
 pub mod reboot_needed;
 pub mod sockets;

@@ -11,7 +11,7 @@ use std::fs;
 use std::io::{ErrorKind, Read};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::sys::statvfs::statvfs;
@@ -27,6 +27,7 @@ use super::checks::{
     data_directories, data_log_dir, identity_file, is_blank, is_safe_change, voters,
 };
 use super::data_files::{ZooKeeperFiles, damaged_epochs, file_defects, not_partitions};
+use super::deadline::Deadline;
 use super::directory_check::DirectoryCheck;
 use super::host::{HostRoot, uptime};
 use super::{mounts, sockets};
@@ -45,12 +46,12 @@ pub fn examine(plan: &Plan, role: Role) -> ServiceFacts {
 
 /// Examines the machine below `root` for a start of `role`, within `limit`.
 pub fn examine_below(root: &HostRoot, config: &Config, role: Role, limit: Duration) -> ServiceFacts {
-    begin(root, config, role)(Instant::now() + limit)
+    begin(root, config, role)(Deadline::after(limit))
 }
 
 /// Examines only the data directories of `role` that `wanted` selects.
 pub fn directories(config: &Config, role: Role, wanted: impl Fn(&Path) -> bool) -> Vec<DirectoryFacts> {
-    begin_directories(&HostRoot::machine(), config, role, wanted)(Instant::now() + LIMIT)
+    begin_directories(&HostRoot::machine(), config, role, wanted)(Deadline::after(LIMIT))
 }
 
 /// The file that records the voters at the last start of `role`, if the configuration changes too many of them in one step.
@@ -62,7 +63,7 @@ pub fn changed_voters(config: &Config, role: Role) -> Option<PathBuf> {
 }
 
 /// Starts all queries at once. The returned function waits for their results until a deadline.
-pub(super) fn begin(root: &HostRoot, config: &Config, role: Role) -> impl FnOnce(Instant) -> ServiceFacts {
+pub(super) fn begin(root: &HostRoot, config: &Config, role: Role) -> impl FnOnce(Deadline) -> ServiceFacts {
     let directories = begin_directories(root, config, role, |_| true);
     let binds = binds(config, role);
     let mut hosts: Vec<String> = binds.iter().map(|(_, at)| at.host.clone()).collect();
@@ -109,7 +110,7 @@ fn begin_directories(
     config: &Config,
     role: Role,
     wanted: impl Fn(&Path) -> bool,
-) -> impl FnOnce(Instant) -> Vec<DirectoryFacts> {
+) -> impl FnOnce(Deadline) -> Vec<DirectoryFacts> {
     let directories: Vec<_> = data_directories(config, role)
         .into_iter()
         .filter(|(_, path)| wanted(path))

@@ -9,6 +9,8 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use super::progress::Stat;
+
 /// Maximum number of bytes to read of a command line in memory: the default limit of Linux.
 const ARGUMENTS_CAP: u64 = 2 * 1024 * 1024;
 
@@ -62,10 +64,7 @@ pub fn may_be_truncated(command: &[u8]) -> bool {
 }
 
 fn arguments(directory: &Path) -> Option<Vec<u8>> {
-    let stat = fs::read_to_string(directory.join("stat")).ok()?;
-    // The name may contain spaces. After it comes field 3; arg_start and arg_end are fields 48 and 49 (proc(5)).
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(45).map(|field| field.parse::<u64>().ok());
-    let (start, end) = (fields.next()??, fields.next()??);
+    let (start, end) = Stat::read(directory).ok()?.arguments?;
     let mut memory = File::open(directory.join("mem")).ok()?;
     memory.seek(SeekFrom::Start(start)).ok()?;
     let mut bytes = Vec::new();

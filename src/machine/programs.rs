@@ -10,10 +10,11 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use super::background::{Pending, spawn};
 use super::checks::Fact;
+use super::deadline::Deadline;
 use super::host::HostRoot;
 
 /// Where system programs are searched, in this order. PATH is ignored, because `sudo` may remove the sbin directories from it.
@@ -65,7 +66,7 @@ pub fn run(command: &mut Command, input: &str, limit: Duration) -> Result<Progra
 
 /// As [`run`], with this `name` for the program in errors.
 pub fn run_as(name: &str, command: &mut Command, input: &str, limit: Duration) -> Result<ProgramOutput, String> {
-    let deadline = Instant::now() + limit;
+    let deadline = Deadline::after(limit);
     let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let mut child = child.map_err(|error| format!("cannot start {name}: {error}"))?;
     // If the program does not read its input, its exit code shows whether that is an error.
@@ -80,7 +81,7 @@ pub fn run_as(name: &str, command: &mut Command, input: &str, limit: Duration) -
     let code = loop {
         match child.try_wait() {
             Ok(Some(status)) => break status.code(),
-            Ok(None) if Instant::now() < deadline => thread::sleep(PAUSE),
+            Ok(None) if !deadline.is_over() => thread::sleep(PAUSE),
             Ok(None) | Err(_) => {
                 let _ = child.kill();
                 let _ = child.wait();

@@ -5,15 +5,15 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use thiserror::Error;
 
 use crate::model::SystemOutcome;
 
+use super::atomic_write::{Durability, write_whole};
 use super::programs::{Programs, SystemPrograms};
 
 /// The file in `state_dir` that activates `kafka-node-reboot.path`.
@@ -90,9 +90,8 @@ pub fn wanted(state_dir: &Path) -> PathBuf {
 /// Writes the order to reboot this machine; `reason` is shown to operators.
 pub fn order(state_dir: &Path, reason: &str) -> io::Result<()> {
     // The file must be complete when it appears, because it is read at once.
-    let temporary = state_dir.join(format!("{WANTED}.new"));
-    fs::write(&temporary, format!("{}\n", reason.replace('\n', " ")))?;
-    fs::rename(temporary, wanted(state_dir))
+    let text = format!("{}\n", reason.replace('\n', " "));
+    write_whole(&wanted(state_dir), text.as_bytes(), 0o644, Durability::PowerCut)
 }
 
 /// Why a reboot was not confirmed.

@@ -13,7 +13,7 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::resource::{Resource, getrlimit};
 use nix::unistd::{AccessFlags, Uid, User, access};
@@ -27,6 +27,7 @@ use super::checks::{
     to_resolve,
 };
 use super::data_files::{entries, is_partition, name, opened_files};
+use super::deadline::Deadline;
 use super::firewall;
 use super::host::{HostRoot, meminfo};
 use super::mounts::{mount_of, mounts};
@@ -58,7 +59,7 @@ pub struct HostAccess {
 
 /// Collects everything that is known by `deadline`. The caller fills in `topics`, which needs a broker, and `running`, whether a supervisor runs
 /// this node.
-pub fn examine(access: &HostAccess, config: &Config, deadline: Instant) -> Survey {
+pub fn examine(access: &HostAccess, config: &Config, deadline: Deadline) -> Survey {
     let (root, node) = (&access.root, config.this_node());
     let roles = Role::ALL.into_iter().filter(|role| node.roles.has(*role));
     let services: Vec<_> = roles.map(|role| (role, preflight::begin(root, config, role))).collect();

@@ -18,7 +18,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::jvm::hsperf;
-use crate::jvm::progress::Stat;
+use crate::machine::progress::Stat;
 use crate::model::{GateMessage, Partitions, UpgradeSeen};
 
 /// How long an answer waits for the measurement.
@@ -192,7 +192,7 @@ impl Measure {
 
 fn process(name: String, pid: i32) -> Option<ProcessFigures> {
     let directory = PathBuf::from(format!("/proc/{pid}"));
-    let stat = Stat::parse(&fs::read(directory.join("stat")).ok()?)?;
+    let stat = Stat::read(&directory).ok()?;
     let status = fs::read_to_string(directory.join("status")).ok()?;
     let resident =
         status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB")?.parse().ok());

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::logs::log::cut;
 use crate::logs::{LONG, lock, wait};
+use crate::machine::proc::boot_id;
 use crate::model::{Notice, Priority, Role};
 
 const CURRENT: &str = "history";
@@ -96,8 +97,7 @@ impl History {
         let skipped = stored.entries.len().saturating_sub(RECENT);
         let state =
             HistoryState { recent: stored.entries.into_iter().skip(skipped).collect(), ..HistoryState::default() };
-        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
-        let boot = boot.map(|id| id.trim().chars().take(BOOT_CHARS).collect());
+        let boot = boot_id().ok().map(|id| id.chars().take(BOOT_CHARS).collect());
         let shared = Arc::new(HistoryQueue { state: Mutex::new(state), changed: Condvar::new(), boot, before });
         let (writer, state_dir) = (Arc::clone(&shared), state_dir.to_owned());
         std::thread::Builder::new().name("history".to_owned()).spawn(move || writer.write(&state_dir, log_problem))?;

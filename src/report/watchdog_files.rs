@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::document;
-use crate::jvm::{Durability, write_whole};
+use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::node_lock::remove_file;
 use crate::model::{Intervention, OffScope, Role, SwitchChange, Switches, WatchdogOff, since_1970};
 

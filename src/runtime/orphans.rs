@@ -21,9 +21,10 @@ use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{sleep, timeout};
 
 use crate::config::secret_values;
-use crate::jvm::{RunFile, RunProcess, SweepReport, adopt, alive, sweep, tagged_state_dirs};
+use crate::jvm::{RunFile, RunProcess, SweepReport, adopt, alive, sweep};
 use crate::logs::{Framer, Lines, LogRecord, QUIET, RecordHandler, readable};
 use crate::machine::node_lock::{NodeLock, mark_stop, unmark_stop};
+use crate::machine::proc::tagged_state_dirs;
 use crate::machine::processes::command_line;
 use crate::model::Role;
 use crate::plan::properties::parse;

@@ -28,12 +28,11 @@ use crate::cluster::peer_machine::PeerMachine;
 use crate::cluster::shared::with_documents;
 use crate::cluster::srvr;
 use crate::cluster::zookeeper::ZooKeeperSession;
-use crate::jvm::progress::ProcessCounters;
-use crate::jvm::{hsperf, progress};
+use crate::jvm::hsperf;
 use crate::logs::entries::Journal;
-use crate::machine::checks;
 use crate::machine::disks::Disks;
-use crate::machine::{preflight, reboot};
+use crate::machine::progress::{self, ProcessCounters};
+use crate::machine::{checks, preflight, reboot};
 use crate::model::{
     Denial, EnsembleView, FenceOutcome, GateOutcome, MachineAnswer, NodeName, PeerView, Priority, ProcessState,
     Progress, QuorumAnswer, RegistrationOutcome, Role, RunId, UpgradeSeen,

@@ -14,10 +14,11 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::mpsc;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use crate::jvm::{NODE_TAG, RunStore};
+use crate::jvm::RunStore;
 use crate::logs::entries::Journal;
 use crate::logs::{Entry, ReportedTrouble, Step, Troubles};
 use crate::machine::node_lock::StartError;
+use crate::machine::proc::NODE_TAG;
 use crate::model::clock::{Clock, rfc3339_millis};
 use crate::model::{EventId, Notice, Priority, Role, RunId};
 use crate::plan::Plan;

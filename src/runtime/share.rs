@@ -7,11 +7,10 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::fs;
 use std::future::pending;
-use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
@@ -21,7 +20,7 @@ use crate::cluster::identity::NodeIdentity;
 use crate::cluster::shared::{Store, StoreError};
 use crate::cluster::zookeeper::ZooKeeperSession;
 use crate::config::Config;
-use crate::jvm::{Durability, write_whole};
+use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::former_attempt;
 use crate::machine::last_broker::{chosen_file, chosen_release, release_text};
 use crate::model::{

@@ -6,11 +6,12 @@
 
 use std::fmt;
 use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer};
+
+use crate::machine::atomic_write::edit_whole;
 
 use super::{Machine, release};
 
@@ -188,9 +189,8 @@ impl Machine<'_> {
                 true => Ok(()),
                 false => Err(format!("{} has changed since setup checked it", archive.display())),
             },
-            Action::Write(path, [_, new]) => {
-                replace(&self.root.at(path), new).map_err(|error| format!("cannot write {}: {error}", path.display()))
-            }
+            Action::Write(path, [_, new]) => edit_whole(&self.root.at(path), new.as_bytes())
+                .map_err(|error| format!("cannot write {}: {error}", path.display())),
             Action::Rename(from, to) => {
                 let (source, place) = (self.root.at(from), self.root.at(to));
                 let parent = place.parent().unwrap_or(&place);
@@ -200,21 +200,6 @@ impl Machine<'_> {
             }
         }
     }
-}
-
-/// Replaces the text of a file in one step. It keeps owner, group and mode, by which the service may read it, and a link to it stays a link.
-fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let path = fs::canonicalize(path)?;
-    let (old, temporary) = (fs::metadata(&path)?, path.with_extension("new"));
-    let _ = fs::remove_file(&temporary); // left by a setup that was interrupted
-    // The text may contain secrets.
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    fchown(&file, Some(old.uid()), Some(old.gid()))?;
-    file.set_permissions(old.permissions())?;
-    file.sync_all()?;
-    fs::rename(&temporary, &path)?;
-    File::open(path.parent().unwrap_or(&path))?.sync_all()
 }
 
 /// Writes everything at and below `path` to disk, except symbolic links.
@@ -231,6 +216,7 @@ fn sync(path: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::MetadataExt;
     use std::os::unix::fs::{PermissionsExt, chown, symlink};
 
     use super::*;
@@ -244,7 +230,7 @@ mod tests {
         fs::set_permissions(&file, fs::Permissions::from_mode(0o640))?;
         let _ = chown(&file, None, Some(4711)); // only root may do this
         let group = fs::metadata(&file)?.gid();
-        replace(&link, "new")?;
+        edit_whole(&link, b"new")?;
         let after = fs::metadata(&file)?;
         assert_eq!((fs::read_to_string(&file)?.as_str(), after.gid(), after.mode() & 0o777), ("new", group, 0o640));
         assert!(link.is_symlink());

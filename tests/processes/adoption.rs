@@ -9,9 +9,10 @@ use std::sync::mpsc;
 use std::time::Instant;
 
 use kafka_node::jvm::{
-    DRAIN_LIMIT, Drained, ProcessId, ProcessTag, RunFile, RunProcess, RunRecord, RunStore, Stream, adopt, drain,
-    find_process, remove_stale_pipes, sweep, take_unfinished_output,
+    DRAIN_LIMIT, Drained, RunFile, RunProcess, RunRecord, RunStore, Stream, adopt, drain, find_process,
+    remove_stale_pipes, sweep, take_unfinished_output,
 };
+use kafka_node::machine::proc::{ProcessId, ProcessTag};
 use kafka_node::model::{ExitStatus, Role, RunId};
 use tokio::io::AsyncReadExt;
 

@@ -11,10 +11,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use kafka_node::jvm::{
-    DRAIN_LIMIT, Drained, ProcessId, ProcessTag, RunFile, RunFileError, RunProcess, RunRecord, RunStore, SweepResult,
-    alive, boot_id, drain, spawn, sweep,
+    DRAIN_LIMIT, Drained, RunFile, RunFileError, RunProcess, RunRecord, RunStore, SweepResult, alive, drain, spawn,
+    sweep,
 };
 use kafka_node::logs::Lines;
+use kafka_node::machine::proc::{ProcessId, ProcessTag, boot_id};
 use kafka_node::model::{ExitStatus, Role, RunId, SpawnFailure};
 use kafka_node::plan::{Reasoned, RenderedFile, ServiceSpec};
 use tokio::net::unix::pipe;

@@ -11,9 +11,9 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
 use kafka_node::jvm::{
-    DRAIN_LIMIT, ProcessTag, RunFile, RunProcess, RunStore, Stream, adopt, drain, keep_over_exec,
-    save_unfinished_output, spawn,
+    DRAIN_LIMIT, RunFile, RunProcess, RunStore, Stream, adopt, drain, keep_over_exec, save_unfinished_output, spawn,
 };
+use kafka_node::machine::proc::ProcessTag;
 use kafka_node::model::{Role, RunId};
 use kafka_node::plan::{Reasoned, ServiceSpec};
 use tokio::io::AsyncReadExt;

@@ -17,8 +17,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::config::full_then_short;
-use crate::jvm::{Durability, NODE_TAG, write_whole};
+use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::checks::identity_file;
+use crate::machine::proc::NODE_TAG;
 use crate::machine::processes::boot_time;
 use crate::migrate::command::{Jvm, ServiceManager, absolute};
 use crate::migrate::running::jvms;

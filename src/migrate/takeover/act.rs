@@ -12,7 +12,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::fcntl::OFlag;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -20,10 +20,12 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, geteuid};
 
 use crate::config::Config;
-use crate::jvm::{Durability, NODE_TAG, is_running, write_whole};
+use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::checks::{data_directories, data_log_dir};
+use crate::machine::deadline::Deadline;
 use crate::machine::host::HostRoot;
 use crate::machine::node_lock::TAKEOVER_RECORD;
+use crate::machine::proc::{NODE_TAG, is_running};
 use crate::machine::programs::{Programs, SystemPrograms};
 use crate::migrate::command::{Jvm, ServiceManager};
 use crate::migrate::import::{self, effective};
@@ -148,9 +150,9 @@ impl Executor for Machine {
         let Some(pid) = running_pid(jvm)? else { return Ok(()) };
         // Ignore an error: the JVM may have exited in the meantime.
         let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
-        let until = Instant::now() + self.grace;
+        let until = Deadline::after(self.grace);
         while is_running(pid) {
-            if Instant::now() > until {
+            if until.is_over() {
                 return Err(format!(
                     "{} (pid {pid}) is still running {} s after SIGTERM: wait until it has exited, then repeat this command",
                     jvm.role,
@@ -270,10 +272,10 @@ mod tests {
         let jvm = jvm(&real);
         let mut machine = Machine { grace: Duration::from_secs(60) };
         machine.start_jvm(&jvm).expect("started");
-        let until = Instant::now() + Duration::from_secs(60);
+        let until = Deadline::after(Duration::from_secs(60));
         let expected = format!("before\nheard {}\n", real.display());
         while fs::read_to_string(&jvm.output).expect("text") != expected {
-            assert!(Instant::now() < until, "{:?}", fs::read_to_string(&jvm.output));
+            assert!(!until.is_over(), "{:?}", fs::read_to_string(&jvm.output));
             sleep(PAUSE);
         }
         let pid = running_pid(&jvm).expect("seen").expect("alive");

@@ -14,7 +14,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::sys::signal::kill;
@@ -51,7 +51,7 @@ impl ProcessId {
 
     /// Returns the `/proc/PID/stat` of this process, running or exited. `None` if the process does not exist any more: its pid is unused, or belongs
     /// to another process. After an error, the process may still exist.
-    pub(super) fn stat(&self) -> io::Result<Option<Stat>> {
+    pub(crate) fn stat(&self) -> io::Result<Option<Stat>> {
         if self.pid <= 1 {
             return Ok(None);
         }
@@ -66,7 +66,7 @@ impl ProcessId {
         }
     }
 
-    pub(super) fn lives(&self) -> io::Result<bool> {
+    pub(crate) fn lives(&self) -> io::Result<bool> {
         Ok(self.stat()?.is_some_and(|stat| stat.lives()))
     }
 }
@@ -76,8 +76,11 @@ pub fn is_running(pid: i32) -> bool {
     stat(pid).is_ok_and(|stat| stat.lives())
 }
 
+/// The kernel's random id of this boot.
 pub fn boot_id() -> io::Result<String> {
-    Ok(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
+    const FILE: &str = "/proc/sys/kernel/random/boot_id";
+    let text = fs::read_to_string(FILE).map_err(|error| io::Error::new(error.kind(), format!("{FILE}: {error}")))?;
+    Ok(text.trim().to_owned())
 }
 
 /// Whether an error for a file in `/proc/PID` means that the process does not exist: the file is missing, or the process exited during the read.
@@ -86,9 +89,7 @@ fn has_exited(error: &io::Error) -> bool {
 }
 
 fn stat(pid: i32) -> io::Result<Stat> {
-    let line = fs::read(format!("/proc/{pid}/stat"))?;
-    Stat::parse(&line)
-        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("/proc/{pid}/stat has an unknown format")))
+    Stat::read(Path::new(&format!("/proc/{pid}")))
 }
 
 /// The process tag: identifies one run of one node on this machine. The process has it in its environment.
@@ -102,7 +103,7 @@ pub struct ProcessTag {
 
 impl ProcessTag {
     /// The variables that the process gets in addition to those of its plan.
-    pub(super) fn environment(&self) -> [(&'static str, OsString); 2] {
+    pub(crate) fn environment(&self) -> [(&'static str, OsString); 2] {
         [(RUN, format!("{}/{}", self.role, self.run).into()), (STATE, self.state_dir.clone().into_os_string())]
     }
 
@@ -113,7 +114,7 @@ impl ProcessTag {
     /// Finds the process of this run. Forked processes inherit the tag, so this is the oldest process that has the tag and leads its process
     /// group. `None` if there is none, or if the process is just between fork and exec, when it still has the environment of its parent. Fails
     /// if a process that could be the one cannot be checked.
-    pub(super) fn find(&self) -> io::Result<Option<ProcessId>> {
+    pub(crate) fn find(&self) -> io::Result<Option<ProcessId>> {
         let mut oldest: Option<ProcessId> = None;
         for (pid, stat) in own_processes()? {
             let leads = stat.group == pid && stat.lives();
@@ -126,7 +127,7 @@ impl ProcessTag {
 
     /// The processes that the run forked into its process group `group` and that survived the group leader. The group number may have been
     /// reused, so the tag is checked too.
-    pub(super) fn leftovers(&self, group: i32) -> Vec<i32> {
+    pub(crate) fn leftovers(&self, group: i32) -> Vec<i32> {
         let processes = own_processes().unwrap_or_default();
         let members = processes.into_iter().filter(|(_, stat)| stat.group == group && stat.lives());
         members.map(|(pid, _)| pid).filter(|pid| self.is_tag_of(*pid).unwrap_or(false)).collect()

@@ -31,8 +31,7 @@ const FILE_CAP: u64 = 64 * 1024;
 /// Reads the counters of `pid` in `proc_root` (`/proc`). Fails with `NotFound` after the process is gone.
 pub fn read(proc_root: &Path, pid: i32) -> io::Result<ProcessCounters> {
     let directory = proc_root.join(pid.to_string());
-    let stat = Stat::parse(&bounded(&directory.join("stat"))?)
-        .ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "/proc/PID/stat has an unknown format"))?;
+    let stat = Stat::read(&directory)?;
     let state = match stat.state {
         'T' => ProcessState::Stopped,
         't' => ProcessState::Traced,
@@ -49,7 +48,7 @@ fn state_of_threads(process: &Path) -> ProcessState {
     let Ok(threads) = fs::read_dir(process.join("task")) else { return ProcessState::Unknown };
     let mut state = ProcessState::Normal;
     // A thread may exit meanwhile.
-    for thread in threads.flatten().filter_map(|thread| Stat::parse(&bounded(&thread.path().join("stat")).ok()?)) {
+    for thread in threads.flatten().filter_map(|thread| Stat::read(&thread.path()).ok()) {
         match thread.state {
             'D' => return ProcessState::Uninterruptible,
             'R' => state = ProcessState::Running,
@@ -72,22 +71,33 @@ pub struct Stat {
     pub threads: u32,
     /// Field 22: clock ticks from boot to the start of the process.
     pub start_time: u64,
+    /// Fields 48 and 49: the addresses at which the arguments begin and end.
+    pub arguments: Option<(u64, u64)>,
 }
 
 impl Stat {
+    /// Reads the file of the process or thread with this directory in `/proc`.
+    pub fn read(directory: &Path) -> io::Result<Stat> {
+        let file = directory.join("stat");
+        Stat::parse(&bounded(&file)?)
+            .ok_or_else(|| io::Error::new(ErrorKind::InvalidData, format!("{} has an unknown format", file.display())))
+    }
+
     /// Parses the fields after the last `)`: the program name before it may contain spaces and parentheses, and may be invalid UTF-8.
     pub fn parse(line: &[u8]) -> Option<Stat> {
         let close = line.iter().rposition(|byte| *byte == b')')?;
         let after = std::str::from_utf8(line.get(close + 1..)?).ok()?;
         // The first of these is field 3.
-        let fields: Vec<&str> = after.split_ascii_whitespace().take(20).collect();
+        let fields: Vec<&str> = after.split_ascii_whitespace().take(47).collect();
         let (user, system): (u64, u64) = (fields.get(11)?.parse().ok()?, fields.get(12)?.parse().ok()?);
+        let address = |at: usize| fields.get(at)?.parse().ok();
         Some(Stat {
             state: fields.first()?.chars().next().filter(char::is_ascii_alphabetic)?,
             group: fields.get(2)?.parse().ok()?,
             cpu: Duration::from_millis(user.saturating_add(system).saturating_mul(1000 / TICKS)),
             threads: fields.get(17)?.parse().ok()?,
             start_time: fields.get(19)?.parse().ok()?,
+            arguments: address(45).zip(address(46)),
         })
     }
 
@@ -108,7 +118,7 @@ fn storage_bytes(io: &[u8]) -> Option<u64> {
 }
 
 /// Reads at most [`FILE_CAP`] bytes of a file.
-pub(super) fn bounded(path: &Path) -> io::Result<Vec<u8>> {
+pub(crate) fn bounded(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     fs::File::open(path)?.take(FILE_CAP).read_to_end(&mut bytes)?;
     Ok(bytes)
