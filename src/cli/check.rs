@@ -30,11 +30,10 @@ use crate::model::{NodeName, Priority, Role, WaitReason};
 use crate::plan::protocol::BrokerProtocol;
 use crate::plan::{self, Java, KafkaInstall, Plan};
 use crate::report::ask;
-use crate::report::status::StatusReport;
+use crate::report::status::{StatusReport, jvms};
 
 use super::Exit;
 use super::common::{print, print_or_log};
-use super::status::jvms;
 
 /// Timeout of all queries.
 const LIMIT: Duration = Duration::from_millis(3500);

@@ -9,7 +9,7 @@
 
 use crate::cluster::election::elect_preferred;
 use crate::cluster::identity::NodeIdentity;
-use crate::cluster::outcome_from_json;
+use crate::cluster::judge::outcome_from_json;
 use crate::cluster::permission::ask_gate;
 use crate::cluster::shared::Store;
 use crate::cluster::view::check_failover;

@@ -7,14 +7,16 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::cluster::fingerprint::is_same_configuration;
+use crate::cluster::identity::OnlineNode;
+use crate::cluster::judge::{ClusterView, GatePolicy, MemberState, judge};
+use crate::cluster::lock::LockDoc;
+use crate::cluster::roll::RollDoc;
 use crate::cluster::shared::{Store, StoreError};
+use crate::cluster::upgrade::UpgradeDoc;
 use crate::cluster::view::read_view;
-use crate::cluster::{
-    ClusterView, GatePolicy, LockDoc, MemberState, OnlineNode, PartitionSeen, RollDoc, UpgradeDoc,
-    is_same_configuration, judge,
-};
 use crate::config::{Config, Node};
-use crate::model::{Denial, GateMessage, GateRemark, NodeName, Role, Span, WatchdogOff};
+use crate::model::{Denial, GateMessage, GateRemark, NodeName, PartitionSeen, Role, Span, WatchdogOff};
 use crate::report::peers;
 use crate::report::status::StatusReport;
 
@@ -61,7 +63,7 @@ async fn read<'a>(config: &'a Config, store: &Store, with_reports: bool, limit: 
         store.presences(REQUEST_TIMEOUT),
         store.read_lock(REQUEST_TIMEOUT),
         store.read_roll(REQUEST_TIMEOUT),
-        store.read_upgrade(REQUEST_TIMEOUT),
+        store.read::<UpgradeDoc>(REQUEST_TIMEOUT),
         store.read_watchdog(REQUEST_TIMEOUT),
         reports
     );

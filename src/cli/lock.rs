@@ -4,8 +4,8 @@
 
 use clap::{Args, Subcommand};
 
-use crate::cluster::LockDoc;
 use crate::cluster::identity::NodeIdentity;
+use crate::cluster::lock::LockDoc;
 use crate::cluster::repair::Resettable;
 use crate::cluster::shared::Store;
 use crate::config::Config;

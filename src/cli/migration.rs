@@ -10,10 +10,11 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::cluster::dial::{self, NoConnection};
+use crate::cluster::release_check::CheckAnswer;
 use crate::cluster::shared::Store;
-use crate::cluster::{
-    CheckAnswer, MigrationPath, Stage, UNREADABLE_OFFSETS, Upgrade, inventory, migration, oldest_return,
-};
+use crate::cluster::stage::{MigrationPath, Stage, UNREADABLE_OFFSETS, oldest_return};
+use crate::cluster::upgrade::Upgrade;
+use crate::cluster::{inventory, migration};
 use crate::config::Config;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::host::bridge_version;

@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
-use crate::cluster::Window;
 use crate::cluster::identity::NodeIdentity;
 use crate::cluster::permission::{Permission, ask_gate};
 use crate::cluster::shared::Store;
+use crate::cluster::window::Window;
 use crate::config::Config;
 use crate::machine::host::{HostRoot, as_root};
 use crate::machine::programs::{Programs, SystemPrograms};
@@ -18,12 +18,13 @@ use crate::machine::reboot::{RebootError, local_time, reboot as reboot_machine};
 use crate::machine::reboot_needed::{RebootNeeds, look};
 use crate::model::{Denial, GateOutcome, LockSeen, Priority, Role, Span};
 use crate::report::ask;
+use crate::report::status::jvms;
 use crate::supervisor::GATE_LIMIT;
 
 use super::Exit;
 use super::can_reboot::denial_lines;
 use super::common::{REQUEST_TIMEOUT, fail, interrupted, print_or_log, print_remark, with_store};
-use super::status::jvms;
+
 use clap::Args;
 
 /// Timeout of a system program. `needs-restarting` reads the database of all packages.

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use crate::cluster::release_check::{CheckAnswer, ReleaseCheck};
 use crate::cluster::shared::Store;
-use crate::cluster::{CheckAnswer, ReleaseCheck, UpgradeDoc};
+use crate::cluster::upgrade::UpgradeDoc;
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::machine::numbers;
@@ -30,8 +31,9 @@ pub(super) async fn ask_nodes(
 ) -> Result<Vec<CheckAnswer>, Exit> {
     let cluster = cluster.map(str::to_owned);
     let check = ReleaseCheck { id: new_id(), kafka: kafka.to_owned(), cluster, answers: Vec::new() };
-    let asked =
-        store.change_upgrade(REQUEST_TIMEOUT, |doc| Ok(UpgradeDoc { check: Some(check.clone()), ..doc.clone() })).await;
+    let asked = store
+        .edit::<UpgradeDoc>(REQUEST_TIMEOUT, |doc| Ok(UpgradeDoc { check: Some(check.clone()), ..doc.clone() }))
+        .await;
     asked.map_err(|error| {
         let help = "check that the cluster responds: kafka-node status --cluster; then run this command again";
         fail(
@@ -44,7 +46,7 @@ pub(super) async fn ask_nodes(
     let (deadline, mut answered) = (Deadline::after(CHECK_LIMIT), Vec::new());
     loop {
         // While a node restarts, ZooKeeper may not respond for a moment.
-        if let Ok(doc) = store.read_upgrade(REQUEST_TIMEOUT).await {
+        if let Ok(doc) = store.read::<UpgradeDoc>(REQUEST_TIMEOUT).await {
             let Some(stored) = doc.check.filter(|stored| stored.id == check.id) else {
                 return Err(fail(
                     Exit::No,

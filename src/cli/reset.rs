@@ -6,6 +6,7 @@ use clap::Args;
 
 use crate::cluster::repair::{Replaced, Resettable};
 use crate::cluster::shared::Store;
+use crate::cluster::upgrade::UpgradeDoc;
 use crate::config::Config;
 
 use super::Exit;
@@ -25,7 +26,7 @@ pub(super) async fn reset(config: &Config, store: &Store, which: Resettable, arg
         return fail(Exit::Usage, "nothing was changed: a reset needs a reason: --because TEXT");
     }
     let by = user_and_node(config);
-    match store.reset(which, &by, because, REQUEST_TIMEOUT).await {
+    match store.reset::<UpgradeDoc>(which, &by, because, REQUEST_TIMEOUT).await {
         Ok(replaced) => report(which, &format!("{by}, because: {because}"), &replaced),
         Err(error) => fail(Exit::No, &describe_failure(&format!("{which} was reset"), &error)),
     }

@@ -8,10 +8,13 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
+use crate::cluster::identity::OnlineNode;
+use crate::cluster::judge::order;
 use crate::cluster::repair::Resettable;
-use crate::cluster::shared::Store;
+use crate::cluster::roll::{RollDoc, RollState, StepState};
+use crate::cluster::shared::{Procedure, Store};
+use crate::cluster::upgrade::UpgradeDoc;
 use crate::cluster::view::read_view;
-use crate::cluster::{OnlineNode, RollDoc, RollState, StepState, order};
 use crate::config::Config;
 use crate::machine::deadline::poll_forever;
 use crate::model::{NodeName, RollVerb, Span};
@@ -158,7 +161,7 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
 
 /// Why a stage of an upgrade forbids another rolling restart now; `None` during the soak time.
 async fn in_upgrade(config: &Config, store: &Store) -> Option<String> {
-    let upgrade = match tokio::try_join!(store.read_upgrade(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT)) {
+    let upgrade = match tokio::try_join!(store.read::<UpgradeDoc>(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT)) {
         Ok((doc, roll)) => doc.seen_by(&config.this_node().name, roll.as_ref())?,
         Err(error) => {
             return Some(format!(
@@ -345,7 +348,7 @@ impl Screen {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::PresenceSeen;
+    use crate::cluster::identity::PresenceSeen;
     use crate::model::{NodeName, RollVerb};
 
     #[test]

@@ -90,13 +90,6 @@ pub(super) fn describe_control_error(error: &ControlError) -> String {
     format!("{error}{help}\n")
 }
 
-/// The running JVMs of the supervisor.
-pub(super) fn jvms(report: &StatusReport) -> Vec<(Role, i32)> {
-    let members = report.services.members().filter_map(|(role, it)| Some((role, it.pid?)));
-    let kafka = report.services.kafka.as_ref().and_then(|it| Some((Role::Kafka, it.pid?)));
-    members.chain(kafka).collect()
-}
-
 /// The whole report as text.
 fn as_text(report: &StatusReport, now: SystemTime) -> String {
     let mut text = headline(report);

@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::cluster::OnlineNode;
+use crate::cluster::identity::OnlineNode;
 use crate::cluster::repair::Resettable;
 use crate::cluster::shared::{Store, StoreError};
+use crate::cluster::upgrade::UpgradeDoc;
 use crate::config::{Config, Node};
 use crate::jvm;
 use crate::machine::deadline::{Deadline, poll, poll_forever};
@@ -187,7 +188,7 @@ async fn await_supervisors(config: &Config, store: &Store) -> Result<Vec<OnlineN
 
 async fn withdraw(config: &Config, store: &Store) -> Exit {
     let by = user_and_node(config);
-    let withdrawn = match store.reset(Resettable::ClusterStop, &by, "", REQUEST_TIMEOUT).await {
+    let withdrawn = match store.reset::<UpgradeDoc>(Resettable::ClusterStop, &by, "", REQUEST_TIMEOUT).await {
         Ok(replaced) => return reset::report(Resettable::ClusterStop, &by, &replaced),
         Err(StoreError::Refused(_)) => store.withdraw_cluster_stop(REQUEST_TIMEOUT).await, // it is not damaged
         Err(error) => Err(error),

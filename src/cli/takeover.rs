@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use tokio::time::sleep;
 
-use crate::cluster::GatePolicy;
 use crate::cluster::identity::NodeIdentity;
+use crate::cluster::judge::GatePolicy;
 use crate::cluster::permission::{Permission, ask_gate};
 use crate::cluster::shared::Store;
 use crate::cluster::view::read_view;

@@ -14,8 +14,10 @@ use tokio::time::sleep;
 
 use crate::cluster::features::of_cluster;
 use crate::cluster::repair::Resettable;
-use crate::cluster::shared::{Store, StoreError};
-use crate::cluster::{RollDoc, RollState, Stage, Step, StepState, Upgrade, UpgradeDoc, target};
+use crate::cluster::roll::{RollDoc, RollState, Step, StepState};
+use crate::cluster::shared::{Procedure, Store, StoreError};
+use crate::cluster::stage::{Stage, target};
+use crate::cluster::upgrade::{Upgrade, UpgradeDoc};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{major, suits};
@@ -100,7 +102,7 @@ fn soak(text: &str) -> Result<Duration, String> {
 type Documents = (UpgradeDoc, Option<RollDoc>);
 
 async fn read(store: &Store) -> Result<Documents, StoreError> {
-    tokio::try_join!(store.read_upgrade(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT))
+    tokio::try_join!(store.read::<UpgradeDoc>(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT))
 }
 
 pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) -> Exit {
@@ -127,7 +129,8 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
         None => {
             let exit = begin(config, store, args).await;
             // Remove the question whether the nodes can run the release, because only this command reads the answers.
-            let _ = store.change_upgrade(REQUEST_TIMEOUT, |doc| Ok(UpgradeDoc { check: None, ..doc.clone() })).await;
+            let _ =
+                store.edit::<UpgradeDoc>(REQUEST_TIMEOUT, |doc| Ok(UpgradeDoc { check: None, ..doc.clone() })).await;
             match exit {
                 Ok(()) if args.detach => {
                     print("the upgrade has started; to see its progress, run on any node: kafka-node upgrade status");
@@ -322,7 +325,7 @@ async fn start(
     if last.zip(roll).is_some_and(|(last, roll)| roll.id == last.roll_id() && !roll.is_over()) {
         change_state(config, store, RollDoc::abort, Upgrade::abort).await?;
     }
-    let begun = store.change_upgrade(REQUEST_TIMEOUT, |doc| match &doc.upgrade {
+    let begun = store.edit::<UpgradeDoc>(REQUEST_TIMEOUT, |doc| match &doc.upgrade {
         Some(stored) if stored.id == upgrade.id => Ok(doc.clone()),
         stored if stored.as_ref().map(|stored| &stored.id) != before => {
             Err("another upgrade was started meanwhile".to_owned())
@@ -482,7 +485,7 @@ async fn change_state(
     if let Some(Err(reason)) = stored.filter(is_roll_of_upgrade).map(|stored| roll(&stored, &by)) {
         return Err(fail(Exit::No, &reason));
     }
-    let changed = store.change_upgrade(REQUEST_TIMEOUT, |doc| match &doc.upgrade {
+    let changed = store.edit::<UpgradeDoc>(REQUEST_TIMEOUT, |doc| match &doc.upgrade {
         Some(stored) if stored.id == current.id => {
             Ok(UpgradeDoc { upgrade: Some(upgrade(stored, &by)), ..doc.clone() })
         }

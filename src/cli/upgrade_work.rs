@@ -9,23 +9,27 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 
 use crate::cluster::features::raise;
+use crate::cluster::judge::order;
 use crate::cluster::migration;
 use crate::cluster::protocol::ask_all;
-use crate::cluster::shared::{Store, StoreError};
+use crate::cluster::release_check::{CheckAnswer, ReleaseCheck};
+use crate::cluster::roll::{RollDoc, RollState};
+use crate::cluster::shared::{Procedure, Store, StoreError};
+use crate::cluster::stage::Stage;
+use crate::cluster::upgrade::{Upgrade, UpgradeDoc};
 use crate::cluster::view::read_view;
-use crate::cluster::{CheckAnswer, ReleaseCheck, RollDoc, RollState, Stage, Upgrade, UpgradeDoc, order};
 use crate::config::Config;
+use crate::jvm::choose::choose;
 use crate::jvm::next_release::{ReleaseReport, examine, prepare};
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::last_broker::{chosen_release, in_phase, last_run, load_in_phase, release_of};
 use crate::model::{Migration, MigrationPhase, NodeName, Release, Role, UpgradeWork};
 use crate::plan::protocol::Protocol;
 use crate::report::ask;
-use crate::runtime::choose;
+use crate::report::status::jvms;
 
 use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, now};
 use super::migration::{may_begin, unreachable_controllers, untested};
-use super::status::jvms;
 
 /// Timeout of one broker.
 const BROKER: Duration = Duration::from_secs(3);
@@ -62,7 +66,7 @@ pub(super) async fn work(config: &Config) -> Result<Vec<String>, String> {
 
 /// Does the next task, and returns what happened as lines for the journal. `planned` is the configuration of the next start.
 async fn next(config: &Config, planned: &Config, store: &Store) -> Result<Vec<String>, TaskError> {
-    let (doc, roll) = tokio::try_join!(store.read_upgrade(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT))?;
+    let (doc, roll) = tokio::try_join!(store.read::<UpgradeDoc>(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT))?;
     let task = doc.seen_by(&config.this_node().name, roll.as_ref()).and_then(|seen| seen.task);
     match (task.map(|task| task.work), &doc.check, &doc.upgrade) {
         (Some(UpgradeWork::Check), Some(check), _) => {
@@ -72,7 +76,7 @@ async fn next(config: &Config, planned: &Config, store: &Store) -> Result<Vec<St
                 answer.problems.extend(unreachable_controllers(config).await);
             }
             let id = &check.id;
-            let answered = store.change_upgrade(REQUEST_TIMEOUT, |doc| {
+            let answered = store.edit::<UpgradeDoc>(REQUEST_TIMEOUT, |doc| {
                 let mut doc = doc.clone();
                 if let Some(check) = doc.check.as_mut().filter(|check| check.id == *id) {
                     check.answers.retain(|other| other.node != answer.node);
@@ -236,13 +240,13 @@ async fn still_runs(store: &Store, present: &Upgrade) -> Result<(), TaskError> {
 
 /// The state of the upgrade now; `None` if it was replaced, or another node has completed its stage.
 async fn state(store: &Store, present: &Upgrade) -> Result<Option<RollState>, TaskError> {
-    let doc = store.read_upgrade(REQUEST_TIMEOUT).await?;
+    let doc = store.read::<UpgradeDoc>(REQUEST_TIMEOUT).await?;
     Ok(doc.upgrade.filter(|upgrade| upgrade.roll_id() == present.roll_id()).map(|upgrade| upgrade.state))
 }
 
 /// Records that there is no way back to ZooKeeper from now on. Fails if an operator has paused or replaced the upgrade.
 async fn leave_zookeeper(store: &Store, present: &Upgrade) -> Result<(), TaskError> {
-    let changed = store.change_upgrade(REQUEST_TIMEOUT, |doc| match &doc.upgrade {
+    let changed = store.edit::<UpgradeDoc>(REQUEST_TIMEOUT, |doc| match &doc.upgrade {
         Some(upgrade) if upgrade.roll_id() == present.roll_id() && upgrade.state == RollState::Running => {
             Ok(UpgradeDoc { upgrade: Some(Upgrade { leaves_zookeeper: true, ..upgrade.clone() }), ..doc.clone() })
         }
@@ -299,7 +303,7 @@ async fn complete(
 
 /// Changes the upgrade, unless another node has already recorded the end of its present stage.
 async fn change(store: &Store, present: &Upgrade, to: impl Fn(&Upgrade) -> Upgrade) -> Result<(), TaskError> {
-    let changed = store.change_upgrade(REQUEST_TIMEOUT, |doc| {
+    let changed = store.edit::<UpgradeDoc>(REQUEST_TIMEOUT, |doc| {
         let same = doc.upgrade.as_ref().filter(|upgrade| upgrade.roll_id() == present.roll_id());
         Ok(same.map_or_else(|| doc.clone(), |upgrade| UpgradeDoc { upgrade: Some(to(upgrade)), ..doc.clone() }))
     });

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 
-use crate::cluster::OnlineNode;
+use crate::cluster::identity::OnlineNode;
 use crate::cluster::shared::Store;
 use crate::config::Config;
 use crate::machine::numbers;

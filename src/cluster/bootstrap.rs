@@ -16,7 +16,7 @@ use crate::model::Role;
 
 use super::connector::Connector;
 use super::kafka::BrokerClient;
-use super::view::FIRST_REPLY_DIVISOR;
+use super::quorum::{self, Controller};
 use super::zookeeper::ZooKeeperSession;
 
 /// Connects to the first broker that responds, of the nodes that are `wanted`: first on other nodes, then on this one,
@@ -113,4 +113,26 @@ async fn first(
         }
     }
     None
+}
+
+/// The remaining time divided by this number is the time limit for the first reply: first for the brokers on other nodes, then for the one on this
+/// node.
+pub(crate) const FIRST_REPLY_DIVISOR: u32 = 4;
+
+/// Connects to the first broker on another node that responds, or else to the broker of this node. In a KRaft cluster each broker answers from its
+/// own copy of the metadata, even if it no longer receives updates. So in that case only brokers are used whose copy is up to date according to the
+/// controllers.
+pub(crate) async fn connect(config: &Config, deadline: Deadline) -> Result<BrokerClient, String> {
+    if config.quorum() != Role::Controller {
+        return connect_to_any(config, deadline, |_| true).await;
+    }
+    // With TLS, this first connection also decrypts the stores.
+    let divisor = if config.controller.listener.has_tls() { FIRST_REPLY_DIVISOR / 2 } else { FIRST_REPLY_DIVISOR };
+    let leader = quorum::leader(&Controller::all(config), deadline.left() / divisor).await;
+    let (_, state) =
+        leader.ok_or("no controller is active, so it is unknown which brokers have up-to-date metadata; check the quorum with kafka-node status --cluster")?;
+    if !config.nodes_with(Role::Kafka).any(|node| state.is_fresh(node.broker.0)) {
+        return Err("no broker has current metadata, according to the active controller; check that the brokers are running and can reach the controllers".to_owned());
+    }
+    connect_to_any(config, deadline, |node| state.is_fresh(node.broker.0)).await
 }

@@ -15,13 +15,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::model::{BrokerId, BrokerOutcome, Hidden, InSyncOutcome, Partitions};
+use crate::model::{BrokerId, BrokerOutcome, Fields, Hidden, InSyncOutcome, Partitions};
 
 use super::access::AccessError;
 use super::connector::{Connector, Target};
 use super::dial::{Link, NoConnection};
 use super::hidden::hidden_on;
-use super::wire::{Failure, Fields, error_code, exchange, request};
+use super::wire::{Failure, error_code, exchange, request};
 
 /// Many times the size of a reply with the brokers and the controller of the largest known cluster.
 const LIVENESS_CAP: i32 = 1024 * 1024;

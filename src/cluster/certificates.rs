@@ -17,14 +17,15 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use crate::config::{Config, Endpoint, Listener, pairs};
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, Role};
+use crate::model::{BrokerId, Fields, Role};
 
 use super::access::{AccessError, Settings, StoreContent};
-use super::connector::{Connector, Target, read_file, store};
+use super::connector::{Connector, Target, store};
+use super::file::read_file;
 use super::providers::resolved;
 use super::quorum::{self, Controller};
 use super::stores::Identity;
-use super::wire::{Fields, error_code, exchange, request, text};
+use super::wire::{error_code, exchange, request, text};
 use super::{dial, tls};
 
 /// The limit for a handshake with the broker on this node.

@@ -18,11 +18,10 @@ use zookeeper_client::{Client, CreateMode, Error};
 
 use crate::model::{ChallengeOutcome, NodeName};
 
-use super::shared::StoreError;
-use super::znodes::{created, make, presence_path, read};
-use super::zookeeper::ZooKeeperSession;
+use super::znode::{ALIVE, created, make, read};
+use super::znodes::presence_path;
+use super::zookeeper::{ZooKeeperError, ZooKeeperSession};
 
-pub(super) const ALIVE: &str = "/kafka-node/alive";
 const CHALLENGE: &[u8] = b"alive?";
 /// The least time between two answers, or between two attempts while the client reconnects.
 const ANSWER_PAUSE: Duration = Duration::from_millis(100);
@@ -52,7 +51,7 @@ impl ZooKeeperSession {
                 match client.set_data(path, CHALLENGE, Some(stat.version)).await {
                     Ok(stat) => return Ok(ChallengeOutcome::Open(stat.mzxid)),
                     Err(Error::BadVersion | Error::NoNode) => {}
-                    Err(error) => return Err(StoreError::from(error)),
+                    Err(error) => return Err(ZooKeeperError::from(error)),
                 }
             }
         });
@@ -68,8 +67,8 @@ impl ZooKeeperSession {
         let answer = |client: Client| async move {
             while !client.state().is_terminated() {
                 let refused = matches!(
-                    answer_or_watch(&client, &path, protects).await.map_err(StoreError::from),
-                    Err(StoreError::Failed(_))
+                    answer_or_watch(&client, &path, protects).await.map_err(ZooKeeperError::from),
+                    Err(ZooKeeperError::Failed(_))
                 );
                 sleep(if refused { REFUSED_PAUSE } else { ANSWER_PAUSE }).await;
             }

@@ -7,12 +7,10 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::fmt;
-use std::fs::{self, File};
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
+use std::{fmt, fs};
 
 use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
@@ -27,6 +25,7 @@ use crate::plan::properties;
 
 use super::access::{Access, AccessError, LoginSettings, Settings, StoreContent, StoreSettings};
 use super::dial::{self, Link};
+use super::file::read_file;
 use super::providers::resolved;
 use super::sasl::log_in;
 use super::store_cache;
@@ -34,8 +33,6 @@ use super::stores::Certificates;
 use super::tls::{self, Proof};
 use super::wire::Failure;
 
-/// A larger file cannot be a store: one with the certificates of all public authorities has 0.2 MB.
-const LARGEST_FILE: u64 = 4 * 1024 * 1024;
 /// The JVM option that names the JAAS file.
 const JAAS_FILE: &str = "-Djava.security.auth.login.config=";
 
@@ -329,22 +326,6 @@ fn jaas_file_of(config: &Config, role: Role) -> Option<PathBuf> {
     let mut options = config.jvm(role).1.iter().rev();
     let file = options.find_map(|option| option.text.strip_prefix(JAAS_FILE))?;
     Some(file.trim_start_matches('=').into())
-}
-
-/// Reads a file of limited size. Blocks.
-pub(super) fn read_file(file: &Path) -> Result<Vec<u8>, AccessError> {
-    let problem = |problem: String| AccessError::Store { file: file.display().to_string(), problem };
-    // Opening a named pipe would block until another process writes to it.
-    if fs::metadata(file).is_ok_and(|metadata| !metadata.is_file()) {
-        return Err(problem("this is not a regular file".to_owned()));
-    }
-    let mut bytes = Vec::new();
-    let opened = File::open(file).and_then(|it| it.take(LARGEST_FILE + 1).read_to_end(&mut bytes));
-    opened.map_err(|error| problem(error.to_string()))?;
-    match bytes.len() as u64 > LARGEST_FILE {
-        true => Err(problem(format!("the file is larger than {LARGEST_FILE} bytes"))),
-        false => Ok(bytes),
-    }
 }
 
 fn stamp(file: &Path) -> Stamp {

@@ -9,10 +9,11 @@ use tokio::time::sleep;
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 
+use super::bootstrap::connect;
 use super::connector::Connector;
 use super::kafka::BrokerClient;
 use super::shared::Store;
-use super::view::{ask_controller, connect, correct_isrs, hidden_topics};
+use super::view::{ask_controller, correct_isrs, hidden_topics};
 use super::zookeeper_topics;
 
 /// How many partitions get a new leader at a time. A broker needs 10 to 130 ms to become the leader of one partition, and handles them one after the

@@ -7,7 +7,7 @@
 
 use crate::model::{BrokerId, Counted, Denial, FailoverOutcome, MOST_NAMED};
 
-use super::ClusterView;
+use super::judge::ClusterView;
 
 /// What follows if `broker` leaves every ISR. `lagging` are brokers that may be in an ISR, but cannot take over.
 pub fn judge_failover(view: &ClusterView, broker: BrokerId, lagging: &[BrokerId]) -> FailoverOutcome {
@@ -47,7 +47,8 @@ pub fn judge_failover(view: &ClusterView, broker: BrokerId, lagging: &[BrokerId]
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{PartitionSeen, TopicSeen};
+    use crate::cluster::judge::TopicSeen;
+    use crate::model::PartitionSeen;
 
     fn view(min_insync: u32, leader: Option<i32>, replicas: &[i32], in_sync: &[i32]) -> ClusterView {
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();

@@ -9,7 +9,7 @@ use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::plan::features::lower_than;
 
-use super::view::connect;
+use super::bootstrap::connect;
 
 /// The features of the cluster, within `limit`.
 pub async fn of_cluster(config: &Config, limit: Duration) -> Result<BTreeMap<String, i16>, String> {

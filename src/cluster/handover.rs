@@ -16,12 +16,13 @@
 //!
 //! Effects: reads and writes ZooKeeper and the topic.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use zookeeper_client::{Client, Error};
 
-use super::shared::{CLUSTER_STOP, LOCK, ROLL, Store, StoreError, TOKEN, UPGRADE, WATCHDOG};
-use super::znodes::{HOME, make, read};
+use super::shared::{CLUSTER_STOP, Store, StoreError, TOKEN};
+use super::znode::{HOME, LOCK, ROLL, UPGRADE, WATCHDOG, make, read};
 use super::zookeeper::ZooKeeperSession;
 
 /// This znode exists as soon as the documents are being moved.
@@ -60,7 +61,7 @@ impl Store {
                     .await?;
             }
         }
-        session.ask(limit, |client| async move { Ok(client.set_data(MOVED, DONE, None).await.map(drop)?) }).await
+        session.ask_with(limit, |client| async move { Ok(client.set_data(MOVED, DONE, None).await.map(drop)?) }).await
     }
 }
 
@@ -93,7 +94,7 @@ impl ZooKeeperSession {
 
     /// Creates [`MOVED`]. Returns whether the documents are already in the topic.
     async fn begin_move(&self, limit: Duration) -> Result<bool, StoreError> {
-        let begun = self.ask(limit, |client| async move {
+        let begun = self.ask_with(limit, |client| async move {
             if read(&client, MOVED).await?.stat.is_none() {
                 // As soon as the znode exists, no node can change a document until the move is complete.
                 check_no_token_or_stop(&client).await?;
@@ -110,7 +111,7 @@ impl ZooKeeperSession {
 
     /// Writes a document again without a change, and returns its text; empty if it does not exist.
     async fn rewrite(&self, path: &'static str, limit: Duration) -> Result<String, StoreError> {
-        let rewritten = self.ask(limit, |client| async move {
+        let rewritten = self.ask_with(limit, |client| async move {
             loop {
                 // Otherwise a server that lags behind returns an old version again and again.
                 client.sync(path).await?;
@@ -126,5 +127,29 @@ impl ZooKeeperSession {
             }
         });
         rewritten.await
+    }
+}
+
+impl ZooKeeperSession {
+    /// Whether a request has found out that the shared documents are in the topic.
+    pub fn has_moved(&self) -> bool {
+        self.moved.load(Ordering::Relaxed)
+    }
+
+    /// Whether a request has found out that the shared documents are in the topic, or are being moved there.
+    pub fn is_left(&self) -> bool {
+        self.has_moved() || self.moving.load(Ordering::Relaxed)
+    }
+
+    /// Fails unless the shared documents are still in ZooKeeper. `moved` is the result of `handover::has_moved`.
+    pub(super) fn check_moved(&self, moved: Result<bool, StoreError>) -> Result<(), StoreError> {
+        let error = match moved {
+            Ok(false) => return Ok(()),
+            Ok(true) => StoreError::Moved,
+            Err(error) => error,
+        };
+        self.moved.fetch_or(error == StoreError::Moved, Ordering::Relaxed);
+        self.moving.fetch_or(error == StoreError::Moving, Ordering::Relaxed);
+        Err(error)
     }
 }

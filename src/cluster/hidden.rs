@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::model::Hidden;
+use crate::model::{Fields, Hidden};
 
 use super::broker::{ALL_TOPICS, DESCRIBE_LOG_DIRS, log_dirs};
 use super::connector::{Connector, Target};
 use super::dial::Link;
-use super::wire::{Failure, Fields, exchange, request, text};
+use super::wire::{Failure, exchange, request, text};
 
 /// All releases from 2.0 to 4.4 support this version. Since v4, a Metadata request can forbid the broker to create topics.
 const METADATA: (i16, i16) = (3, 4);

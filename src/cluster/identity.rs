@@ -17,7 +17,7 @@ use crate::machine::proc::boot_id;
 use crate::model::clock::rfc3339;
 use crate::model::{NodeName, Presence, WatchdogOff, Witness};
 
-use super::{PresenceSeen, document};
+use super::document;
 
 /// Created by systemd, once for each installation. The second file is older, and often a link to the first.
 const MACHINE_IDS: &[&str] = &["/etc/machine-id", "/var/lib/dbus/machine-id"];
@@ -170,6 +170,23 @@ pub(super) fn parse(node: NodeName, data: &[u8], lasting: Duration) -> Result<On
     let mut online: OnlineNode = document::parse(data, "the presence").map_err(invalid)?;
     (online.node, online.seen.lasting) = (node, lasting);
     Ok(online)
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct PresenceSeen {
+    /// The quorum member of the node serves, its broker is in sync, and the node is not about to stop.
+    #[serde(rename = "well")]
+    pub healthy: bool,
+    #[serde(rename = "words")]
+    pub status: String,
+    /// How long `healthy` has had this value, by ZooKeeper's clock.
+    #[serde(skip)]
+    pub lasting: Duration,
+    #[serde(default)]
+    pub powers_off: bool,
+    pub version: String,
+    /// The fingerprint of the node's configuration.
+    pub config: String,
 }
 
 #[cfg(test)]

@@ -13,14 +13,13 @@ use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::model::{Counted, MigrationPhase};
 
+use super::bootstrap::connect_to_any;
 use super::entities::{self, ConfigZnode};
 use super::kafka::{BrokerClient, KafkaErrorKind};
 use super::migration::with_session;
 use super::quorum::{self, Controller};
-use super::shared::StoreError;
-use super::view::connect_to_any;
-use super::znodes::{AT_ONCE, read_all};
-use super::zookeeper::ZooKeeperSession;
+use super::znode::{AT_ONCE, read_all};
+use super::zookeeper::{ZooKeeperError, ZooKeeperSession};
 
 const TOPICS: &str = "/brokers/topics";
 const CONFIG: &str = "/config";
@@ -141,7 +140,7 @@ pub(super) async fn topics(
 pub(super) async fn passwords(session: &ZooKeeperSession, limit: Duration) -> Result<Vec<String>, String> {
     let read = session.ask(limit, |client| async move { tree(&client, BROKER_CONFIGS).await });
     let znodes = match read.await {
-        Err(StoreError::NoNode) => return Ok(Vec::new()),
+        Err(ZooKeeperError::NoNode) => return Ok(Vec::new()),
         znodes => znodes.map_err(|error| error.to_string())?,
     };
     let settings = znodes.into_iter().flat_map(|(path, text)| {
@@ -166,7 +165,7 @@ pub async fn copy(config: &Config, limit: Duration) -> Result<String, String> {
 }
 
 /// All znodes below `above`. The root is an empty text.
-async fn tree(client: &Client, above: &str) -> Result<BTreeMap<String, String>, StoreError> {
+async fn tree(client: &Client, above: &str) -> Result<BTreeMap<String, String>, ZooKeeperError> {
     let (mut all, mut parents) = (BTreeMap::new(), vec![above.to_owned()]);
     while !parents.is_empty() {
         let some = parents.split_off(parents.len().saturating_sub(AT_ONCE));

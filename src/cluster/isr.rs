@@ -12,13 +12,11 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, Hidden, InSyncOutcome};
+use crate::model::{BrokerId, Hidden, InSyncOutcome, PartitionSeen};
 
-use super::PartitionSeen;
 use super::broker::BrokerProber;
-use super::shared::StoreError;
-use super::znodes::{AT_ONCE, read_all};
-use super::zookeeper::ZooKeeperSession;
+use super::znode::{AT_ONCE, read_all};
+use super::zookeeper::{ZooKeeperError, ZooKeeperSession};
 
 /// Whether `broker` is in the ISR of all its partitions. Its own metadata is read first, within `limit`. If that says no, ZooKeeper is read through
 /// `session`, within a quarter of `limit`: a server replies within milliseconds, or has no quorum. If an authorizer hides partitions of the broker,
@@ -56,7 +54,7 @@ impl ZooKeeperSession {
         &self,
         partitions: &[(&str, i32)],
         limit: Duration,
-    ) -> Result<Vec<Option<Vec<BrokerId>>>, StoreError> {
+    ) -> Result<Vec<Option<Vec<BrokerId>>>, ZooKeeperError> {
         let answer = self.ask(limit, |client| async move {
             client.sync("/brokers/topics").await?;
             let path = |(topic, index): &(&str, i32)| format!("/brokers/topics/{topic}/partitions/{index}/state");
@@ -73,7 +71,7 @@ impl ZooKeeperSession {
         broker: BrokerId,
         partitions: &[(String, i32)],
         limit: Duration,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<bool, ZooKeeperError> {
         let deadline = Deadline::after(limit);
         for batch in partitions.chunks(AT_ONCE) {
             let batch: Vec<_> = batch.iter().map(|(topic, index)| (topic.as_str(), *index)).collect();
@@ -90,7 +88,7 @@ impl ZooKeeperSession {
         &self,
         partitions: impl Iterator<Item = (&'a str, &'a mut PartitionSeen)>,
         limit: Duration,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), ZooKeeperError> {
         let mut partitions: Vec<_> = partitions.collect();
         if partitions.is_empty() {
             return Ok(()); // avoids opening a session

@@ -11,11 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
 use crate::model::{
-    BrokerId, Counted, Denial, GateMessage, GateOutcome, GateRemark, MOST_NAMED, NodeName, QuorumRole, Role,
+    BrokerId, Counted, Denial, GateMessage, GateOutcome, GateRemark, MOST_NAMED, NodeName, PartitionSeen, QuorumRole,
+    Role,
 };
 
 use super::document::{self, ParseError};
 use super::fingerprint::is_same_configuration;
+use super::identity::PresenceSeen;
 
 /// The longest text accepted from the child process: ten partitions with topic names of 249 characters, and some reserve.
 const LONGEST_SENTENCE: usize = 8 * 1024;
@@ -53,22 +55,6 @@ pub struct TopicSeen {
     pub name: String,
     pub min_insync: u32,
     pub partitions: Vec<PartitionSeen>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionSeen {
-    pub index: i32,
-    pub leader: Option<BrokerId>,
-    pub replicas: Vec<BrokerId>,
-    pub in_sync: Vec<BrokerId>,
-    pub reassigning: bool,
-}
-
-impl PartitionSeen {
-    /// Whether `broker` is the preferred replica and in sync, but is not the leader.
-    pub(super) fn is_displaced(&self, broker: BrokerId) -> bool {
-        self.replicas.first() == Some(&broker) && self.leader != Some(broker) && self.in_sync.contains(&broker)
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,23 +99,6 @@ pub struct NodeSeen {
     pub presence: Option<PresenceSeen>,
     /// The node is down permanently: it holds the lock, and acquired it when its machine powered off.
     pub powered_off: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct PresenceSeen {
-    /// The quorum member of the node serves, its broker is in sync, and the node is not about to stop.
-    #[serde(rename = "well")]
-    pub healthy: bool,
-    #[serde(rename = "words")]
-    pub status: String,
-    /// How long `healthy` has had this value, by ZooKeeper's clock.
-    #[serde(skip)]
-    pub lasting: Duration,
-    #[serde(default)]
-    pub powers_off: bool,
-    pub version: String,
-    /// The fingerprint of the node's configuration.
-    pub config: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -30,9 +30,8 @@ use kafka_protocol::records::{
     RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
 
-use crate::model::BrokerId;
+use crate::model::{BrokerId, PartitionSeen};
 
-use super::PartitionSeen;
 use super::kafka::{Api, BrokerClient, KafkaError, KafkaErrorKind};
 
 /// Since v4, a Metadata request can forbid the broker to create the topics it names.

@@ -25,8 +25,7 @@ use super::dial::{self, NoConnection};
 use super::inventory::{self, TopicZnode};
 use super::kafka::BrokerClient;
 use super::quorum::{self, Controller};
-use super::shared::StoreError;
-use super::zookeeper::ZooKeeperSession;
+use super::zookeeper::{ZooKeeperError, ZooKeeperSession};
 
 const CONTROLLER: &str = "/controller";
 const CONTROLLER_EPOCH: &str = "/controller_epoch";
@@ -323,7 +322,7 @@ async fn read<T: DeserializeOwned>(
         Ok((data, _)) => {
             serde_json::from_slice(&data).map(Some).map_err(|error| format!("{path} in ZooKeeper: {error}"))
         }
-        Err(StoreError::NoNode) => Ok(None),
+        Err(ZooKeeperError::NoNode) => Ok(None),
         Err(error) => Err(error.to_string()),
     }
 }
@@ -345,7 +344,7 @@ async fn delete(
         Ok(())
     });
     match deleted.await {
-        Ok(()) | Err(StoreError::NoNode) => Ok(()),
+        Ok(()) | Err(ZooKeeperError::NoNode) => Ok(()),
         Err(error) => Err(format!("{path} in ZooKeeper: {error}")),
     }
 }

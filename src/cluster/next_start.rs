@@ -10,7 +10,8 @@ use crate::model::Role;
 
 use super::access::{AccessError, Settings, StoreContent};
 use super::certificates::tls_listeners;
-use super::connector::{read_file, store};
+use super::connector::store;
+use super::file::read_file;
 use super::providers::{provided, resolved};
 use super::stores::{Certificates, StoreError};
 use super::tls;

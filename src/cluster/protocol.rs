@@ -12,12 +12,12 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::config::{Config, Node};
-use crate::model::{BrokerId, NodeName, Role};
+use crate::model::{BrokerId, Fields, NodeName, Role};
 use crate::plan::protocol::{BrokerProtocol, KEY, Protocol};
 
 use super::broker::{API_VERSIONS, versions};
 use super::connector::{Connector, Target};
-use super::wire::{Failure, Fields, exchange, request, text};
+use super::wire::{Failure, exchange, request, text};
 
 /// A reply with one property has about 100 bytes, a reply with the APIs about 500.
 const CAP: i32 = 64 * 1024;

@@ -9,7 +9,7 @@ use crate::config::{Config, Property, is_secret, pairs, unread};
 use crate::plan::properties::parse;
 
 use super::access::AccessError;
-use super::connector::read_file;
+use super::file::read_file;
 
 const FILE: &str = "org.apache.kafka.common.config.provider.FileConfigProvider";
 const DIRECTORY: &str = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";

@@ -17,12 +17,13 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout, timeout_at};
 
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, FenceOutcome, QuorumAnswer, QuorumRole, Role};
+use crate::model::{BrokerId, FenceOutcome, Fields, QuorumAnswer, QuorumRole, Role};
 
-pub use super::controller_client::Controller;
 use super::dial::NoConnection;
 use super::parallel::in_parallel;
-use super::wire::{Failure, Fields, error_code, request, text};
+use super::wire::{Failure, error_code, request, text};
+
+pub use super::controller_client::Controller;
 
 /// API keys and versions. DescribeQuorum v1 is the first version that returns times; EndQuorumEpoch v0 is the only one that needs no directory ids.
 const DESCRIBE_QUORUM: (i16, i16) = (55, 1);

@@ -13,10 +13,13 @@ use serde::de::IgnoredAny;
 use crate::machine::numbers;
 use crate::model::RollVerb;
 
+use super::document::{self, ParseError};
 use super::identity::wall_clock;
-use super::shared::{CLUSTER_STOP, Document, LOCK, ROLL, Store, StoreError, UPGRADE, WATCHDOG};
+use super::lock::LockDoc;
+use super::roll::{RollDoc, RollState};
+use super::shared::{CLUSTER_STOP, Document, Procedure, Store, StoreError};
 use super::stop_order::cluster_stop;
-use super::{LockDoc, ParseError, RollDoc, RollState, UpgradeDoc, document};
+use super::znode::{LOCK, ROLL, UPGRADE, WATCHDOG};
 
 /// How many bytes of a replaced document are shown.
 const SHOWN: usize = 2000;
@@ -51,11 +54,11 @@ impl Resettable {
         }
     }
 
-    fn damage(self, document: &Document) -> Option<ParseError> {
+    fn damage<P: Procedure>(self, document: &Document) -> Option<ParseError> {
         match self {
             Resettable::Lock => LockDoc::parse(&document.text).err(),
             Resettable::Roll => RollDoc::parse_optional(&document.text).err(),
-            Resettable::Upgrade => UpgradeDoc::parse(&document.text).err(),
+            Resettable::Upgrade => P::parse(&document.text).err(),
             Resettable::ClusterStop => cluster_stop(document).err(),
         }
     }
@@ -88,7 +91,7 @@ pub(super) fn remedy(path: &str, damage: &ParseError) -> &'static str {
 impl Store {
     /// Replaces a damaged document: by a free lock, an aborted rolling restart, no upgrade, or no request to stop. Each
     /// request has the time `limit`.
-    pub async fn reset(
+    pub async fn reset<P: Procedure>(
         &self,
         which: Resettable,
         by: &str,
@@ -96,12 +99,12 @@ impl Store {
         limit: Duration,
     ) -> Result<Replaced, StoreError> {
         let found = self.change(limit, which.path(), |found| Ok((None, found.clone()))).await?;
-        let damage = which.damage(&found).ok_or_else(|| StoreError::Refused(format!("{which} is not damaged")))?;
+        let damage = which.damage::<P>(&found).ok_or_else(|| StoreError::Refused(format!("{which} is not damaged")))?;
         self.check_writer(which, &found, &damage, limit).await?;
         let (fresh, aborts_upgrade) = match which {
             Resettable::Lock => (LockDoc::free().render(), false),
-            Resettable::Roll => self.aborted_roll(by, because, limit).await?,
-            Resettable::Upgrade => (self.no_upgrade(limit).await?, false),
+            Resettable::Roll => self.aborted_roll::<P>(by, because, limit).await?,
+            Resettable::Upgrade => (self.no_upgrade::<P>(limit).await?, false),
             Resettable::ClusterStop => (String::new(), false),
         };
         let replace = |current: &Document| match (&current.text, current.number.is_some()) {
@@ -141,14 +144,17 @@ impl Store {
 
     /// The document that replaces a damaged rolling restart, and whether it ends an upgrade. With any other id than
     /// that of the upgrade's stage, the stage would count as not begun, and its raised protocol as not raised.
-    async fn aborted_roll(&self, by: &str, because: &str, limit: Duration) -> Result<(String, bool), StoreError> {
-        let upgrade = match self.read_upgrade(limit).await {
+    async fn aborted_roll<P: Procedure>(
+        &self,
+        by: &str,
+        because: &str,
+        limit: Duration,
+    ) -> Result<(String, bool), StoreError> {
+        let upgrade = match self.read::<P>(limit).await {
             Err(StoreError::Invalid(..)) => None, // no node follows that upgrade
-            read => read?.upgrade,
+            read => read?.abortable_roll(),
         };
-        // While the controllers stop there is no rolling restart, and an abort would leave the cluster without a controller.
-        let upgrade = upgrade.filter(|it| !it.is_over(None) && !it.is_stopping_controllers());
-        let id = upgrade.as_ref().map_or_else(|| "reset".to_owned(), |upgrade| upgrade.roll_id());
+        let id = upgrade.clone().unwrap_or_else(|| "reset".to_owned());
         let because = format!("replaces a damaged plan: {because}");
         let roll = RollDoc::plan(&id, RollVerb::Restart, by, &because, &wall_clock(), Vec::new());
         Ok((RollDoc { state: RollState::Aborted { by: by.to_owned() }, ..roll }.render(), upgrade.is_some()))
@@ -156,7 +162,7 @@ impl Store {
 
     /// The document that replaces a damaged upgrade. Each node knows the release that it runs, so the next upgrade can
     /// be planned without the old document, but only while no node changes its release.
-    async fn no_upgrade(&self, limit: Duration) -> Result<String, StoreError> {
+    async fn no_upgrade<P: Procedure>(&self, limit: Duration) -> Result<String, StoreError> {
         let changes_releases = |roll: RollDoc| !roll.is_over() && roll.steps.iter().any(|step| step.release.is_some());
         if self.read_roll(limit).await?.is_some_and(changes_releases) {
             return Err(StoreError::Refused(
@@ -164,7 +170,7 @@ impl Store {
                     .to_owned(),
             ));
         }
-        Ok(UpgradeDoc::default().render())
+        Ok(P::default().render())
     }
 }
 

@@ -10,9 +10,11 @@ use std::time::Duration;
 use rsasl::config::SASLConfig;
 use rsasl::prelude::{Mechname, MessageSent, SASLClient, SessionError, State};
 
+use crate::model::Fields;
+
 use super::access::{AccessError, LoginSettings};
 use super::dial::Link;
-use super::wire::{Failure, Fields, error_code, exchange, request, text};
+use super::wire::{Failure, error_code, exchange, request, text};
 
 const SASL_HANDSHAKE: (i16, i16) = (17, 1);
 /// Since v1, the reply tells how long the login is valid.

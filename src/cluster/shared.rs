@@ -22,21 +22,20 @@ use thiserror::Error;
 use crate::config::Config;
 use crate::model::{
     BrokerId, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, MigrationPhase, NodeName, Presence, RollTask, SharedOutcome,
-    SharedState, StepResult, TOKEN_WITHHELD, TokenOutcome,
+    SharedState, StepResult, TOKEN_WITHHELD, TokenOutcome, UpgradeSeen,
 };
 
+use super::document::ParseError;
 use super::identity::{NodeIdentity, OnlineNode, wall_clock, witness};
+use super::lock::{Holder, LockDoc};
 use super::repair::remedy;
+use super::roll::RollDoc;
 use super::stop_order::cluster_stop;
 use super::topic::Topic;
-use super::zookeeper::ZooKeeperSession;
-use super::{Holder, LockDoc, ParseError, RollDoc, UpgradeDoc, watchdog};
+use super::watchdog;
+use super::znode::{LOCK, ROLL, UPGRADE};
+use super::zookeeper::{StepError, ZooKeeperError, ZooKeeperSession};
 
-/// The paths of the documents, as znodes and as keys in the topic.
-pub(super) const LOCK: &str = "/kafka-node/lock";
-pub(super) const ROLL: &str = "/kafka-node/roll";
-pub(super) const UPGRADE: &str = "/kafka-node/upgrade";
-pub(super) const WATCHDOG: &str = "/kafka-node/watchdog";
 /// The order to stop all nodes. It remains until it is withdrawn, also while nodes reboot. A node obeys each order once, by its number, so an old
 /// order does not prevent a node from starting again.
 pub(super) const CLUSTER_STOP: &str = "/kafka-node/power-down";
@@ -123,6 +122,50 @@ impl StoreError {
                 | StoreError::Refused(_)
         )
     }
+}
+
+impl From<ZooKeeperError> for StoreError {
+    fn from(error: ZooKeeperError) -> StoreError {
+        match error {
+            ZooKeeperError::NoNode => StoreError::NoNode,
+            ZooKeeperError::Conflict => StoreError::Conflict,
+            ZooKeeperError::SessionClosed(reason) => StoreError::SessionClosed(reason),
+            ZooKeeperError::NotSent(reason) => StoreError::NotSent(reason),
+            ZooKeeperError::Failed(reason) => StoreError::Failed(reason),
+        }
+    }
+}
+
+impl From<zookeeper_client::Error> for StoreError {
+    fn from(error: zookeeper_client::Error) -> StoreError {
+        ZooKeeperError::from(error).into()
+    }
+}
+
+impl StepError for StoreError {
+    fn is_session_closed(&self) -> bool {
+        matches!(self, StoreError::SessionClosed(_))
+    }
+
+    fn of_second_try(self) -> StoreError {
+        match self {
+            // The second try may be refused because of what the first one wrote.
+            StoreError::Refused(reason) | StoreError::NotSent(reason) => StoreError::Failed(reason),
+            error => error,
+        }
+    }
+}
+
+/// The document of a long procedure whose steps are rolling restarts, such as an upgrade of Kafka. The store knows no more of it than this.
+pub trait Procedure: Clone + Default + PartialEq {
+    const PATH: &'static str;
+
+    fn parse(bytes: &[u8]) -> Result<Self, ParseError>;
+    fn render(&self) -> String;
+    /// What `node` has to do and to show; `None` if nothing. `roll` is the last rolling restart.
+    fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<UpgradeSeen>;
+    /// The id of the rolling restart of the present step, if aborting that restart may end the procedure.
+    fn abortable_roll(&self) -> Option<String>;
 }
 
 /// The configuration of the ZooKeeper ensemble that has the shared documents; `None` if they are in the topic.
@@ -283,23 +326,23 @@ impl Store {
         self.change_parsed(limit, ROLL, RollDoc::parse_optional, edit).await
     }
 
-    /// Reads the last upgrade of Kafka, and the question whether the nodes can run a release, within `limit`.
-    pub async fn read_upgrade(&self, limit: Duration) -> Result<UpgradeDoc, StoreError> {
-        self.change_parsed(limit, UPGRADE, UpgradeDoc::parse, |doc| Ok((None, doc.clone()))).await
+    /// Reads the document of a procedure, within `limit`.
+    pub async fn read<P: Procedure>(&self, limit: Duration) -> Result<P, StoreError> {
+        self.change_parsed(limit, P::PATH, P::parse, |doc| Ok((None, doc.clone()))).await
     }
 
-    /// Replaces the upgrade by the result of `change`, within `limit`, and returns it. If another node writes at the same time, `change` is called
+    /// Replaces the document of a procedure by the result of `change`, within `limit`, and returns it. If another node writes at the same time, `change` is called
     /// again with the new document.
-    pub async fn change_upgrade(
+    pub async fn edit<P: Procedure>(
         &self,
         limit: Duration,
-        change: impl Fn(&UpgradeDoc) -> Result<UpgradeDoc, String>,
-    ) -> Result<UpgradeDoc, StoreError> {
-        let edit = |doc: &UpgradeDoc| {
+        change: impl Fn(&P) -> Result<P, String>,
+    ) -> Result<P, StoreError> {
+        let edit = |doc: &P| {
             let changed = change(doc).map_err(StoreError::Refused)?;
             Ok(((*doc != changed).then(|| changed.render()), changed))
         };
-        self.change_parsed(limit, UPGRADE, UpgradeDoc::parse, edit).await
+        self.change_parsed(limit, P::PATH, P::parse, edit).await
     }
 
     /// Acquires the restart token for `holder`, within `limit`. No node gets it while the watchdog is off on all nodes.
@@ -345,8 +388,13 @@ impl Store {
     }
 
     /// Publishes `presence` and reads the shared documents that this node needs, within `limit`.
-    pub async fn exchange(&self, me: &NodeIdentity, presence: &Presence, limit: Duration) -> SharedOutcome {
-        let state = self.announce(me, presence, limit).await.map(|documents| shared_state(me, documents));
+    pub async fn exchange<P: Procedure>(
+        &self,
+        me: &NodeIdentity,
+        presence: &Presence,
+        limit: Duration,
+    ) -> SharedOutcome {
+        let state = self.announce(me, presence, limit).await.map(|documents| shared_state::<P>(me, documents));
         state.map_or_else(|error| SharedOutcome::Unread(error.to_string()), SharedOutcome::Seen)
     }
 
@@ -425,10 +473,10 @@ impl Store {
 }
 
 /// Parses each document separately, so that a damaged one disables only what depends on it.
-fn shared_state(me: &NodeIdentity, documents: FollowedDocuments) -> SharedState {
+fn shared_state<P: Procedure>(me: &NodeIdentity, documents: FollowedDocuments) -> SharedState {
     let lock = LockDoc::parse(&documents.lock.text);
     let roll = RollDoc::parse_optional(&documents.roll.text);
-    let upgrade = UpgradeDoc::parse(&documents.upgrade.text);
+    let upgrade = P::parse(&documents.upgrade.text);
     let cluster_stop = cluster_stop(&documents.cluster_stop);
     let errors = [
         (LOCK, lock.as_ref().err()),

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::ClusterStop;
 
+use super::document::{self, ParseError};
 use super::identity::wall_clock;
 use super::shared::{CLUSTER_STOP, Document, Store, StoreError};
-use super::{ParseError, document};
 
 impl Store {
     /// Orders every node to stop, within `limit`. Replaces an earlier order. Returns the order as a text for people.

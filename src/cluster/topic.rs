@@ -19,18 +19,17 @@ use tokio::time::sleep;
 
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, NodeName, Presence, Role};
+use crate::model::{BrokerId, NodeName, PartitionSeen, Presence, Role};
 
+use super::bootstrap::{connect, connect_to_any};
 use super::claims::{Claimed, Claims, Entry};
 use super::connector::Connector;
+use super::document;
 use super::identity::{self, NodeIdentity, OnlineNode, age};
 use super::kafka::{BrokerClient, KafkaError};
 use super::kafka_topics::{NewTopic, Reason, UNCOMPRESSED};
-use super::shared::{
-    CLUSTER_STOP, Document, FollowedDocuments, LOCK, ROLL, Registered, StoreError, TOKEN, UPGRADE, WATCHDOG,
-};
-use super::view::{connect, connect_to_any};
-use super::{PartitionSeen, document};
+use super::shared::{CLUSTER_STOP, Document, FollowedDocuments, Registered, StoreError, TOKEN};
+use super::znode::{LOCK, ROLL, UPGRADE, WATCHDOG};
 
 pub(super) const TOPIC: &str = "__kafka_node";
 const DOCUMENTS: i32 = 0;

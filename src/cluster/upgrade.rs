@@ -16,9 +16,10 @@ use crate::plan::protocol::Protocol;
 
 use super::document::{self, ParseError, check_length, check_name};
 use super::release_check::ReleaseCheck;
-use super::roll::with_age;
+use super::roll::{RollDoc, RollState, StepState, with_age};
+use super::shared::Procedure;
 use super::stage::{self, MigrationPath, Stage};
-use super::{RollDoc, RollState, StepState};
+use super::znode::UPGRADE;
 
 /// The highest number of nodes in a cluster: ids go up to 255.
 const MAX_NODES: usize = 255;
@@ -72,9 +73,11 @@ pub struct NodeProgress {
     pub prepared: bool,
 }
 
-impl UpgradeDoc {
+impl Procedure for UpgradeDoc {
+    const PATH: &str = UPGRADE;
+
     /// Parses the document; an empty one has neither a check nor an upgrade.
-    pub fn parse(bytes: &[u8]) -> Result<UpgradeDoc, ParseError> {
+    fn parse(bytes: &[u8]) -> Result<UpgradeDoc, ParseError> {
         if bytes.is_empty() {
             return Ok(UpgradeDoc::default());
         }
@@ -91,12 +94,16 @@ impl UpgradeDoc {
         Ok(doc)
     }
 
-    pub fn render(&self) -> String {
+    fn render(&self) -> String {
         document::render(self)
     }
 
-    /// The upgrade as `node` sees it; `None` if there is nothing to do or to show. `roll` is the last rolling restart.
-    pub fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<UpgradeSeen> {
+    fn abortable_roll(&self) -> Option<String> {
+        // While the controllers stop there is no rolling restart, and an abort would leave the cluster without a controller.
+        self.upgrade.as_ref().filter(|it| !it.is_over(None) && !it.is_stopping_controllers()).map(Upgrade::roll_id)
+    }
+
+    fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<UpgradeSeen> {
         let unanswered = |check: &&ReleaseCheck| !check.answers.iter().any(|answer| answer.node == node.as_str());
         if let Some(check) = self.check.as_ref().filter(unanswered) {
             let task = UpgradeTask { work: UpgradeWork::Check, id: check.id.clone(), after_seconds: 0 };

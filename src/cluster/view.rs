@@ -18,12 +18,13 @@ use tokio::task::JoinSet;
 
 use crate::config::{Config, Node};
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, QuorumAnswer, Role};
+use crate::model::{BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, PartitionSeen, QuorumAnswer, Role};
 
-pub(super) use super::bootstrap::connect_to_any;
+use super::bootstrap::{FIRST_REPLY_DIVISOR, connect};
 use super::connector::Connector;
 use super::failover::judge_failover;
 use super::hidden::hidden;
+use super::judge::{BrokerSeen, ClusterView, MemberSeen, MemberState, NodeSeen, TopicSeen};
 use super::kafka::{BrokerClient, KafkaError, KafkaErrorKind};
 use super::kafka_topics::{ClusterMetadata, DESCRIBE_CONFIGS, Reason, Reassigning};
 use super::parallel::in_parallel;
@@ -31,17 +32,12 @@ use super::quorum::{self, Controller};
 use super::shared::{CLUSTER_STOP, Registered, Store, StoreError, powered_off};
 use super::stop_order::cluster_stop;
 use super::topic::TOPIC;
-use super::{
-    BrokerSeen, ClusterView, MemberSeen, MemberState, NodeSeen, PartitionSeen, TopicSeen, srvr, zookeeper_topics,
-};
+use super::{srvr, zookeeper_topics};
 
 /// The time limit for the reply of a quorum member. The reply needs no quorum and normally arrives within a millisecond.
 const MEMBER_LIMIT: Duration = Duration::from_secs(3);
 /// The time limit for the list of brokers and supervisors, which does not grow with the number of partitions.
 const REGISTERED_LIMIT: Duration = Duration::from_secs(20);
-/// The remaining time divided by this number is the time limit for the first reply: first for the brokers on other nodes, then for the one on this
-/// node.
-pub(super) const FIRST_REPLY_DIVISOR: u32 = 4;
 /// Topics in one DescribeConfigs request. The broker reads each of them from ZooKeeper, one after the other.
 const BATCH: usize = 50;
 /// The number of connections that send these requests in parallel.
@@ -205,24 +201,6 @@ pub(super) async fn correct_isrs<'a>(
     let Store::ZooKeeper(session) = store else { return Ok(()) };
     let corrected = session.correct_isrs(partitions, deadline.left()).await;
     corrected.map_err(|error| format!("the in-sync replicas in ZooKeeper are unknown: {error}"))
-}
-
-/// Connects to the first broker on another node that responds, or else to the broker of this node. In a KRaft cluster each broker answers from its
-/// own copy of the metadata, even if it no longer receives updates. So in that case only brokers are used whose copy is up to date according to the
-/// controllers.
-pub(super) async fn connect(config: &Config, deadline: Deadline) -> Result<BrokerClient, String> {
-    if config.quorum() != Role::Controller {
-        return connect_to_any(config, deadline, |_| true).await;
-    }
-    // With TLS, this first connection also decrypts the stores.
-    let divisor = if config.controller.listener.has_tls() { FIRST_REPLY_DIVISOR / 2 } else { FIRST_REPLY_DIVISOR };
-    let leader = quorum::leader(&Controller::all(config), deadline.left() / divisor).await;
-    let (_, state) =
-        leader.ok_or("no controller is active, so it is unknown which brokers have up-to-date metadata; check the quorum with kafka-node status --cluster")?;
-    if !config.nodes_with(Role::Kafka).any(|node| state.is_fresh(node.broker.0)) {
-        return Err("no broker has current metadata, according to the active controller; check that the brokers are running and can reach the controllers".to_owned());
-    }
-    connect_to_any(config, deadline, |node| state.is_fresh(node.broker.0)).await
 }
 
 /// Returns the brokers that are online according to the metadata.

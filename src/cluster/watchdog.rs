@@ -11,9 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{OffScope, WatchdogOff};
 
+use super::document::{self, ParseError};
 use super::identity::wall_clock;
-use super::shared::{Store, StoreError, WATCHDOG};
-use super::{ParseError, document};
+use super::shared::{Store, StoreError};
+use super::znode::WATCHDOG;
 
 /// "On" is a document too, not an empty text: while a migration moves the documents, ZooKeeper still accepts deletions.
 #[derive(Serialize, Deserialize)]

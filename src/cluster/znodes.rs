@@ -18,55 +18,18 @@
 use std::future::Future;
 use std::time::Duration;
 
-use zookeeper_client::{Acl, Acls, Client, CreateMode, CreateOptions, Error, Permission, Stat};
+use zookeeper_client::{Client, CreateMode, Error, Stat};
 
 use crate::model::{BrokerId, NodeName, Presence};
 
-use super::challenge::ALIVE;
 use super::handover::has_moved;
 use super::identity::{self, NodeIdentity, OnlineNode, age};
-use super::shared::{
-    CLUSTER_STOP, Document, FollowedDocuments, LOCK, ROLL, Registered, StoreError, TOKEN, UPGRADE, WATCHDOG,
-};
+use super::shared::{CLUSTER_STOP, Document, FollowedDocuments, Registered, StoreError, TOKEN};
+use super::znode::{HOME, LOCK, NODES, ROLL, UPGRADE, WATCHDOG, Znode, created, make, read};
 use super::zookeeper::{IDS, ZooKeeperSession};
 
-/// The parent of all znodes that the nodes of a cluster share. They do not depend on the Kafka version.
-pub(super) const HOME: &str = "/kafka-node";
-const NODES: &str = "/kafka-node/nodes";
-/// Every client may read and write, as for the znodes that Kafka itself creates without `zookeeper.set.acl`.
-const OPEN: Acls<'static> = Acls::anyone_all();
-pub(super) const PERSISTENT: CreateOptions<'static> = CreateMode::Persistent.with_acls(OPEN);
-/// Only Kafka's own ZooKeeper user may write, and every client may read, as for the znodes that Kafka creates with `zookeeper.set.acl`.
-static PROTECTED: [Acl; 2] =
-    [Acl::new_const(Permission::ALL, "auth", ""), Acl::new_const(Permission::READ, "world", "anyone")];
 /// How often a change is tried, each time with a new read, if other nodes change the same znode at the same time.
 const TRIES: usize = 5;
-
-/// How a new znode is created.
-pub(super) fn created(mode: CreateMode, protects: bool) -> CreateOptions<'static> {
-    mode.with_acls(if protects { Acls::new(&PROTECTED) } else { OPEN })
-}
-
-/// Protects the znodes that were created before `zookeeper.set.acl`. A znode that another user has protected stays as it is.
-pub(super) async fn protect(client: &Client) {
-    for path in [HOME, NODES, ALIVE, LOCK, ROLL, UPGRADE, WATCHDOG] {
-        if let Ok((acls, _)) = client.get_acl(path).await
-            && acls.iter().any(|acl| acl.scheme() == "world" && acl.permission() != Permission::READ)
-        {
-            let _ = client.set_acl(path, &PROTECTED, None).await;
-        }
-    }
-}
-
-/// Znodes that are requested at once. With 1,000 pending requests a server stops reading from its clients, the brokers included.
-pub(super) const AT_ONCE: usize = 200;
-
-#[derive(Clone, Debug)]
-pub(super) struct Znode {
-    pub data: Vec<u8>,
-    /// `None` if the znode does not exist.
-    pub stat: Option<Stat>,
-}
 
 impl From<Znode> for Document {
     fn from(Znode { data, stat }: Znode) -> Document {
@@ -147,7 +110,7 @@ impl ZooKeeperSession {
     }
 
     pub(super) async fn registered(&self, limit: Duration) -> Result<Registered, StoreError> {
-        let registered = self.ask(limit, |client| async move {
+        let registered = self.ask_with(limit, |client| async move {
             client.sync(IDS).await?;
             let (names, order, lock) = (client.list_children(IDS), read(&client, CLUSTER_STOP), read(&client, LOCK));
             self.check_moved(has_moved(&client).await)?;
@@ -168,7 +131,7 @@ impl ZooKeeperSession {
         F: Future<Output = Result<T, StoreError>>,
     {
         let attempt = &attempt;
-        let answer = self.ask(limit, |client| async move {
+        let answer = self.ask_with(limit, |client| async move {
             for _ in 0..TRIES {
                 match attempt(client.clone()).await {
                     Err(StoreError::NoNode | StoreError::Conflict) => {}
@@ -319,34 +282,4 @@ async fn now(client: &Client) -> Result<i64, Error> {
 
 pub(super) fn presence_path(node: &NodeName) -> String {
     format!("{NODES}/{node}")
-}
-
-pub(super) fn read(client: &Client, path: &str) -> impl Future<Output = Result<Znode, Error>> + Send + use<> {
-    let read = client.get_data(path);
-    async move {
-        match read.await {
-            Ok((data, stat)) => Ok(Znode { data, stat: Some(stat) }),
-            Err(Error::NoNode) => Ok(Znode { data: Vec::new(), stat: None }),
-            Err(error) => Err(error),
-        }
-    }
-}
-
-/// Reads these znodes, [`AT_ONCE`] at a time, and returns them in the same order.
-pub(super) async fn read_all(client: &Client, paths: &[String]) -> Result<Vec<Znode>, Error> {
-    let mut all = Vec::with_capacity(paths.len());
-    for some in paths.chunks(AT_ONCE) {
-        let pending: Vec<_> = some.iter().map(|path| read(client, path)).collect();
-        for znode in pending {
-            all.push(znode.await?);
-        }
-    }
-    Ok(all)
-}
-
-pub(super) async fn make(client: &Client, path: &str, protects: bool) -> Result<(), Error> {
-    match client.create(path, b"", &created(CreateMode::Persistent, protects)).await {
-        Ok(_) | Err(Error::NodeExists) => Ok(()),
-        Err(error) => Err(error),
-    }
 }

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
+use thiserror::Error;
 use tokio::sync::{Mutex, OnceCell};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
@@ -26,10 +27,10 @@ use zookeeper_client::{Client, Error as ClientError, SaslOptions, SessionState};
 use crate::config::{Config, Ensemble, Server};
 use crate::model::{BrokerId, RegistrationOutcome, Role, SessionId};
 
-use super::connector::{Connector, jaas_file, read_file};
+use super::connector::{Connector, jaas_file};
+use super::file::read_file;
 use super::jaas;
-use super::shared::StoreError;
-use super::znodes::{PERSISTENT, protect};
+use super::znode::{PERSISTENT, protect};
 use super::zookeeper_tls::Tunnels;
 
 /// The requested session timeout. Servers grant it if it is between 2 and 20 of their ticks (4 to 40 s by default).
@@ -60,9 +61,9 @@ pub struct ZooKeeperSession {
     /// The session belongs to Kafka's own ZooKeeper user.
     logged_in: AtomicBool,
     /// The shared documents are not in ZooKeeper any more (`handover`).
-    moved: AtomicBool,
+    pub(crate) moved: AtomicBool,
     /// A node is moving the shared documents to the topic.
-    moving: AtomicBool,
+    pub(crate) moving: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -73,11 +74,48 @@ struct OpenSession {
     companion: JoinSet<()>,
 }
 
-impl From<ClientError> for StoreError {
-    fn from(error: ClientError) -> StoreError {
+/// Why a request failed. It may have been executed, unless the error is `NotSent`.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ZooKeeperError {
+    /// The znode or its parent does not exist.
+    #[error("no such znode")]
+    NoNode,
+    /// Another client changed the znode in the meantime.
+    #[error("another node or command changed the same data at the same time; try again")]
+    Conflict,
+    /// The session has expired or was closed; the text says why. The request may succeed on a new session.
+    #[error("the ZooKeeper session was closed: {0}")]
+    SessionClosed(String),
+    /// No server received the request.
+    #[error("{0}")]
+    NotSent(String),
+    /// No server responds, or the request failed for another reason.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// The error of steps that [`ZooKeeperSession::ask_with`] runs.
+pub(crate) trait StepError: From<ZooKeeperError> {
+    fn is_session_closed(&self) -> bool;
+    /// The same error of a second try. It must not claim that nothing was written, because the first try may have written something.
+    fn of_second_try(self) -> Self;
+}
+
+impl StepError for ZooKeeperError {
+    fn is_session_closed(&self) -> bool {
+        matches!(self, ZooKeeperError::SessionClosed(_))
+    }
+
+    fn of_second_try(self) -> ZooKeeperError {
+        if let ZooKeeperError::NotSent(reason) = self { ZooKeeperError::Failed(reason) } else { self }
+    }
+}
+
+impl From<ClientError> for ZooKeeperError {
+    fn from(error: ClientError) -> ZooKeeperError {
         match error {
-            ClientError::NoNode => StoreError::NoNode,
-            ClientError::NodeExists | ClientError::BadVersion => StoreError::Conflict,
+            ClientError::NoNode => ZooKeeperError::NoNode,
+            ClientError::NodeExists | ClientError::BadVersion => ZooKeeperError::Conflict,
             // These errors concern only this request, not the session.
             ClientError::NotEmpty
             | ClientError::NoAuth
@@ -86,8 +124,8 @@ impl From<ClientError> for StoreError {
             | ClientError::QuotaExceeded
             | ClientError::BadArguments(_)
             | ClientError::Throttled
-            | ClientError::MarshallingError => StoreError::Failed(error.to_string()),
-            error => StoreError::SessionClosed(error.to_string()),
+            | ClientError::MarshallingError => ZooKeeperError::Failed(error.to_string()),
+            error => ZooKeeperError::SessionClosed(error.to_string()),
         }
     }
 }
@@ -140,28 +178,6 @@ impl ZooKeeperSession {
         }
     }
 
-    /// Whether a request has found out that the shared documents are in the topic.
-    pub fn has_moved(&self) -> bool {
-        self.moved.load(Ordering::Relaxed)
-    }
-
-    /// Whether a request has found out that the shared documents are in the topic, or are being moved there.
-    pub fn is_left(&self) -> bool {
-        self.has_moved() || self.moving.load(Ordering::Relaxed)
-    }
-
-    /// Fails unless the shared documents are still in ZooKeeper. `moved` is the result of `handover::has_moved`.
-    pub(super) fn check_moved(&self, moved: Result<bool, StoreError>) -> Result<(), StoreError> {
-        let error = match moved {
-            Ok(false) => return Ok(()),
-            Ok(true) => StoreError::Moved,
-            Err(error) => error,
-        };
-        self.moved.fetch_or(error == StoreError::Moved, Ordering::Relaxed);
-        self.moving.fetch_or(error == StoreError::Moving, Ordering::Relaxed);
-        Err(error)
-    }
-
     /// Whether Kafka protects its znodes. Then kafka-node acts only with the rights of Kafka's own ZooKeeper user.
     pub fn has_acls(&self) -> bool {
         self.has_acls
@@ -186,12 +202,12 @@ impl ZooKeeperSession {
     }
 
     /// `servers`, with the entrance of a tunnel in the place of each server that requires TLS.
-    pub(super) async fn routes(&self) -> Result<Vec<String>, StoreError> {
+    pub(super) async fn routes(&self) -> Result<Vec<String>, ZooKeeperError> {
         let mut routes = self.servers.clone();
         if let Some(((connector, tunnels), secure)) = self.tls.as_ref().zip(routes.last_mut()) {
             let tunnels = tunnels.get_or_try_init(|| Tunnels::open(connector, secure)).await;
             let tunnels = tunnels.map_err(|error| {
-                StoreError::NotSent(format!("cannot open a loopback port for TLS to ZooKeeper: {error}"))
+                ZooKeeperError::NotSent(format!("cannot open a loopback port for TLS to ZooKeeper: {error}"))
             })?;
             *secure = tunnels.entrances.join(",");
         }
@@ -205,12 +221,12 @@ impl ZooKeeperSession {
             Ok((data, stat)) => {
                 RegistrationOutcome::Held { session: SessionId(stat.ephemeral_owner), endpoint: endpoint(&data) }
             }
-            Err(StoreError::NoNode) => RegistrationOutcome::Absent,
+            Err(ZooKeeperError::NoNode) => RegistrationOutcome::Absent,
             Err(error) => RegistrationOutcome::Unreadable(error.to_string()),
         }
     }
 
-    pub async fn brokers(&self, limit: Duration) -> Result<Vec<BrokerId>, StoreError> {
+    pub async fn brokers(&self, limit: Duration) -> Result<Vec<BrokerId>, ZooKeeperError> {
         match self.ask(limit, |client| async move { Ok(client.list_children(IDS).await?) }).await {
             Ok(names) => {
                 let mut ids: Vec<_> = names.iter().filter_map(|name| name.parse().ok()).map(BrokerId).collect();
@@ -218,7 +234,7 @@ impl ZooKeeperSession {
                 Ok(ids)
             }
             // No broker has ever registered in this cluster.
-            Err(StoreError::NoNode) => Ok(Vec::new()),
+            Err(ZooKeeperError::NoNode) => Ok(Vec::new()),
             Err(error) => Err(error),
         }
     }
@@ -228,7 +244,7 @@ impl ZooKeeperSession {
         &self,
         listener: &str,
         limit: Duration,
-    ) -> Result<Vec<(BrokerId, String)>, StoreError> {
+    ) -> Result<Vec<(BrokerId, String)>, ZooKeeperError> {
         let prefix = &format!("{listener}://");
         let read = |client: Client| async move {
             let ids = client.list_children(IDS).await?.into_iter().filter_map(|name| name.parse().ok());
@@ -252,10 +268,10 @@ impl ZooKeeperSession {
     }
 
     /// Whether the cluster has at least one topic.
-    pub async fn has_topics(&self, limit: Duration) -> Result<bool, StoreError> {
+    pub async fn has_topics(&self, limit: Duration) -> Result<bool, ZooKeeperError> {
         match self.ask(limit, |client| async move { Ok(client.list_children("/brokers/topics").await?) }).await {
             Ok(topics) => Ok(!topics.is_empty()),
-            Err(StoreError::NoNode) => Ok(false),
+            Err(ZooKeeperError::NoNode) => Ok(false),
             Err(error) => Err(error),
         }
     }
@@ -281,38 +297,44 @@ impl ZooKeeperSession {
 
     /// Runs `steps` with the session, and opens one if there is none, all within `limit`. `steps` may run twice, the second time on a new session.
     /// After a timeout, the last request may still be executed.
-    pub(super) async fn ask<T, F>(&self, limit: Duration, steps: impl Fn(Client) -> F) -> Result<T, StoreError>
+    pub(super) async fn ask<T, F>(&self, limit: Duration, steps: impl Fn(Client) -> F) -> Result<T, ZooKeeperError>
     where
-        F: Future<Output = Result<T, StoreError>>,
+        F: Future<Output = Result<T, ZooKeeperError>>,
+    {
+        self.ask_with(limit, steps).await
+    }
+
+    /// As [`ZooKeeperSession::ask`], for steps that have errors of their own.
+    pub(super) async fn ask_with<T, E: StepError, F>(
+        &self,
+        limit: Duration,
+        steps: impl Fn(Client) -> F,
+    ) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
     {
         let answer = timeout(limit, async {
             let (client, is_reused) = self.connected().await?;
             match steps(client).await {
                 // The session ended after the previous request, so try once more on a new one.
-                Err(StoreError::SessionClosed(_)) if is_reused => {
+                Err(error) if is_reused && error.is_session_closed() => {
                     let again = async { steps(self.connected().await?.0).await };
-                    match again.await {
-                        // The first try may have written something, and the second try may be refused for that reason.
-                        Err(StoreError::Refused(reason) | StoreError::NotSent(reason)) => {
-                            Err(StoreError::Failed(reason))
-                        }
-                        answer => answer,
-                    }
+                    again.await.map_err(E::of_second_try)
                 }
                 answer => answer,
             }
         });
         let late = || {
-            StoreError::Failed(format!(
+            ZooKeeperError::Failed(format!(
                 "none of the ZooKeeper servers {} responded in time; check their quorum and the network",
                 self.servers().join(",")
             ))
         };
-        answer.await.unwrap_or_else(|_| Err(late()))
+        answer.await.unwrap_or_else(|_| Err(late().into()))
     }
 
     /// The client, and whether it existed before this call.
-    async fn connected(&self) -> Result<(Client, bool), StoreError> {
+    async fn connected(&self) -> Result<(Client, bool), ZooKeeperError> {
         let mut session = self.client.lock().await;
         if let Some(OpenSession { client, disconnected_since, .. }) = session.as_mut() {
             let state = client.state();
@@ -324,7 +346,7 @@ impl ZooKeeperSession {
             let keeps_waiting = self.servers.len() == 1
                 || disconnected_since.get_or_insert_with(Instant::now).elapsed() < OWN_SERVER_LIMIT;
             if keeps_waiting && !state.is_terminated() {
-                return Err(StoreError::NotSent("no connection to a ZooKeeper server at present".into()));
+                return Err(ZooKeeperError::NotSent("no connection to a ZooKeeper server at present".into()));
             }
         }
         *session = None;
@@ -354,12 +376,12 @@ impl ZooKeeperSession {
             }
         }
         let handshake = self.tls.as_ref().and_then(|(_, tunnels)| tunnels.get()?.take_failure());
-        Err(StoreError::NotSent(handshake.unwrap_or(refusal)))
+        Err(ZooKeeperError::NotSent(handshake.unwrap_or(refusal)))
     }
 
     /// A client that uses the chroot as its root. Kafka creates that znode when its first broker starts for the first time, but a supervisor may
     /// connect earlier.
-    async fn below_chroot(&self, client: Client) -> Result<Client, StoreError> {
+    async fn below_chroot(&self, client: Client) -> Result<Client, ZooKeeperError> {
         if self.chroot.is_empty() {
             return Ok(client);
         }
@@ -368,7 +390,7 @@ impl ZooKeeperSession {
         }
         client
             .chroot(self.chroot.as_str())
-            .map_err(|_| StoreError::Failed(format!("{} is not a valid znode path", self.chroot)))
+            .map_err(|_| ZooKeeperError::Failed(format!("{} is not a valid znode path", self.chroot)))
     }
 }
 

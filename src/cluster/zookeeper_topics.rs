@@ -16,15 +16,15 @@ use zookeeper_client::{Client, CreateMode};
 
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
-use crate::model::BrokerId;
+use crate::model::{BrokerId, PartitionSeen};
 
+use super::bootstrap::connect_to_any;
 use super::election::{ELECTED_AT_ONCE, NEW_LEADER_LIMIT};
+use super::judge::{ClusterView, TopicSeen};
 use super::kafka_topics::{ClusterMetadata, Topic};
-use super::shared::StoreError;
-use super::view::{connect_to_any, min_insync};
-use super::znodes::{created, read, read_all};
-use super::zookeeper::ZooKeeperSession;
-use super::{ClusterView, PartitionSeen, TopicSeen};
+use super::view::min_insync;
+use super::znode::{created, read, read_all};
+use super::zookeeper::{ZooKeeperError, ZooKeeperSession};
 
 const TOPICS: &str = "/brokers/topics";
 /// The controller elects the preferred leaders of the partitions in this znode, and then deletes it.
@@ -102,7 +102,7 @@ fn displaced(seen: &ClusterMetadata, broker: BrokerId) -> Vec<(String, i32)> {
 }
 
 /// The controller and all topics, except those that are being deleted.
-async fn metadata(client: Client) -> Result<ClusterMetadata, StoreError> {
+async fn metadata(client: Client) -> Result<ClusterMetadata, ZooKeeperError> {
     client.sync(TOPICS).await?;
     let mut names = client.list_children(TOPICS).await?;
     let deleted = client.list_children("/admin/delete_topics").await?;
@@ -140,8 +140,8 @@ fn partitions(assignment: &Assignment, states: &mut impl Iterator<Item = State>)
     each.collect()
 }
 
-async fn documents<T: DeserializeOwned>(client: &Client, paths: Vec<String>) -> Result<Vec<T>, StoreError> {
-    let invalid = |path| StoreError::Failed(format!("{path} is missing or invalid"));
+async fn documents<T: DeserializeOwned>(client: &Client, paths: Vec<String>) -> Result<Vec<T>, ZooKeeperError> {
+    let invalid = |path| ZooKeeperError::Failed(format!("{path} is missing or invalid"));
     let znodes = read_all(client, &paths).await?.into_iter().zip(paths);
     znodes.map(|(znode, path)| serde_json::from_slice(&znode.data).map_err(|_| invalid(path))).collect()
 }

@@ -7,6 +7,7 @@
 
 pub mod archive;
 pub mod children;
+pub mod choose;
 mod exit_evidence;
 mod files;
 pub mod hsperf;

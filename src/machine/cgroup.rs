@@ -8,9 +8,8 @@
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use super::checks::Mount;
 use super::host::HostRoot;
-use super::mounts::mounts;
+use super::mounts::{Mount, mounts};
 
 /// The lowest limits of this process's cgroups (version 1 and 2) and of all their visible parents.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -14,7 +14,8 @@ use nix::unistd::{AccessFlags, access};
 
 use crate::model::Role;
 
-use super::checks::{Defect, Fact};
+use super::Fact;
+use super::checks::Defect;
 use super::deadline::Deadline;
 
 /// Maximum number of files that are examined, and the time limit for it: a broker can have a million files.

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use crate::config::Config;
 use crate::plan::firewall::{ACCEPT, Zone, from};
 
-use super::checks::Fact;
+use super::Fact;
 use super::preflight::{first, resolve};
 use super::programs::{ProgramOutput, Programs};
 

@@ -17,7 +17,7 @@ pub mod host;
 pub mod java;
 pub mod jvm_options;
 pub mod last_broker;
-mod mounts;
+pub mod mounts;
 pub mod node_lock;
 pub mod preflight;
 pub mod proc;
@@ -32,3 +32,6 @@ pub mod survey;
 pub use host::kafka_jar;
 pub use java::numbers;
 pub use node_lock::{NodeLock, StartError, stop_was_intended};
+
+/// A fact, or the reason why it is not known.
+pub type Fact<T> = Result<T, String>;

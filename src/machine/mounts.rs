@@ -7,7 +7,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::checks::{Fact, Mount};
+use super::Fact;
 use super::host::HostRoot;
 
 /// All mounts, in the kernel's order: if two have the same mount point, the later one hides the earlier one.
@@ -117,6 +117,20 @@ fn unescape(field: &str) -> PathBuf {
         }
     }
     path.into()
+}
+
+/// A mounted file system.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Mount {
+    pub point: PathBuf,
+    /// The part of the file system that is mounted. In a container, this may be only a part of a cgroup hierarchy.
+    pub root: PathBuf,
+    /// The file system type, e.g. `xfs`.
+    pub kind: String,
+    /// Options of the mount and of the file system.
+    pub options: Vec<String>,
+    /// The device number, e.g. `8:17`.
+    pub device: String,
 }
 
 #[cfg(test)]

@@ -23,14 +23,14 @@ use crate::plan::Plan;
 
 use super::background::spawn;
 use super::checks::{
-    Defect, DirectoryFacts, DirectoryState, Fact, MOUNTS, OwnAddress, ServiceFacts, Space, VOTERS, binds,
-    data_directories, data_log_dir, identity_file, is_blank, is_safe_change, voters,
+    Defect, DirectoryFacts, DirectoryState, MOUNTS, OwnAddress, ServiceFacts, Space, VOTERS, binds, data_directories,
+    data_log_dir, identity_file, is_blank, is_safe_change, voters,
 };
 use super::data_files::{ZooKeeperFiles, damaged_epochs, file_defects, not_partitions};
 use super::deadline::Deadline;
 use super::directory_check::DirectoryCheck;
 use super::host::{HostRoot, uptime};
-use super::{mounts, sockets};
+use super::{Fact, mounts, sockets};
 
 pub use super::mounts::unmounted;
 

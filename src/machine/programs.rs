@@ -12,8 +12,8 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
+use super::Fact;
 use super::background::{Pending, spawn};
-use super::checks::Fact;
 use super::deadline::Deadline;
 use super::host::HostRoot;
 

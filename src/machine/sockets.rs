@@ -9,7 +9,6 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use super::checks::Listener;
 use super::host::HostRoot;
 use super::processes::{command_line, pids, strings};
 
@@ -99,6 +98,15 @@ fn has_socket(process: &Path, inode: u64) -> bool {
     let descriptors = fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
     let socket = PathBuf::from(format!("socket:[{inode}]"));
     descriptors.into_iter().any(|descriptor| fs::read_link(descriptor.path()).is_ok_and(|link| link == socket))
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listener {
+    /// `0.0.0.0` or `::` for a wildcard.
+    pub address: IpAddr,
+    pub port: u16,
+    /// Pid and command line of the process that has the socket, if the current user can see it.
+    pub holder: Option<(i32, Vec<String>)>,
 }
 
 #[cfg(test)]

@@ -23,16 +23,16 @@ use crate::model::{NodeName, Role};
 
 use super::background::{Pending, spawn};
 use super::checks::{
-    DiskFacts, Fact, Finding, PeerPort, PortState, Survey, UnitFacts, data_directories, data_log_dir, forbidden_paths,
+    DiskFacts, Finding, PeerPort, PortState, Survey, UnitFacts, data_directories, data_log_dir, forbidden_paths,
     to_resolve,
 };
 use super::data_files::{entries, is_partition, name, opened_files};
 use super::deadline::Deadline;
-use super::firewall;
 use super::host::{HostRoot, meminfo};
 use super::mounts::{mount_of, mounts};
 use super::preflight::{self, first, resolve, space};
 use super::programs::{self, Programs};
+use super::{Fact, firewall};
 
 /// Time limit for one connection; a machine in the same network responds faster. Four connections in sequence stay below the limit of the whole
 /// check.

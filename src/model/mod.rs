@@ -25,10 +25,12 @@ macro_rules! words {
 pub mod clock;
 mod denial;
 mod exit;
+mod fields;
 mod id;
 mod machine;
 mod notice;
 mod outcome;
+mod partition;
 mod reason;
 mod shared;
 mod size;
@@ -39,6 +41,7 @@ mod watchdog;
 
 pub use denial::{CLUSTER_STOP, Counted, Denial, GateMessage, GateRemark, MOST_NAMED};
 pub use exit::{Cure, Evidence, ExitCause, ExitStatus, HangKind, SignalReason, Signature, StopCause};
+pub use fields::Fields;
 pub use id::{BrokerId, MyId, NodeName, Role, Roles, RunFact, RunId, SessionId};
 pub use machine::{ChallengeOutcome, MachineAnswer, NotFencedReason};
 pub use notice::{EventId, Notice, Priority};
@@ -47,6 +50,7 @@ pub use outcome::{
     NodeState, Partitions, PeerView, PreflightOutcome, ProcessState, Progress, QuorumAnswer, QuorumRole, RIGHTS,
     ReadinessLevel, RegistrationOutcome, ServiceState, SpawnFailure, TokenOutcome,
 };
+pub use partition::PartitionSeen;
 pub use reason::{Drain, WaitReason};
 pub use shared::{
     ClusterStop, DownKind, GateOutcome, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, Presence, RollTask, RollVerb,

@@ -292,6 +292,13 @@ fn services(view: &NodeView, time_of: impl Fn(Moment) -> String) -> ServicesRepo
     }
 }
 
+/// The running JVMs of the supervisor.
+pub(crate) fn jvms(report: &StatusReport) -> Vec<(Role, i32)> {
+    let members = report.services.members().filter_map(|(role, it)| Some((role, it.pid?)));
+    let kafka = report.services.kafka.as_ref().and_then(|it| Some((Role::Kafka, it.pid?)));
+    members.chain(kafka).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::{Duration, UNIX_EPOCH};

@@ -25,5 +25,5 @@ mod watchdog;
 pub use begin::{exec_successor, run, successor_runs};
 pub use node::{Before, NodeEnd, SuccessorCheck};
 pub use orphans::{Obstacle, OrphansEnd, keep_orphans_running};
-pub use share::{choose, fulfil};
+pub use share::fulfil;
 pub use signal::hold as hold_signals;

@@ -10,7 +10,6 @@
 use std::future::pending;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
@@ -18,14 +17,12 @@ use tokio::time::sleep;
 
 use crate::cluster::identity::NodeIdentity;
 use crate::cluster::shared::{Store, StoreError};
+use crate::cluster::upgrade::UpgradeDoc;
 use crate::cluster::zookeeper::ZooKeeperSession;
 use crate::config::Config;
-use crate::machine::atomic_write::{Durability, write_whole};
-use crate::machine::former_attempt;
-use crate::machine::last_broker::{chosen_file, chosen_release, release_text};
-use crate::model::{
-    MarkOutcome, MigrationPhase, Presence, Release, Remedy, Role, SharedOutcome, StepResult, TokenOutcome,
-};
+use crate::jvm::choose::choose;
+use crate::machine::last_broker::{chosen_file, chosen_release};
+use crate::model::{MarkOutcome, Presence, Remedy, Role, SharedOutcome, StepResult, TokenOutcome};
 use crate::plan::Plan;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
 
@@ -38,8 +35,6 @@ const NOTIFY_TRIES: u32 = 10;
 const NOTIFY_PAUSE: Duration = Duration::from_secs(3);
 /// The supervisor asks this much after the beginning of its turn, because the clocks count whole milliseconds.
 const TURN_MARGIN: Duration = Duration::from_millis(5);
-/// Same file mode as the other records in `state_dir`.
-const FILE_MODE: u32 = 0o640;
 
 /// A request. A supervisor of an earlier release puts it on the command line of `kafka-node share`, so the existing
 /// names and fields must not change.
@@ -232,7 +227,9 @@ impl SharedRequest {
         let node = &config.this_node().name;
         let done = |result: Result<(), StoreError>| SharedReply::Done(result.map_err(|error| error.to_string()));
         Ok(match self {
-            SharedRequest::Exchange(presence) => SharedReply::State(store.exchange(me?, &presence, limit).await),
+            SharedRequest::Exchange(presence) => {
+                SharedReply::State(store.exchange::<UpgradeDoc>(me?, &presence, limit).await)
+            }
             SharedRequest::Lock { reason, roll } => {
                 SharedReply::Taken(store.take_lock(me?, &reason, &roll, limit).await)
             }
@@ -288,23 +285,6 @@ async fn record_step(
         let _ = choose(config, before).await;
     }
     outcome
-}
-
-/// Writes the release that this node runs after its next restart; `None` stands for the one in `[kafka] home`.
-pub async fn choose(config: &Config, release: Option<Release>) -> io::Result<()> {
-    let (path, config) = (chosen_file(config), config.clone());
-    let write = move || {
-        let Some(release) = release else { return fs::remove_file(&path) };
-        // Remove the data of a former migration only when the node first enters this phase: later, its controller has data of the current attempt.
-        let is_first_entry = chosen_release(&config).and_then(|chosen| chosen.phase()) < Some(MigrationPhase::Copying);
-        if let Some(migration) =
-            release.migration.as_ref().filter(|it| is_first_entry && it.phase == MigrationPhase::Copying)
-        {
-            former_attempt::remove(&config, &migration.cluster)?;
-        }
-        write_whole(&path, release_text(&release).as_bytes(), FILE_MODE, Durability::PowerCut)
-    };
-    spawn_blocking(write).await?
 }
 
 /// Runs in the child process: sends the request of the supervisor whose process `life` identifies.

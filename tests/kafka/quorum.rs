@@ -14,6 +14,7 @@ use kafka_node::cluster::kafka::BrokerClient;
 use kafka_node::cluster::quorum::{Controller, ControllerOutcome, QuorumSeen, end_epoch, fence, probe};
 use kafka_node::cluster::repair::Resettable;
 use kafka_node::cluster::shared::Store;
+use kafka_node::cluster::upgrade::UpgradeDoc;
 use kafka_node::config;
 use kafka_node::model::{
     BrokerId, FenceOutcome, LockSeen, NodeName, OffScope, Presence, SharedOutcome, SharedState, TOKEN_WITHHELD,
@@ -152,7 +153,7 @@ async fn exchange(store: &Store, node: &NodeName) -> SharedState {
         version: text("0.1.0"),
         config: text("c"),
     };
-    match store.exchange(&me, &Presence::default(), LIMIT).await {
+    match store.exchange::<UpgradeDoc>(&me, &Presence::default(), LIMIT).await {
         SharedOutcome::Seen(state) => state,
         SharedOutcome::Unread(reason) => panic!("{reason}"),
     }
@@ -216,7 +217,10 @@ async fn documents_are_shared_in_a_topic() {
     client.produce(TOPIC, 0, &[damaged], LIMIT).await.expect("a damaged lock");
     let shared = exchange(&one, first).await;
     assert_eq!((shared.lock, shared.damaged.len()), (LockSeen::Theirs, 1));
-    assert_eq!(one.reset(Resettable::Lock, "ops", "a test", LIMIT).await.expect("a reset").content, "\"x\"");
+    assert_eq!(
+        one.reset::<UpgradeDoc>(Resettable::Lock, "ops", "a test", LIMIT).await.expect("a reset").content,
+        "\"x\""
+    );
     assert_eq!(exchange(&two, second).await.lock, LockSeen::Free);
 }
 

@@ -3,13 +3,15 @@
 //! The lock, the rolling restart and the safety check are the real ones of `kafka_node::cluster`. A document is written only if its version is
 //! unchanged, and a write can arrive after its sender has died.
 
-use kafka_node::cluster::{
-    self, BrokerSeen, ClusterView, GatePolicy, Holder, LockDoc, MemberSeen, MemberState, NodeSeen, PartitionSeen,
-    PresenceSeen, RollDoc, TopicSeen,
+use kafka_node::cluster::identity::PresenceSeen;
+use kafka_node::cluster::judge::{
+    self, BrokerSeen, ClusterView, GatePolicy, MemberSeen, MemberState, NodeSeen, TopicSeen,
 };
+use kafka_node::cluster::lock::{Holder, LockDoc};
+use kafka_node::cluster::roll::RollDoc;
 use kafka_node::model::{
-    ClusterStop, GateOutcome, LockSeen, MarkOutcome, Presence, QuorumAnswer, RollTask, SharedOutcome, SharedState,
-    SystemOutcome, TokenOutcome, Witness,
+    ClusterStop, GateOutcome, LockSeen, MarkOutcome, PartitionSeen, Presence, QuorumAnswer, RollTask, SharedOutcome,
+    SharedState, SystemOutcome, TokenOutcome, Witness,
 };
 use kafka_node::supervisor::{Event, Probe};
 
@@ -242,7 +244,7 @@ impl World {
         let (node, broker, settle) = (name(node), Some(broker_id(node)), to_duration(self.schedule.settle));
         let policy =
             GatePolicy { node, broker, headroom: 0, settle, strict: false, config: CONFIG.into(), powers_off: false };
-        cluster::judge(&view, &policy).outcome()
+        judge::judge(&view, &policy).outcome()
     }
 
     /// The cluster as this node can read it.

@@ -2,9 +2,11 @@
 //! return. Some upgrades migrate the cluster from ZooKeeper to KRaft. After each event the invariants must hold. The documents and all decisions are the
 //! real ones (`cluster::upgrade`, `cluster::roll`); what brokers and controllers report follows from what the nodes run.
 
-use kafka_node::cluster::{
-    MigrationPath, RollDoc, RollState, Stage, Upgrade, UpgradeDoc, oldest_return, order, target,
-};
+use kafka_node::cluster::judge::order;
+use kafka_node::cluster::roll::{RollDoc, RollState};
+use kafka_node::cluster::shared::Procedure;
+use kafka_node::cluster::stage::{MigrationPath, Stage, oldest_return, target};
+use kafka_node::cluster::upgrade::{Upgrade, UpgradeDoc};
 use kafka_node::model::{MigrationPhase, NodeName, Release, Rng, RollTask, RollVerb, StepResult, UpgradeWork};
 use kafka_node::plan::protocol::Protocol;
 

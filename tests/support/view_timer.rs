@@ -7,10 +7,10 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use kafka_node::cluster::judge::{self, GatePolicy};
 use kafka_node::cluster::kafka::BrokerClient;
 use kafka_node::cluster::kafka_topics::NewTopic;
 use kafka_node::cluster::view;
-use kafka_node::cluster::{self, GatePolicy};
 use kafka_node::config::{self, Source};
 
 fn main() {
@@ -30,7 +30,7 @@ fn main() {
         let view = runtime.block_on(view::read_view(&config, Duration::from_secs(30)));
         drop(runtime);
         let gathered = begin.elapsed();
-        let verdict = cluster::judge(&view, &policy);
+        let verdict = judge::judge(&view, &policy);
         let judged = begin.elapsed().saturating_sub(gathered);
         let partitions: usize = view.topics.iter().map(|topic| topic.partitions.len()).sum();
         println!(

@@ -10,9 +10,9 @@ use std::fs::File;
 use std::io::Read;
 use std::time::Duration;
 
-use crate::cluster::PartitionSeen;
 use crate::cluster::kafka::KafkaErrorKind;
 use crate::cluster::kafka_topics::{KeyValue, NewTopic, Reason, UNCOMPRESSED};
+use crate::model::PartitionSeen;
 
 use super::{Failure, PATIENCE, Verifier, ids};
 

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::config::Config;
+use crate::machine::mounts::Mount;
 use crate::model::{MIB, Role, Span, WaitReason, size};
 use crate::plan::Plan;
 
 use super::Weight::{Advise, Refuse, Wait, Warn};
 use super::identity::{clusters, identity};
 use super::{
-    Defect, DirectoryFacts, DirectoryState, DiskFacts, Finding, Findings, Mount, ServiceFacts, Survey, TOO_MANY_VOTERS,
+    Defect, DirectoryFacts, DirectoryState, DiskFacts, Finding, Findings, ServiceFacts, Survey, TOO_MANY_VOTERS,
     service_user,
 };
 

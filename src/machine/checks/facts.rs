@@ -6,13 +6,13 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::machine::Fact;
+use crate::machine::mounts::Mount;
+use crate::machine::sockets::Listener;
 use crate::model::{NodeName, Role};
 use crate::plan::firewall::Zone;
 
 use super::UnitFacts;
-
-/// A fact, or the reason why it is not known.
-pub type Fact<T> = Result<T, String>;
 
 /// What the checks before the start of one service examine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -123,15 +123,6 @@ pub enum OwnAddress {
     Unresolved(String),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listener {
-    /// `0.0.0.0` or `::` for a wildcard.
-    pub address: IpAddr,
-    pub port: u16,
-    /// Pid and command line of the process that has the socket, if the current user can see it.
-    pub holder: Option<(i32, Vec<String>)>,
-}
-
 /// What `kafka-node check` examines: the same as a start of each service, and more that only an operator needs to know.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Survey {
@@ -190,20 +181,6 @@ pub struct DiskFacts {
     pub owner: Option<String>,
     /// A file of the service in the directory that belongs to another user, and the name of that user.
     pub stranger: Option<(PathBuf, String)>,
-}
-
-/// A mounted file system.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Mount {
-    pub point: PathBuf,
-    /// The part of the file system that is mounted. In a container, this may be only a part of a cgroup hierarchy.
-    pub root: PathBuf,
-    /// The file system type, e.g. `xfs`.
-    pub kind: String,
-    /// Options of the mount and of the file system.
-    pub options: Vec<String>,
-    /// The device number, e.g. `8:17`.
-    pub device: String,
 }
 
 /// A port of another node.

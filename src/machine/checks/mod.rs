@@ -39,6 +39,8 @@ pub use voters::{TOO_MANY_VOTERS, VOTERS, is_safe_change, voters};
 
 use unit::UnitSettings;
 
+use super::Fact;
+
 /// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]

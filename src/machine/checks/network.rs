@@ -4,11 +4,13 @@
 use std::net::IpAddr;
 
 use crate::config::{Config, Endpoint, masked_command};
+use crate::machine::Fact;
+use crate::machine::sockets::Listener;
 use crate::model::{NodeName, Role, WaitReason};
 use crate::plan::{Plan, ServiceSpec, firewall};
 
 use super::Weight::{Advise, Note, Refuse, Wait, Warn};
-use super::{Fact, Finding, Findings, Listener, OwnAddress, PeerPort, PortState, ServiceFacts, Survey};
+use super::{Finding, Findings, OwnAddress, PeerPort, PortState, ServiceFacts, Survey};
 
 /// Maximum number of characters that are shown of another process's command line.
 const SHOWN: usize = 80;

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::config::Config;
+use crate::machine::Fact;
 
-use super::Weight::{Refuse, Warn};
+use super::Finding;
+use super::Weight::{self, Refuse, Warn};
 use super::unit::{Setting, UnitSettings, is_yes};
 use super::used_paths::{UsedPath, used_paths};
-use super::{Fact, Finding, Weight};
 
 /// The unit of the package, for a machine that does not have the unit yet.
 const PACKAGED: &str = include_str!("../../../units/kafka-node.service");

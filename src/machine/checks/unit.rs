@@ -3,12 +3,13 @@
 
 use std::time::Duration;
 
+use crate::machine::Fact;
 use crate::model::{parse_size, size, systemd_span};
 use crate::plan::Plan;
 use crate::plan::memory::jvm_memory;
 
 use super::Weight::{Note, Warn};
-use super::{Fact, Findings, Survey};
+use super::{Findings, Survey};
 
 /// Settings that may break a guarantee: their names, the code of the finding, and what systemd's default breaks.
 const SETTINGS: [(&[&str], &str, Option<&str>); 14] = [

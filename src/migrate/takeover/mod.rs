@@ -21,7 +21,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{ClusterView, GatePolicy};
+use crate::cluster::judge::{ClusterView, GatePolicy};
 use crate::plan::ServiceSpec;
 use crate::plan::diff::{Difference, OPTION, Started, differences};
 

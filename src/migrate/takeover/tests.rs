@@ -270,7 +270,8 @@ fn an_ensemble_is_the_same_however_often_this_node_stands_in_it() {
 
 #[test]
 fn a_node_is_whole_when_its_member_serves_and_its_broker_has_caught_up() {
-    use crate::cluster::{BrokerSeen, MemberSeen, MemberState, PartitionSeen, TopicSeen};
+    use crate::cluster::judge::{BrokerSeen, MemberSeen, MemberState, TopicSeen};
+    use crate::model::PartitionSeen;
     let (node, broker) = (NodeName::new("a"), BrokerId(7));
     let policy = GatePolicy {
         node: node.clone(),

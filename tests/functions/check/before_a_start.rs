@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use kafka_node::config::{Config, Heap};
 use kafka_node::machine::checks::{
-    Defect, DirectoryFacts, DirectoryState, Finding, Listener, OwnAddress, ServiceFacts, Space, Weight,
-    failed_directories, judge, judge_survey, outcome, waits_for_fix,
+    Defect, DirectoryFacts, DirectoryState, Finding, OwnAddress, ServiceFacts, Space, Weight, failed_directories,
+    judge, judge_survey, outcome, waits_for_fix,
 };
+use kafka_node::machine::sockets::Listener;
 use kafka_node::model::{NodeName, PreflightOutcome, Role, Roles, WaitReason};
 use kafka_node::plan::make;
 use proptest::prelude::*;

@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 
 use kafka_node::config::{Config, JvmOption};
+use kafka_node::machine::Fact;
 use kafka_node::machine::checks::{
-    DATA_LOG_DIR, DiskFacts, Fact, Finding, ListedTopic, Mount, PeerPort, PortState, Survey, UnitFacts, Weight,
-    judge_survey,
+    DATA_LOG_DIR, DiskFacts, Finding, ListedTopic, PeerPort, PortState, Survey, UnitFacts, Weight, judge_survey,
 };
+use kafka_node::machine::mounts::Mount;
 use kafka_node::model::{Role, Roles};
 use kafka_node::plan::firewall::Zone;
 use kafka_node::plan::{Plan, make};

@@ -3,10 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kafka_node::cluster::{
-    ClusterView, GatePolicy, MemberState, PartitionSeen, TopicSeen, judge, order, outcome_from_json,
-};
-use kafka_node::model::{BrokerId, NodeName, QuorumRole};
+use kafka_node::cluster::judge::{ClusterView, GatePolicy, MemberState, TopicSeen, judge, order, outcome_from_json};
+use kafka_node::model::{BrokerId, NodeName, PartitionSeen, QuorumRole};
 use proptest::prelude::*;
 
 use super::written::{Written, healthy, name};

@@ -5,10 +5,9 @@
 
 use std::time::Duration;
 
-use kafka_node::cluster::{
-    BrokerSeen, ClusterView, GatePolicy, MemberSeen, MemberState, NodeSeen, PartitionSeen, PresenceSeen, TopicSeen,
-};
-use kafka_node::model::{BrokerId, NodeName, QuorumRole};
+use kafka_node::cluster::identity::PresenceSeen;
+use kafka_node::cluster::judge::{BrokerSeen, ClusterView, GatePolicy, MemberSeen, MemberState, NodeSeen, TopicSeen};
+use kafka_node::model::{BrokerId, NodeName, PartitionSeen, QuorumRole};
 
 /// A view, and the node that asks for the safety check.
 #[derive(Debug)]

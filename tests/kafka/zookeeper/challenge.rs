@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kafka_node::cluster::shared::Store;
+use kafka_node::cluster::upgrade::UpgradeDoc;
 use kafka_node::cluster::zookeeper::ZooKeeperSession;
 use kafka_node::model::{ChallengeOutcome, NodeName, Presence, SharedOutcome};
 
@@ -19,7 +20,8 @@ fn node() -> NodeName {
 /// The supervisor of the node, which has published its presence but takes no challenges yet.
 async fn present(session: ZooKeeperSession) -> Arc<ZooKeeperSession> {
     let session = Arc::new(session);
-    let outcome = Store::ZooKeeper(Arc::clone(&session)).exchange(&identity(1), &Presence::default(), LIMIT).await;
+    let outcome =
+        Store::ZooKeeper(Arc::clone(&session)).exchange::<UpgradeDoc>(&identity(1), &Presence::default(), LIMIT).await;
     assert!(matches!(outcome, SharedOutcome::Seen(_)), "{outcome:?}");
     session
 }

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use kafka_node::cluster::RollDoc;
 use kafka_node::cluster::identity::NodeIdentity;
+use kafka_node::cluster::roll::RollDoc;
 use kafka_node::cluster::shared::Store;
+use kafka_node::cluster::upgrade::UpgradeDoc;
 use kafka_node::model::{
     LockSeen, NodeName, Presence, RollTask, RollVerb, SharedOutcome, SharedState, StepResult, TokenOutcome,
 };
@@ -40,7 +41,7 @@ fn unwell() -> Presence {
 }
 
 async fn exchange(session: &Store, identity: &NodeIdentity, presence: &Presence) -> SharedState {
-    match session.exchange(identity, presence, LIMIT).await {
+    match session.exchange::<UpgradeDoc>(identity, presence, LIMIT).await {
         SharedOutcome::Seen(council) => council,
         SharedOutcome::Unread(reason) => panic!("unread: {reason}"),
     }
@@ -110,12 +111,12 @@ async fn a_look_without_an_answer_costs_neither_the_session_nor_the_age() {
     let short = Duration::from_millis(200);
     until("the crate has lost the server and looks for another", async || proxy.refused() > 1).await;
     for _ in 0..5 {
-        let unread = session.exchange(&identity(1), &well(), short).await;
+        let unread = session.exchange::<UpgradeDoc>(&identity(1), &well(), short).await;
         assert!(matches!(unread, SharedOutcome::Unread(_)), "{unread:?}");
     }
     proxy.set_open(true);
     until("it is seen again", async || {
-        matches!(session.exchange(&identity(1), &well(), LIMIT).await, SharedOutcome::Seen(_))
+        matches!(session.exchange::<UpgradeDoc>(&identity(1), &well(), LIMIT).await, SharedOutcome::Seen(_))
     })
     .await;
     assert_eq!(room.stat(PRESENCE).await, Some(before));
@@ -129,7 +130,7 @@ async fn a_session_that_is_over_is_made_anew() {
     // The server has no earlier sessions, and reports each of them as expired.
     server.forget_all();
     until("it is seen again", async || {
-        matches!(session.exchange(&identity(1), &well(), LIMIT).await, SharedOutcome::Seen(_))
+        matches!(session.exchange::<UpgradeDoc>(&identity(1), &well(), LIMIT).await, SharedOutcome::Seen(_))
     })
     .await;
     let present = session.presences(LIMIT).await.expect("an answer");

@@ -1,6 +1,6 @@
 //! The in-sync replicas, as the partition leaders wrote them.
 
-use kafka_node::cluster::shared::StoreError;
+use kafka_node::cluster::zookeeper::ZooKeeperError;
 use kafka_node::model::BrokerId;
 use zookeeper_client::{Acls, CreateMode};
 
@@ -26,5 +26,5 @@ async fn a_broker_is_behind_as_long_as_one_isr_lacks_it() {
     room.hand.set_data(&last, state("2,3").as_bytes(), None).await.expect("the ISR shrinks");
     assert_eq!((is_behind(1).await, is_behind(2).await), (Ok(true), Ok(false)));
     room.hand.delete(&last, None).await.expect("a topic that is removed");
-    assert_eq!(is_behind(2).await, Ok::<_, StoreError>(true), "what is not known is no reason to go on");
+    assert_eq!(is_behind(2).await, Ok::<_, ZooKeeperError>(true), "what is not known is no reason to go on");
 }

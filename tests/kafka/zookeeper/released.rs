@@ -1,6 +1,7 @@
 //! A node of release 0.1.0 in the same cluster. Its znodes are written here exactly as that release writes them.
 
 use kafka_node::cluster::identity::NodeIdentity;
+use kafka_node::cluster::upgrade::UpgradeDoc;
 use kafka_node::model::{LockSeen, NodeName, Presence, SharedOutcome, SharedState, TokenOutcome};
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions};
 
@@ -15,7 +16,7 @@ const EPHEMERAL: CreateOptions<'static> = CreateMode::Ephemeral.with_acls(Acls::
 
 async fn exchange(room: &Room, me: &NodeIdentity) -> SharedState {
     let (store, presence) = (room.store(), Presence::default());
-    let SharedOutcome::Seen(state) = store.exchange(me, &presence, LIMIT).await else { panic!("unread") };
+    let SharedOutcome::Seen(state) = store.exchange::<UpgradeDoc>(me, &presence, LIMIT).await else { panic!("unread") };
     store.close().await;
     state
 }

@@ -4,8 +4,9 @@ use std::process::Command;
 
 use kafka_node::cluster::identity::NodeIdentity;
 use kafka_node::cluster::repair::Resettable;
+use kafka_node::cluster::roll::RollDoc;
 use kafka_node::cluster::shared::{Store, StoreError};
-use kafka_node::cluster::{RollDoc, Upgrade, UpgradeDoc};
+use kafka_node::cluster::upgrade::{Upgrade, UpgradeDoc};
 use kafka_node::model::{
     LockSeen, NodeName, Presence, Release, RollTask, RollVerb, SharedOutcome, SharedState, TokenOutcome,
 };
@@ -25,7 +26,7 @@ pub async fn overwrite(room: &Room, path: &str, content: &[u8]) {
 }
 
 pub async fn seen(store: &Store, identity: &NodeIdentity) -> SharedState {
-    match store.exchange(identity, &Presence::default(), LIMIT).await {
+    match store.exchange::<UpgradeDoc>(identity, &Presence::default(), LIMIT).await {
         SharedOutcome::Seen(shared) => shared,
         SharedOutcome::Unread(reason) => panic!("unread: {reason}"),
     }
@@ -120,7 +121,7 @@ async fn a_reset_refuses_what_is_intact_or_of_a_later_release() {
     let room = Room::new("reset-refused").await;
     let store = room.store();
     let refused = async |which, words: &str| {
-        let result = store.reset(which, "ops", "a test", LIMIT).await;
+        let result = store.reset::<UpgradeDoc>(which, "ops", "a test", LIMIT).await;
         assert!(matches!(&result, Err(StoreError::Refused(text)) if text.contains(words)), "{which}: {result:?}");
     };
     assert_eq!(store.take_lock(&identity(1), "reboot", "", LIMIT).await, TokenOutcome::Held);
@@ -152,11 +153,11 @@ async fn an_upgrade_does_not_continue_without_the_progress_of_its_stage() {
     let planned = Upgrade::plan(release("3.9.1"), vec![("kafkanode1".to_owned(), release("2.6.0"))], false, 0);
     let upgrade = Upgrade { id: "u1".to_owned(), ..planned };
     let start = |_: &UpgradeDoc| Ok(UpgradeDoc { check: None, upgrade: Some(upgrade.clone()) });
-    store.change_upgrade(LIMIT, start).await.expect("an upgrade");
+    store.edit::<UpgradeDoc>(LIMIT, start).await.expect("an upgrade");
     assert!(seen(&store, &identity(1)).await.upgrade.is_some());
     overwrite(&room, ROLL, b"x").await;
     assert_eq!(seen(&store, &identity(1)).await.upgrade, None);
-    assert!(store.reset(Resettable::Roll, "ops", "a test", LIMIT).await.expect("a reset").aborts_upgrade);
+    assert!(store.reset::<UpgradeDoc>(Resettable::Roll, "ops", "a test", LIMIT).await.expect("a reset").aborts_upgrade);
     assert_eq!(seen(&store, &identity(1)).await.upgrade, None);
 
     let stage = roll("u2.1").with_releases(&[(NodeName::new("kafkanode1"), release("3.9.1"))]);

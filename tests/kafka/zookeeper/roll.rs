@@ -1,9 +1,8 @@
 //! The roll document: a node writes only if the version is unchanged, so two nodes never start their steps at the same time.
 
 use kafka_node::cluster::identity::NodeIdentity;
-use kafka_node::cluster::shared::Store;
-use kafka_node::cluster::shared::StoreError;
-use kafka_node::cluster::{RollDoc, RollState, StepState};
+use kafka_node::cluster::roll::{RollDoc, RollState, StepState};
+use kafka_node::cluster::shared::{Store, StoreError};
 use kafka_node::model::{MarkOutcome, NodeName, RollVerb, StepResult};
 
 use super::ensemble::{LIMIT, Room, store};

@@ -1,0 +1,30 @@
+//! Reads a key store, a JAAS file or the file of a config provider.
+//!
+//! Effects: reads files.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::Path;
+
+use super::access::AccessError;
+
+/// A larger file cannot be a store: one with the certificates of all public authorities has 0.2 MB.
+const LARGEST_FILE: u64 = 4 * 1024 * 1024;
+
+/// Reads a file of limited size. Blocks.
+pub(crate) fn read_file(file: &Path) -> Result<Vec<u8>, AccessError> {
+    let problem = |problem: String| AccessError::Store { file: file.display().to_string(), problem };
+    // Opening a named pipe would block until another process writes to it.
+    if fs::metadata(file).is_ok_and(|metadata| !metadata.is_file()) {
+        return Err(problem("this is not a regular file".to_owned()));
+    }
+    let mut bytes = Vec::new();
+    let opened = File::open(file).and_then(|it| it.take(LARGEST_FILE + 1).read_to_end(&mut bytes));
+    opened.map_err(|error| problem(error.to_string()))?;
+    match bytes.len() as u64 > LARGEST_FILE {
+        true => Err(problem(format!("the file is larger than {LARGEST_FILE} bytes"))),
+        false => Ok(bytes),
+    }
+}
