@@ -1,7 +1,6 @@
 //! kafka-node: one binary per node that runs ZooKeeper and Kafka under systemd.
 //!
-//! Each folder of `src/` owns one subject. Folders import in one direction: `model <- config <- plan <- supervisor <- machine <- logs <- cluster <-
-//! jvm <- report <- setup <- migrate <- runtime <- cli`. `tests/functions/tidy.rs` checks that; `docs/ARCHITECTURE.md` is the map.
+//! Each folder of `src/` owns one subject. Folders import in one direction, which `tests/functions/tidy.rs` checks; `docs/ARCHITECTURE.md` is the map.
 
 // No file may have effects, unless its head says which (`//! Effects: ..`) and allows them.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -9,20 +8,24 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
 #![cfg_attr(not(feature = "program"), allow(dead_code, unused_imports))]
 
+pub mod checks;
 #[cfg(feature = "program")]
 pub mod cli;
+pub mod client;
 pub mod cluster;
 pub mod config;
 pub mod jvm;
 pub mod logs;
 pub mod machine;
-#[cfg(feature = "program")]
-pub mod migrate;
 pub mod model;
 pub mod plan;
 pub mod report;
 #[cfg(feature = "program")]
 pub mod runtime;
+pub mod security;
 #[cfg(feature = "program")]
 pub mod setup;
 pub mod supervisor;
+#[cfg(feature = "program")]
+pub mod takeover;
+pub mod upgrade;

@@ -6,8 +6,8 @@
 use std::os::unix::process::parent_id;
 use std::time::Duration;
 
-use crate::cluster::identity::NodeIdentity;
-use crate::cluster::permission::ask_gate;
+use crate::cluster::documents::identity::NodeIdentity;
+use crate::cluster::safety::permission::ask_gate;
 use crate::config::Config;
 use crate::jvm::RunFile;
 use crate::model::Denial;

@@ -11,23 +11,23 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
 
-use crate::cluster::certificates::{self, ListenerCertificate};
-use crate::cluster::connector::Connector;
-use crate::cluster::protocol::ask_others;
-use crate::cluster::rights::DeniedRights;
-use crate::config::Config;
-use crate::machine::background::spawn;
-use crate::machine::checks::{
+use crate::checks::survey::{self, HostAccess};
+use crate::checks::{
     Finding, ListedTopic, Survey, Weight, judge_features, judge_release, judge_survey, service_user, sorted,
 };
+use crate::client::connection::connector::Connector;
+use crate::client::kafka::inter_broker::ask_others;
+use crate::client::kafka::rights::DeniedRights;
+use crate::cluster::watch::certificates::{self, ListenerCertificate};
+use crate::config::Config;
+use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostError, HostRoot, as_root};
 use crate::machine::jvm_options::{JvmOptionsError, check_jvm_options};
 use crate::machine::programs::SystemPrograms;
-use crate::machine::survey::{self, HostAccess};
 use crate::machine::{java, numbers};
 use crate::model::{NodeName, Priority, Role, WaitReason};
-use crate::plan::protocol::BrokerProtocol;
+use crate::plan::inter_broker::BrokerProtocol;
 use crate::plan::{self, Java, KafkaInstall, Plan};
 use crate::report::ask;
 use crate::report::status::{StatusReport, jvms};

@@ -7,10 +7,10 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::cluster::connector::jaas_file;
-use crate::cluster::providers::provided;
+use crate::checks::{Finding, Weight};
+use crate::client::connection::connector::jaas_file;
 use crate::config::Config;
-use crate::machine::checks::{Finding, Weight};
+use crate::security::providers::provided;
 
 const UNREADABLE: &str = "secret-unreadable";
 const CREATE_REMEDY: &str = "create or correct the file, and let the user of the service read it; if the service may read it but your user may not, run this check with sudo";

@@ -7,12 +7,12 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use crate::cluster::election::elect_preferred;
-use crate::cluster::identity::NodeIdentity;
-use crate::cluster::judge::outcome_from_json;
-use crate::cluster::permission::ask_gate;
-use crate::cluster::shared::Store;
-use crate::cluster::view::check_failover;
+use crate::cluster::documents::identity::NodeIdentity;
+use crate::cluster::safety::election::elect_preferred;
+use crate::cluster::safety::permission::ask_gate;
+use crate::cluster::safety::snapshot::check_failover;
+use crate::cluster::safety::verdict::outcome_from_json;
+use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::processes::set_own_name;
 use crate::runtime::child::{Call, Reply, Request};

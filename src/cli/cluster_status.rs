@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::cluster::fingerprint::is_same_configuration;
-use crate::cluster::identity::OnlineNode;
-use crate::cluster::judge::{ClusterView, GatePolicy, MemberState, judge};
-use crate::cluster::lock::LockDoc;
-use crate::cluster::roll::RollDoc;
-use crate::cluster::shared::{Store, StoreError};
-use crate::cluster::upgrade::UpgradeDoc;
-use crate::cluster::view::read_view;
+use crate::cluster::documents::fingerprint::is_same_configuration;
+use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::documents::lock::LockDoc;
+use crate::cluster::documents::roll::RollDoc;
+use crate::cluster::safety::snapshot::read_view;
+use crate::cluster::safety::verdict::{ClusterView, GatePolicy, MemberState, judge};
+use crate::cluster::store::{Store, StoreError};
 use crate::config::{Config, Node};
 use crate::model::{Denial, GateMessage, GateRemark, NodeName, PartitionSeen, Role, Span, WatchdogOff};
 use crate::report::peers;
 use crate::report::status::StatusReport;
+use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::Exit;
 use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Row, now, print, print_error, table, with_store};

@@ -14,8 +14,8 @@ use std::time::{Duration, SystemTime};
 
 use tokio::signal::unix::{SignalKind, signal};
 
-pub(super) use crate::cluster::identity::wall_clock as now;
-use crate::cluster::shared::{Store, StoreError};
+pub(super) use crate::cluster::documents::identity::wall_clock as now;
+use crate::cluster::store::{Store, StoreError};
 use crate::config::Config;
 use crate::logs::{events, oneshot};
 use crate::machine::host::as_root;

@@ -1,10 +1,10 @@
-//! `kafka-node import`: prints or writes the configuration that `migrate::import` creates.
+//! `kafka-node import`: prints or writes the configuration that `takeover::import` creates.
 
 use std::path::PathBuf;
 
 use serde_json::json;
 
-use crate::migrate::import::{self, Imported, join, write};
+use crate::takeover::import::{self, Imported, join, write};
 
 use super::{Exit, print, print_error};
 

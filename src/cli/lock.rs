@@ -4,10 +4,10 @@
 
 use clap::{Args, Subcommand};
 
-use crate::cluster::identity::NodeIdentity;
-use crate::cluster::lock::LockDoc;
-use crate::cluster::repair::Resettable;
-use crate::cluster::shared::Store;
+use crate::cluster::documents::identity::NodeIdentity;
+use crate::cluster::documents::lock::LockDoc;
+use crate::cluster::store::Store;
+use crate::cluster::store::repair::Resettable;
 use crate::config::Config;
 use crate::model::NodeName;
 

@@ -9,16 +9,16 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::cluster::dial::{self, NoConnection};
-use crate::cluster::release_check::CheckAnswer;
-use crate::cluster::shared::Store;
-use crate::cluster::stage::{MigrationPath, Stage, UNREADABLE_OFFSETS, oldest_return};
-use crate::cluster::upgrade::Upgrade;
-use crate::cluster::{inventory, migration};
+use crate::client::connection::dial::{self, NoConnection};
+use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::host::bridge_version;
 use crate::model::MigrationPhase;
+use crate::upgrade::kraft::{inventory, proofs};
+use crate::upgrade::stages::document::Upgrade;
+use crate::upgrade::stages::release_check::CheckAnswer;
+use crate::upgrade::stages::stage::{MigrationPath, Stage, UNREADABLE_OFFSETS, oldest_return};
 
 use super::Exit;
 use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, fail, print};
@@ -119,12 +119,12 @@ async fn way(config: &Config, to: &str) -> Result<(String, String), Exit> {
     };
     let cluster = match config.with_controllers().and_then(|config| config.cluster_id.clone()) {
         Some(cluster) => Ok(cluster),
-        None => migration::cluster_id(config, REQUEST_TIMEOUT).await,
+        None => proofs::cluster_id(config, REQUEST_TIMEOUT).await,
     };
     let cluster = cluster.map_err(|error| fail(Exit::Unavailable, &error))?;
     // Later the controllers have all data, and ZooKeeper may have no quorum any more.
     if config.cluster_id.is_none() {
-        let checked = migration::can_be_copied(config, CLUSTER_TIMEOUT).await;
+        let checked = proofs::can_be_copied(config, CLUSTER_TIMEOUT).await;
         checked.map_err(|error| fail(Exit::No, &format!("cannot upgrade to Kafka {to}: {error}")))?;
     }
     Ok((bridge, cluster))
@@ -178,7 +178,7 @@ pub(super) async fn may_begin(config: &Config, upgrade: &Upgrade) -> Result<(), 
     if !matches!(stage, Stage::Migration(_) | Stage::Documents) {
         return Ok(());
     }
-    let check = async |phase| migration::check(config, phase, CLUSTER_TIMEOUT).await;
+    let check = async |phase| proofs::check(config, phase, CLUSTER_TIMEOUT).await;
     let phases = || upgrade.nodes.iter().map(|node| node.runs.phase());
     let checked = match stage.phase() {
         // No controller of this attempt runs yet.
@@ -189,7 +189,7 @@ pub(super) async fn may_begin(config: &Config, upgrade: &Upgrade) -> Result<(), 
         Some(MigrationPhase::Enabled) | None
             if *stage != Stage::Documents && phases().any(|phase| phase == Some(MigrationPhase::Withdrawn)) =>
         {
-            migration::clear(config, REQUEST_TIMEOUT).await
+            proofs::clear(config, REQUEST_TIMEOUT).await
         }
         Some(MigrationPhase::Brokers) => check(MigrationPhase::Copying).await,
         Some(MigrationPhase::Finalized) => check(MigrationPhase::Brokers).await,
@@ -209,9 +209,9 @@ pub(super) async fn may_begin(config: &Config, upgrade: &Upgrade) -> Result<(), 
 
 /// Makes sure that the new controllers find nothing of an earlier attempt.
 async fn begin_attempt(config: &Config) -> Result<(), String> {
-    migration::check(config, MigrationPhase::Enabled, CLUSTER_TIMEOUT).await?;
-    migration::none_runs(config).await?;
-    migration::clear(config, REQUEST_TIMEOUT).await
+    proofs::check(config, MigrationPhase::Enabled, CLUSTER_TIMEOUT).await?;
+    proofs::none_runs(config).await?;
+    proofs::clear(config, REQUEST_TIMEOUT).await
 }
 
 /// Removes copies of ZooKeeper's data that are older than [`KEPT`]. If one cannot be removed, the next start tries again.

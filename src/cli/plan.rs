@@ -7,16 +7,16 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use crate::checks::judge_release;
 use crate::config::Config;
 use crate::jvm::archive::Archive;
-use crate::machine::checks::judge_release;
 use crate::machine::host::{self, HostRoot};
 use crate::machine::last_broker::open_jar;
 use crate::machine::processes::{command_line, may_be_truncated, running};
 use crate::model::Role;
 use crate::plan::diff::{Difference, Started, differences};
 use crate::plan::dynamic::UpdateMode;
-use crate::plan::{self, Plan, ServiceSpec, protocol};
+use crate::plan::{self, Plan, ServiceSpec, inter_broker};
 use crate::report::ask;
 
 use super::Exit;
@@ -118,8 +118,8 @@ fn compare(config: Config) -> Result<(Vec<Difference>, Vec<Role>), String> {
         found.push(Difference { role: removed.role, what, from, to: None, mode: UpdateMode::Restart });
     }
     // An upgrade writes the protocol even if it is the default of the release. Without that line the broker uses the same one.
-    let planned = protocol::planned(&plan).map(|run| run.protocol.to_string());
-    found.retain(|it| !(it.what == protocol::KEY && it.to.is_none() && it.from == planned));
+    let planned = inter_broker::planned(&plan).map(|run| run.protocol.to_string());
+    found.retain(|it| !(it.what == inter_broker::KEY && it.to.is_none() && it.from == planned));
     Ok((found, running_roles))
 }
 

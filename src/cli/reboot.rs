@@ -7,15 +7,15 @@
 
 use std::time::Duration;
 
-use crate::cluster::identity::NodeIdentity;
-use crate::cluster::permission::{Permission, ask_gate};
-use crate::cluster::shared::Store;
-use crate::cluster::window::Window;
+use crate::cluster::documents::identity::NodeIdentity;
+use crate::cluster::safety::permission::{Permission, ask_gate};
+use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::host::{HostRoot, as_root};
 use crate::machine::programs::{Programs, SystemPrograms};
 use crate::machine::reboot::{RebootError, local_time, reboot as reboot_machine};
 use crate::machine::reboot_needed::{RebootNeeds, look};
+use crate::machine::window::Window;
 use crate::model::{Denial, GateOutcome, LockSeen, Priority, Role, Span};
 use crate::report::ask;
 use crate::report::status::jvms;

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::cluster::release_check::{CheckAnswer, ReleaseCheck};
-use crate::cluster::shared::Store;
-use crate::cluster::upgrade::UpgradeDoc;
+use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::machine::numbers;
+use crate::upgrade::stages::document::UpgradeDoc;
+use crate::upgrade::stages::release_check::{CheckAnswer, ReleaseCheck};
 
 use super::Exit;
 use super::common::{REQUEST_TIMEOUT, fail, interrupted, new_id, print};

@@ -4,10 +4,10 @@
 
 use clap::Args;
 
-use crate::cluster::repair::{Replaced, Resettable};
-use crate::cluster::shared::Store;
-use crate::cluster::upgrade::UpgradeDoc;
+use crate::cluster::store::Store;
+use crate::cluster::store::repair::{Replaced, Resettable};
 use crate::config::Config;
+use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::Exit;
 use super::common::{REQUEST_TIMEOUT, describe_failure, fail, log_change, print, user_and_node};

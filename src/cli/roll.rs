@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use crate::cluster::identity::OnlineNode;
-use crate::cluster::judge::order;
-use crate::cluster::repair::Resettable;
-use crate::cluster::roll::{RollDoc, RollState, StepState};
-use crate::cluster::shared::{Procedure, Store};
-use crate::cluster::upgrade::UpgradeDoc;
-use crate::cluster::view::read_view;
+use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::documents::roll::{RollDoc, RollState, StepState};
+use crate::cluster::safety::snapshot::read_view;
+use crate::cluster::safety::verdict::order;
+use crate::cluster::store::repair::Resettable;
+use crate::cluster::store::{Procedure, Store};
 use crate::config::Config;
 use crate::machine::deadline::poll_forever;
 use crate::model::{NodeName, RollVerb, Span};
 use crate::supervisor::GATE_LIMIT;
+use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::Exit;
 use super::common::{
@@ -348,7 +348,7 @@ impl Screen {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::identity::PresenceSeen;
+    use crate::cluster::documents::identity::PresenceSeen;
     use crate::model::{NodeName, RollVerb};
 
     #[test]

@@ -4,16 +4,17 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::cluster::{next_start, providers};
+use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, preflight, waits_for_fix};
+use crate::cluster::watch::next_start;
 use crate::jvm::{RunFile, alive, started};
 use crate::logs::oneshot::is_for_the_journal;
-use crate::machine::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, waits_for_fix};
 use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
 use crate::machine::reboot::wall;
-use crate::machine::{NodeLock, StartError, host, jvm_options, last_broker, preflight};
+use crate::machine::{NodeLock, StartError, host, jvm_options, last_broker};
 use crate::model::{Priority, RollVerb, WaitReason};
 use crate::plan::{self, Plan};
 use crate::runtime::{self, Before, NodeEnd, Obstacle, OrphansEnd, SuccessorCheck};
+use crate::security::providers;
 
 use super::check::option_findings;
 use super::common::{fail, print_error, print_remark, shortened};

@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::cluster::identity::OnlineNode;
-use crate::cluster::repair::Resettable;
-use crate::cluster::shared::{Store, StoreError};
-use crate::cluster::upgrade::UpgradeDoc;
+use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::store::repair::Resettable;
+use crate::cluster::store::{Store, StoreError};
 use crate::config::{Config, Node};
 use crate::jvm;
 use crate::machine::deadline::{Deadline, poll, poll_forever};
@@ -23,6 +22,7 @@ use crate::machine::reboot::ask_going_down;
 use crate::machine::{NodeLock, stop_was_intended};
 use crate::model::{Presence, Priority, SystemOutcome};
 use crate::report::ask::{self, ControlError};
+use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::common::{
     REQUEST_TIMEOUT, block_on, confirm, describe_failure, fail, interrupted, log_change, print, print_or_log,

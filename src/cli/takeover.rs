@@ -3,7 +3,7 @@
 //!
 //! All checks run while the old services are still up. If kafka-node fails to start nevertheless, the old services are started again.
 //!
-//! Effects: those of `migrate::takeover`; the maintenance lock; the terminal and the clock.
+//! Effects: those of `takeover::switch`; the maintenance lock; the terminal and the clock.
 
 use std::future::Future;
 use std::time::{Duration, Instant};
@@ -11,25 +11,24 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use tokio::time::sleep;
 
-use crate::cluster::identity::NodeIdentity;
-use crate::cluster::judge::GatePolicy;
-use crate::cluster::permission::{Permission, ask_gate};
-use crate::cluster::shared::Store;
-use crate::cluster::view::read_view;
+use crate::checks::{Finding, Weight, service_user, survey};
+use crate::cluster::documents::identity::NodeIdentity;
+use crate::cluster::safety::permission::{Permission, ask_gate};
+use crate::cluster::safety::snapshot::read_view;
+use crate::cluster::safety::verdict::GatePolicy;
+use crate::cluster::store::Store;
 use crate::config::Config;
-use crate::machine::checks::{Finding, Weight, service_user};
 use crate::machine::deadline::{Deadline, poll, poll_forever};
 use crate::machine::host::{HostRoot, as_root};
 use crate::machine::programs::{Programs, SystemPrograms};
-use crate::machine::survey;
-use crate::migrate::takeover::{
-    Machine, OldService, Step, UNIT, changes, delete_record, missing, old_services, perform, read_record,
-    steps_to_kafka_node, steps_to_old, write_record,
-};
 use crate::model::{Denial, Role, WaitReason};
 use crate::report::ask;
 use crate::report::status::StatusReport;
 use crate::supervisor::GATE_LIMIT;
+use crate::takeover::switch::{
+    Machine, OldService, Step, UNIT, changes, delete_record, missing, old_services, perform, read_record,
+    steps_to_kafka_node, steps_to_old, write_record,
+};
 
 use super::Exit;
 use super::can_reboot::help;

@@ -12,18 +12,18 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use tokio::time::sleep;
 
-use crate::cluster::features::of_cluster;
-use crate::cluster::repair::Resettable;
-use crate::cluster::roll::{RollDoc, RollState, Step, StepState};
-use crate::cluster::shared::{Procedure, Store, StoreError};
-use crate::cluster::stage::{Stage, target};
-use crate::cluster::upgrade::{Upgrade, UpgradeDoc};
+use crate::cluster::documents::roll::{RollDoc, RollState, Step, StepState};
+use crate::cluster::store::repair::Resettable;
+use crate::cluster::store::{Procedure, Store, StoreError};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{major, suits};
 use crate::machine::numbers;
 use crate::model::{MigrationPhase, Release, systemd_span};
 use crate::plan::features::{lower_than, newer_than};
+use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
+use crate::upgrade::stages::stage::{Stage, target};
+use crate::upgrade::work::features::of_cluster;
 
 use super::common::{
     CLUSTER_TIMEOUT, REQUEST_TIMEOUT, confirm, describe_failure, fail, interrupted, new_id, now, print, user_and_node,

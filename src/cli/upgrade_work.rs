@@ -8,25 +8,25 @@ use std::time::Duration;
 
 use tokio::task::spawn_blocking;
 
-use crate::cluster::features::raise;
-use crate::cluster::judge::order;
-use crate::cluster::migration;
-use crate::cluster::protocol::ask_all;
-use crate::cluster::release_check::{CheckAnswer, ReleaseCheck};
-use crate::cluster::roll::{RollDoc, RollState};
-use crate::cluster::shared::{Procedure, Store, StoreError};
-use crate::cluster::stage::Stage;
-use crate::cluster::upgrade::{Upgrade, UpgradeDoc};
-use crate::cluster::view::read_view;
+use crate::client::kafka::inter_broker::ask_all;
+use crate::cluster::documents::roll::{RollDoc, RollState};
+use crate::cluster::safety::snapshot::read_view;
+use crate::cluster::safety::verdict::order;
+use crate::cluster::store::{Procedure, Store, StoreError};
 use crate::config::Config;
-use crate::jvm::choose::choose;
-use crate::jvm::next_release::{ReleaseReport, examine, prepare};
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::last_broker::{chosen_release, in_phase, last_run, load_in_phase, release_of};
 use crate::model::{Migration, MigrationPhase, NodeName, Release, Role, UpgradeWork};
-use crate::plan::protocol::Protocol;
+use crate::plan::inter_broker::Protocol;
 use crate::report::ask;
 use crate::report::status::jvms;
+use crate::upgrade::kraft::proofs;
+use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
+use crate::upgrade::stages::release_check::{CheckAnswer, ReleaseCheck};
+use crate::upgrade::stages::stage::Stage;
+use crate::upgrade::work::choose::choose;
+use crate::upgrade::work::features::raise;
+use crate::upgrade::work::next_release::{ReleaseReport, examine, prepare};
 
 use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, now};
 use super::migration::{may_begin, unreachable_controllers, untested};
@@ -107,7 +107,7 @@ async fn next(config: &Config, planned: &Config, store: &Store) -> Result<Vec<St
         (Some(UpgradeWork::Complete), _, Some(upgrade)) => complete(config, store, upgrade, roll.as_ref()).await,
         (Some(UpgradeWork::Withdraw), _, Some(upgrade)) => {
             let node = &config.this_node().name;
-            migration::may_withdraw(config, CLUSTER_TIMEOUT).await?;
+            proofs::may_withdraw(config, CLUSTER_TIMEOUT).await?;
             let entered = upgrade.enter(node);
             let own = entered.nodes.into_iter().find(|progress| progress.node == node.as_str());
             // The phase is on disk before the others count this node as changed.
@@ -268,11 +268,11 @@ async fn complete(
     let Some(stage) = upgrade.stages.get(upgrade.done) else { return Ok(Vec::new()) };
     match stage.phase() {
         Some(MigrationPhase::Withdrawn) => {
-            migration::await_written(config, CLUSTER_TIMEOUT).await?;
-            migration::clear(config, REQUEST_TIMEOUT).await?;
-            migration::check(config, MigrationPhase::Withdrawn, CLUSTER_TIMEOUT).await?;
+            proofs::await_written(config, CLUSTER_TIMEOUT).await?;
+            proofs::clear(config, REQUEST_TIMEOUT).await?;
+            proofs::check(config, MigrationPhase::Withdrawn, CLUSTER_TIMEOUT).await?;
         }
-        Some(phase) => migration::check(config, phase, CLUSTER_TIMEOUT).await?,
+        Some(phase) => proofs::check(config, phase, CLUSTER_TIMEOUT).await?,
         None => {}
     }
     let after = upgrade.complete(roll, &now());

@@ -13,10 +13,10 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::sleep_until;
 
-use crate::cluster::connector::Connector;
-use crate::cluster::kafka::{BrokerClient, KafkaError};
-use crate::cluster::quorum::{self, Controller, ControllerOutcome};
-use crate::cluster::zookeeper::ZooKeeperSession;
+use crate::client::connection::connector::Connector;
+use crate::client::kafka::broker::{BrokerClient, KafkaError};
+use crate::client::kafka::quorum::{self, Controller, ControllerOutcome};
+use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::config::{Config, Node};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::processes::running;

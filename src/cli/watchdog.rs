@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 
-use crate::cluster::identity::OnlineNode;
-use crate::cluster::shared::Store;
+use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::numbers;
 use crate::model::clock::rfc3339;

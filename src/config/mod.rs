@@ -7,6 +7,7 @@
 //! Absent on purpose: anything measured on the machine (`plan`, `machine`), and the exit code (`cli`).
 
 mod controller_listeners;
+mod controller_properties;
 mod defaults;
 mod endpoints;
 mod file;
@@ -23,7 +24,6 @@ mod rules;
 mod running;
 mod secret;
 mod secret_files;
-mod shared;
 mod valid;
 mod zookeeper_ports;
 

@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 use crate::model::Role;
 
 use super::controller_listeners::is_inherited;
+use super::controller_properties::{authorize_brokers, is_shared};
 use super::endpoints::{CLIENT_LISTENER, Endpoint, Listener, has_plaintext_at, listeners};
 use super::file::{ConfigError, Files};
 use super::loopback;
 use super::secret::is_secret;
-use super::shared::{authorize_brokers, is_shared};
 use super::valid::{Config, Node, NodeTable, Property};
 use super::zookeeper_ports::is_loopback;
 

@@ -4,7 +4,7 @@
 //! A file that cannot be read is no error of the configuration: `status` must work for users who may not read secrets, and `setup` runs before the files exist.
 //! Such a property gets a marker as its value ([`unread`]), and no service starts with it ([`Config::require_secrets`]).
 //!
-//! Absent on purpose: reading the files (`loader`), and Kafka's config providers (`cluster::providers`).
+//! Absent on purpose: reading the files (`loader`), and Kafka's config providers (`security::providers`).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -13,8 +13,8 @@ use std::io::{self, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
+use crate::checks::is_blank;
 use crate::machine::atomic_write::{Durability, create_whole, write_whole};
-use crate::machine::checks::is_blank;
 use crate::model::SpawnFailure;
 use crate::plan::{RenderedFile, ServiceSpec, features, login, properties};
 

@@ -7,13 +7,11 @@
 
 pub mod archive;
 pub mod children;
-pub mod choose;
 mod exit_evidence;
 mod files;
 pub mod hsperf;
-pub mod next_release;
+mod inter_broker;
 mod pipes;
-mod protocol;
 mod reader;
 mod run_file;
 mod run_process;

@@ -13,11 +13,10 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
+use crate::checks::{preflight, spec_for_start};
 use crate::logs::Framer;
 use crate::logs::entries::Journal;
-use crate::machine::checks::spec_for_start;
 use crate::machine::host::HostRoot;
-use crate::machine::preflight;
 use crate::machine::proc::ProcessTag;
 use crate::model::{Evidence, ExitStatus, Priority, Role, RunId, SpawnFailure};
 use crate::plan::properties::parse;
@@ -28,7 +27,7 @@ use super::archive::Archive;
 use super::exit_evidence::Baseline;
 use super::reader::{Reader, Stage, Watches};
 use super::run_file::{RunWriter, unwritten};
-use super::{RunProcess, RunRecord, Stream, adopt, protocol, started};
+use super::{RunProcess, RunRecord, Stream, adopt, inter_broker, started};
 
 /// Maximum delay of the report of an exit, so that the last log lines come first. A pipe stays open longer only if another process that the
 /// JVM started still holds it; then it is read for a while longer, but the report does not wait for it.
@@ -110,7 +109,7 @@ impl RunTask {
         let (spec, plan, journal) = (self.spec.clone(), Arc::clone(&self.plan), self.journal.clone());
         let baseline = spawn_blocking(move || {
             if role == Role::Kafka {
-                log_unsaved_protocol(&journal, protocol::remember_adopted(&plan, id.pid));
+                log_unsaved_protocol(&journal, inter_broker::remember_adopted(&plan, id.pid));
             }
             Baseline::take(&HostRoot::machine(), &spec, id.pid)
         });
@@ -134,14 +133,14 @@ impl RunTask {
         let (role, run, mut spec) = (self.role, self.run, self.spec.clone());
         let (mut plan, runs, journal) = (Arc::clone(&self.plan), Arc::clone(&self.writer.runs), self.journal.clone());
         if role == Role::Kafka {
-            plan = protocol::renewed(plan, &journal).await;
+            plan = inter_broker::renewed(plan, &journal).await;
             spec.files = plan.service(role).map_or(spec.files, |broker| broker.files.clone());
         }
         let spawned = spawn_blocking(move || {
             // Check the directories again: a disk may have failed since the preflight check that allowed this start.
             spec = spec_for_start(&plan, spec, &preflight::directories(&plan.config, role, |_| true));
             if role == Role::Kafka {
-                log_unsaved_protocol(&journal, protocol::remember(&plan, &spec));
+                log_unsaved_protocol(&journal, inter_broker::remember(&plan, &spec));
             }
             spec.args.splice(..0, Archive::of(&plan, &spec).map(|archive| archive.option()));
             let tag = ProcessTag { state_dir: runs.state_dir().to_owned(), role, run };

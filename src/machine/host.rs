@@ -18,7 +18,7 @@ use thiserror::Error;
 use crate::config::Config;
 use crate::machine::last_broker::{chosen_release, last_run};
 use crate::model::Release;
-use crate::plan::protocol::ClusterProtocol;
+use crate::plan::inter_broker::ClusterProtocol;
 use crate::plan::spec::line_of;
 use crate::plan::{HostFacts, Java, KafkaInstall};
 
@@ -119,7 +119,7 @@ pub fn facts_with(root: &HostRoot, java: Java, kafka: KafkaInstall) -> Result<Ho
 }
 
 /// The value of a `/proc/meminfo` field in bytes; the file gives kB.
-pub(super) fn meminfo(bytes: &[u8], field: &str) -> Option<u64> {
+pub(crate) fn meminfo(bytes: &[u8], field: &str) -> Option<u64> {
     let text = String::from_utf8_lossy(bytes);
     let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
     value.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)

@@ -1,5 +1,5 @@
 //! Checks with the JVM itself whether it accepts the options of the plan: `java <options> -XX:+PrintFlagsFinal -version`. `run`, `check` and
-//! `jvm::next_release` call it.
+//! `upgrade::work::next_release` call it.
 //!
 //! The check runs once for each Java, version and set of options. A successful result is stored in `cache_dir`, so that later starts need no check.
 //!

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use crate::config::{self, Config, ConfigError, Source};
 use crate::model::{Migration, MigrationPhase, Release};
+use crate::plan::inter_broker::{KEY, LastRun};
 use crate::plan::properties::parse;
-use crate::plan::protocol::{KEY, LastRun};
 
 use super::kafka_jar;
 

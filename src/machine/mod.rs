@@ -1,25 +1,18 @@
-//! Facts about this machine, the checks before a start, the lock of this node, and the reboot.
+//! Facts about this machine, its processes and its disks; the lock of this node; atomic writes, deadlines and the reboot.
 //!
-//! `preflight`, `survey` and the files that they use read the machine; `checks` judges the results without effects. Absent on purpose: whether it
-//! is safe for the cluster that this node goes down (`cluster`).
+//! Absent on purpose: whether the facts allow a start (`checks`), and whether the cluster can do without this node (`cluster::safety`).
 
 pub mod atomic_write;
 pub mod background;
 pub mod cgroup;
-pub mod checks;
-mod data_files;
 pub mod deadline;
-mod directory_check;
 pub mod disks;
-pub mod firewall;
-pub mod former_attempt;
 pub mod host;
 pub mod java;
 pub mod jvm_options;
 pub mod last_broker;
 pub mod mounts;
 pub mod node_lock;
-pub mod preflight;
 pub mod proc;
 pub mod processes;
 pub mod programs;
@@ -27,7 +20,7 @@ pub mod progress;
 pub mod reboot;
 pub mod reboot_needed;
 pub mod sockets;
-pub mod survey;
+pub mod window;
 
 pub use host::kafka_jar;
 pub use java::numbers;

@@ -11,7 +11,7 @@ use super::Fact;
 use super::host::HostRoot;
 
 /// All mounts, in the kernel's order: if two have the same mount point, the later one hides the earlier one.
-pub(super) fn mounts(root: &HostRoot) -> Fact<Vec<Mount>> {
+pub(crate) fn mounts(root: &HostRoot) -> Fact<Vec<Mount>> {
     let path = "/proc/self/mountinfo";
     fs::read(root.at(path)).map(|bytes| mount_info(&bytes)).map_err(|error| format!("{path}: {error}"))
 }
@@ -26,7 +26,7 @@ fn not_mounted(root: &HostRoot) -> Vec<PathBuf> {
 
 /// The mount point of a data directory if it is not mounted, according to `/etc/fstab` or to the file `record`, which contains the mount points of earlier
 /// starts. The latter count only while the directory is empty, because an operator may have moved the data.
-pub(super) fn missing(root: &HostRoot, path: &Path, record: &Path, empty: bool) -> Option<String> {
+pub(crate) fn missing(root: &HostRoot, path: &Path, record: &Path, empty: bool) -> Option<String> {
     let mut points = not_mounted(root);
     if empty {
         let mounts = mounts(root).unwrap_or_default();
@@ -38,12 +38,12 @@ pub(super) fn missing(root: &HostRoot, path: &Path, record: &Path, empty: bool) 
 }
 
 /// The mount point of the file system that contains `path`.
-pub(super) fn point(root: &HostRoot, path: &Path) -> Option<PathBuf> {
+pub(crate) fn point(root: &HostRoot, path: &Path) -> Option<PathBuf> {
     mount_of(path, &mounts(root).ok()?).ok().map(|mount| mount.point)
 }
 
 /// The mount that contains `path`, or will contain it once `path` exists.
-pub(super) fn mount_of(path: &Path, mounts: &[Mount]) -> Fact<Mount> {
+pub(crate) fn mount_of(path: &Path, mounts: &[Mount]) -> Fact<Mount> {
     let real = resolved(path);
     // If two mounts have the same mount point, the later one hides the earlier one; `max_by_key` returns the later one.
     let above = mounts.iter().filter(|mount| real.starts_with(&mount.point));

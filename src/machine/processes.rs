@@ -1,4 +1,4 @@
-//! Reads the processes of the machine and their command lines. `sockets`, `migrate` and several commands use it to find running JVMs and other processes.
+//! Reads the processes of the machine and their command lines. `sockets`, `takeover` and several commands use it to find running JVMs and other processes.
 //!
 //! Effects: reads `/proc`.
 

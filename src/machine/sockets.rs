@@ -18,7 +18,7 @@ const LISTEN: &str = "0A";
 const CONNECTED: &str = "01";
 
 /// All listening sockets on one of `ports`, each with the process that has it, if that is visible.
-pub(super) fn listeners(root: &HostRoot, ports: &[u16]) -> Vec<Listener> {
+pub(crate) fn listeners(root: &HostRoot, ports: &[u16]) -> Vec<Listener> {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter_map(|table| fs::read(root.at(table)).ok());
     let mut sockets: Vec<_> = tables.flat_map(|bytes| sockets(&bytes, LISTEN)).collect();
     sockets.retain(|(address, _)| ports.contains(&address.port()));

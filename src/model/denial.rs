@@ -1,5 +1,5 @@
 //! The results of the safety check (the "gate"), which runs before a node stops: each reason against the stop (`Denial`), and each warning that does not block
-//! it (`GateRemark`), as a variant with one sentence. `cluster::judge` creates them.
+//! it (`GateRemark`), as a variant with one sentence. `cluster::safety::verdict` creates them.
 //!
 //! `can-reboot`, `reboot`, `roll`, the status line, wall messages and the journal all show the same sentence. `docs/maintenance.md` tells for
 //! each code what an operator can do.

@@ -23,6 +23,7 @@ macro_rules! words {
 }
 
 pub mod clock;
+mod cluster_state;
 mod denial;
 mod exit;
 mod fields;
@@ -32,13 +33,16 @@ mod notice;
 mod outcome;
 mod partition;
 mod reason;
-mod shared;
 mod size;
 mod switches;
 mod time;
 mod upgrade;
 mod watchdog;
 
+pub use cluster_state::{
+    ClusterStop, DownKind, GateOutcome, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, Presence, RollTask, RollVerb,
+    SharedOutcome, SharedState, StepResult, SystemOutcome, Witness,
+};
 pub use denial::{CLUSTER_STOP, Counted, Denial, GateMessage, GateRemark, MOST_NAMED};
 pub use exit::{Cure, Evidence, ExitCause, ExitStatus, HangKind, SignalReason, Signature, StopCause};
 pub use fields::Fields;
@@ -52,10 +56,6 @@ pub use outcome::{
 };
 pub use partition::PartitionSeen;
 pub use reason::{Drain, WaitReason};
-pub use shared::{
-    ClusterStop, DownKind, GateOutcome, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, Presence, RollTask, RollVerb,
-    SharedOutcome, SharedState, StepResult, SystemOutcome, Witness,
-};
 pub use size::{GIB, HeapOption, MIB, jvm_size, parse_size, size};
 pub use switches::{SwitchChange, Switches, TOKEN_WITHHELD};
 pub use time::{Moment, Rng, Span, since_1970, systemd_span};

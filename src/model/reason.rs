@@ -1,4 +1,4 @@
-//! What a service waits for: every reason as a variant with one sentence. `supervisor` and the checks before a start (`machine::checks`) create them.
+//! What a service waits for: every reason as a variant with one sentence. `supervisor` and the checks before a start (`checks`) create them.
 //!
 //! `systemctl status`, `kafka-node status` and the journal show the same sentence, because all of them print these types. `docs/troubleshooting.md`
 //! tells for each code what an operator can do.

@@ -1,4 +1,4 @@
-//! An upgrade of Kafka from the point of view of one node: the release to run, and what the node has to do next. `cluster::upgrade` derives these values from
+//! An upgrade of Kafka from the point of view of one node: the release to run, and what the node has to do next. `upgrade::stages::document` derives these values from
 //! the shared plan, and `runtime::upgrade` acts on them.
 
 use std::fmt;

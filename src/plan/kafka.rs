@@ -7,8 +7,8 @@
 use crate::config::{Config, Endpoint, Listener};
 use crate::model::Role;
 
+use super::inter_broker::{self, Protocol};
 use super::properties::Properties;
-use super::protocol::{self, Protocol};
 use super::spec::line_of;
 use super::{KafkaInstall, controller};
 
@@ -81,7 +81,7 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
     let why = "instead of the default 500: after a failover, followers fetch from the new leader only when their current fetch request has ended, so a shorter wait lets writes continue sooner";
     file.set_default("replica.fetch.wait.max.ms", FETCH_WAIT_MS.to_string(), why);
     if let Some((protocol, why)) = install.kafka.as_deref().filter(|_| !kraft).and_then(|it| protocol(it, install)) {
-        file.set_default(protocol::KEY, protocol, why);
+        file.set_default(inter_broker::KEY, protocol, why);
     }
     for property in &node.properties {
         file.pass_through(&property.key, &property.value, &property.place);

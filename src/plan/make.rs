@@ -1,6 +1,6 @@
 //! Makes the plan, service by service, from the parts in this folder. Commands such as `run`, `plan` and `check` call [`make`].
 //!
-//! Every valid configuration results in a plan, so that `kafka-node plan` can print it. `machine::checks` refuses a plan that cannot work.
+//! Every valid configuration results in a plan, so that `kafka-node plan` can print it. `checks` refuses a plan that cannot work.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -217,7 +217,7 @@ const SERVER_PROPERTIES: &str = "server.properties";
 pub(super) const METADATA_DIR: &str = "metadata.log.dir";
 
 /// The files that identify the owner of a data directory. A controller also has a copy in `state_dir`: if only the copy exists, the controller has
-/// lost its disk and must not vote with an empty log (`machine::preflight`).
+/// lost its disk and must not vote with an empty log (`checks::preflight`).
 fn identity(role: Role, config: &Config, facts: &HostFacts, directory: &Path) -> Vec<RenderedFile> {
     let (node, kafka) = (config.this_node(), config.kafka.log_dirs.iter());
     match (role, &config.cluster_id) {

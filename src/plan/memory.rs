@@ -1,7 +1,7 @@
 //! Divides the memory of a node between the two heaps, the memory that JVMs use outside their heaps, and the page cache. `make` calls it.
 //!
 //! The rule (`docs/facts.md`): the broker needs little heap and depends on the page cache; ZooKeeper keeps its whole tree in the heap. A heap that does not fit
-//! is refused only later, by `machine::checks`, so that `kafka-node plan` can still print the problem.
+//! is refused only later, by `checks`, so that `kafka-node plan` can still print the problem.
 
 use crate::config::{Config, ConfigWarning, Heap, JvmOption};
 use crate::model::{GIB, HeapOption, MIB, Role, Roles, parse_size, size};

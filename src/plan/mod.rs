@@ -1,7 +1,7 @@
 //! `Config` + `HostFacts` -> `Plan`: the command line of each JVM, the memory budget, the text of the rendered files, the start order. Pure, and
 //! printable.
 //!
-//! [`make`] makes the plan, [`describe()`] returns it as text for operators, and `machine::checks` compares it with the state of the machine.
+//! [`make`] makes the plan, [`describe()`] returns it as text for operators, and `checks` compares it with the state of the machine.
 
 mod controller;
 mod describe;
@@ -9,6 +9,7 @@ pub mod diff;
 pub mod dynamic;
 pub mod features;
 pub mod firewall;
+pub mod inter_broker;
 pub mod java_flags;
 mod kafka;
 pub mod log4j;
@@ -16,7 +17,6 @@ pub mod login;
 mod make;
 pub mod memory;
 pub mod properties;
-pub mod protocol;
 pub mod removed;
 pub mod spec;
 mod zookeeper;

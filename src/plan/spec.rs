@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use crate::config::{Config, ConfigWarning, masked};
 use crate::model::{Release, Role};
 
-use super::protocol::ClusterProtocol;
+use super::inter_broker::ClusterProtocol;
 
 /// Everything that is decided before the first process starts. It can be printed, and tests compare it as text.
 #[derive(Clone, Debug, PartialEq)]

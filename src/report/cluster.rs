@@ -16,8 +16,8 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::cluster::lock::LockDoc;
-use crate::cluster::roll::RollDoc;
+use crate::cluster::documents::lock::LockDoc;
+use crate::cluster::documents::roll::RollDoc;
 use crate::model::{GateMessage, WatchdogOff};
 
 use super::status::StatusReport;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use crate::cluster::dial;
+use crate::client::connection::dial;
 use crate::config::{Config, Node};
 
 use super::figures::Figures;

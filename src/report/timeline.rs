@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde::Serialize;
 
-use crate::cluster::roll::{RollDoc, StepState};
+use crate::cluster::documents::roll::{RollDoc, StepState};
 use crate::model::clock::rfc3339_millis;
 use crate::model::{Role, since_1970};
 
@@ -138,7 +138,7 @@ fn timeline(events: Vec<(u64, String, Stage, String)>) -> Option<Timeline> {
 
 /// When each node was down during a rolling restart. The times of each node are by its own clock.
 pub fn of_roll(roll: &RollDoc) -> Option<Timeline> {
-    let downtime = |step: &crate::cluster::roll::Step| match &step.state {
+    let downtime = |step: &crate::cluster::documents::roll::Step| match &step.state {
         StepState::Began { at, .. } => Some((step.node.clone(), millis(at)?, None)),
         StepState::Done { at, began } => Some((step.node.clone(), millis(began)?, millis(at))),
         StepState::Failed { .. } | StepState::Waiting => None,
@@ -339,7 +339,7 @@ start of kafkanode1: 4.0 s from 2026-01-01T00:00:20.000Z
 
     #[test]
     fn a_roll_shows_who_was_away_and_when_all_were_there() {
-        use crate::cluster::roll::{RollState, Step};
+        use crate::cluster::documents::roll::{RollState, Step};
         use crate::model::{NodeName, RollVerb};
         let nodes = ["a", "b", "c"].map(NodeName::new).to_vec();
         let mut roll = RollDoc::plan("1", RollVerb::Restart, "me", "", "", nodes);

@@ -16,7 +16,7 @@ use nix::unistd::{AccessFlags, Gid, Uid, access, geteuid, setfsgid, setfsuid};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::document;
+use crate::cluster::documents::json;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::node_lock::remove_file;
 use crate::model::{Intervention, OffScope, Role, SwitchChange, Switches, WatchdogOff, since_1970};
@@ -113,7 +113,7 @@ fn read<T: Default + DeserializeOwned>(path: &Path) -> Result<T, String> {
         false => Err(io::Error::other("it is too large, or not a regular file")),
     });
     match bytes {
-        Ok(bytes) => document::parse(&bytes, &path.display().to_string()).map_err(|error| error.to_string()),
+        Ok(bytes) => json::parse(&bytes, &path.display().to_string()).map_err(|error| error.to_string()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(T::default()),
         Err(error) => Err(format!("cannot read {}: {error}", path.display())),
     }
@@ -122,7 +122,7 @@ fn read<T: Default + DeserializeOwned>(path: &Path) -> Result<T, String> {
 /// Without `content` the file is removed, which also works on a full disk.
 fn write(path: &Path, content: Option<&impl Serialize>) -> Result<(), String> {
     let written = match content {
-        Some(it) => write_whole(path, (document::render(it) + "\n").as_bytes(), FILE_MODE, Durability::PowerCut),
+        Some(it) => write_whole(path, (json::render(it) + "\n").as_bytes(), FILE_MODE, Durability::PowerCut),
         None => remove_file(path),
     };
     written.map_err(|error| format!("cannot write {}: {error}", path.display()))

@@ -7,7 +7,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::cluster::certificates::{ListenerCertificate, examine, reload};
+use crate::cluster::watch::certificates::{ListenerCertificate, examine, reload};
 use crate::logs::entries::Journal;
 use crate::model::Priority;
 use crate::plan::Plan;

@@ -12,10 +12,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
-use crate::cluster::broker::BrokerProber;
+use crate::checks::{offline_directories, preflight};
+use crate::client::kafka::prober::BrokerProber;
 use crate::logs::entries::Journal;
-use crate::machine::checks::offline_directories;
-use crate::machine::preflight;
 use crate::model::{Priority, Role, RunId, WaitReason};
 use crate::plan::{OFFLINE, Plan};
 use crate::supervisor::{NodeView, PROBE_LIMIT, Waiting};

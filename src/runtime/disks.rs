@@ -9,7 +9,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::machine::checks::data_directories;
+use crate::checks::data_directories;
 use crate::machine::disks::Disks;
 use crate::model::{Role, StalledDirectory};
 use crate::plan::{Plan, properties};

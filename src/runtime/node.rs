@@ -18,10 +18,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep_until;
 
+use crate::checks::data_directories;
 use crate::config::Gate;
 use crate::jvm::children::{Children, find_runs};
 use crate::jvm::{Order, remove_stale_pipes, started};
-use crate::machine::checks::data_directories;
 use crate::machine::node_lock::{StartError, mark_stop, unmark_stop};
 use crate::machine::reboot::{self, wall};
 use crate::model::clock::rfc3339_millis;

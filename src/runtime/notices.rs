@@ -6,7 +6,8 @@
 
 use tokio::task::spawn_blocking;
 
-use crate::cluster::{controllers, fence};
+use crate::client::zookeeper::fence;
+use crate::cluster::watch::controllers;
 use crate::model::{Priority, Role};
 use crate::supervisor::Action;
 

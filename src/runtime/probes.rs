@@ -17,22 +17,23 @@ use tokio::sync::{Mutex, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-use crate::cluster::broker::BrokerProber;
-use crate::cluster::connector::Connector;
-use crate::cluster::controllers::Controllers;
-use crate::cluster::identity::NodeIdentity;
-use crate::cluster::isr::in_sync;
-use crate::cluster::liveness::{BrokerLiveness, LATE_LIMIT, MemberLiveness};
-use crate::cluster::parallel::in_parallel;
-use crate::cluster::peer_machine::PeerMachine;
-use crate::cluster::shared::with_documents;
-use crate::cluster::srvr;
-use crate::cluster::zookeeper::ZooKeeperSession;
+use crate::checks::{self, preflight};
+use crate::client::connection::connector::Connector;
+use crate::client::connection::parallel::in_parallel;
+use crate::client::kafka::prober::BrokerProber;
+use crate::client::zookeeper::session::ZooKeeperSession;
+use crate::client::zookeeper::srvr;
+use crate::cluster::documents::identity::NodeIdentity;
+use crate::cluster::store::with_documents;
+use crate::cluster::watch::controllers::Controllers;
+use crate::cluster::watch::isr::in_sync;
+use crate::cluster::watch::liveness::{BrokerLiveness, LATE_LIMIT, MemberLiveness};
+use crate::cluster::watch::peer_machine::PeerMachine;
 use crate::jvm::hsperf;
 use crate::logs::entries::Journal;
 use crate::machine::disks::Disks;
 use crate::machine::progress::{self, ProcessCounters};
-use crate::machine::{checks, preflight, reboot};
+use crate::machine::reboot;
 use crate::model::{
     Denial, EnsembleView, FenceOutcome, GateOutcome, MachineAnswer, NodeName, PeerView, Priority, ProcessState,
     Progress, QuorumAnswer, RegistrationOutcome, Role, RunId, UpgradeSeen,

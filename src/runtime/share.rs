@@ -15,16 +15,16 @@ use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::cluster::identity::NodeIdentity;
-use crate::cluster::shared::{Store, StoreError};
-use crate::cluster::upgrade::UpgradeDoc;
-use crate::cluster::zookeeper::ZooKeeperSession;
+use crate::client::zookeeper::session::ZooKeeperSession;
+use crate::cluster::documents::identity::NodeIdentity;
+use crate::cluster::store::{Store, StoreError};
 use crate::config::Config;
-use crate::jvm::choose::choose;
 use crate::machine::last_broker::{chosen_file, chosen_release};
 use crate::model::{MarkOutcome, Presence, Remedy, Role, SharedOutcome, StepResult, TokenOutcome};
 use crate::plan::Plan;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
+use crate::upgrade::stages::document::UpgradeDoc;
+use crate::upgrade::work::choose::choose;
 
 use super::child::{Child, OTHER_REPLY};
 use super::turns::{FENCINGS, RESTARTS};

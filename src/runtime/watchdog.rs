@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
-use crate::cluster::identity::wall_clock;
+use crate::cluster::documents::identity::wall_clock;
 use crate::config::Config;
 use crate::model::clock::rfc3339_millis;
 use crate::model::{Intervention, OffScope, Priority, SharedState, SwitchChange, Switches, WatchdogOff};

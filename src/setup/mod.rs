@@ -18,13 +18,12 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 
+use crate::checks::preflight::unmounted;
+use crate::checks::survey;
 use crate::config::{Config, Source, load_as, rewritten};
-use crate::machine;
 use crate::machine::host::HostRoot;
 use crate::machine::node_lock::TAKEOVER_RECORD;
-use crate::machine::preflight::unmounted;
 use crate::machine::programs::Programs;
-use crate::machine::survey;
 use crate::plan::firewall;
 
 pub use release::checksum;
@@ -337,7 +336,7 @@ impl<'a> Machine<'a> {
     fn firewall(&mut self) -> SetupStep {
         let why = firewall::reason(self.config);
         let step = |state, detail: String| SetupStep::new("firewalld", why.as_str(), state, detail);
-        let zone = match machine::firewall::zone(self.programs, self.request.zone.as_deref(), self.config) {
+        let zone = match crate::checks::firewall::zone(self.programs, self.request.zone.as_deref(), self.config) {
             Ok(Some(zone)) => zone,
             Ok(None) => {
                 return step(

@@ -28,10 +28,10 @@ mod restart_hung;
 mod roll_step;
 mod service;
 mod shutdown;
+mod status;
 mod stop;
 mod suspicion;
 mod token;
-mod view;
 mod waiting;
 mod watchdog;
 

@@ -1,5 +1,5 @@
 //! The maintenance lock while the shared documents move from ZooKeeper to the topic: two nodes try to acquire it, and two others move the documents, in
-//! every possible order of their requests. Each request is atomic, as in ZooKeeper and in the topic. The rules are those of `cluster::handover`.
+//! every possible order of their requests. Each request is atomic, as in ZooKeeper and in the topic. The rules are those of `cluster::store::handover`.
 
 use std::collections::HashSet;
 

@@ -12,12 +12,23 @@ const FOLDERS: &[&str] = &[
     "plan",
     "supervisor",
     "machine",
+    "checks",
     "logs",
-    "cluster",
+    "security",
+    "client/connection",
+    "client/zookeeper",
+    "client/kafka",
+    "cluster/documents",
+    "cluster/store",
+    "cluster/watch",
+    "cluster/safety",
     "jvm",
     "report",
+    "upgrade/stages",
+    "upgrade/kraft",
+    "upgrade/work",
     "setup",
-    "migrate",
+    "takeover",
     "runtime",
     "cli",
 ];
@@ -70,12 +81,6 @@ impl Source {
             None => text,
         };
         Source { path: path.to_owned(), text: text.to_owned(), code: blank(without_tests) }
-    }
-
-    /// The first folder below `src`; empty for `lib.rs` and `main.rs`.
-    fn folder(&self) -> &str {
-        let inner = self.path.strip_prefix("src/").unwrap_or("");
-        inner.split_once('/').map_or("", |(folder, _)| folder)
     }
 
     /// A file that declares no effects may not use clocks, files, sockets, processes, the environment, threads or async code.
@@ -178,25 +183,36 @@ fn every_file_says_what_it_owns(source: &Source) -> Complaints {
 }
 
 fn folders_import_in_one_direction(source: &Source) -> Complaints {
-    let rank = |name: &str| FOLDERS.iter().position(|folder| *folder == name);
-    let Some(own) = rank(source.folder()) else { return vec![] };
+    let rank = |path: &str| FOLDERS.iter().position(|folder| format!("{path}/").starts_with(&format!("{folder}/")));
+    let Some(file) = source.path.strip_prefix("src/") else { return vec![] };
+    let Some(own) = rank(file) else {
+        let only_declares = !file.contains('/') || file.ends_with("/mod.rs");
+        return if only_declares { vec![] } else { vec![String::from("1: its folder is not in FOLDERS")] };
+    };
+    let module: Vec<&str> = file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
     let mut complaints = vec![];
-    for (number, line) in source.lines() {
-        for (at, _) in line.match_indices("crate::").filter(|(at, _)| !line[..*at].ends_with("$")) {
-            let rest = &line[at + "crate::".len()..];
-            let list = rest.strip_prefix('{').map_or(rest, |inner| inner.split('}').next().unwrap_or(inner));
-            let several = rest.starts_with('{');
-            let targets = list.split(',').take(if several { usize::MAX } else { 1 });
-            for target in
-                targets.map(|t| t.trim().split(|c: char| !(c.is_alphanumeric() || c == '_')).next().unwrap_or(""))
-            {
-                if rank(target).is_some_and(|other| other > own) {
-                    complaints.push(format!("{number}: {} may not import {target}", source.folder()));
+    for start in ["crate::", "super::"] {
+        for (at, _) in source.code.match_indices(start).filter(|(at, _)| !source.code[..*at].ends_with(['$', ':'])) {
+            for path in paths(&source.code[at..]) {
+                let ups = path.split('/').take_while(|part| *part == "super").count();
+                let base = if ups == 0 { &[] } else { &module[..module.len().saturating_sub(ups)] };
+                let target: Vec<&str> = base.iter().copied().chain(path.split('/').skip(ups.max(1))).collect();
+                if let Some(other) = rank(&target.join("/")).filter(|other| *other > own) {
+                    let number = source.code[..at].matches('\n').count() + 1;
+                    complaints.push(format!("{number}: {} may not import {}", FOLDERS[own], FOLDERS[other]));
                 }
             }
         }
     }
     complaints
+}
+
+/// The paths that the beginning of `code` names, with slashes: `a::{b, c::d}` names `a/b` and `a/c/d`.
+fn paths(code: &str) -> Vec<String> {
+    let is_part = |c: char| c.is_alphanumeric() || "_:".contains(c);
+    let (head, rest) = code.split_at(code.find(|c| !is_part(c)).unwrap_or(code.len()));
+    let list = rest.strip_prefix('{').filter(|_| head.ends_with("::")).and_then(|inner| inner.split('}').next());
+    list.unwrap_or_default().split(',').map(|item| format!("{head}{}", item.trim()).replace("::", "/")).collect()
 }
 
 fn pure_files_are_pure(source: &Source) -> Complaints {
@@ -291,6 +307,13 @@ fn an_import_to_the_right_is_caught() {
     check(rule, "src/plan/make.rs", "use crate::runtime::Loop;", "use crate::config::Config;");
     check(rule, "src/logs/lines.rs", "use crate::jvm::RunProcess;", "use crate::logs::Lines;");
     check(rule, "src/logs/lines.rs", "fn f() { crate::report::f() }", "// crate::report\nlet a = \"crate::cli\";");
+    check(
+        rule,
+        "src/client/zookeeper/fence.rs",
+        "use crate::client::kafka::quorum;",
+        "use crate::client::connection::dial;",
+    );
+    check(rule, "src/cluster/store/mod.rs", "use super::{\n    safety::verdict,\n};", "use super::documents::lock;");
     check(rule, "src/config/mod.rs", "use crate::{model::Role, cli};", "use crate::{model::Role};");
     check(
         rule,

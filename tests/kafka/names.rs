@@ -5,11 +5,11 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
 use kafka_node::config::JavaHome;
-use kafka_node::jvm::next_release::{examine, property_names};
 use kafka_node::machine::host::{HostRoot, facts};
 use kafka_node::machine::jvm_options::check_jvm_options;
 use kafka_node::model::Release;
 use kafka_node::plan::{make, properties};
+use kafka_node::upgrade::work::next_release::{examine, property_names};
 
 use crate::builder::read;
 

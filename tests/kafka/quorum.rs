@@ -1,4 +1,4 @@
-//! Controllers and brokers of Kafka 4.4.0 without ZooKeeper, used by `cluster::quorum`: find the leader, report a dead broker, find the leader after
+//! Controllers and brokers of Kafka 4.4.0 without ZooKeeper, used by `client::kafka::quorum`: find the leader, report a dead broker, find the leader after
 //! the old one died. The same cluster stores the documents that nodes share.
 //!
 //! Each JVM is the child of a shell that reads from a pipe, and only the test process has the other end. When the test process ends for any reason,
@@ -9,17 +9,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use kafka_node::cluster::identity::NodeIdentity;
-use kafka_node::cluster::kafka::BrokerClient;
-use kafka_node::cluster::quorum::{Controller, ControllerOutcome, QuorumSeen, end_epoch, fence, probe};
-use kafka_node::cluster::repair::Resettable;
-use kafka_node::cluster::shared::Store;
-use kafka_node::cluster::upgrade::UpgradeDoc;
+use kafka_node::client::kafka::broker::BrokerClient;
+use kafka_node::client::kafka::quorum::{Controller, ControllerOutcome, QuorumSeen, end_epoch, fence, probe};
+use kafka_node::cluster::documents::identity::NodeIdentity;
+use kafka_node::cluster::store::Store;
+use kafka_node::cluster::store::repair::Resettable;
 use kafka_node::config;
 use kafka_node::model::{
     BrokerId, FenceOutcome, LockSeen, NodeName, OffScope, Presence, SharedOutcome, SharedState, TOKEN_WITHHELD,
     TokenOutcome, WatchdogOff,
 };
+use kafka_node::upgrade::stages::document::UpgradeDoc;
 
 const CLUSTER: &str = "kafka-node-test-quorum";
 /// The same cluster for kafka-node, once broker 4 is dead.

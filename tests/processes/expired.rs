@@ -1,8 +1,8 @@
-//! `cluster::fence` on the wire: the packets that a broker receives in place of its ZooKeeper.
+//! `client::zookeeper::fence` on the wire: the packets that a broker receives in place of its ZooKeeper.
 
 use std::future::Future;
 
-use kafka_node::cluster::fence::report_expired_session;
+use kafka_node::client::zookeeper::fence::report_expired_session;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -7,14 +7,14 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use kafka_node::cluster::broker::BrokerProber;
-use kafka_node::cluster::connector::Connector;
-use kafka_node::cluster::hidden::hidden;
-use kafka_node::cluster::kafka::{BrokerClient, KafkaErrorKind};
-use kafka_node::cluster::liveness::BrokerLiveness;
-use kafka_node::cluster::quorum::{Controller, leader};
-use kafka_node::cluster::srvr;
-use kafka_node::cluster::zookeeper::ZooKeeperSession;
+use kafka_node::client::connection::connector::Connector;
+use kafka_node::client::kafka::broker::{BrokerClient, KafkaErrorKind};
+use kafka_node::client::kafka::hidden::hidden;
+use kafka_node::client::kafka::prober::BrokerProber;
+use kafka_node::client::kafka::quorum::{Controller, leader};
+use kafka_node::client::zookeeper::session::ZooKeeperSession;
+use kafka_node::client::zookeeper::srvr;
+use kafka_node::cluster::watch::liveness::BrokerLiveness;
 use kafka_node::model::{
     BrokerId, BrokerOutcome, FenceOutcome, Hidden, InSyncOutcome, Partitions, QuorumAnswer, QuorumRole,
     RegistrationOutcome, SessionId,

@@ -1,7 +1,7 @@
 //! What operators and systemd do in a maintenance schedule: stops, reboots, rolling restarts, and the repairs after the last fault.
 
-use kafka_node::cluster::judge;
-use kafka_node::cluster::roll::{RollDoc, RollState, StepState};
+use kafka_node::cluster::documents::roll::{RollDoc, RollState, StepState};
+use kafka_node::cluster::safety::verdict;
 use kafka_node::model::{RollVerb, SessionId, StopCause};
 use kafka_node::supervisor::Event;
 
@@ -95,7 +95,7 @@ impl World {
         }
         let (id, all) = (format!("roll{}", self.store.zxid), 0..self.nodes.len());
         let names: Vec<_> = all.clone().map(name).collect();
-        let order = judge::order(&self.cluster_view(0), &names).into_iter().map(|(node, _)| node).collect();
+        let order = verdict::order(&self.cluster_view(0), &names).into_iter().map(|(node, _)| node).collect();
         self.write(Document::Roll, &RollDoc::plan(&id, verb, "root", "", "", order).render());
         let before = all.map(|node| self.generation(node, verb)).collect();
         self.history.rolls.insert(id, Roll { verb, before, steps_left: vec![1; names.len()] });

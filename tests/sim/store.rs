@@ -3,12 +3,12 @@
 //! The lock, the rolling restart and the safety check are the real ones of `kafka_node::cluster`. A document is written only if its version is
 //! unchanged, and a write can arrive after its sender has died.
 
-use kafka_node::cluster::identity::PresenceSeen;
-use kafka_node::cluster::judge::{
+use kafka_node::cluster::documents::identity::PresenceSeen;
+use kafka_node::cluster::documents::lock::{Holder, LockDoc};
+use kafka_node::cluster::documents::roll::RollDoc;
+use kafka_node::cluster::safety::verdict::{
     self, BrokerSeen, ClusterView, GatePolicy, MemberSeen, MemberState, NodeSeen, TopicSeen,
 };
-use kafka_node::cluster::lock::{Holder, LockDoc};
-use kafka_node::cluster::roll::RollDoc;
 use kafka_node::model::{
     ClusterStop, GateOutcome, LockSeen, MarkOutcome, PartitionSeen, Presence, QuorumAnswer, RollTask, SharedOutcome,
     SharedState, SystemOutcome, TokenOutcome, Witness,
@@ -244,7 +244,7 @@ impl World {
         let (node, broker, settle) = (name(node), Some(broker_id(node)), to_duration(self.schedule.settle));
         let policy =
             GatePolicy { node, broker, headroom: 0, settle, strict: false, config: CONFIG.into(), powers_off: false };
-        judge::judge(&view, &policy).outcome()
+        verdict::judge(&view, &policy).outcome()
     }
 
     /// The cluster as this node can read it.

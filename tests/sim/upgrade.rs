@@ -1,14 +1,14 @@
 //! Simulates upgrades of Kafka: nodes follow the shared documents in random order, machines fail at every step, and operators pause, resume, abort and
 //! return. Some upgrades migrate the cluster from ZooKeeper to KRaft. After each event the invariants must hold. The documents and all decisions are the
-//! real ones (`cluster::upgrade`, `cluster::roll`); what brokers and controllers report follows from what the nodes run.
+//! real ones (`upgrade::stages::document`, `cluster::documents::roll`); what brokers and controllers report follows from what the nodes run.
 
-use kafka_node::cluster::judge::order;
-use kafka_node::cluster::roll::{RollDoc, RollState};
-use kafka_node::cluster::shared::Procedure;
-use kafka_node::cluster::stage::{MigrationPath, Stage, oldest_return, target};
-use kafka_node::cluster::upgrade::{Upgrade, UpgradeDoc};
+use kafka_node::cluster::documents::roll::{RollDoc, RollState};
+use kafka_node::cluster::safety::verdict::order;
+use kafka_node::cluster::store::Procedure;
 use kafka_node::model::{MigrationPhase, NodeName, Release, Rng, RollTask, RollVerb, StepResult, UpgradeWork};
-use kafka_node::plan::protocol::Protocol;
+use kafka_node::plan::inter_broker::Protocol;
+use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
+use kafka_node::upgrade::stages::stage::{MigrationPath, Stage, oldest_return, target};
 
 const SCHEDULES: u64 = 3000;
 const EVENTS: u32 = 400;
@@ -223,7 +223,7 @@ impl World {
         self.phases().filter(|phase| *phase >= Some(MigrationPhase::Copying)).count() * 2 > self.nodes.len()
     }
 
-    /// What a node checks before the next stage of a migration. Brokers and controllers report it (`cluster::migration`).
+    /// What a node checks before the next stage of a migration. Brokers and controllers report it (`upgrade::kraft::proofs`).
     fn may_begin(&self, upgrade: &Upgrade) -> bool {
         match upgrade.stages.get(upgrade.done).and_then(Stage::phase) {
             Some(MigrationPhase::Brokers) => self.copied,

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes the stores that src/cluster/mutation_tests.rs mutates. Their key protects nothing. One iteration keeps the test quick.
+# Makes the stores that src/security/mutation_tests.rs mutates. Their key protects nothing. One iteration keeps the test quick.
 set -e
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert -subj /CN=test -days 36500 -addext subjectAltName=DNS:test
 cat cert key > own.pem

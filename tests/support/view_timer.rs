@@ -7,10 +7,10 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use kafka_node::cluster::judge::{self, GatePolicy};
-use kafka_node::cluster::kafka::BrokerClient;
-use kafka_node::cluster::kafka_topics::NewTopic;
-use kafka_node::cluster::view;
+use kafka_node::client::kafka::broker::BrokerClient;
+use kafka_node::client::kafka::requests::NewTopic;
+use kafka_node::cluster::safety::snapshot;
+use kafka_node::cluster::safety::verdict::{self, GatePolicy};
 use kafka_node::config::{self, Source};
 
 fn main() {
@@ -27,10 +27,10 @@ fn main() {
         // Like the command, start and drop a runtime in each round.
         let begin = Instant::now();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let view = runtime.block_on(view::read_view(&config, Duration::from_secs(30)));
+        let view = runtime.block_on(snapshot::read_view(&config, Duration::from_secs(30)));
         drop(runtime);
         let gathered = begin.elapsed();
-        let verdict = judge::judge(&view, &policy);
+        let verdict = verdict::judge(&view, &policy);
         let judged = begin.elapsed().saturating_sub(gathered);
         let partitions: usize = view.topics.iter().map(|topic| topic.partitions.len()).sum();
         println!(

@@ -10,8 +10,8 @@ use std::fs::File;
 use std::io::Read;
 use std::time::Duration;
 
-use crate::cluster::kafka::KafkaErrorKind;
-use crate::cluster::kafka_topics::{KeyValue, NewTopic, Reason, UNCOMPRESSED};
+use crate::client::kafka::broker::KafkaErrorKind;
+use crate::client::kafka::requests::{KeyValue, NewTopic, Reason, UNCOMPRESSED};
 use crate::model::PartitionSeen;
 
 use super::{Failure, PATIENCE, Verifier, ids};

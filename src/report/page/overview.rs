@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::roll::{RollDoc, RollState, Step, StepState};
+use crate::cluster::documents::roll::{RollDoc, RollState, Step, StepState};
 use crate::model::{GateMessage, Span};
 use crate::report::cluster::{ClusterRead, ClusterReport, NodeSeen};
 use crate::report::status::StatusReport;

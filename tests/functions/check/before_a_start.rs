@@ -5,11 +5,11 @@ use std::fmt::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kafka_node::config::{Config, Heap};
-use kafka_node::machine::checks::{
+use kafka_node::checks::{
     Defect, DirectoryFacts, DirectoryState, Finding, OwnAddress, ServiceFacts, Space, Weight, failed_directories,
     judge, judge_survey, outcome, waits_for_fix,
 };
+use kafka_node::config::{Config, Heap};
 use kafka_node::machine::sockets::Listener;
 use kafka_node::model::{NodeName, PreflightOutcome, Role, Roles, WaitReason};
 use kafka_node::plan::make;

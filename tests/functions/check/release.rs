@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kafka_node::machine::checks::{Finding, judge_features, judge_release};
+use kafka_node::checks::{Finding, judge_features, judge_release};
 use kafka_node::model::NodeName;
-use kafka_node::plan::protocol::{BrokerProtocol, LastRun, Protocol};
+use kafka_node::plan::inter_broker::{BrokerProtocol, LastRun, Protocol};
 use kafka_node::plan::{KafkaInstall, Plan, make};
 
 use crate::builder::{facts, property, read, three_nodes};

@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 
-use kafka_node::config::{Config, JvmOption};
-use kafka_node::machine::Fact;
-use kafka_node::machine::checks::{
+use kafka_node::checks::{
     DATA_LOG_DIR, DiskFacts, Finding, ListedTopic, PeerPort, PortState, Survey, UnitFacts, Weight, judge_survey,
 };
+use kafka_node::config::{Config, JvmOption};
+use kafka_node::machine::Fact;
 use kafka_node::machine::mounts::Mount;
 use kafka_node::model::{Role, Roles};
 use kafka_node::plan::firewall::Zone;

@@ -6,12 +6,12 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
+use kafka_node::checks::Finding;
+use kafka_node::checks::survey::HostAccess;
 use kafka_node::cli::check::{as_json, examine, summary};
 use kafka_node::config::Config;
-use kafka_node::machine::checks::Finding;
 use kafka_node::machine::host::HostRoot;
 use kafka_node::machine::programs::{ProgramOutput, Programs};
-use kafka_node::machine::survey::HostAccess;
 use serde_json::Value;
 use tempfile::TempDir;
 

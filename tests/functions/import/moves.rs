@@ -6,7 +6,7 @@ use std::fs;
 use kafka_node::config;
 use kafka_node::machine::host::HostRoot;
 use kafka_node::machine::programs::{ProgramOutput, Programs};
-use kafka_node::migrate::takeover::{old_services, steps_to_kafka_node};
+use kafka_node::takeover::switch::{old_services, steps_to_kafka_node};
 
 use super::layouts::layouts;
 use super::tree::Tree;

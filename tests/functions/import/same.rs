@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use kafka_node::config;
-use kafka_node::migrate::import::{Imported, NoteKind, import};
-use kafka_node::migrate::running::jvms;
 use kafka_node::model::Role;
 use kafka_node::plan::{HostFacts, Java, KafkaInstall, make, properties};
+use kafka_node::takeover::import::{Imported, NoteKind, import};
+use kafka_node::takeover::running::jvms;
 use proptest::prelude::*;
 
 use super::tree::{SERVER, Tree, ZOOKEEPER};

@@ -6,12 +6,12 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kafka_node::checks::preflight::examine_below;
+use kafka_node::checks::{
+    DirectoryState, Finding, OwnAddress, ServiceFacts, Weight, binds, judge, outcome, spec_for_start, survey,
+};
 use kafka_node::config::Config;
-use kafka_node::machine::checks::spec_for_start;
-use kafka_node::machine::checks::{DirectoryState, Finding, OwnAddress, ServiceFacts, Weight, binds, judge, outcome};
 use kafka_node::machine::host::{self, HostRoot};
-use kafka_node::machine::preflight::examine_below;
-use kafka_node::machine::survey;
 use kafka_node::model::{NodeName, PreflightOutcome, Role, WaitReason};
 use kafka_node::plan::{Plan, ServiceSpec, make};
 

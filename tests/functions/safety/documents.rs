@@ -1,8 +1,8 @@
 //! The lock under any sequence of acquire and release, and documents with arbitrary bytes.
 
-use kafka_node::cluster::judge::outcome_from_json;
-use kafka_node::cluster::lock::{Holder, LockDoc};
-use kafka_node::cluster::roll::{RollDoc, RollState, Step, StepState};
+use kafka_node::cluster::documents::lock::{Holder, LockDoc};
+use kafka_node::cluster::documents::roll::{RollDoc, RollState, Step, StepState};
+use kafka_node::cluster::safety::verdict::outcome_from_json;
 use kafka_node::model::{LockSeen, NodeName, RollVerb};
 use proptest::prelude::*;
 

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kafka_node::cluster::judge::{ClusterView, GatePolicy, MemberState, TopicSeen, judge, order, outcome_from_json};
+use kafka_node::cluster::safety::verdict::{
+    ClusterView, GatePolicy, MemberState, TopicSeen, judge, order, outcome_from_json,
+};
 use kafka_node::model::{BrokerId, NodeName, PartitionSeen, QuorumRole};
 use proptest::prelude::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kafka_node::cluster::roll::{RollDoc, RollState, StepState};
+use kafka_node::cluster::documents::roll::{RollDoc, RollState, StepState};
 use kafka_node::model::{NodeName, RollTask, RollVerb, StepResult};
 use proptest::prelude::*;
 

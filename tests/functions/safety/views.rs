@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use kafka_node::cluster::judge::{Verdict, judge};
+use kafka_node::cluster::safety::verdict::{Verdict, judge};
 use kafka_node::model::{Denial, GateRemark};
 
 use super::written;

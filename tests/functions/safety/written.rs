@@ -5,8 +5,10 @@
 
 use std::time::Duration;
 
-use kafka_node::cluster::identity::PresenceSeen;
-use kafka_node::cluster::judge::{BrokerSeen, ClusterView, GatePolicy, MemberSeen, MemberState, NodeSeen, TopicSeen};
+use kafka_node::cluster::documents::identity::PresenceSeen;
+use kafka_node::cluster::safety::verdict::{
+    BrokerSeen, ClusterView, GatePolicy, MemberSeen, MemberState, NodeSeen, TopicSeen,
+};
 use kafka_node::model::{BrokerId, NodeName, PartitionSeen, QuorumRole};
 
 /// A view, and the node that asks for the safety check.

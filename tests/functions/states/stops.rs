@@ -1,6 +1,6 @@
 //! The time limits of a stop, of a power-off, and of the return after a step in a rolling restart.
 
-use kafka_node::cluster::roll::RollDoc;
+use kafka_node::cluster::documents::roll::RollDoc;
 use kafka_node::model::{Notice, RollVerb, StepResult, SystemOutcome};
 
 use super::*;

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use kafka_node::cluster::identity::NodeIdentity;
-use kafka_node::cluster::kafka::BrokerClient;
-use kafka_node::cluster::shared::Store;
+use kafka_node::client::kafka::broker::BrokerClient;
+use kafka_node::cluster::documents::identity::NodeIdentity;
+use kafka_node::cluster::store::Store;
 use kafka_node::config::{self, Source};
 use kafka_node::model::{NodeName, TokenOutcome};
 use nix::sys::signal::Signal;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use kafka_node::cluster::shared::Store;
-use kafka_node::cluster::upgrade::UpgradeDoc;
-use kafka_node::cluster::zookeeper::ZooKeeperSession;
+use kafka_node::client::zookeeper::session::ZooKeeperSession;
+use kafka_node::cluster::store::Store;
 use kafka_node::model::{ChallengeOutcome, NodeName, Presence, SharedOutcome};
+use kafka_node::upgrade::stages::document::UpgradeDoc;
 
 use super::ensemble::{LIMIT, Room, until};
 use super::lock::identity;

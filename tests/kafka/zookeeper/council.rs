@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use kafka_node::cluster::identity::NodeIdentity;
-use kafka_node::cluster::roll::RollDoc;
-use kafka_node::cluster::shared::Store;
-use kafka_node::cluster::upgrade::UpgradeDoc;
+use kafka_node::cluster::documents::identity::NodeIdentity;
+use kafka_node::cluster::documents::roll::RollDoc;
+use kafka_node::cluster::store::Store;
 use kafka_node::model::{
     LockSeen, NodeName, Presence, RollTask, RollVerb, SharedOutcome, SharedState, StepResult, TokenOutcome,
 };
+use kafka_node::upgrade::stages::document::UpgradeDoc;
 
 use super::ensemble::{LIMIT, Mortal, Room, store, until};
 use super::lock::{LOCK, identity};

@@ -9,8 +9,8 @@ use std::process::Child;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use kafka_node::cluster::shared::Store;
-use kafka_node::cluster::zookeeper::ZooKeeperSession;
+use kafka_node::client::zookeeper::session::ZooKeeperSession;
+use kafka_node::cluster::store::Store;
 use kafka_node::model::SessionId;
 use zookeeper_client::{Acls, Client, CreateMode, Stat};
 

@@ -1,6 +1,6 @@
 //! Closing a broker's session removes all its ephemeral nodes, and no other session is affected.
 
-use kafka_node::cluster::zookeeper::ZooKeeperSession;
+use kafka_node::client::zookeeper::session::ZooKeeperSession;
 use kafka_node::model::{FenceOutcome, SessionId};
 
 use super::ensemble::{CONTROLLER, LIMIT, REGISTRATION, Room, until};

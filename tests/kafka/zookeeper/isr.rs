@@ -1,6 +1,6 @@
 //! The in-sync replicas, as the partition leaders wrote them.
 
-use kafka_node::cluster::zookeeper::ZooKeeperError;
+use kafka_node::client::zookeeper::session::ZooKeeperError;
 use kafka_node::model::BrokerId;
 use zookeeper_client::{Acls, CreateMode};
 

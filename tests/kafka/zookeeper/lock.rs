@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use kafka_node::cluster::identity::NodeIdentity;
-use kafka_node::cluster::shared::Store;
-use kafka_node::cluster::shared::StoreError;
+use kafka_node::cluster::documents::identity::NodeIdentity;
+use kafka_node::cluster::store::{Store, StoreError};
 use kafka_node::model::{NodeName, TokenOutcome};
 use zookeeper_client::{Acls, Client, CreateMode};
 

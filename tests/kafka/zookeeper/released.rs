@@ -1,8 +1,8 @@
 //! A node of release 0.1.0 in the same cluster. Its znodes are written here exactly as that release writes them.
 
-use kafka_node::cluster::identity::NodeIdentity;
-use kafka_node::cluster::upgrade::UpgradeDoc;
+use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::model::{LockSeen, NodeName, Presence, SharedOutcome, SharedState, TokenOutcome};
+use kafka_node::upgrade::stages::document::UpgradeDoc;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions};
 
 use super::ensemble::{LIMIT, Room};

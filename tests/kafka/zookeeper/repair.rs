@@ -2,14 +2,14 @@
 
 use std::process::Command;
 
-use kafka_node::cluster::identity::NodeIdentity;
-use kafka_node::cluster::repair::Resettable;
-use kafka_node::cluster::roll::RollDoc;
-use kafka_node::cluster::shared::{Store, StoreError};
-use kafka_node::cluster::upgrade::{Upgrade, UpgradeDoc};
+use kafka_node::cluster::documents::identity::NodeIdentity;
+use kafka_node::cluster::documents::roll::RollDoc;
+use kafka_node::cluster::store::repair::Resettable;
+use kafka_node::cluster::store::{Store, StoreError};
 use kafka_node::model::{
     LockSeen, NodeName, Presence, Release, RollTask, RollVerb, SharedOutcome, SharedState, TokenOutcome,
 };
+use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use zookeeper_client::{Acls, CreateMode};
 
 use super::ensemble::{LIMIT, Room};

@@ -1,8 +1,8 @@
 //! The roll document: a node writes only if the version is unchanged, so two nodes never start their steps at the same time.
 
-use kafka_node::cluster::identity::NodeIdentity;
-use kafka_node::cluster::roll::{RollDoc, RollState, StepState};
-use kafka_node::cluster::shared::{Store, StoreError};
+use kafka_node::cluster::documents::identity::NodeIdentity;
+use kafka_node::cluster::documents::roll::{RollDoc, RollState, StepState};
+use kafka_node::cluster::store::{Store, StoreError};
 use kafka_node::model::{MarkOutcome, NodeName, RollVerb, StepResult};
 
 use super::ensemble::{LIMIT, Room, store};

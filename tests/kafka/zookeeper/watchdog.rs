@@ -1,8 +1,8 @@
 //! The switch that turns the watchdog off in the whole cluster.
 
-use kafka_node::cluster::identity::NodeIdentity;
-use kafka_node::cluster::upgrade::UpgradeDoc;
+use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::model::{NodeName, OffScope, Presence, TOKEN_WITHHELD, TokenOutcome, WatchdogOff};
+use kafka_node::upgrade::stages::document::UpgradeDoc;
 
 use super::ensemble::{LIMIT, Room};
 use super::lock::identity;

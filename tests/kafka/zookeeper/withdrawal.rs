@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use kafka_node::cluster::inventory;
-use kafka_node::cluster::migration::clear;
 use kafka_node::config::{self, Config};
 use kafka_node::model::MigrationPhase;
+use kafka_node::upgrade::kraft::inventory;
+use kafka_node::upgrade::kraft::proofs::clear;
 use zookeeper_client::{Acls, CreateMode};
 
 use super::ensemble::{CONTROLLER, CONTROLLER_EPOCH, LIMIT, Room};

@@ -1,6 +1,6 @@
 //! The invariants of a cluster: safety check, maintenance lock, rolling restart, cluster stop, and machines that vanish.
 
-use kafka_node::cluster::roll::RollState;
+use kafka_node::cluster::documents::roll::RollState;
 use kafka_node::supervisor::{GATE_LIMIT, NodeView};
 
 use super::{Verdict, require, s};

@@ -6,11 +6,11 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
-use kafka_node::cluster::election::elect_preferred;
-use kafka_node::cluster::judge::{ClusterView, MemberState, TopicSeen};
-use kafka_node::cluster::kafka::BrokerClient;
-use kafka_node::cluster::kafka_topics::NewTopic;
-use kafka_node::cluster::view::read_view;
+use kafka_node::client::kafka::broker::BrokerClient;
+use kafka_node::client::kafka::requests::NewTopic;
+use kafka_node::cluster::safety::election::elect_preferred;
+use kafka_node::cluster::safety::snapshot::read_view;
+use kafka_node::cluster::safety::verdict::{ClusterView, MemberState, TopicSeen};
 use kafka_node::config::{self, Config, Source};
 use kafka_node::model::{BrokerId, NodeName, PartitionSeen, QuorumRole};
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};

@@ -1,0 +1,210 @@
+//! Compares the state of the machine with the plan, and returns findings: what blocks a start, and what could be better.
+//!
+//! A setting that can never work is refused. If a condition may still be met, the service waits for it (ADR 1). An unwise setting causes a warning, a possible
+//! improvement is advised, and an unknown fact is noted. The supervisor also repeats the check after a refusal, because an operator can fix its cause.
+//! [`judge`] can hold back the start of a service; [`judge_survey`] is for `kafka-node check`. `preflight` and `survey` read the machine for them; the files that judge have no effects.
+
+mod data;
+mod data_files;
+mod directory_check;
+mod facts;
+pub mod firewall;
+mod identity;
+mod machine;
+mod network;
+pub mod preflight;
+mod release;
+mod rights;
+mod sandbox;
+mod start;
+pub mod survey;
+mod unit;
+mod used_paths;
+mod voters;
+
+use std::cmp::Reverse;
+use std::fmt;
+
+use serde::Serialize;
+
+use crate::machine::Fact;
+use crate::model::{PreflightOutcome, Role, WaitReason};
+use crate::plan::Plan;
+
+pub use data::{DATA_LOG_DIR, MOUNTS, data_directories, data_log_dir, failed_directories, offline_directories};
+pub use facts::*;
+pub use identity::{identity_file, is_blank};
+pub use network::binds;
+pub use release::{judge_features, judge_release, protocol_unknown};
+pub use sandbox::{UnitFacts, forbidden_paths, to_resolve};
+pub use start::spec_for_start;
+pub use unit::{service_user, unit_lines};
+pub use used_paths::{UsedPath, used_paths};
+pub use voters::{TOO_MANY_VOTERS, VOTERS, is_safe_change, voters};
+
+use unit::UnitSettings;
+
+/// The severity of a finding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Weight {
+    /// No problem is known, or a fact is not known.
+    Note,
+    /// It works but could be better, or the problem exists only at this moment.
+    Advise,
+    /// It works, but is unwise.
+    Warn,
+    /// The service waits, because the problem may disappear without an operator.
+    Wait,
+    /// It cannot work until an operator fixes it.
+    Refuse,
+}
+
+/// One finding. People see one line with the problem and one with the remedy; scripts get JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// A stable code for scripts: codes are added, never changed. `docs/check.md` has a line for each.
+    pub code: &'static str,
+    /// The service that the finding concerns; `None` for the node.
+    #[serde(rename = "service")]
+    pub role: Option<Role>,
+    pub weight: Weight,
+    /// The problem, with the file, key or path that has it; one sentence without a full stop.
+    pub text: String,
+    /// What the operator should do; empty if nothing is necessary.
+    pub remedy: String,
+    /// The reason that the supervisor reports while it waits. Set if the finding holds a service back.
+    #[serde(skip)]
+    pub wait: Option<WaitReason>,
+}
+
+impl Finding {
+    /// A finding about the whole node.
+    pub fn new(weight: Weight, code: &'static str, text: impl Into<String>, remedy: impl Into<String>) -> Finding {
+        Finding { code, role: None, weight, text: text.into(), remedy: remedy.into(), wait: None }
+    }
+
+    fn waits_for(self, reason: WaitReason) -> Finding {
+        Finding { wait: Some(reason), ..self }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self.weight {
+            Weight::Refuse => "refused: ",
+            Weight::Wait => "would wait: ",
+            Weight::Warn => "warning: ",
+            Weight::Advise => "advice: ",
+            Weight::Note => "note: ",
+        })?;
+        self.role.map_or(Ok(()), |role| write!(f, "{role}: "))?;
+        writeln!(f, "{}: {}", self.code, self.text)?;
+        if self.remedy.is_empty() { Ok(()) } else { writeln!(f, "  help: {}", self.remedy) }
+    }
+}
+
+/// Collects findings.
+#[derive(Default)]
+struct Findings(Vec<Finding>);
+
+impl Findings {
+    fn add(&mut self, weight: Weight, code: &'static str, text: impl Into<String>, remedy: impl Into<String>) {
+        self.0.push(Finding::new(weight, code, text, remedy));
+    }
+
+    /// Returns the fact. If it is not known, adds a note that says so.
+    fn known<'a, T>(&mut self, what: &str, fact: &'a Fact<T>) -> Option<&'a T> {
+        let unknown = |reason| self.add(Weight::Note, "not-known", format!("cannot determine {what}: {reason}"), "");
+        fact.as_ref().map_err(unknown).ok()
+    }
+}
+
+/// Each finding once, even if it concerns several services; the most severe first. Findings of the same severity keep their order.
+pub fn sorted(found: Vec<Finding>) -> Vec<Finding> {
+    let mut findings: Vec<Finding> = Vec::new();
+    for finding in found {
+        if !findings.iter().any(|kept| kept.code == finding.code && kept.text == finding.text) {
+            findings.push(finding);
+        }
+    }
+    findings.sort_by_key(|finding| Reverse(finding.weight));
+    findings
+}
+
+/// Everything that blocks a start of `role` or should be improved, the most severe first.
+pub fn judge(plan: &Plan, role: Role, facts: &ServiceFacts) -> Vec<Finding> {
+    let Some(service) = plan.service(role) else { return Vec::new() };
+    let mut found = Findings::default();
+    machine::heaps_and_paths(plan, &mut found);
+    data::directories(plan, role, facts, &mut found);
+    network::ports(plan.config_of(service.role), service, facts, &mut found);
+    if role != Role::Kafka {
+        network::ensemble(&facts.unresolved, &mut found);
+    }
+    for finding in &mut found.0 {
+        finding.role = Some(role);
+        if finding.weight >= Weight::Wait {
+            let text = format!("{}; help: {}", finding.text, finding.remedy);
+            finding.wait.get_or_insert(WaitReason::Finding { text });
+        }
+    }
+    sorted(found.0)
+}
+
+/// The findings of [`judge`] for all services of the node.
+pub fn judge_services(plan: &Plan, services: &[(Role, ServiceFacts)]) -> Vec<Finding> {
+    sorted(services.iter().flat_map(|(role, facts)| judge(plan, *role, facts)).collect())
+}
+
+/// The result for the supervisor: passed, or the reasons to wait, each once and the most severe first.
+pub fn outcome(findings: &[Finding]) -> PreflightOutcome {
+    let mut reasons: Vec<WaitReason> = Vec::new();
+    for reason in findings.iter().filter_map(|finding| finding.wait.as_ref()) {
+        if !reasons.contains(reason) {
+            reasons.push(reason.clone());
+        }
+    }
+    if reasons.is_empty() { PreflightOutcome::Passed } else { PreflightOutcome::Blocked(reasons) }
+}
+
+/// Whether the node waits until the cause of a refusal is fixed, instead of exiting. ZooKeeper starts whatever the state of Kafka's data is,
+/// because the other nodes need its vote. A full disk has free space again after an operator has deleted files.
+pub fn waits_for_fix(finding: &Finding) -> bool {
+    match finding.code {
+        "directory-temporary" => false,
+        "disk-full" | "zookeeper-log-empty" | "zookeeper-epoch-damaged" => true,
+        code => finding.role == Some(Role::Kafka) && ["directory-", "identity-"].iter().any(|of| code.starts_with(of)),
+    }
+}
+
+/// All findings of `kafka-node check`, the most severe first.
+pub fn judge_survey(plan: &Plan, survey: &Survey) -> Vec<Finding> {
+    let unit = UnitSettings::read(&survey.unit);
+    let mut found = Findings(judge_services(plan, &survey.services));
+    machine::service_warnings(plan, survey, &mut found);
+    note_missing_permissions(plan, survey, &mut found.0);
+    machine::judge(plan, survey, unit.as_ref(), &mut found);
+    data::disks(plan, survey, &mut found);
+    network::judge(plan, survey, &mut found);
+    rights::judge(plan, &mut found);
+    unit::judge(plan, survey, unit.as_ref(), &mut found);
+    found.0.extend(forbidden_paths(&plan.config, &survey.unit, &survey.unit_facts));
+    machine::topics(survey, &mut found);
+    machine::versions(plan, &mut found);
+    sorted(found.0)
+}
+
+/// If neither root nor the service's user runs the check, missing permissions say nothing about the service: such refusals become notes.
+fn note_missing_permissions(plan: &Plan, survey: &Survey, findings: &mut [Finding]) {
+    const PERMISSION_CODES: [&str; 5] =
+        ["directory-denied", "directory-foreign", "identity-unreadable", "log4j-unreadable", "log-dir-unwritable"];
+    let user = &plan.facts.user;
+    let Some(service) = service_user(&survey.unit).filter(|service| service != user && !survey.as_root) else { return };
+    for finding in findings.iter_mut().filter(|finding| PERMISSION_CODES.contains(&finding.code)) {
+        finding.weight = Weight::Note;
+        finding.wait = None;
+        finding.text = format!("{} (checked as {user}, but the service runs as {service})", finding.text);
+        finding.remedy = format!("run the check as root or as {service}: sudo -u {service} kafka-node check");
+    }
+}

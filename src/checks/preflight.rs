@@ -1,0 +1,254 @@
+//! Examines the machine before a start, for `kafka-node run`; `checks` judges the facts. This module only reads: it creates, changes and removes nothing.
+//!
+//! The functions block for about two seconds at most: an operation that can hang (a name server, a file server) runs on its own thread, which is
+//! abandoned if it does not return.
+//!
+//! Effects: reads `/proc` and the data directories, binds ports for a moment, and resolves names; on separate threads if this may hang.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs;
+use std::io::{ErrorKind, Read};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use nix::errno::Errno;
+use nix::sys::statvfs::statvfs;
+use nix::unistd::{AccessFlags, access};
+
+use crate::config::Config;
+use crate::machine::background::spawn;
+use crate::machine::deadline::Deadline;
+use crate::machine::host::{HostRoot, uptime};
+use crate::machine::{Fact, mounts, sockets};
+use crate::model::Role;
+use crate::plan::Plan;
+
+use super::data_files::{ZooKeeperFiles, damaged_epochs, file_defects, not_partitions};
+use super::directory_check::DirectoryCheck;
+use super::{
+    Defect, DirectoryFacts, DirectoryState, MOUNTS, OwnAddress, ServiceFacts, Space, VOTERS, binds, data_directories,
+    data_log_dir, identity_file, is_blank, is_safe_change, voters,
+};
+
+pub use crate::machine::mounts::unmounted;
+
+/// Time limit for all checks together.
+const LIMIT: Duration = Duration::from_secs(2);
+/// Maximum number of bytes read from a small file; `myid` has 2 bytes, `meta.properties` 100.
+const SMALL: u64 = 64 * 1024;
+
+/// Examines this machine for a start of `role`.
+pub fn examine(plan: &Plan, role: Role) -> ServiceFacts {
+    examine_below(&HostRoot::machine(), plan.config_of(role), role, LIMIT)
+}
+
+/// Examines the machine below `root` for a start of `role`, within `limit`.
+pub fn examine_below(root: &HostRoot, config: &Config, role: Role, limit: Duration) -> ServiceFacts {
+    begin(root, config, role)(Deadline::after(limit))
+}
+
+/// Examines only the data directories of `role` that `wanted` selects.
+pub fn directories(config: &Config, role: Role, wanted: impl Fn(&Path) -> bool) -> Vec<DirectoryFacts> {
+    begin_directories(&HostRoot::machine(), config, role, wanted)(Deadline::after(LIMIT))
+}
+
+/// The file that records the voters at the last start of `role`, if the configuration changes too many of them in one step.
+pub fn changed_voters(config: &Config, role: Role) -> Option<PathBuf> {
+    let record = config.paths.state_dir.join(role.as_str()).join(VOTERS);
+    let before = fs::read_to_string(&record).unwrap_or_default();
+    let is_member = config.this_node().roles.has(role);
+    (is_member && !is_safe_change(&before, &voters(config, role))).then_some(record)
+}
+
+/// Starts all queries at once. The returned function waits for their results until a deadline.
+pub(crate) fn begin(root: &HostRoot, config: &Config, role: Role) -> impl FnOnce(Deadline) -> ServiceFacts {
+    let directories = begin_directories(root, config, role, |_| true);
+    let binds = binds(config, role);
+    let mut hosts: Vec<String> = binds.iter().map(|(_, at)| at.host.clone()).collect();
+    hosts.sort_unstable();
+    hosts.dedup();
+    let own_addresses: Vec<_> = hosts
+        .into_iter()
+        .map(|host| {
+            let name = host.clone();
+            (host, spawn(move || own_address(&name)))
+        })
+        .collect();
+    // A quorum member resolves the addresses of the other members when it starts.
+    let this = &config.this_node().name;
+    let others = config.nodes_with(role).filter(|node| role != Role::Kafka && node.name != *this);
+    let peers: Vec<_> = others
+        .map(|node| {
+            let address = node.address.clone();
+            (node.name.clone(), spawn(move || resolve(&address).is_ok_and(|addresses| !addresses.is_empty())))
+        })
+        .collect();
+
+    move |deadline| {
+        let silent = || OwnAddress::Unresolved("the name service did not respond in time".into());
+        // If a lookup does not finish in time, the name counts as unresolved: ZooKeeper would wait for it during its start.
+        let unresolved = peers.into_iter().filter(|(_, answer)| !answer.wait(deadline).unwrap_or(false));
+        let ports: Vec<u16> = binds.into_iter().map(|(_, at)| at.port).collect();
+        ServiceFacts {
+            directories: directories(deadline),
+            own_addresses: own_addresses
+                .into_iter()
+                .map(|(host, answer)| (host, answer.wait(deadline).unwrap_or_else(silent)))
+                .collect(),
+            unresolved: unresolved.map(|(name, _)| name).collect(),
+            listeners: sockets::listeners(root, &ports),
+            uptime: uptime(),
+        }
+    }
+}
+
+/// Examines each directory on its own thread, so that a disk that hangs does not hide the results of the others.
+fn begin_directories(
+    root: &HostRoot,
+    config: &Config,
+    role: Role,
+    wanted: impl Fn(&Path) -> bool,
+) -> impl FnOnce(Deadline) -> Vec<DirectoryFacts> {
+    let directories: Vec<_> = data_directories(config, role)
+        .into_iter()
+        .filter(|(_, path)| wanted(path))
+        .map(|(key, path)| {
+            let (root, config, thread_path) = (root.clone(), config.clone(), path.clone());
+            let check = DirectoryCheck::begin(role, &path, move || directory(&root, &config, role, key, thread_path));
+            (key, path, check)
+        })
+        .collect();
+    move |deadline| {
+        let facts = directories.into_iter().map(|(key, path, check)| {
+            check.wait(deadline).unwrap_or_else(|waited| DirectoryFacts::new(key, path, DirectoryState::Silent(waited)))
+        });
+        facts.collect()
+    }
+}
+
+/// Whether this machine has the address of `host`, which a service binds: resolves the name, then binds a port that the kernel chooses.
+fn own_address(host: &str) -> OwnAddress {
+    let address = match resolve(host) {
+        Ok(addresses) => match first(&addresses) {
+            Some(address) => address,
+            None => return OwnAddress::Unresolved("it has no address".into()),
+        },
+        Err(reason) => return OwnAddress::Unresolved(reason),
+    };
+    match TcpListener::bind(SocketAddr::new(address, 0)) {
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => OwnAddress::NotUp(address),
+        // The service itself reports any other error, such as no IPv6 or no free port.
+        Ok(_) | Err(_) => OwnAddress::Up(address),
+    }
+}
+
+/// IPv4 before IPv6, as Java prefers it.
+pub(crate) fn first(addresses: &[IpAddr]) -> Option<IpAddr> {
+    addresses.iter().find(|address| address.is_ipv4()).or(addresses.first()).copied()
+}
+
+/// The addresses of a host, or the error message of the resolver.
+pub(crate) fn resolve(host: &str) -> Fact<Vec<IpAddr>> {
+    let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
+    if bare.is_empty() {
+        return Ok(vec![Ipv4Addr::UNSPECIFIED.into()]); // Kafka treats an empty host as the wildcard address
+    }
+    let addresses = (bare, 0).to_socket_addrs().map_err(|error| {
+        // The standard library adds its own text to the message of getaddrinfo.
+        let reason = error.to_string();
+        reason.strip_prefix("failed to lookup address information: ").unwrap_or(&reason).to_owned()
+    })?;
+    Ok(addresses.map(|address| address.ip()).collect())
+}
+
+fn directory(root: &HostRoot, config: &Config, role: Role, key: &'static str, path: PathBuf) -> DirectoryFacts {
+    let state = state(&path);
+    let usable = state == DirectoryState::Usable;
+    let identity = if usable { content(&path.join(identity_file(role))) } else { Ok(None) };
+    let service_dir = config.paths.state_dir.join(role.as_str());
+    let mut facts = DirectoryFacts {
+        real: fs::canonicalize(&path).ok(),
+        unmounted: mounts::missing(root, &path, &service_dir.join(MOUNTS), identity == Ok(None)),
+        mount: mounts::point(root, &path),
+        ..DirectoryFacts::new(key, path.clone(), state)
+    };
+    if !usable {
+        return facts;
+    }
+    facts.space = space(&path);
+    facts.defects = file_defects(&path, role);
+    // Without data, this is a new node or a new cluster.
+    if matches!(identity, Ok(Some(_))) {
+        facts.defects.push((Defect::ChangedVoters, changed_voters(config, role).into_iter().collect()));
+    }
+    match role {
+        Role::ZooKeeper => {
+            let logs = data_log_dir(config).map_or(path.clone(), |(_, path)| path);
+            let files = ZooKeeperFiles::read(&path, &logs);
+            facts.defects.push((Defect::EmptyLog, files.unreadable_logs()));
+            facts.defects.push((Defect::LostSnapshot, files.lost_snapshot().into_iter().collect()));
+            // A single server does not read its epoch.
+            if config.ensemble.servers.len() > 1 {
+                facts.defects.push((Defect::DamagedEpoch, damaged_epochs(&path)));
+            }
+        }
+        Role::Controller => {
+            let (identity_copy, log) = (service_dir.join(identity_file(role)), path.join("__cluster_metadata-0"));
+            let is_lost = match &identity {
+                Ok(Some(bytes)) => is_blank(bytes) && !log.exists(),
+                Ok(None) => true,
+                Err(_) => false,
+            };
+            if is_lost && identity_copy.exists() {
+                facts.defects.push((Defect::LostMetadata, vec![identity_copy]));
+            }
+        }
+        Role::Kafka => facts.defects.push((Defect::NotAPartition, not_partitions(&path))),
+    }
+    DirectoryFacts { identity, ..facts }
+}
+
+fn state(path: &Path) -> DirectoryState {
+    let failed = |error: &std::io::Error| match error.kind() {
+        ErrorKind::PermissionDenied => DirectoryState::Denied(error.to_string()),
+        _ => DirectoryState::Failed(error.to_string()),
+    };
+    match fs::metadata(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => match fs::read_link(path) {
+            Ok(target) => DirectoryState::Dangling(target),
+            Err(_) => DirectoryState::Missing,
+        },
+        Err(error) if error.kind() == ErrorKind::NotADirectory => DirectoryState::NotADirectory,
+        Err(error) => failed(&error),
+        Ok(meta) if !meta.is_dir() => DirectoryState::NotADirectory,
+        // access(2) also detects what the mode does not show: a read-only mount, an ACL.
+        Ok(_) => match access(path, AccessFlags::R_OK | AccessFlags::W_OK | AccessFlags::X_OK) {
+            // If the disk has failed, the directory itself may still be in the cache, so an entry is read too.
+            Ok(()) => match fs::read_dir(path).and_then(|mut entries| entries.next().transpose()) {
+                Ok(_) => DirectoryState::Usable,
+                Err(error) => failed(&error),
+            },
+            Err(Errno::EACCES | Errno::EPERM) => DirectoryState::Denied(Errno::EACCES.desc().to_owned()),
+            Err(errno) => DirectoryState::Failed(errno.desc().to_owned()),
+        },
+    }
+}
+
+fn content(path: &Path) -> Fact<Option<Vec<u8>>> {
+    let mut bytes = Vec::new();
+    match fs::File::open(path).and_then(|file| file.take(SMALL).read_to_end(&mut bytes)) {
+        Ok(_) => Ok(Some(bytes)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+pub(crate) fn space(path: &Path) -> Option<Space> {
+    let stats = statvfs(path).ok()?;
+    let bytes = |blocks: u64| blocks.saturating_mul(stats.fragment_size());
+    // btrfs and some other file systems do not count files.
+    let free_files = (stats.files() > 0).then(|| stats.files_available());
+    Some(Space { free: bytes(stats.blocks_available()), total: bytes(stats.blocks()), free_files })
+}

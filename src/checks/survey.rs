@@ -1,0 +1,306 @@
+//! Collects what `kafka-node check` examines in addition to the checks before a start. All queries run in parallel, within one time limit.
+//!
+//! It only reads, with the rights of the caller, and reports what the caller may not read. It opens and closes connections to other nodes, but
+//! sends them nothing. Absent on purpose: queries to a broker (`cluster`), and judging the results (`checks`).
+//!
+//! Effects: reads files, runs programs, and connects to the ports of other nodes.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use nix::sys::resource::{Resource, getrlimit};
+use nix::unistd::{AccessFlags, Uid, User, access};
+
+use crate::config::{Config, Endpoint, Node};
+use crate::machine::Fact;
+use crate::machine::background::{Pending, spawn};
+use crate::machine::deadline::Deadline;
+use crate::machine::host::{HostRoot, meminfo};
+use crate::machine::mounts::{mount_of, mounts};
+use crate::machine::programs::{self, Programs};
+use crate::model::{NodeName, Role};
+
+use super::data_files::{entries, is_partition, name, opened_files};
+use super::preflight::{self, first, resolve, space};
+use super::{
+    DiskFacts, Finding, PeerPort, PortState, Survey, UnitFacts, data_directories, data_log_dir, firewall,
+    forbidden_paths, to_resolve,
+};
+
+/// Time limit for one connection; a machine in the same network responds faster. Four connections in sequence stay below the limit of the whole
+/// check.
+const CONNECT_LIMIT: Duration = Duration::from_millis(600);
+
+/// The permission bit with which all users can read a file.
+const EVERYONE_READS: u32 = 0o004;
+/// Where systemd looks for units. A unit in one directory hides units of the same name in later directories.
+const UNITS: [&str; 4] =
+    ["/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system"];
+/// Directories with the drop-ins of all services, and with those of kafka-node.
+const DROP_INS: [&str; 2] = ["service.d", "kafka-node.service.d"];
+
+/// How to examine the machine. Tests use a directory with files instead.
+#[derive(Clone, Debug)]
+pub struct HostAccess {
+    /// The file tree to read.
+    pub root: HostRoot,
+    /// Whether root runs the check.
+    pub as_root: bool,
+    /// Creates the runner for system programs.
+    pub programs: fn() -> Box<dyn Programs>,
+}
+
+/// Collects everything that is known by `deadline`. The caller fills in `topics`, which needs a broker, and `running`, whether a supervisor runs
+/// this node.
+pub fn examine(access: &HostAccess, config: &Config, deadline: Deadline) -> Survey {
+    let (root, node) = (&access.root, config.this_node());
+    let roles = Role::ALL.into_iter().filter(|role| node.roles.has(*role));
+    let services: Vec<_> = roles.map(|role| (role, preflight::begin(root, config, role))).collect();
+    let disks = query(access, config, |access, config| {
+        let state_dir = config.paths.state_dir.ancestors().find(|ancestor| ancestor.exists());
+        let logging = Role::ALL.into_iter().filter_map(|role| Some((role, logging(config, role)?)));
+        (disks(&access.root, config), logging.collect(), state_dir.and_then(space).map(|space| space.free))
+    });
+    let segments = query(access, config, |_, config| segments(config));
+    let clock =
+        query(access, config, |access, _| programs::clock_synchronized(&access.root, (access.programs)().as_mut()));
+    let unit = unit(root);
+    let files = unit.clone();
+    let unit_facts = query(access, config, move |access, config| {
+        unit_facts(&access.root, config, &files, (access.programs)().as_mut())
+    });
+    let firewall = query(access, config, |access, config| {
+        let mut programs = (access.programs)();
+        match access.as_root || !programs.has("firewall-cmd") {
+            true => firewall::zone(programs.as_mut(), None, config),
+            false => Err("only root can query firewalld (sudo kafka-node check)".to_owned()),
+        }
+    });
+    let mut names = vec![("address", node.address.clone())];
+    names.extend(node.listeners_for_nodes().map(|listener| ("advertised", listener.advertised.host.clone())));
+    names.dedup_by(|one, other| one.1 == other.1);
+    let names = names.into_iter().map(|(key, host)| (key, host.clone(), spawn(move || resolve(&host))));
+    let names: Vec<_> = names.collect();
+    let others = config.nodes.iter().filter(|other| other.name != node.name).map(|other| peer_ports(config, other));
+    let outside = config.ensemble.servers.iter().filter(|_| config.ensemble.is_external);
+    let others = others.chain(outside.map(|server| vec![peer_port(&server.name, &server.at)]));
+    let peers: Vec<_> =
+        others.map(|ports| (ports.clone(), spawn(move || ports.into_iter().map(connect).collect()))).collect();
+
+    let late = |what: &str| format!("{what} did not respond in time");
+    let hard_limit = |resource| getrlimit(resource).ok().map(|(_, hard)| hard);
+    let number = |path: &str| {
+        let text = read(root, path)?;
+        text.trim().parse::<u64>().map_err(|_| format!("{path} contains no number"))
+    };
+    let memory = |name: &str| {
+        meminfo(read(root, "/proc/meminfo")?.as_bytes(), name).ok_or_else(|| format!("/proc/meminfo has no {name}"))
+    };
+    let swap = memory("SwapTotal");
+    let huge_pages = "/sys/kernel/mm/transparent_hugepage/enabled";
+    let services = services.into_iter().map(|(role, wait_for_facts)| (role, wait_for_facts(deadline))).collect();
+    let (disks, logging, state_space) = disks.wait(deadline).unwrap_or_default();
+    Survey {
+        services,
+        available_memory: memory("MemAvailable"),
+        tmp_kind: mounts(root).and_then(|mounts| mount_of(Path::new("/tmp"), &mounts)).ok().map(|mount| mount.kind),
+        swap_used: swap.clone().and_then(|total| Ok(total.saturating_sub(memory("SwapFree")?))),
+        swappiness: number("/proc/sys/vm/swappiness").ok().filter(|_| swap.is_ok_and(|total| total > 0)),
+        pid_max: number("/proc/sys/kernel/pid_max"),
+        threads_max: number("/proc/sys/kernel/threads-max"),
+        max_map_count: number("/proc/sys/vm/max_map_count"),
+        // An old or small kernel does not support them.
+        huge_pages: match root.at(huge_pages).try_exists() {
+            Ok(false) => Ok(String::new()),
+            Ok(true) | Err(_) => read(root, huge_pages),
+        },
+        own_limits: (hard_limit(Resource::RLIMIT_NOFILE), hard_limit(Resource::RLIMIT_NPROC)),
+        unit,
+        unit_facts: unit_facts.wait(deadline).unwrap_or_default(),
+        disks,
+        logging,
+        state_space,
+        segments: segments
+            .wait(deadline)
+            .unwrap_or_else(|| Err("the log directories did not respond in time".to_owned())),
+        names: names
+            .into_iter()
+            .map(|(key, host, addresses)| {
+                (key, host, addresses.wait(deadline).unwrap_or_else(|| Err(late("the name service"))))
+            })
+            .collect(),
+        peers: peers.into_iter().flat_map(|(ports, connected)| connected.wait(deadline).unwrap_or(ports)).collect(),
+        clock_synchronized: clock.wait(deadline).unwrap_or_else(|| Err(late("timedatectl"))),
+        firewall: firewall.wait(deadline).unwrap_or_else(|| Err(late("firewalld"))),
+        topics: None,
+        as_root: access.as_root,
+        running: false,
+    }
+}
+
+/// Runs a query on its own thread.
+fn query<T: Send + 'static>(
+    access: &HostAccess,
+    config: &Config,
+    query: impl FnOnce(&HostAccess, &Config) -> T + Send + 'static,
+) -> Pending<T> {
+    let (access, config) = (access.clone(), config.clone());
+    spawn(move || query(&access, &config))
+}
+
+fn read(root: &HostRoot, path: &str) -> Fact<String> {
+    let bytes = fs::read(root.at(path)).map_err(|error| format!("{path}: {error}"))?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// The unit and its drop-ins with their paths, in systemd's order.
+pub fn unit(root: &HostRoot) -> Vec<(String, Fact<String>)> {
+    let units = UNITS.iter().map(|directory| format!("{directory}/kafka-node.service"));
+    let unit = units.filter_map(|path| read(root, &path).ok().map(|text| (path, text))).next();
+    // A masked unit is a link to /dev/null.
+    let Some((path, text)) = unit.filter(|(_, text)| !text.trim().is_empty()) else { return Vec::new() };
+    let mut files = vec![(path, Ok(text))];
+    let mut drop_ins: BTreeMap<String, String> = BTreeMap::new();
+    // Directories with the highest precedence come last, so that their drop-ins replace others of the same name.
+    for folder in UNITS.iter().rev().flat_map(|directory| DROP_INS.map(|folder| format!("{directory}/{folder}"))) {
+        match fs::read_dir(root.at(&folder)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => files.push((folder.clone(), Err(format!("{folder}: {error}")))),
+            Ok(entries) => {
+                let names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
+                let names = names.filter(|name| name.ends_with(".conf"));
+                drop_ins.extend(names.map(|name| (name.clone(), format!("{folder}/{name}"))));
+            }
+        }
+    }
+    files.extend(drop_ins.into_values().map(|path| (path.clone(), read(root, &path))));
+    files
+}
+
+/// Paths that kafka-node.service makes unusable for a node with this configuration, on the machine below `root`.
+pub fn forbidden(root: &HostRoot, config: &Config, programs: &mut dyn Programs) -> Vec<Finding> {
+    let unit = unit(root);
+    forbidden_paths(config, &unit, &unit_facts(root, config, &unit, programs))
+}
+
+fn unit_facts(
+    root: &HostRoot,
+    config: &Config,
+    unit: &[(String, Fact<String>)],
+    programs: &mut dyn Programs,
+) -> UnitFacts {
+    let links = to_resolve(config, unit).into_iter().map(|path| (resolved(root, &path), path));
+    let links = links.filter(|(real, path)| real != path).map(|(real, path)| (path, real));
+    UnitFacts { systemd: programs::systemd_version(programs), links: links.collect() }
+}
+
+/// `path` with symbolic links resolved as far as the path exists.
+fn resolved(root: &HostRoot, path: &Path) -> PathBuf {
+    let found = path.ancestors().find_map(|ancestor| Some((ancestor, fs::canonicalize(root.at(ancestor)).ok()?)));
+    let Some((ancestor, real)) = found else { return path.to_owned() };
+    // An absolute link has led out of `root`, into the file tree of the real machine.
+    let Ok(real) = real.strip_prefix(&root.root) else { return path.to_owned() };
+    let missing = path.strip_prefix(ancestor).unwrap_or(Path::new(""));
+    Path::new("/").join(real).join(missing).components().collect()
+}
+
+/// Why the logging of `role` cannot work as configured: the operator's log4j file is not readable, or the directory of the default log files is not
+/// writable. log4j creates that directory if it has the permission.
+pub fn logging(config: &Config, role: Role) -> Option<String> {
+    if let Some(path) = config.log4j(role) {
+        return fs::File::open(path).err().map(|error| error.to_string());
+    }
+    let path = config.log.files.then_some(&config.paths.log_dir)?;
+    let existing = path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(path);
+    access(existing, AccessFlags::W_OK).err().map(|error| error.desc().to_owned())
+}
+
+/// Each data directory of this node, and ZooKeeper's transaction log directory if that is separate.
+fn disks(root: &HostRoot, config: &Config) -> Vec<DiskFacts> {
+    let (mounts, node_roles) = (mounts(root), config.this_node().roles);
+    let roles = Role::ALL.into_iter().filter(|role| node_roles.has(*role));
+    let places = roles.flat_map(|role| data_directories(config, role).into_iter().map(move |place| (role, place)));
+    let name = |uid: u32| User::from_uid(Uid::from_raw(uid)).ok().flatten().map_or(uid.to_string(), |user| user.name);
+    let disk_facts = |(role, (key, path)): (Role, (&'static str, PathBuf))| {
+        let owner = fs::metadata(&path).ok().map(|meta| meta.uid());
+        // Root can open every file, so only owner and mode show which files the service cannot open.
+        let stranger = opened_files(&path, role).find_map(|file| {
+            let meta = fs::symlink_metadata(&file.path).ok()?;
+            let is_denied = Some(meta.uid()) != owner && (file.is_written || meta.mode() & EVERYONE_READS == 0);
+            is_denied.then_some((meta.uid(), file.path))
+        });
+        DiskFacts {
+            key,
+            mount: mounts.as_ref().map_err(Clone::clone).and_then(|mounts| mount_of(&path, mounts)),
+            owner: owner.map(name),
+            stranger: stranger.map(|(uid, file)| (file, name(uid))),
+            path,
+        }
+    };
+    let log = data_log_dir(config).filter(|_| node_roles.zookeeper).map(|place| (Role::ZooKeeper, place));
+    places.chain(log).map(disk_facts).collect()
+}
+
+/// Counts the log segments in all log directories. If a directory cannot be opened, the result is an error, not a smaller number.
+fn segments(config: &Config) -> Fact<u64> {
+    let mut count = 0;
+    for directory in config.kafka.log_dirs.iter().filter(|_| config.this_node().roles.kafka) {
+        for partition in entries(directory)?.iter().filter(|path| is_partition(name(path))) {
+            count += entries(partition)?.iter().filter(|path| name(path).ends_with(".log")).count() as u64;
+        }
+    }
+    Ok(count)
+}
+
+fn peer_ports(config: &Config, node: &Node) -> Vec<PeerPort> {
+    let zookeeper = &config.zookeeper;
+    let mut ports = Vec::new();
+    if node.roles.zookeeper {
+        let of_member = [config.zookeeper_network_port(), zookeeper.peer_port, zookeeper.election_port];
+        ports.extend(
+            of_member.map(|number| peer_port(&node.name, &Endpoint { host: node.address.clone(), port: number })),
+        );
+    }
+    if node.roles.controller {
+        let of_member = config.controller.listeners().map(|(_, port)| Endpoint { host: node.address.clone(), port });
+        ports.extend(of_member.map(|at| peer_port(&node.name, &at)));
+    }
+    ports.extend(node.listeners_for_nodes().map(|listener| peer_port(&node.name, &listener.advertised)));
+    ports
+}
+
+fn peer_port(node: &NodeName, at: &Endpoint) -> PeerPort {
+    PeerPort {
+        node: node.to_string(),
+        host: at.host.clone(),
+        port: at.port,
+        state: PortState::Silent("did not respond in time".into()),
+    }
+}
+
+fn connect(peer: PeerPort) -> PeerPort {
+    let state = match resolve(&peer.host).map(|addresses| first(&addresses)) {
+        Err(reason) => PortState::Unresolved(reason),
+        Ok(None) => PortState::Unresolved("it has no address".into()),
+        Ok(Some(address)) => match TcpStream::connect_timeout(&SocketAddr::new(address, peer.port), CONNECT_LIMIT) {
+            Ok(_) => PortState::Open,
+            Err(error) => match error.kind() {
+                ErrorKind::ConnectionRefused => PortState::Refused,
+                ErrorKind::TimedOut => PortState::Silent("did not respond".into()),
+                // The error if a firewall rejects the connection, or if a router has no route.
+                ErrorKind::HostUnreachable => {
+                    PortState::Silent("is not reachable, or a firewall rejects the connection".into())
+                }
+                _ => PortState::Silent(error.to_string()),
+            },
+        },
+    };
+    PeerPort { state, ..peer }
+}

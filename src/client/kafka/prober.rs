@@ -1,0 +1,471 @@
+//! Checks whether this node's broker responds and whether it is in sync: ApiVersions once for each connection, Metadata each time. `runtime::probes` calls it.
+//!
+//! If a probe gets no reply within its limit, its connection is closed; `liveness` gives it a long one.
+//! The message formats are those in `clients/src/main/resources/common/message` of Kafka 2.6.
+//!
+//! If the listener uses SASL, the login happens once for each connection. If the broker rejects it, or its certificate is invalid, the broker still
+//! responds: it replies to ApiVersions before the login.
+//!
+//! Absent on purpose: a second connection while the first one works. A reply is sufficient proof that the broker responds.
+//!
+//! Effects: TCP connections to this node's broker.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::client::connection::connector::{Connector, Target};
+use crate::client::connection::dial::{Link, NoConnection};
+use crate::client::connection::wire::{Failure, error_code, exchange, request};
+use crate::model::{BrokerId, BrokerOutcome, Fields, Hidden, InSyncOutcome, Partitions};
+use crate::security::access::AccessError;
+
+use super::hidden::hidden_on;
+
+/// Many times the size of a reply with the brokers and the controller of the largest known cluster.
+const LIVENESS_CAP: i32 = 1024 * 1024;
+/// For a reply with all topics: about 40 bytes a partition, so some 800,000 partitions.
+const IN_SYNC_CAP: i32 = 32 * 1024 * 1024;
+/// After a failed login or TLS handshake, wait this long before the next one. Brokers log each failure.
+const ACCESS_PAUSE: Duration = Duration::from_secs(30);
+
+#[derive(Debug)]
+pub struct BrokerProber {
+    address: String,
+    broker: BrokerId,
+    connector: Connector,
+    link: Option<Link>,
+    /// The broker has replied on the connection of the current probe before.
+    accepted: bool,
+    /// When the last login or TLS handshake failed, and why.
+    access_failure: Option<(Instant, AccessError)>,
+    correlation: i32,
+    /// The partitions (topic and index) whose ISR did not contain this broker at the last check.
+    pub behind: Vec<(String, i32)>,
+}
+
+impl Connector {
+    /// A prober for the broker `prober` on this node, which listens at `address` (`host:port`). It connects at the first probe.
+    pub fn prober(&self, address: String, broker: BrokerId) -> BrokerProber {
+        let connector = self.clone();
+        let (link, access_failure, behind) = (None, None, Vec::new());
+        BrokerProber { address, broker, connector, link, accepted: false, access_failure, correlation: 0, behind }
+    }
+}
+
+impl BrokerProber {
+    /// A prober for a listener without TLS and SASL.
+    pub fn new(address: String, broker: BrokerId) -> BrokerProber {
+        Connector::plain().prober(address, broker)
+    }
+
+    /// `host:port` of the broker.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Whether the next probe uses a connection on which the broker has replied.
+    pub(crate) fn is_connected(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| !link.is_outdated())
+    }
+
+    /// A prober for the same broker, without a connection.
+    pub(crate) fn unconnected(&self) -> BrokerProber {
+        self.connector.prober(self.address.clone(), self.broker)
+    }
+
+    /// Whether the broker responds, within `limit` in total.
+    ///
+    /// After a probe that failed or timed out, its connection is not used again. So a half-open connection makes only one probe fail.
+    pub async fn probe(&mut self, limit: Duration) -> BrokerOutcome {
+        self.accepted = false;
+        match tokio::time::timeout(limit, self.liveness()).await {
+            Err(_) => BrokerOutcome::TimedOut { accepts: self.accepted },
+            Ok(Ok(parsed)) => BrokerOutcome::Responds {
+                lists_itself: parsed.lists_me,
+                controller: (parsed.controller >= 0).then_some(BrokerId(parsed.controller)),
+            },
+            Ok(Err(Failure::NoConnection(NoConnection::Refused))) => BrokerOutcome::Refused,
+            Ok(Err(Failure::NoConnection(NoConnection::Unreachable))) => BrokerOutcome::TimedOut { accepts: false },
+            Ok(Err(failure)) => BrokerOutcome::Invalid(failure.to_string()),
+        }
+    }
+
+    /// Whether the broker is in the ISR of all its partitions according to its own metadata, within `limit` in total.
+    pub async fn in_sync(&mut self, limit: Duration) -> InSyncOutcome {
+        match tokio::time::timeout(limit, self.metadata(ALL_TOPICS, IN_SYNC_CAP)).await {
+            Err(_) => InSyncOutcome::Unreadable(format!(
+                "the broker sent no complete reply within {} s; if this continues, see the broker's log",
+                limit.as_secs_f64()
+            )),
+            // The controller sends a broker the list of brokers and all partitions in one request. Before that request, there is nothing to count.
+            Ok(Ok(parsed)) if !parsed.lists_me => {
+                InSyncOutcome::Unreadable("the broker has not received the cluster's metadata yet".into())
+            }
+            Ok(Ok(parsed)) => {
+                self.behind = parsed.behind;
+                InSyncOutcome::Seen(parsed.partitions)
+            }
+            Ok(Err(failure)) => InSyncOutcome::Unreadable(failure.to_string()),
+        }
+    }
+
+    /// The log directories that the broker has taken offline, within `limit`. `None` if the broker does not return them: with ACLs, the client needs
+    /// Describe on the cluster. Uses the connection of the last successful probe.
+    pub async fn offline_directories(&mut self, limit: Duration) -> Option<Vec<String>> {
+        let mut link = self.link.take()?;
+        let correlation = self.next_correlation();
+        let request = request(DESCRIBE_LOG_DIRS, correlation, &ZERO_TOPICS.to_be_bytes());
+        let reply = tokio::time::timeout(limit, exchange(&mut link, &request, LIVENESS_CAP)).await.ok()?.ok()?;
+        let directories = log_dirs(&reply, correlation).ok()?;
+        self.link = Some(link);
+        directories.map(|found| found.offline)
+    }
+
+    /// The partitions that the broker hides from kafka-node, within `limit`; `None` if there are none, or without a reply. `replicas` is the number of
+    /// visible ones. Uses the connection of the last successful probe.
+    pub(crate) async fn hidden(&mut self, replicas: u32, limit: Duration) -> Option<Hidden> {
+        let mut link = self.link.take()?;
+        let hidden = tokio::time::timeout(limit, hidden_on(&mut link, replicas)).await.ok()?.ok()?;
+        self.link = Some(link);
+        hidden
+    }
+
+    async fn liveness(&mut self) -> Result<Metadata, Failure> {
+        match self.metadata(ZERO_TOPICS, LIVENESS_CAP).await {
+            Err(Failure::NoConnection(NoConnection::Access(_))) => self.responds_without_login().await,
+            answer => answer,
+        }
+    }
+
+    /// Whether the broker replies to ApiVersions, for which it requires no login. Without Metadata it is unknown whether the broker lists itself. So
+    /// assume that it does: the configuration of kafka-node must not stop a broker that works.
+    async fn responds_without_login(&mut self) -> Result<Metadata, Failure> {
+        let responds = Metadata { lists_me: true, controller: -1, ..Metadata::default() };
+        let correlation = self.next_correlation();
+        let answer = async {
+            let mut link = self.connector.connect(&self.address, Target::OwnWithoutLogin).await?;
+            let reply = exchange(&mut link, &request(API_VERSIONS, correlation, &[]), LIVENESS_CAP).await?;
+            versions(&reply, correlation, METADATA.0).map_err(Failure::Invalid)
+        };
+        match answer.await {
+            // The broker has replied, but requires a client certificate.
+            Ok(_) | Err(Failure::NoConnection(NoConnection::Access(_))) => Ok(responds),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Sends one Metadata request. `link` is moved out of `self` for that time, so a caller that drops this future after a timeout also closes the
+    /// connection.
+    async fn metadata(&mut self, topics: i32, cap: i32) -> Result<Metadata, Failure> {
+        if let Some(link) = self.link.take().filter(|link| !link.is_outdated()) {
+            match self.ask(link, topics, cap).await {
+                // The connection was closed after the last probe, by a restart or by the broker's connections.max.idle.ms. That says nothing about
+                // the broker's current state.
+                Err(Failure::Broken(_)) => {}
+                other => return other,
+            }
+        }
+        let link = self.open().await?;
+        self.ask(link, topics, cap).await
+    }
+
+    async fn ask(&mut self, mut link: Link, topics: i32, cap: i32) -> Result<Metadata, Failure> {
+        self.accepted = true;
+        let correlation = self.next_correlation();
+        let reply = exchange(&mut link, &request(METADATA, correlation, &topics.to_be_bytes()), cap).await?;
+        let parsed = metadata(&reply, correlation, self.broker.0).map_err(Failure::Invalid)?;
+        self.link = Some(link);
+        Ok(parsed)
+    }
+
+    /// Opens a connection and logs in, unless that has just failed.
+    async fn open(&mut self) -> Result<Link, Failure> {
+        if let Some((_, error)) = self.access_failure.as_ref().filter(|(at, _)| at.elapsed() < ACCESS_PAUSE) {
+            return Err(Failure::NoConnection(NoConnection::Access(error.clone())));
+        }
+        let opened = self.open_now().await;
+        self.access_failure = match &opened {
+            Err(Failure::NoConnection(NoConnection::Access(error))) => Some((Instant::now(), error.clone())),
+            Ok(_) | Err(_) => None,
+        };
+        opened
+    }
+
+    async fn open_now(&mut self) -> Result<Link, Failure> {
+        self.accepted = false;
+        let mut link = self.connector.connect(&self.address, Target::Own).await?;
+        let correlation = self.next_correlation();
+        let (key, version) = METADATA;
+        let reply = exchange(&mut link, &request(API_VERSIONS, correlation, &[]), LIVENESS_CAP).await?;
+        match versions(&reply, correlation, key).map_err(Failure::Invalid)? {
+            Some((low, high)) if (low..=high).contains(&version) => Ok(link),
+            Some((low, high)) => Err(Failure::Invalid(format!(
+                "the broker supports Metadata v{low} to v{high}, but kafka-node needs v{version}; install a kafka-node that supports this Kafka release"
+            ))),
+            None => {
+                Err(Failure::Invalid("the server does not support Metadata requests, so it is not a broker; check which process listens on this port".into()))
+            }
+        }
+    }
+
+    fn next_correlation(&mut self) -> i32 {
+        self.correlation = self.correlation.wrapping_add(1);
+        self.correlation
+    }
+}
+
+/// API keys and versions that every broker from 2.6 to 4.4 supports. ApiVersions v0 and Metadata v1 are older than the flexible encodings, and
+/// Metadata v1 is the first version that can request no topics at all.
+pub(crate) const API_VERSIONS: (i16, i16) = (18, 0);
+const METADATA: (i16, i16) = (3, 1);
+/// Supported by Kafka 1.0 to 4.4.
+pub(crate) const DESCRIBE_LOG_DIRS: (i16, i16) = (35, 1);
+const STORAGE_ERROR: i16 = 56;
+
+/// The number of topics in a Metadata or DescribeLogDirs request: 0 requests only what is not about topics, -1 requests all topics.
+const ZERO_TOPICS: i32 = 0;
+pub(crate) const ALL_TOPICS: i32 = -1;
+
+/// What a Metadata reply says about one broker.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Metadata {
+    lists_me: bool,
+    /// The active controller; -1 if there is none.
+    controller: i32,
+    partitions: Partitions,
+    behind: Vec<(String, i32)>,
+}
+
+/// The lowest and highest version of the API `key` that the broker supports, from its complete reply to ApiVersions.
+pub(crate) fn versions(reply: &[u8], correlation: i32, key: i16) -> Result<Option<(i16, i16)>, String> {
+    let mut fields = Fields::of(reply, correlation)?;
+    let code = fields.short("the error code")?;
+    if code != 0 {
+        return Err(format!("the broker replied to ApiVersions with {}", error_code(code)));
+    }
+    let mut found = None;
+    for _ in 0..fields.count("the list of APIs")? {
+        let api = fields.short("an API's key")?;
+        let range = (fields.short("an API's lowest version")?, fields.short("an API's highest version")?);
+        found = if api == key { Some(range) } else { found };
+    }
+    fields.end()?;
+    Ok(found)
+}
+
+/// The part of a complete Metadata reply that concerns the broker `me`.
+fn metadata(reply: &[u8], correlation: i32, me: i32) -> Result<Metadata, String> {
+    let mut fields = Fields::of(reply, correlation)?;
+    let mut parsed = Metadata::default();
+    for _ in 0..fields.count("the list of brokers")? {
+        parsed.lists_me |= fields.int("a broker's id")? == me;
+        fields.text("a broker's host")?;
+        fields.int("a broker's port")?;
+        fields.text("a broker's rack")?;
+    }
+    parsed.controller = fields.int("the controller's id")?;
+    for _ in 0..fields.count("the list of topics")? {
+        fields.short("a topic's error code")?;
+        let topic = fields.text("a topic's name")?;
+        fields.take::<1>("a topic's is_internal flag")?;
+        for _ in 0..fields.count("the list of partitions")? {
+            // A partition without a leader has an error code, but still lists its replicas and its ISR.
+            fields.short("a partition's error code")?;
+            let index = fields.int("a partition's index")?;
+            let leader = fields.int("a partition's leader")?;
+            let replicas = fields.brokers("the list of replicas", me)?;
+            let in_sync = fields.brokers("an ISR", me)?;
+            if replicas.has && !in_sync.has {
+                parsed.behind.push((String::from_utf8_lossy(topic).into_owned(), index));
+            }
+            let counts = &mut parsed.partitions;
+            counts.all += 1;
+            counts.under_replicated += u32::from(in_sync.count < replicas.count);
+            counts.offline += u32::from(leader < 0);
+            counts.replicas += u32::from(replicas.has);
+            counts.behind += u32::from(replicas.has && !in_sync.has);
+            counts.leads += u32::from(leader == me);
+            counts.preferred += u32::from(replicas.is_first);
+        }
+    }
+    fields.end()?;
+    Ok(parsed)
+}
+
+/// The log directories of a broker.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct LogDirs<'a> {
+    /// The paths of those that the broker has taken offline.
+    pub offline: Vec<String>,
+    /// The requested topics that have partitions in these directories, and the number of these partitions.
+    pub topics: BTreeSet<&'a [u8]>,
+    pub partitions: u32,
+}
+
+/// Parses a complete reply to DescribeLogDirs. Every broker has at least one directory, so an empty list means that the client may not describe the
+/// cluster; then the result is `None`.
+pub(crate) fn log_dirs(reply: &[u8], correlation: i32) -> Result<Option<LogDirs<'_>>, String> {
+    let mut fields = Fields::of(reply, correlation)?;
+    fields.int("the throttle time")?;
+    let (directories, mut parsed) = (fields.count("the list of log directories")?, LogDirs::default());
+    for _ in 0..directories {
+        let code = fields.short("the error code of a log directory")?;
+        let path = fields.text("the path of a log directory")?;
+        if code == STORAGE_ERROR {
+            parsed.offline.push(String::from_utf8_lossy(path).into_owned());
+        }
+        for _ in 0..fields.count("the list of topics")? {
+            let topic = fields.text("a topic's name")?;
+            for _ in 0..fields.count("the list of partitions")? {
+                fields.take::<20>("a partition's index, size and lag")?;
+                // A copy that is being moved to another directory of the same broker is not a replica yet.
+                if fields.take("the is_future_key flag of a partition")? == [0] {
+                    parsed.topics.insert(topic);
+                    parsed.partitions += 1;
+                }
+            }
+        }
+    }
+    fields.end()?;
+    Ok((directories > 0).then_some(parsed))
+}
+
+/// A list of brokers: whether it contains the wanted broker, and whether that broker is first.
+#[derive(Default)]
+struct Brokers {
+    count: i32,
+    has: bool,
+    is_first: bool,
+}
+
+impl Fields<'_> {
+    fn brokers(&mut self, what: &str, wanted: i32) -> Result<Brokers, String> {
+        let mut list = Brokers { count: self.count(what)?, ..Brokers::default() };
+        for place in 0..list.count {
+            let is_wanted = self.int(what)? == wanted;
+            list.has |= is_wanted;
+            list.is_first |= is_wanted && place == 0;
+        }
+        Ok(list)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::client::connection::wire::is_whole;
+
+    const VERSIONS: &[u8] = include_bytes!("../../../tests/processes/probes/api-versions-2.6.0.bin");
+    const LIVENESS: &[u8] = include_bytes!("../../../tests/processes/probes/metadata-liveness-2.6.0.bin");
+    const ALL: &[u8] = include_bytes!("../../../tests/processes/probes/metadata-all-2.6.0.bin");
+    /// The correlation id in the recorded replies.
+    const ASKED: i32 = 7;
+
+    #[test]
+    fn replies_recorded_from_kafka_2_6_0_are_read() {
+        assert_eq!(versions(VERSIONS, ASKED, 3), Ok(Some((0, 9))));
+        assert_eq!(versions(VERSIONS, ASKED, 999), Ok(None));
+        let of = |reply, me| metadata(reply, ASKED, me).unwrap();
+        let expected = Metadata { lists_me: true, controller: 2, ..Metadata::default() };
+        assert_eq!(of(LIVENESS, 3), expected);
+        let partitions =
+            |leads, preferred| Partitions { all: 3, replicas: 3, leads, preferred, ..Partitions::default() };
+        assert_eq!(of(ALL, 1), Metadata { partitions: partitions(0, 1), ..expected });
+        assert_eq!(
+            of(ALL, 3),
+            Metadata { lists_me: true, controller: 2, partitions: partitions(2, 1), behind: Vec::new() }
+        );
+    }
+
+    #[test]
+    fn the_offline_log_directories_are_read_and_a_refusal_is_no_answer() {
+        let directory = |code: i16, path: &str| {
+            let length = i16::try_from(path.len()).unwrap();
+            [&code.to_be_bytes()[..], &length.to_be_bytes(), path.as_bytes(), &0_i32.to_be_bytes()].concat()
+        };
+        let reply = |directories: &[Vec<u8>]| {
+            let count = i32::try_from(directories.len()).unwrap().to_be_bytes();
+            [&[0; 4][..], &ASKED.to_be_bytes(), &[0; 4], &count, &directories.concat()].concat()
+        };
+        let offline = |directories: &[Vec<u8>]| log_dirs(&reply(directories), ASKED).map(|it| it.map(|it| it.offline));
+        let two = [directory(0, "/data/a"), directory(STORAGE_ERROR, "/dev/null/data/b")];
+        assert_eq!(offline(&two), Ok(Some(vec!["/dev/null/data/b".to_owned()])));
+        assert_eq!(offline(&two[..1]), Ok(Some(Vec::new())));
+        assert_eq!(offline(&[]), Ok(None));
+    }
+
+    #[test]
+    fn a_broker_outside_the_isr_is_behind_and_one_without_a_replica_is_not() {
+        // The members of the last ISR are at the end of the frame.
+        let mut reply = ALL.to_vec();
+        let isr = reply.len() - 12..;
+        let member = reply[isr.clone()].chunks(4).position(|id| id == 1_i32.to_be_bytes()).unwrap();
+        reply[isr][4 * member + 3] = 9;
+        let seen = metadata(&reply, ASKED, 1).unwrap();
+        assert_eq!(seen.behind.len(), 1, "{:?}", seen.behind);
+        let seen = seen.partitions;
+        assert_eq!((seen.replicas, seen.behind, seen.under_replicated), (3, 1, 0));
+        let seen = metadata(ALL, ASKED, 8).unwrap();
+        assert_eq!((seen.lists_me, seen.partitions.replicas, seen.partitions.behind), (false, 0, 0));
+    }
+
+    #[test]
+    fn lies_about_lengths_are_named() {
+        let with = |at: usize, number: i32| {
+            let mut reply = LIVENESS.to_vec();
+            reply[at..at + 4].copy_from_slice(&number.to_be_bytes());
+            is_whole(&reply, 1 << 20).and_then(|_| metadata(&reply, ASKED, 1)).unwrap_err()
+        };
+        assert_eq!(with(0, -1), "invalid length -1 of the reply");
+        assert_eq!(with(0, 0), "invalid length 0 of the reply");
+        assert_eq!(
+            with(0, i32::MAX),
+            "the reply has 2147483647 bytes, but kafka-node accepts at most 1048576; a wrong port or security protocol can cause this"
+        );
+        assert_eq!(with(0, 8), "74 unexpected bytes after the reply");
+        assert_eq!(
+            with(4, 6),
+            "the reply has the correlation id 6 instead of 7; check which process listens on this port"
+        );
+        assert_eq!(with(8, -2), "invalid length -2 of the list of brokers");
+        // With one broker fewer than there are, the parser takes its id and host for the controller and a number of topics.
+        assert_eq!(with(8, 2), "the reply ends before a topic's name is complete");
+        assert_eq!(metadata(&LIVENESS[..14], ASKED, 1).unwrap_err(), "the reply ends before a broker's id is complete");
+        let longer = [LIVENESS, &[0]].concat();
+        assert_eq!(metadata(&longer, ASKED, 1).unwrap_err(), "the reply ends with 1 unexpected bytes");
+    }
+
+    #[test]
+    fn half_a_reply_asks_for_more_and_never_ends() {
+        for cut in 0..ALL.len() {
+            assert_eq!(is_whole(&ALL[..cut], 1 << 20), Ok(false), "cut after {cut} bytes");
+            assert!(metadata(&ALL[..cut], ASKED, 1).is_err(), "cut after {cut} bytes");
+        }
+        assert_eq!(is_whole(ALL, 1 << 20), Ok(true));
+    }
+
+    proptest! {
+        #[test]
+        fn a_changed_real_reply_is_read_or_refused(at in 0..ALL.len(), bytes: [u8; 4], cut in 0..ALL.len()) {
+            let mut reply = ALL.to_vec();
+            for (place, byte) in reply[at..].iter_mut().zip(bytes) {
+                *place = byte;
+            }
+            for reply in [&reply[..], &reply[..cut]] {
+                let _ = (is_whole(reply, 1 << 20), metadata(reply, ASKED, 1), versions(reply, ASKED, 3));
+            }
+        }
+
+        #[test]
+        fn any_bytes_are_read_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
+            // A valid header, so that the parser reaches the content.
+            let reply = [&(bytes.len() as i32 + 4).to_be_bytes()[..], &ASKED.to_be_bytes(), &bytes].concat();
+            prop_assert_eq!(is_whole(&reply, 1 << 20), Ok(true));
+            let _ = (metadata(&reply, ASKED, 1), versions(&reply, ASKED, 3));
+        }
+    }
+}

@@ -1,0 +1,615 @@
+//! A rolling restart ("roll"): the JSON document that all nodes share, with the order of the nodes and their progress, and the rules for changing it. A "step"
+//! is the restart, reboot or reload of one node.
+//!
+//! Every supervisor reads the document, performs its own step when its turn comes, and records only its own result. The turn of a node comes when all
+//! nodes before it are done. So a node that fails, or never reports that it is done, stops the roll for all nodes after it. `supervisor` performs the
+//! step; `store` writes the document safely.
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use crate::model::{NodeName, Release, RollTask, RollVerb, Span, StepResult, since_1970};
+
+use super::json::{self, ParseError, check_length, check_name};
+
+/// The highest number of nodes in a cluster: ids go up to 255.
+const MAX_STEPS: usize = 255;
+const WHAT: &str = "the rolling restart";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RollDoc {
+    pub id: String,
+    pub verb: RollVerb,
+    /// The person who started the roll, and on which machine.
+    pub by: String,
+    pub because: String,
+    /// The start time, as RFC 3339 in UTC by the clock of the machine where the roll was started. Only shown to people.
+    pub since: String,
+    pub state: RollState,
+    /// One step for each node, in the order of the roll. No node has two steps.
+    pub steps: Vec<Step>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
+#[serde(tag = "is", rename_all = "lowercase")]
+pub enum RollState {
+    /// The next node starts its step as soon as it may.
+    #[error("running")]
+    Running,
+    /// No further node starts its step until the roll is resumed.
+    #[error("paused by {by}")]
+    Paused { by: String },
+    /// A person ended the roll before its last node.
+    #[error("aborted by {by}")]
+    Aborted { by: String },
+    /// A node could not perform its step; `reason` is its error message. No further node starts until the roll is resumed; it can also be aborted.
+    #[error("stopped at {node}: {reason}")]
+    Stopped {
+        node: String,
+        #[serde(rename = "words")]
+        reason: String,
+    },
+    #[error("done")]
+    Done,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Step {
+    pub node: String,
+    #[serde(flatten)]
+    pub state: StepState,
+    /// What the node runs from this step on; `None` if the roll is not part of an upgrade.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<Release>,
+}
+
+/// The progress of one node. Times are RFC 3339 in UTC by that node's clock; no other node decides by them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "is", rename_all = "lowercase")]
+pub enum StepState {
+    /// The turn of this node has not come yet, or it has come but the node has not started.
+    Waiting,
+    /// The node went down for its step and has not reported yet that it is healthy again. `boot` and `life` identify the boot and the start of the
+    /// supervisor that began the step.
+    Began {
+        boot: String,
+        life: String,
+        at: String,
+        /// How often the step was started. It is started again if an earlier supervisor did not complete it. 1 if the field is missing.
+        #[serde(default = "first")]
+        tries: u32,
+    },
+    /// The node is healthy again.
+    Done {
+        at: String,
+        /// When the node went down; empty if an earlier release wrote the document.
+        #[serde(default)]
+        began: String,
+    },
+    /// The node could not perform its step; `reason` is its error message.
+    Failed {
+        #[serde(rename = "words")]
+        reason: String,
+        at: String,
+    },
+}
+
+impl RollDoc {
+    /// Parses the document; the error says what is wrong. An empty document is an error, so the caller must check for that first.
+    pub fn parse(bytes: &[u8]) -> Result<RollDoc, ParseError> {
+        let doc: RollDoc = json::parse(bytes, WHAT)?;
+        check_name(&doc.id, "id", WHAT)?;
+        check_length(&doc.steps, "steps", MAX_STEPS, WHAT)?;
+        for (index, Step { node, .. }) in doc.steps.iter().enumerate() {
+            check_name(node, "node", "a step of the rolling restart")?;
+            if doc.steps.iter().take(index).any(|earlier| earlier.node == *node) {
+                return Err(ParseError(format!("{WHAT} contains {node} twice")));
+            }
+        }
+        Ok(doc)
+    }
+
+    /// As [`RollDoc::parse`]; `None` if the document is empty.
+    pub fn parse_optional(bytes: &[u8]) -> Result<Option<RollDoc>, ParseError> {
+        if bytes.is_empty() { Ok(None) } else { RollDoc::parse(bytes).map(Some) }
+    }
+
+    pub fn render(&self) -> String {
+        json::render(self)
+    }
+
+    /// A new roll that no node has started yet. If a node is named twice, its first position counts.
+    pub fn plan(id: &str, verb: RollVerb, by: &str, because: &str, since: &str, order: Vec<NodeName>) -> RollDoc {
+        let mut steps: Vec<Step> = Vec::new();
+        for node in order {
+            if !steps.iter().any(|step| step.node == node.as_str()) {
+                steps.push(Step { node: node.as_str().to_owned(), state: StepState::Waiting, release: None });
+            }
+        }
+        let state = if steps.is_empty() { RollState::Done } else { RollState::Running };
+        RollDoc {
+            id: id.to_owned(),
+            verb,
+            by: by.to_owned(),
+            because: because.to_owned(),
+            since: since.to_owned(),
+            state,
+            steps,
+        }
+    }
+
+    /// The same roll, in which each of these nodes changes to a release of its own.
+    pub fn with_releases(mut self, releases: &[(NodeName, Release)]) -> RollDoc {
+        for step in &mut self.steps {
+            step.release =
+                releases.iter().find(|(node, _)| step.node == node.as_str()).map(|(_, release)| release.clone());
+        }
+        self
+    }
+
+    /// What `node` runs from its step on; `None` if the roll does not change its release.
+    pub fn release_of(&self, node: &NodeName) -> Option<&Release> {
+        self.step(node)?.1.release.as_ref()
+    }
+
+    /// What `node` has to do now; `boot` and `life` identify the current boot and the current start of the supervisor.
+    pub fn task_of(&self, node: &NodeName, boot: &str, life: &str) -> RollTask {
+        let Some((at, step)) = self.step(node) else { return RollTask::Rest };
+        match &step.state {
+            // This applies in every state of the roll: the node holds the lock for this step and must complete it.
+            StepState::Began { boot: began_boot, life: began_life, at, tries } => RollTask::Finish {
+                id: self.id.clone(),
+                verb: self.verb,
+                this_boot: began_boot == boot,
+                this_life: began_boot == boot && began_life == life,
+                tries: *tries,
+                new_runs_from: new_runs_from(began_life, at),
+            },
+            StepState::Waiting if self.state == RollState::Running && self.all_done(at) => {
+                RollTask::Begin { id: self.id.clone(), verb: self.verb }
+            }
+            StepState::Waiting | StepState::Done { .. } | StepState::Failed { .. } => RollTask::Rest,
+        }
+    }
+
+    /// Returns the document with the `result` of `node` in the roll `id`, or the same document if the result is already recorded. The error says
+    /// why the result may not be recorded.
+    pub fn record(
+        &self,
+        node: &NodeName,
+        id: &str,
+        result: &StepResult,
+        boot: &str,
+        life: &str,
+        at: &str,
+    ) -> Result<RollDoc, String> {
+        if self.id != id {
+            return Err(format!("another rolling {}, started by {}, has replaced this one", self.verb, self.by));
+        }
+        let Some((index, step)) = self.step(node) else {
+            return Err(format!("{node} is not part of this rolling restart"));
+        };
+        let (boot, life, at) = (boot.to_owned(), life.to_owned(), at.to_owned());
+        let state = match (result, &step.state) {
+            // The node records the same result again because the reply to its first write was lost.
+            (StepResult::Began, StepState::Began { boot: b, life: l, .. }) if *b == boot && *l == life => {
+                return Ok(self.clone());
+            }
+            (StepResult::Done, StepState::Done { .. }) | (StepResult::Failed(_), StepState::Failed { .. }) => {
+                return Ok(self.clone());
+            }
+            (StepResult::Began, StepState::Waiting) => {
+                self.may_begin(index)?;
+                StepState::Began { boot, life, at, tries: 1 }
+            }
+            // An earlier boot or supervisor started this step but did not complete it, so it is started again.
+            (StepResult::Began, StepState::Began { tries, .. }) => {
+                self.may_begin(index)?;
+                StepState::Began { boot, life, at, tries: tries.saturating_add(1) }
+            }
+            (StepResult::Done, StepState::Began { at: began, .. }) => StepState::Done { at, began: began.clone() },
+            (StepResult::Failed(reason), StepState::Began { .. }) => StepState::Failed { reason: reason.clone(), at },
+            (StepResult::Failed(reason), StepState::Waiting) => {
+                self.may_begin(index)?;
+                StepState::Failed { reason: reason.clone(), at }
+            }
+            (StepResult::Done, StepState::Waiting) => {
+                return Err(format!("{node} has not started its step of the rolling restart"));
+            }
+            (StepResult::Began | StepResult::Failed(_), StepState::Done { .. }) => {
+                return Err(format!("{node} has already completed its step of the rolling restart"));
+            }
+            (StepResult::Began | StepResult::Done, StepState::Failed { .. }) => {
+                return Err(format!("the rolling restart has already failed on {node}; see kafka-node roll status"));
+            }
+        };
+        let mut doc = self.clone();
+        if let Some(step) = doc.steps.get_mut(index) {
+            step.state = state;
+        }
+        match result {
+            StepResult::Failed(reason) if !doc.is_over() => {
+                doc.state = RollState::Stopped { node: node.as_str().to_owned(), reason: reason.clone() };
+            }
+            StepResult::Began | StepResult::Done | StepResult::Failed(_) => doc.finish(),
+        }
+        Ok(doc)
+    }
+
+    /// No further node starts its step. A node that has started completes it.
+    pub fn pause(&self, by: &str) -> Result<RollDoc, String> {
+        match &self.state {
+            RollState::Running => Ok(RollDoc { state: RollState::Paused { by: by.to_owned() }, ..self.clone() }),
+            RollState::Paused { by } => Err(format!("the rolling restart was already paused by {by}")),
+            RollState::Stopped { node, .. } => {
+                Err(format!("the rolling restart has already stopped at {node}, whose step failed"))
+            }
+            RollState::Aborted { by } => Err(format!("the rolling restart was aborted by {by}")),
+            RollState::Done => Err("the rolling restart is already done".to_owned()),
+        }
+    }
+
+    /// Continues the roll. A node that failed gets another turn.
+    pub fn resume(&self) -> Result<RollDoc, String> {
+        match &self.state {
+            RollState::Paused { .. } | RollState::Stopped { .. } => {
+                let mut doc = RollDoc { state: RollState::Running, ..self.clone() };
+                for step in &mut doc.steps {
+                    if let StepState::Failed { .. } = step.state {
+                        step.state = StepState::Waiting;
+                    }
+                }
+                doc.finish();
+                Ok(doc)
+            }
+            RollState::Running => Err("the rolling restart is already running".to_owned()),
+            RollState::Aborted { by } => Err(format!("the rolling restart was aborted by {by}; start a new one")),
+            RollState::Done => Err("the rolling restart is already done".to_owned()),
+        }
+    }
+
+    /// Ends the roll. A node that has started its step still completes it, so that it becomes healthy again.
+    pub fn abort(&self, by: &str) -> Result<RollDoc, String> {
+        match &self.state {
+            RollState::Running | RollState::Paused { .. } | RollState::Stopped { .. } => {
+                Ok(RollDoc { state: RollState::Aborted { by: by.to_owned() }, ..self.clone() })
+            }
+            RollState::Aborted { by } => Err(format!("the rolling restart was already aborted by {by}")),
+            RollState::Done => Err("the rolling restart is already done".to_owned()),
+        }
+    }
+
+    /// Whether a new roll may replace this one.
+    pub fn is_over(&self) -> bool {
+        match self.state {
+            RollState::Done | RollState::Aborted { .. } => true,
+            RollState::Running | RollState::Paused { .. } | RollState::Stopped { .. } => false,
+        }
+    }
+
+    pub fn done(&self) -> usize {
+        self.steps.iter().filter(|step| matches!(step.state, StepState::Done { .. })).count()
+    }
+
+    /// The roll as lines of text: a summary, the progress, and each node. `now` is RFC 3339 in UTC and is used to show ages.
+    pub fn lines(&self, now: &str) -> Vec<String> {
+        let because = if self.because.is_empty() { String::new() } else { format!(": {}", self.because) };
+        let nodes = if self.steps.len() == 1 { "node" } else { "nodes" };
+        let mut lines = vec![format!(
+            "rolling {} of {} {nodes}, started by {} at {}{because}",
+            self.verb,
+            self.steps.len(),
+            self.by,
+            with_age(&self.since, now)
+        )];
+        lines.push(format!("{}; {} of {} {nodes} done", self.state, self.done(), self.steps.len()));
+        lines.extend(self.steps.iter().enumerate().map(|(index, step)| self.step_line(index, step, now)));
+        lines
+    }
+
+    fn step_line(&self, index: usize, step: &Step, now: &str) -> String {
+        let earlier = self.steps.iter().take(index).find(|step| !matches!(step.state, StepState::Done { .. }));
+        let state = match &step.state {
+            StepState::Waiting => match (&self.state, earlier) {
+                (RollState::Running, None) => "next, not started yet".to_owned(),
+                (RollState::Running, Some(earlier)) => format!("waiting for {}", earlier.node),
+                (RollState::Paused { .. } | RollState::Stopped { .. }, _) => {
+                    "waiting until the rolling restart is resumed".to_owned()
+                }
+                (RollState::Aborted { .. } | RollState::Done, _) => "skipped".to_owned(),
+            },
+            StepState::Began { at, .. } => format!("in progress since {}", with_age(at, now)),
+            StepState::Done { at, .. } => format!("done at {}", with_age(at, now)),
+            StepState::Failed { reason, at } => format!("failed at {}: {reason}", with_age(at, now)),
+        };
+        format!("{}: {state}", step.node)
+    }
+
+    fn step(&self, node: &NodeName) -> Option<(usize, &Step)> {
+        self.steps.iter().enumerate().find(|(_, step)| step.node == node.as_str())
+    }
+
+    fn all_done(&self, index: usize) -> bool {
+        self.steps.iter().take(index).all(|step| matches!(step.state, StepState::Done { .. }))
+    }
+
+    fn may_begin(&self, index: usize) -> Result<(), String> {
+        match &self.state {
+            RollState::Running if self.all_done(index) => Ok(()),
+            RollState::Running => {
+                Err("this node must wait until the earlier nodes are done; see kafka-node roll status".to_owned())
+            }
+            RollState::Paused { by } => Err(format!("the rolling restart was paused by {by}")),
+            RollState::Stopped { node, reason } => Err(format!("the rolling restart stopped at {node}: {reason}")),
+            RollState::Aborted { by } => Err(format!("the rolling restart was aborted by {by}")),
+            RollState::Done => Err("the rolling restart is already done".to_owned()),
+        }
+    }
+
+    /// Sets the roll to done if all nodes are done. An aborted roll remains aborted.
+    fn finish(&mut self) {
+        if !self.is_over() && self.all_done(self.steps.len()) {
+            self.state = RollState::Done;
+        }
+    }
+}
+
+/// The lowest id that a run can have if it was started after the supervisor `life`, which began its step at the time `at`.
+///
+/// `life` is that supervisor's first run id in hexadecimal, and run ids count up by one from the time at which a supervisor starts, in
+/// milliseconds. So its own runs have ids below `at`, and those of its successors have higher ones. If the clock was set back in
+/// between, `life` is the better bound: a successor starts more than a second later.
+fn new_runs_from(life: &str, at: &str) -> Option<u64> {
+    let at = u64::try_from(since_1970(at)?.as_millis()).ok()?;
+    Some(at.max(u64::from_str_radix(life, 16).ok()?.saturating_add(1000)))
+}
+
+fn first() -> u32 {
+    1
+}
+
+/// `2026-01-01T02:00:00Z (5m 3s ago)`. Only the time if one of the two cannot be parsed or `at` is later than `now`.
+///
+/// These times come from the clocks of several machines. They are only shown to people; no decision depends on them.
+pub(crate) fn with_age(at: &str, now: &str) -> String {
+    let ago = since_1970(at).zip(since_1970(now)).and_then(|(at, now)| now.checked_sub(at));
+    match ago {
+        Some(ago) => format!("{at} ({} ago)", Span(ago)),
+        None => at.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const AT: &str = "2026-01-01T02:00:00Z";
+
+    fn node(number: usize) -> NodeName {
+        NodeName::new(format!("kafkanode{number}"))
+    }
+
+    fn plan(nodes: usize) -> RollDoc {
+        RollDoc::plan("r1", RollVerb::Restart, "root", "new heap", AT, (1..=nodes).map(node).collect())
+    }
+
+    fn record(doc: &RollDoc, number: usize, result: StepResult) -> RollDoc {
+        doc.record(&node(number), "r1", &result, "boot", "life", AT).expect("may be made")
+    }
+
+    fn refused(doc: &RollDoc, number: usize, result: StepResult) -> String {
+        doc.record(&node(number), "r1", &result, "boot", "life", AT).expect_err("may not be made")
+    }
+
+    fn tasks(doc: &RollDoc) -> Vec<&'static str> {
+        let task = |number| match doc.task_of(&node(number), "boot", "life") {
+            RollTask::Rest => "rest",
+            RollTask::Begin { .. } => "begin",
+            RollTask::Finish { .. } => "finish",
+        };
+        (1..=doc.steps.len()).map(task).collect()
+    }
+
+    fn failed() -> StepResult {
+        StepResult::Failed("no quorum".to_owned())
+    }
+
+    #[test]
+    fn nodes_do_their_steps_one_after_the_other() {
+        let doc = plan(3);
+        assert_eq!(tasks(&doc), ["begin", "rest", "rest"]);
+        let doc = record(&doc, 1, StepResult::Began);
+        assert_eq!(tasks(&doc), ["finish", "rest", "rest"]);
+        let doc = record(&doc, 1, StepResult::Done);
+        assert_eq!(tasks(&doc), ["rest", "begin", "rest"]);
+        let doc = record(&record(&doc, 2, StepResult::Began), 2, StepResult::Done);
+        assert!(!doc.is_over());
+        let doc = record(&record(&doc, 3, StepResult::Began), 3, StepResult::Done);
+        assert_eq!((tasks(&doc), doc.state.clone()), (vec!["rest"; 3], RollState::Done));
+        assert!(doc.is_over());
+    }
+
+    #[test]
+    fn a_step_is_finished_in_another_boot_or_supervisor() {
+        let doc = record(&plan(3), 1, StepResult::Began);
+        let finish = |this_boot, this_life| RollTask::Finish {
+            id: "r1".to_owned(),
+            verb: RollVerb::Restart,
+            this_boot,
+            this_life,
+            tries: 1,
+            new_runs_from: None,
+        };
+        assert_eq!(doc.task_of(&node(1), "boot", "life"), finish(true, true));
+        assert_eq!(doc.task_of(&node(1), "boot", "next"), finish(true, false));
+        assert_eq!(doc.task_of(&node(1), "next", "life"), finish(false, false));
+    }
+
+    #[test]
+    fn the_same_result_can_be_recorded_again() {
+        let began = record(&plan(3), 1, StepResult::Began);
+        assert_eq!(record(&began, 1, StepResult::Began), began);
+        let done = record(&began, 1, StepResult::Done);
+        assert_eq!(record(&done, 1, StepResult::Done), done);
+        let stopped = record(&began, 1, failed());
+        assert_eq!(record(&stopped, 1, failed()), stopped);
+    }
+
+    #[test]
+    fn a_step_that_an_earlier_supervisor_began_is_begun_again_while_the_roll_runs() {
+        let began = record(&plan(3), 1, StepResult::Began);
+        let again = began.record(&node(1), "r1", &StepResult::Began, "boot", "next", AT).expect("its turn");
+        assert!(matches!(again.task_of(&node(1), "boot", "next"), RollTask::Finish { this_life: true, tries: 2, .. }));
+        let paused = began.pause("root").expect("it runs");
+        let refused = paused.record(&node(1), "r1", &StepResult::Began, "boot", "next", AT);
+        assert_eq!(refused, Err("the rolling restart was paused by root".to_owned()));
+    }
+
+    #[test]
+    fn results_out_of_order_are_refused() {
+        let doc = plan(3);
+        assert_eq!(
+            refused(&doc, 2, StepResult::Began),
+            "this node must wait until the earlier nodes are done; see kafka-node roll status"
+        );
+        assert_eq!(
+            refused(&doc, 2, failed()),
+            "this node must wait until the earlier nodes are done; see kafka-node roll status"
+        );
+        assert_eq!(refused(&doc, 1, StepResult::Done), "kafkanode1 has not started its step of the rolling restart");
+        assert_eq!(refused(&doc, 9, StepResult::Done), "kafkanode9 is not part of this rolling restart");
+        let other = doc.record(&node(1), "r2", &StepResult::Began, "boot", "life", AT);
+        assert_eq!(other, Err("another rolling restart, started by root, has replaced this one".to_owned()));
+        let done = record(&record(&doc, 1, StepResult::Began), 1, StepResult::Done);
+        assert_eq!(
+            refused(&done, 1, StepResult::Began),
+            "kafkanode1 has already completed its step of the rolling restart"
+        );
+        assert_eq!(refused(&done, 1, failed()), "kafkanode1 has already completed its step of the rolling restart");
+    }
+
+    #[test]
+    fn it_stops_at_the_first_node_that_fails() {
+        let stopped = record(&record(&plan(3), 1, StepResult::Began), 1, failed());
+        let reason = "no quorum".to_owned();
+        assert_eq!(stopped.state, RollState::Stopped { node: "kafkanode1".to_owned(), reason });
+        assert_eq!(tasks(&stopped), ["rest"; 3]);
+        assert_eq!(refused(&stopped, 2, StepResult::Began), "the rolling restart stopped at kafkanode1: no quorum");
+        assert_eq!(
+            refused(&stopped, 1, StepResult::Done),
+            "the rolling restart has already failed on kafkanode1; see kafka-node roll status"
+        );
+        assert_eq!(
+            refused(&stopped, 1, StepResult::Began),
+            "the rolling restart has already failed on kafkanode1; see kafka-node roll status"
+        );
+        assert_eq!(
+            stopped.pause("ada"),
+            Err("the rolling restart has already stopped at kafkanode1, whose step failed".to_owned())
+        );
+        let resumed = stopped.resume().expect("resumed");
+        assert_eq!(tasks(&resumed), ["begin", "rest", "rest"]);
+        // A node that cannot even start its step also stops the roll.
+        assert!(matches!(record(&resumed, 1, failed()).state, RollState::Stopped { .. }));
+    }
+
+    #[test]
+    fn while_it_is_paused_no_node_begins_and_a_node_that_has_begun_finishes() {
+        let began = record(&plan(2), 1, StepResult::Began);
+        let paused = began.pause("ada").expect("paused");
+        assert_eq!(tasks(&paused), ["finish", "rest"]);
+        assert_eq!(refused(&paused, 2, StepResult::Began), "the rolling restart was paused by ada");
+        let paused = record(&paused, 1, StepResult::Done);
+        assert_eq!((tasks(&paused), paused.is_over()), (vec!["rest", "rest"], false));
+        assert_eq!(paused.pause("bob"), Err("the rolling restart was already paused by ada".to_owned()));
+        let resumed = paused.resume().expect("resumed");
+        assert_eq!(tasks(&resumed), ["rest", "begin"]);
+        assert_eq!(resumed.resume(), Err("the rolling restart is already running".to_owned()));
+    }
+
+    #[test]
+    fn aborted_is_aborted() {
+        let began = record(&plan(2), 1, StepResult::Began);
+        let aborted = began.abort("ada").expect("aborted");
+        assert_eq!((tasks(&aborted), aborted.is_over()), (vec!["finish", "rest"], true));
+        let done = record(&aborted, 1, StepResult::Done);
+        assert_eq!(done.state, RollState::Aborted { by: "ada".to_owned() });
+        assert_eq!(record(&aborted, 1, failed()).state, RollState::Aborted { by: "ada".to_owned() });
+        assert_eq!(refused(&done, 2, StepResult::Began), "the rolling restart was aborted by ada");
+        assert_eq!(done.resume(), Err("the rolling restart was aborted by ada; start a new one".to_owned()));
+        assert_eq!(done.abort("bob"), Err("the rolling restart was already aborted by ada".to_owned()));
+        assert_eq!(done.pause("bob"), Err("the rolling restart was aborted by ada".to_owned()));
+    }
+
+    #[test]
+    fn a_roll_without_nodes_is_done_and_a_node_has_one_step() {
+        assert_eq!(plan(0).state, RollState::Done);
+        let twice = RollDoc::plan("r1", RollVerb::Reload, "root", "", AT, vec![node(2), node(1), node(2)]);
+        let names: Vec<&str> = twice.steps.iter().map(|step| step.node.as_str()).collect();
+        assert_eq!(names, ["kafkanode2", "kafkanode1"]);
+    }
+
+    #[test]
+    fn what_is_not_understood_is_an_error() {
+        let good = plan(2).render();
+        let twice = "{\"is\":\"waiting\",\"node\":\"kafkanode1\"}";
+        for (from, to) in [
+            ("\"v\":1", "\"v\":2"),
+            ("\"restart\"", "\"explode\""),
+            ("\"running\"", "\"walking\""),
+            ("\"waiting\"", "\"dancing\""),
+            ("\"id\":\"r1\"", "\"id\":\"\""),
+            ("\"node\":\"kafkanode1\"", "\"node\":7"),
+            ("\"steps\":[", &format!("\"steps\":[{twice},")),
+            ("\"steps\":[", "\"steps\":[7,"),
+            ("\"steps\"", "\"hops\""),
+        ] {
+            assert!(good.contains(from), "{from}");
+            assert!(RollDoc::parse(good.replace(from, to).as_bytes()).is_err(), "{to}");
+        }
+        assert!(RollDoc::parse(b"").is_err());
+        let many: Vec<NodeName> = (0..256).map(node).collect();
+        let many = RollDoc::plan("r1", RollVerb::Reload, "root", "", AT, many);
+        let why = RollDoc::parse(many.render().as_bytes());
+        assert_eq!(why, Err(ParseError("the rolling restart has 256 `steps`, but at most 255 are allowed".to_owned())));
+    }
+
+    #[test]
+    fn roll_status_reads_as_a_table_of_nodes() {
+        let began = record(&record(&record(&plan(3), 1, StepResult::Began), 1, StepResult::Done), 2, StepResult::Began);
+        let now = "2026-01-01T02:01:05Z";
+        assert_eq!(
+            began.lines(now),
+            [
+                "rolling restart of 3 nodes, started by root at 2026-01-01T02:00:00Z (1m 5s ago): new heap",
+                "running; 1 of 3 nodes done",
+                "kafkanode1: done at 2026-01-01T02:00:00Z (1m 5s ago)",
+                "kafkanode2: in progress since 2026-01-01T02:00:00Z (1m 5s ago)",
+                "kafkanode3: waiting for kafkanode2",
+            ]
+        );
+        let stopped = record(&began, 2, failed());
+        assert_eq!(
+            stopped.lines(now)[1..],
+            [
+                "stopped at kafkanode2: no quorum; 1 of 3 nodes done",
+                "kafkanode1: done at 2026-01-01T02:00:00Z (1m 5s ago)",
+                "kafkanode2: failed at 2026-01-01T02:00:00Z (1m 5s ago): no quorum",
+                "kafkanode3: waiting until the rolling restart is resumed",
+            ]
+        );
+        assert_eq!(plan(1).lines(now)[1..], ["running; 0 of 1 node done", "kafkanode1: next, not started yet"]);
+        assert_eq!(
+            plan(1).abort("ada").expect("aborted").lines(now)[1..],
+            ["aborted by ada; 0 of 1 node done", "kafkanode1: skipped"]
+        );
+    }
+
+    #[test]
+    fn an_age_is_shown_if_it_is_known() {
+        let now = "2026-01-01T02:05:03Z";
+        assert_eq!(with_age("2026-01-01T02:00:00Z", now), "2026-01-01T02:00:00Z (5m 3s ago)");
+        assert_eq!(with_age("2026-01-01T02:06:00Z", now), "2026-01-01T02:06:00Z");
+        assert_eq!(with_age("noon", now), "noon");
+    }
+}

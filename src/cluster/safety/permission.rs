@@ -1,0 +1,88 @@
+//! The safety check from beginning to end, and how a command gets the permission to stop this node if no supervisor runs: check, acquire the maintenance lock, check
+//! again. `supervisor::down_request` does the same as a state machine.
+//!
+//! Effects: asks brokers and quorum members; reads and writes the maintenance lock.
+
+use std::cell::Cell;
+use std::fmt::Display;
+use std::time::Duration;
+
+use crate::cluster::documents::identity::NodeIdentity;
+use crate::cluster::store::{Store, StoreError};
+use crate::config::Config;
+use crate::model::{Denial, GateRemark, TokenOutcome};
+
+use super::snapshot::read_view;
+use super::verdict::{GatePolicy, Verdict, judge};
+
+/// The time limit of one request for the lock.
+const LOCK_LIMIT: Duration = Duration::from_secs(10);
+
+/// Runs the safety check within `limit`: whether this node can go down, or power off with `powers_off`. A maintenance lock of another node is a denial.
+/// The lock of `me` is not; without `me`, a lock with this node's name counts as its own.
+pub async fn ask_gate(
+    config: &Config,
+    store: &Store,
+    me: Option<&NodeIdentity>,
+    powers_off: bool,
+    limit: Duration,
+) -> Verdict {
+    let (view, lock) = tokio::join!(read_view(config, limit), store.read_lock(limit.min(LOCK_LIMIT)));
+    let mut verdict = judge(&view, &GatePolicy::of(config, powers_off));
+    // If all nodes power off, no node waits for another.
+    let is_cluster_stop = |remark: &GateRemark| matches!(remark, GateRemark::ClusterStop { .. });
+    if !verdict.remarks.iter().any(is_cluster_stop) {
+        let machine = me.map(|identity| identity.machine.as_str());
+        verdict.denials.extend(match lock {
+            Ok(lock) => {
+                lock.held_by(machine, config.this_node().name.as_str()).err().map(|holder| Denial::LockTaken { holder })
+            }
+            Err(error) => Some(lock_unread(&error)),
+        });
+    }
+    verdict
+}
+
+/// The attempt of a command to stop this node.
+pub struct Permission<'a> {
+    store: &'a Store,
+    me: &'a NodeIdentity,
+    /// Once requested, the lock may have been acquired, even if the reply was an error or the command was interrupted.
+    may_have_lock: Cell<bool>,
+}
+
+impl<'a> Permission<'a> {
+    pub fn new(store: &'a Store, me: &'a NodeIdentity) -> Permission<'a> {
+        Permission { store, me, may_have_lock: Cell::new(false) }
+    }
+
+    /// Runs `check`, acquires the lock and runs `check` again, because another node may have gone down in between. `denied` makes the error for a lock
+    /// that was not acquired. After an error, or if the node stays up, the caller calls [`Permission::release`].
+    pub async fn acquire<E>(
+        &self,
+        reason: &str,
+        check: impl AsyncFn() -> Result<(), E>,
+        denied: impl FnOnce(Denial) -> Result<(), E>,
+    ) -> Result<(), E> {
+        check().await?;
+        self.may_have_lock.set(true);
+        match self.store.take_lock(self.me, reason, "", LOCK_LIMIT).await {
+            TokenOutcome::Held => check().await,
+            TokenOutcome::Taken(holder) => denied(Denial::LockTaken { holder }),
+            TokenOutcome::Unreadable(error) => denied(lock_unread(&error)),
+        }
+    }
+
+    /// Releases the lock if [`Permission::acquire`] may have acquired it.
+    pub async fn release(&self) -> Result<(), StoreError> {
+        if self.may_have_lock.get() {
+            self.store.release_lock(self.me, LOCK_LIMIT).await?;
+            self.may_have_lock.set(false);
+        }
+        Ok(())
+    }
+}
+
+fn lock_unread(error: &dyn Display) -> Denial {
+    Denial::ViewUnread { what: format!("the state of the maintenance lock is unknown: {error}") }
+}

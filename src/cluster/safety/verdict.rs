@@ -1,0 +1,463 @@
+//! The safety check (the "gate"): decides whether it is safe to stop one node of the cluster. Also decides in which order a rolling restart takes the nodes.
+//!
+//! `cluster::safety::snapshot` collects the input; `can-reboot --json` passes the verdict to the supervisor that runs it. Brokers and partitions, quorum members,
+//! and supervisors are checked separately, so that an operator sees all reasons at once. Which other nodes are down on purpose is not checked here:
+//! the maintenance lock tells that.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::documents::fingerprint::is_same_configuration;
+use crate::cluster::documents::identity::PresenceSeen;
+use crate::cluster::documents::json::{self, ParseError};
+use crate::config::Config;
+use crate::model::{
+    BrokerId, Counted, Denial, GateMessage, GateOutcome, GateRemark, MOST_NAMED, NodeName, PartitionSeen, QuorumRole,
+    Role,
+};
+
+/// The longest text accepted from the child process: ten partitions with topic names of 249 characters, and some reserve.
+const LONGEST_SENTENCE: usize = 8 * 1024;
+const VERDICT: &str = "the result of the safety check";
+
+/// The cluster as seen from one node at one time.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterView {
+    /// All nodes of the configuration that have a broker, in the order of the configuration.
+    pub brokers: Vec<BrokerSeen>,
+    /// The active controller, if a broker named it.
+    pub controller: Option<BrokerId>,
+    pub topics: Vec<TopicSeen>,
+    /// All quorum members (ZooKeeper servers or controllers), in the order of the configuration, including this node.
+    pub members: Vec<MemberSeen>,
+    /// All other nodes of the configuration, in the order of the configuration, with the state that their supervisors publish.
+    pub nodes: Vec<NodeSeen>,
+    /// The current order to stop all nodes, as text.
+    pub cluster_stop: Option<String>,
+    /// Damaged shared documents on which the safety of a stop does not depend, one text for each.
+    pub damaged: Vec<String>,
+    /// What could not be read, one text for each item. If there is any, it is not safe to stop a node, whatever the rest of the view says.
+    pub unread: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BrokerSeen {
+    pub node: NodeName,
+    pub broker: BrokerId,
+    pub registered: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicSeen {
+    pub name: String,
+    pub min_insync: u32,
+    pub partitions: Vec<PartitionSeen>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberSeen {
+    /// The node of this member; `host:port` if kafka-node does not manage the ensemble.
+    pub node: NodeName,
+    /// The member is not an observer in the configuration.
+    pub votes: bool,
+    pub state: MemberState,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberState {
+    /// `zxid` is the last transaction that the server knows: 32 bits of epoch and 32 bits of counter. `None` if the reply has none.
+    Serving { role: QuorumRole, zxid: Option<u64> },
+    /// The member responds, but does not serve clients.
+    NotServing,
+    /// The member does not respond, or the reply is not valid.
+    Silent,
+}
+
+impl MemberState {
+    pub fn role(&self) -> Option<QuorumRole> {
+        match self {
+            MemberState::Serving { role, .. } => Some(*role),
+            MemberState::NotServing | MemberState::Silent => None,
+        }
+    }
+
+    fn zxid(&self) -> Option<(u32, u32)> {
+        match self {
+            MemberState::Serving { zxid: Some(zxid), .. } => Some(((zxid >> 32) as u32, *zxid as u32)),
+            MemberState::Serving { zxid: None, .. } | MemberState::NotServing | MemberState::Silent => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeSeen {
+    pub node: NodeName,
+    /// The state that its supervisor publishes; `None` if the supervisor is offline.
+    pub presence: Option<PresenceSeen>,
+    /// The node is down permanently: it holds the lock, and acquired it when its machine powered off.
+    pub powered_off: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GatePolicy {
+    pub node: NodeName,
+    pub broker: Option<BrokerId>,
+    /// `[reboot] headroom`: in-sync replicas that must remain beyond the minimum.
+    pub headroom: u32,
+    /// `[reboot] settle`: how long the other nodes must have been healthy.
+    pub settle: Duration,
+    /// `[reboot] strict`: partitions and quorums that can never lose a replica or a member block a reboot, too.
+    pub strict: bool,
+    pub config: String,
+    pub powers_off: bool,
+}
+
+impl GatePolicy {
+    /// The policy for this node of `config`. `powers_off`: its machine is powering off.
+    pub fn of(config: &Config, powers_off: bool) -> GatePolicy {
+        let node = config.this_node();
+        GatePolicy {
+            node: node.name.clone(),
+            broker: node.roles.has(Role::Kafka).then_some(node.broker),
+            headroom: config.reboot.headroom,
+            settle: config.reboot.settle,
+            strict: config.reboot.strict,
+            config: config.fingerprint.clone(),
+            powers_off,
+        }
+    }
+}
+
+/// Whether it is safe to stop the node: it is if there are no denials.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verdict {
+    pub denials: Vec<Denial>,
+    /// What the operator should know although it does not block the stop.
+    pub remarks: Vec<GateRemark>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct VerdictJson {
+    allowed: bool,
+    denials: Vec<GateMessage>,
+    node: String,
+    remarks: Vec<GateMessage>,
+}
+
+impl Verdict {
+    pub fn allows(&self) -> bool {
+        self.denials.is_empty()
+    }
+
+    /// Adds the denials whose condition is true.
+    fn deny<const N: usize>(&mut self, found: [(bool, Denial); N]) {
+        self.denials.extend(found.into_iter().filter(|(is_found, _)| *is_found).map(|(_, denial)| denial));
+    }
+
+    fn messages(&self) -> (Vec<GateMessage>, Vec<GateMessage>) {
+        (self.denials.iter().map(Denial::message).collect(), self.remarks.iter().map(GateRemark::message).collect())
+    }
+
+    pub fn outcome(&self) -> GateOutcome {
+        let (denials, remarks) = self.messages();
+        if self.allows() { GateOutcome::Allowed(remarks) } else { GateOutcome::Denied(denials) }
+    }
+
+    /// The verdict about `node` as one line of JSON.
+    pub fn json(&self, node: &NodeName) -> String {
+        let (denials, remarks) = self.messages();
+        // Serializing strings cannot fail.
+        let fields = VerdictJson { allowed: self.allows(), denials, node: node.to_string(), remarks };
+        serde_json::to_string(&fields).unwrap_or_default()
+    }
+}
+
+/// Parses the output of [`Verdict::json`], with or without the newline at its end. A contradictory verdict is an error, so the node must not stop.
+pub fn outcome_from_json(bytes: &[u8]) -> Result<GateOutcome, ParseError> {
+    let VerdictJson { allowed, denials, remarks, .. } = json::parse_plain(bytes, VERDICT, LONGEST_SENTENCE)?;
+    match (allowed, denials.is_empty()) {
+        (true, true) => Ok(GateOutcome::Allowed(remarks)),
+        (true, false) => Err(ParseError(format!(
+            "{VERDICT} both allows and denies the stop: this is a bug in kafka-node, please report it; kafka-node stop --now stops this node without the check"
+        ))),
+        (false, true) => Err(ParseError(format!("{VERDICT} denies the stop without a reason"))),
+        (false, false) => Ok(GateOutcome::Denied(denials)),
+    }
+}
+
+/// How many transactions a member may be behind. Followers respond a moment before or after the leader, and a busy ensemble commits a few hundred
+/// transactions a second in the meantime. A member that still loads a snapshot is further behind, or in another epoch.
+const MOST_BEHIND: u32 = 1_000;
+
+/// Decides whether it is safe to stop the node of `policy`.
+///
+/// If something could not be read, the answer is no, but everything else is still checked. With an order to stop all nodes the answer is always yes:
+/// the person who gave the order has decided. The answer is also yes if all machines are powering off, for example in a power cut: then no other node
+/// needs this one.
+pub fn judge(view: &ClusterView, policy: &GatePolicy) -> Verdict {
+    if let Some(order) = &view.cluster_stop {
+        return Verdict { denials: vec![], remarks: vec![GateRemark::ClusterStop { text: order.clone() }] };
+    }
+    let nodes: Vec<&NodeSeen> = view.nodes.iter().filter(|other| other.node != policy.node).collect();
+    // A machine that reboots will return, so its node still counts.
+    let powers_off =
+        |other: &&NodeSeen| other.presence.as_ref().map_or(other.powered_off, |presence| presence.powers_off);
+    if policy.powers_off && nodes.iter().all(powers_off) {
+        let order = "all machines are powering off".to_owned();
+        return Verdict { denials: vec![], remarks: vec![GateRemark::ClusterStop { text: order }] };
+    }
+    let mut verdict = Verdict { denials: vec![], remarks: vec![] };
+    let unread = view.unread.iter().take(MOST_NAMED).map(|what| Denial::ViewUnread { what: what.clone() });
+    verdict.denials.extend(unread);
+    let more = view.unread.len().saturating_sub(MOST_NAMED);
+    verdict.deny([(more > 0, Denial::ViewUnread { what: format!("{more} more errors") })]);
+    brokers(view, policy, &mut verdict);
+    ensemble(view, policy, &mut verdict);
+    supervisors(&nodes, policy, &mut verdict);
+    verdict.remarks.extend(view.damaged.iter().map(|text| GateRemark::DocumentDamaged { text: text.clone() }));
+    verdict
+}
+
+/// Checks brokers and partitions: how many in-sync replicas each partition would have without this node, and whether all replicas on other nodes are
+/// in sync. This node's own replicas may be out of sync, because an unhealthy node restarts first. Leaders do not matter: a controlled shutdown moves
+/// them.
+fn brokers(view: &ClusterView, policy: &GatePolicy, verdict: &mut Verdict) {
+    let missing = |broker: &&BrokerSeen| broker.node != policy.node && !broker.registered;
+    let nodes: Vec<NodeName> = view.brokers.iter().filter(missing).map(|broker| broker.node.clone()).collect();
+    let (mut offline, mut under_replicated, mut reassigning) =
+        (Counted::default(), Counted::default(), Counted::default());
+    let (mut under_min_isr, mut no_spare) = (Counted::default(), Counted::default());
+    let is_ours = |broker: &BrokerId| Some(*broker) == policy.broker;
+    for (topic, partition) in view.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
+        let named = || format!("{}-{}", topic.name, partition.index);
+        let PartitionSeen { replicas, in_sync, .. } = partition;
+        if partition.leader.is_none() && (replicas.is_empty() || !replicas.iter().all(is_ours)) {
+            offline.add(named());
+        }
+        if replicas.iter().any(|broker| !is_ours(broker) && !in_sync.contains(broker)) {
+            under_replicated.add(named());
+        }
+        if partition.reassigning {
+            reassigning.add(named());
+        }
+        if replicas.iter().any(is_ours) {
+            // Count each broker once, even if the reply has duplicates.
+            let replicas: BTreeSet<&BrokerId> = replicas.iter().collect();
+            let left: BTreeSet<&BrokerId> =
+                in_sync.iter().filter(|broker| !is_ours(broker) && replicas.contains(broker)).collect();
+            let (replicas, left) = (count(&replicas), count(&left));
+            // With Kafka's default `min.insync.replicas` of 1, a topic with three replicas could otherwise drop to one copy, and only luck would make
+            // it complete again.
+            let floor = topic.min_insync.max(replicas / 2 + 1);
+            let needed = floor.saturating_add(policy.headroom);
+            if replicas - 1 < floor {
+                // This partition can never meet the requirement. Without this exception, topics with one or two replicas, or with min.insync.replicas
+                // equal to the number of replicas, would block every reboot forever.
+                no_spare.add(named());
+            } else if left < needed {
+                under_min_isr.add(format!("{} ({left} left, {needed} needed)", named()));
+            }
+        }
+    }
+    verdict.deny([
+        (!nodes.is_empty(), Denial::BrokersMissing { nodes }),
+        (!offline.is_empty(), Denial::Offline { partitions: offline }),
+        (!under_replicated.is_empty(), Denial::UnderReplicated { partitions: under_replicated }),
+        (!under_min_isr.is_empty(), Denial::UnderMinIsr { partitions: under_min_isr }),
+        (!reassigning.is_empty(), Denial::Reassigning { partitions: reassigning }),
+    ]);
+    match (no_spare.is_empty(), policy.strict) {
+        (true, _) => {}
+        (false, true) => verdict.denials.push(Denial::NoSpareReplica { partitions: no_spare }),
+        (false, false) => verdict.remarks.push(GateRemark::NoSpareReplica { partitions: no_spare }),
+    }
+}
+
+fn count(brokers: &BTreeSet<&BrokerId>) -> u32 {
+    u32::try_from(brokers.len()).unwrap_or(u32::MAX)
+}
+
+/// Checks the quorum: whether the other members keep a majority, and whether all of them follow the leader.
+///
+/// The view has the reply of each member itself, because a leader notices late that a follower has stopped. A member that does not respond counts as
+/// down. That alone does not block the stop while the others have a majority, because an ensemble of five tolerates it. This node's own member may be
+/// the unhealthy one.
+fn ensemble(view: &ClusterView, policy: &GatePolicy, verdict: &mut Verdict) {
+    let voters: Vec<&MemberSeen> =
+        view.members.iter().filter(|it| it.votes && it.state.role() != Some(QuorumRole::Observer)).collect();
+    if !voters.iter().any(|member| member.node == policy.node) {
+        // This node has no vote, so the quorum does not need it.
+        return;
+    }
+    let others = || voters.iter().copied().filter(|member| member.node != policy.node);
+    let named = |which: &dyn Fn(&MemberState) -> bool| -> Vec<NodeName> {
+        others().filter(|member| which(&member.state)).map(|member| member.node.clone()).collect()
+    };
+    let members = voters.len();
+    let can_lose_one = members > 2;
+    match (can_lose_one, policy.strict) {
+        (true, _) => {}
+        (false, true) => verdict.denials.push(Denial::NoSpareMember { members }),
+        (false, false) => verdict.remarks.push(GateRemark::NoSpareMember { members }),
+    }
+    // A quorum of one or two members always loses its majority without this node. In that case all other members must be up, so that the quorum
+    // returns as soon as this node does.
+    let needed = if can_lose_one { members / 2 + 1 } else { others().count() };
+    // A standalone server has no vote in the configured ensemble.
+    let serves = |state: &MemberState| matches!(state.role(), Some(QuorumRole::Leader | QuorumRole::Follower));
+    let serving = named(&serves).len();
+    let silent = named(&|state| *state == MemberState::Silent);
+    let not_serving = named(&|state| *state != MemberState::Silent && !serves(state));
+    let has_leader = voters.iter().any(|member| member.state.role() == Some(QuorumRole::Leader));
+    let leaderless =
+        "no quorum member reports that it is the leader; check the quorum with kafka-node status --cluster".to_owned();
+    let epoch_and_counter = epoch_and_counter(&voters);
+    let lagging = named(&|state| {
+        let behind = |(epoch, counter): (u32, u32)| {
+            epoch_and_counter
+                .is_some_and(|(current, highest)| epoch != current || highest.saturating_sub(counter) > MOST_BEHIND)
+        };
+        state.zxid().is_some_and(behind)
+    });
+    verdict.deny([
+        (serving < needed, Denial::NoMajority { serving, needed, silent }),
+        (!not_serving.is_empty(), Denial::MembersNotServing { nodes: not_serving }),
+        (serving >= needed && !has_leader && members > 1, Denial::ViewUnread { what: leaderless }),
+        (!lagging.is_empty(), Denial::MembersLagging { nodes: lagging }),
+    ]);
+}
+
+/// The current epoch, and the highest transaction counter in it that any member knows.
+fn epoch_and_counter(voters: &[&MemberSeen]) -> Option<(u32, u32)> {
+    let leaders = voters.iter().filter(|member| member.state.role() == Some(QuorumRole::Leader));
+    // If two members report that they lead, the later epoch counts: the other member has not noticed the election yet.
+    let leader = leaders.filter_map(|member| member.state.zxid()).max();
+    let all = || voters.iter().filter_map(|member| member.state.zxid());
+    let (epoch, _) = leader.or_else(|| all().max())?;
+    all().filter(|(of, _)| *of == epoch).max()
+}
+
+/// Checks the supervisors of the other nodes: they must be online and healthy, and healthy for long enough.
+fn supervisors(others: &[&NodeSeen], policy: &GatePolicy, verdict: &mut Verdict) {
+    let absent = others.iter().filter(|other| other.presence.is_none()).map(|other| other.node.clone());
+    let nodes: Vec<NodeName> = absent.collect();
+    verdict.deny([(!nodes.is_empty(), Denial::NodesAbsent { nodes })]);
+    let present: Vec<(&NodeName, &PresenceSeen)> =
+        others.iter().filter_map(|other| Some((&other.node, other.presence.as_ref()?))).collect();
+    let unwell = present.iter().filter(|(_, presence)| !presence.healthy);
+    let unwell =
+        unwell.map(|(node, presence)| Denial::NodeUnwell { node: (*node).clone(), status: presence.status.clone() });
+    verdict.denials.extend(unwell);
+    let healthy_for =
+        present.iter().filter(|(_, presence)| presence.healthy).map(|(_, presence)| presence.lasting).min();
+    if let Some(healthy_for) = healthy_for.filter(|healthy_for| *healthy_for < policy.settle) {
+        verdict.denials.push(Denial::Settling { healthy_for, settle: policy.settle });
+    }
+    let differs = |other: &str| is_same_configuration(other, &policy.config) == Some(false);
+    let differing = present.iter().filter(|(_, presence)| differs(&presence.config));
+    let nodes: Vec<NodeName> = differing.map(|(node, _)| (*node).clone()).collect();
+    if !nodes.is_empty() {
+        verdict.remarks.push(GateRemark::ConfigurationsDiffer { nodes });
+    }
+}
+
+/// The order of a rolling restart for `nodes`, which are in the order of the configuration, with the reason for each position.
+///
+/// Unhealthy nodes are first: the cluster already runs without them, and no other node may stop while a node is unhealthy. The node with the active
+/// controller is last, so that the controller moves only once and not with every restart. For the same reason the leader of the ZooKeeper quorum is
+/// just before it.
+pub fn order(view: &ClusterView, nodes: &[NodeName]) -> Vec<(NodeName, String)> {
+    let mut placed: Vec<_> = nodes.iter().map(|node| (rank_and_reason(view, node), node.clone())).collect();
+    // The sort is stable: nodes with the same rank stay in the order of the configuration.
+    placed.sort_by_key(|((rank, _), _)| *rank);
+    placed.into_iter().map(|((_, why), node)| (node, why)).collect()
+}
+
+/// The rank of a node, and the first reason that applies.
+fn rank_and_reason(view: &ClusterView, node: &NodeName) -> (u8, String) {
+    let broker = view.brokers.iter().find(|broker| broker.node == *node);
+    let member = view.members.iter().find(|member| member.node == *node).map(|member| member.state);
+    let presence = view.nodes.iter().find(|other| other.node == *node).map(|other| &other.presence);
+    let partitions = view.topics.iter().flat_map(|topic| &topic.partitions);
+    let out_of_sync = |broker: &BrokerSeen| {
+        partitions.filter(|it| it.replicas.contains(&broker.broker) && !it.in_sync.contains(&broker.broker)).count()
+    };
+    let problem = match (broker, broker.map_or(0, out_of_sync), member, presence) {
+        (Some(BrokerSeen { registered: false, .. }), ..) => "its broker is not registered".to_owned(),
+        (_, 1, ..) => "its broker is out of sync in 1 partition".to_owned(),
+        (_, out_of_sync @ 2.., ..) => format!("its broker is out of sync in {out_of_sync} partitions"),
+        (_, _, Some(MemberState::NotServing), _) => {
+            "its ZooKeeper server or controller is running but not ready".to_owned()
+        }
+        (_, _, Some(MemberState::Silent), _) => "its ZooKeeper server or controller does not respond".to_owned(),
+        (.., Some(None)) => "its kafka-node is down or unreachable".to_owned(),
+        (.., Some(Some(presence))) if !presence.healthy => format!("it is unhealthy: {}", presence.status),
+        _ if broker.is_some_and(|broker| Some(broker.broker) == view.controller) => {
+            return (
+                3,
+                "last, because its broker is the active controller: then the controller moves only once".to_owned(),
+            );
+        }
+        (_, _, Some(MemberState::Serving { role: QuorumRole::Leader, .. }), _) => {
+            return (
+                2,
+                "after the followers, because it leads the quorum: then only one election is needed".to_owned(),
+            );
+        }
+        _ => {
+            return (1, "it is healthy, so it restarts in the order of the configuration".to_owned());
+        }
+    };
+    (0, format!("first, because {problem}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_is_heard_as_it_was_said() {
+        let node = NodeName::new("kafkanode1");
+        let nodes = vec![NodeName::new("kafkanode2")];
+        let remarks = vec![GateRemark::NoSpareMember { members: 1 }];
+        let denials = vec![Denial::BrokersMissing { nodes }, Denial::ViewUnread { what: "no \"answer\"".to_owned() }];
+        for verdict in [
+            Verdict { denials: vec![], remarks: vec![] },
+            Verdict { denials: vec![], remarks: remarks.clone() },
+            Verdict { denials: denials.clone(), remarks },
+            Verdict { denials, remarks: vec![] },
+        ] {
+            let line = verdict.json(&node);
+            assert!(!line.contains('\n'), "{line}");
+            assert_eq!(outcome_from_json(line.as_bytes()), Ok(verdict.outcome()));
+            assert_eq!(outcome_from_json(format!("{line}\n").as_bytes()), Ok(verdict.outcome()));
+        }
+        assert_eq!(
+            Verdict { denials: vec![Denial::NodesAbsent { nodes: vec![node.clone()] }], remarks: vec![] }.json(&node),
+            "{\"allowed\":false,\"denials\":[{\"code\":\"nodes-absent\",\"text\":\"kafka-node is down or unreachable on kafkanode1\"}],\
+             \"node\":\"kafkanode1\",\"remarks\":[]}"
+        );
+    }
+
+    #[test]
+    fn what_contradicts_itself_allows_nothing() {
+        let parse =
+            |line: &str| outcome_from_json(line.replace("\"remarks\"", "\"node\":\"a\",\"remarks\"").as_bytes());
+        assert!(parse("{\"allowed\":true,\"denials\":[],\"remarks\":[]}").is_ok());
+        for line in [
+            "",
+            "{}",
+            "true",
+            "{\"allowed\":true}",
+            "{\"allowed\":true,\"denials\":[{\"code\":\"a\",\"text\":\"b\"}],\"remarks\":[]}",
+            "{\"allowed\":false,\"denials\":[],\"remarks\":[]}",
+            "{\"allowed\":\"true\",\"denials\":[],\"remarks\":[]}",
+            "{\"allowed\":false,\"denials\":[{\"code\":\"a\"}],\"remarks\":[]}",
+            "{\"allowed\":true,\"denials\":[],\"remarks\":[]} {}",
+        ] {
+            assert!(parse(line).is_err(), "{line}");
+        }
+    }
+}

@@ -1,0 +1,556 @@
+//! The "documents" (small JSON texts) that all nodes share: maintenance lock, rolling restart, upgrade, cluster stop, restart token and switch of the watchdog. `runtime::share` and
+//! the commands read and change them through a [`Store`]; `lock`, `roll` and `document` define what they contain.
+//!
+//! They are stored in ZooKeeper (`znodes`), or in a Kafka topic if the cluster has no ZooKeeper (`topic`). Both have the same three operations:
+//! - `change`: read one document, and write a new one if no other node has changed it since. This is a compare-and-swap with retries.
+//! - `announce`: publish this node's state (its "presence"), and read the documents that a supervisor follows.
+//! - `registered`: read which supervisors and brokers are online.
+//!
+//! A document that cannot be parsed disables only what depends on it, until an operator replaces it (`repair`). Documents
+//! are persistent: they survive sessions, reboots and the node that wrote them. Only the restart token expires.
+//!
+//! Effects: reads and writes ZooKeeper or the topic; the clock for the time in a document.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+pub mod challenge;
+pub mod claims;
+pub mod handover;
+pub mod repair;
+pub mod stop_order;
+pub mod topic;
+pub mod watchdog;
+pub mod znodes;
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use crate::client::zookeeper::session::{StepError, ZooKeeperError, ZooKeeperSession};
+use crate::client::zookeeper::znode::{LOCK, ROLL, UPGRADE};
+use crate::config::Config;
+use crate::model::{
+    BrokerId, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, MigrationPhase, NodeName, Presence, RollTask, SharedOutcome,
+    SharedState, StepResult, TOKEN_WITHHELD, TokenOutcome, UpgradeSeen,
+};
+
+use super::documents::identity::{NodeIdentity, OnlineNode, wall_clock, witness};
+use super::documents::json::ParseError;
+use super::documents::lock::{Holder, LockDoc};
+use super::documents::roll::RollDoc;
+use repair::remedy;
+use stop_order::cluster_stop;
+use topic::Topic;
+
+/// The order to stop all nodes. It remains until it is withdrawn, also while nodes reboot. A node obeys each order once, by its number, so an old
+/// order does not prevent a node from starting again.
+pub(crate) const CLUSTER_STOP: &str = "/kafka-node/power-down";
+/// The restart token: a node acquires it before it restarts an unhealthy service, so that only one node at a time does so.
+pub(crate) const TOKEN: &str = "/kafka-node/restart";
+/// Shown instead of the holder's name if the token has no name, because another program wrote it.
+const UNNAMED: &str = "an unnamed node";
+/// The value of `by` in the lock if the node itself acquired it, and not a person.
+const BY: &str = "kafka-node";
+
+/// A document as it was read.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Document {
+    pub text: Vec<u8>,
+    /// A document that replaces another one at the same path has a higher number. `None` if there is no document.
+    pub number: Option<i64>,
+}
+
+/// The documents that a supervisor follows.
+pub(crate) struct FollowedDocuments {
+    pub lock: Document,
+    pub roll: Document,
+    pub cluster_stop: Document,
+    pub upgrade: Document,
+    pub watchdog: Document,
+    /// The presences of the other nodes, if this node needs their reports.
+    pub others: Vec<(NodeName, Vec<u8>)>,
+}
+
+/// What brokers and supervisors have registered.
+pub(crate) struct Registered {
+    pub brokers: Vec<BrokerId>,
+    /// The supervisors that are online, sorted by node name. The error says that an entry cannot be parsed.
+    pub online: Vec<(NodeName, Result<OnlineNode, String>)>,
+    pub lock: Document,
+    pub cluster_stop: Document,
+}
+
+/// Why a document could not be read or changed. The change may have been made, unless the error [is a refusal](StoreError::is_refusal).
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum StoreError {
+    /// The znode or its parent does not exist.
+    #[error("no such znode")]
+    NoNode,
+    /// Another client changed the document in the meantime. The caller must read it again.
+    #[error("another node or command changed the same data at the same time; try again")]
+    Conflict,
+    /// The ZooKeeper session has expired or was closed; the text says why. The request may succeed on a new session.
+    #[error("the ZooKeeper session was closed: {0}")]
+    SessionClosed(String),
+    /// No server received the request, so nothing was written.
+    #[error("{0}")]
+    NotSent(String),
+    /// No server responds, or the request failed for another reason.
+    #[error("{0}")]
+    Failed(String),
+    /// Nothing was written: the shared documents are in the topic.
+    #[error(
+        "the migration to KRaft has moved the maintenance lock from ZooKeeper to a Kafka topic; try again on a node that has migrated"
+    )]
+    Moved,
+    /// Nothing was written: a node is moving the shared documents to the topic, or has crashed meanwhile.
+    #[error(
+        "the maintenance lock and the plan of the upgrade are being moved from ZooKeeper to a Kafka topic; try again"
+    )]
+    Moving,
+    /// The document at this path cannot be parsed. Only an operator can replace it.
+    #[error("{}: {}{}", .0, .1, remedy(.0, .1))]
+    Invalid(&'static str, ParseError),
+    /// The current document does not allow the change; the text says why.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl StoreError {
+    /// True if nothing was written. After every other error the change may have been made.
+    pub fn is_refusal(&self) -> bool {
+        matches!(
+            self,
+            StoreError::NotSent(_)
+                | StoreError::Moved
+                | StoreError::Moving
+                | StoreError::Invalid(..)
+                | StoreError::Refused(_)
+        )
+    }
+}
+
+impl From<ZooKeeperError> for StoreError {
+    fn from(error: ZooKeeperError) -> StoreError {
+        match error {
+            ZooKeeperError::NoNode => StoreError::NoNode,
+            ZooKeeperError::Conflict => StoreError::Conflict,
+            ZooKeeperError::SessionClosed(reason) => StoreError::SessionClosed(reason),
+            ZooKeeperError::NotSent(reason) => StoreError::NotSent(reason),
+            ZooKeeperError::Failed(reason) => StoreError::Failed(reason),
+        }
+    }
+}
+
+impl From<zookeeper_client::Error> for StoreError {
+    fn from(error: zookeeper_client::Error) -> StoreError {
+        ZooKeeperError::from(error).into()
+    }
+}
+
+impl StepError for StoreError {
+    fn is_session_closed(&self) -> bool {
+        matches!(self, StoreError::SessionClosed(_))
+    }
+
+    fn of_second_try(self) -> StoreError {
+        match self {
+            // The second try may be refused because of what the first one wrote.
+            StoreError::Refused(reason) | StoreError::NotSent(reason) => StoreError::Failed(reason),
+            error => error,
+        }
+    }
+}
+
+/// The document of a long procedure whose steps are rolling restarts, such as an upgrade of Kafka. The store knows no more of it than this.
+pub trait Procedure: Clone + Default + PartialEq {
+    const PATH: &'static str;
+
+    fn parse(bytes: &[u8]) -> Result<Self, ParseError>;
+    fn render(&self) -> String;
+    /// What `node` has to do and to show; `None` if nothing. `roll` is the last rolling restart.
+    fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<UpgradeSeen>;
+    /// The id of the rolling restart of the present step, if aborting that restart may end the procedure.
+    fn abortable_roll(&self) -> Option<String>;
+}
+
+/// The configuration of the ZooKeeper ensemble that has the shared documents; `None` if they are in the topic.
+pub fn with_documents(config: &Config) -> Option<&Config> {
+    config.with_zookeeper().filter(|_| config.phase().is_none_or(|phase| phase < MigrationPhase::Finalized))
+}
+
+/// Where the nodes of a cluster store shared documents. Callers use both variants in the same way.
+#[derive(Debug)]
+pub enum Store {
+    ZooKeeper(Arc<ZooKeeperSession>),
+    /// Only for short-lived processes.
+    Topic(Topic),
+    /// In ZooKeeper until one node has moved the documents to the topic (`handover`). Only for short-lived processes.
+    Moving(Arc<ZooKeeperSession>, Topic),
+}
+
+impl Store {
+    /// The store of the cluster in `config`. It connects at the first request.
+    pub fn of(config: &Config) -> Store {
+        let session = with_documents(config).map(|config| Arc::new(ZooKeeperSession::of(config)));
+        match session {
+            Some(session) if config.cluster_id.is_some() => Store::Moving(session, Topic::of(config)),
+            Some(session) => Store::ZooKeeper(session),
+            None => Store::Topic(Topic::of(config)),
+        }
+    }
+
+    pub async fn close(&self) {
+        match self {
+            Store::ZooKeeper(session) | Store::Moving(session, _) => session.close().await,
+            Store::Topic(_) => {}
+        }
+    }
+
+    /// Whether the documents are in the topic, as far as earlier requests have found out.
+    pub fn has_moved(&self) -> bool {
+        match self {
+            Store::ZooKeeper(session) | Store::Moving(session, _) => session.has_moved(),
+            Store::Topic(_) => true,
+        }
+    }
+
+    /// Acquires the lock for this node, within `limit`. `reason` is a text for people, `roll` is the id of the rolling restart (empty for none). If
+    /// the same node on the same machine already holds the lock, the entry is updated.
+    ///
+    /// After [`TokenOutcome::Unreadable`] the node may hold the lock, and a lock does not expire. The caller must try again or release it.
+    pub async fn take_lock(&self, identity: &NodeIdentity, reason: &str, roll: &str, limit: Duration) -> TokenOutcome {
+        let holder = Holder {
+            machine: identity.machine.clone(),
+            node: identity.node.as_str().to_owned(),
+            boot: identity.boot.clone(),
+            reason: reason.to_owned(),
+            roll: roll.to_owned(),
+            since: wall_clock(),
+            by: BY.to_owned(),
+        };
+        let taken = self.change_parsed(limit, LOCK, LockDoc::parse, |doc| match doc.take(&holder) {
+            Ok(fresh) => Ok((fresh.map(|doc| doc.render()), TokenOutcome::Held)),
+            Err(others) => Ok((None, TokenOutcome::Taken(others))),
+        });
+        taken.await.unwrap_or_else(|error| TokenOutcome::Unreadable(error.to_string()))
+    }
+
+    /// Releases the lock, within `limit`, if this node on this machine holds it. Otherwise it does nothing.
+    pub async fn release_lock(&self, identity: &NodeIdentity, limit: Duration) -> Result<(), StoreError> {
+        let release =
+            |doc: &LockDoc| Ok((doc.release(Some(&identity.machine), &identity.node).map(|(doc, _)| doc.render()), ()));
+        self.change_parsed(limit, LOCK, LockDoc::parse, release).await
+    }
+
+    pub async fn read_lock(&self, limit: Duration) -> Result<LockDoc, StoreError> {
+        self.change_parsed(limit, LOCK, LockDoc::parse, |doc| Ok((None, doc.clone()))).await
+    }
+
+    /// Removes the lock of `node`, on whatever machine, within `limit`: for a machine that will not return. Returns the previous holder. The person
+    /// who does this (`by`) must give a reason (`because`); both are logged.
+    pub async fn force_release(
+        &self,
+        node: &NodeName,
+        by: &str,
+        because: &str,
+        limit: Duration,
+    ) -> Result<Holder, StoreError> {
+        if because.trim().is_empty() {
+            return Err(StoreError::Refused(
+                "a reason is required to release the maintenance lock of another node".to_owned(),
+            ));
+        }
+        let released = self.change_parsed(limit, LOCK, LockDoc::parse, |doc| match doc.release(None, node) {
+            Some((doc, holder)) => Ok((Some(doc.render()), holder)),
+            None => Err(StoreError::Refused(format!("{node} does not have the maintenance lock"))),
+        });
+        let holder = released.await?;
+        tracing::warn!(holder = %holder, by, because, "an operator released the maintenance lock of another node");
+        Ok(holder)
+    }
+
+    /// Records the result of this node's step in the roll `id`, within `limit`. Succeeds if the result is already recorded.
+    pub async fn mark_roll(
+        &self,
+        identity: &NodeIdentity,
+        id: &str,
+        mark: &StepResult,
+        limit: Duration,
+    ) -> MarkOutcome {
+        let at = wall_clock();
+        let marked = self.with_roll(limit, |doc| match doc {
+            Some(doc) => doc.record(&identity.node, id, mark, &identity.boot, &identity.life, &at),
+            None => Err("there is no rolling restart".to_owned()),
+        });
+        match marked.await {
+            Ok(_) => MarkOutcome::Marked,
+            Err(StoreError::Refused(reason)) => MarkOutcome::Refused(reason),
+            Err(error) => MarkOutcome::Unread(error.to_string()),
+        }
+    }
+
+    /// Reads the latest roll, finished or not, within `limit`; `None` if there has never been one.
+    pub async fn read_roll(&self, limit: Duration) -> Result<Option<RollDoc>, StoreError> {
+        self.change_parsed(limit, ROLL, RollDoc::parse_optional, |doc| Ok((None, doc.clone()))).await
+    }
+
+    /// Starts a roll, within `limit`, unless another one is in progress. After any error except a refusal, the roll may have started: compare its id
+    /// with the result of [`Store::read_roll`].
+    pub async fn begin_roll(&self, roll: RollDoc, limit: Duration) -> Result<(), StoreError> {
+        let begun = self.with_roll(limit, |doc| match doc {
+            Some(doc) if !doc.is_over() && doc.id != roll.id => {
+                Err(format!("a rolling {} is in progress, started by {} at {}", doc.verb, doc.by, doc.since))
+            }
+            // The roll has already started, and a node may have recorded a result since.
+            Some(doc) if doc.id == roll.id => Ok(doc.clone()),
+            Some(_) | None => Ok(roll.clone()),
+        });
+        begun.await.map(drop)
+    }
+
+    /// Replaces the roll by the result of `change`, within `limit`, and returns it. If another node writes at the same time, `change` is called again
+    /// with the new document.
+    pub async fn change_roll(
+        &self,
+        limit: Duration,
+        change: impl Fn(&RollDoc) -> Result<RollDoc, String>,
+    ) -> Result<RollDoc, StoreError> {
+        self.with_roll(limit, |doc| change(doc.ok_or("there is no rolling restart")?)).await
+    }
+
+    /// `edit` returns the new document, or the reason why nothing may be written.
+    async fn with_roll(
+        &self,
+        limit: Duration,
+        edit: impl Fn(Option<&RollDoc>) -> Result<RollDoc, String>,
+    ) -> Result<RollDoc, StoreError> {
+        let edit = |doc: &Option<RollDoc>| {
+            let changed = edit(doc.as_ref()).map_err(StoreError::Refused)?;
+            Ok(((doc.as_ref() != Some(&changed)).then(|| changed.render()), changed))
+        };
+        self.change_parsed(limit, ROLL, RollDoc::parse_optional, edit).await
+    }
+
+    /// Reads the document of a procedure, within `limit`.
+    pub async fn read<P: Procedure>(&self, limit: Duration) -> Result<P, StoreError> {
+        self.change_parsed(limit, P::PATH, P::parse, |doc| Ok((None, doc.clone()))).await
+    }
+
+    /// Replaces the document of a procedure by the result of `change`, within `limit`, and returns it. If another node writes at the same time, `change` is called
+    /// again with the new document.
+    pub async fn edit<P: Procedure>(
+        &self,
+        limit: Duration,
+        change: impl Fn(&P) -> Result<P, String>,
+    ) -> Result<P, StoreError> {
+        let edit = |doc: &P| {
+            let changed = change(doc).map_err(StoreError::Refused)?;
+            Ok(((*doc != changed).then(|| changed.render()), changed))
+        };
+        self.change_parsed(limit, P::PATH, P::parse, edit).await
+    }
+
+    /// Acquires the restart token for `holder`, within `limit`. No node gets it while the watchdog is off on all nodes.
+    ///
+    /// A token of the same node is replaced: only one supervisor runs a node, so that token belongs to this supervisor, to an earlier one or to a lost
+    /// session. After [`TokenOutcome::Unreadable`] the node may hold the token, until it expires, or until it is acquired again or released.
+    pub async fn take_token(&self, holder: &NodeName, reason: &str, limit: Duration) -> TokenOutcome {
+        let line = render_token(holder, reason);
+        let take = |current: &Document| {
+            let other = token_holder(&current.text);
+            Ok(match current.number.is_some() && other != holder.as_str() {
+                true => (None, TokenOutcome::Taken(other)),
+                false => (Some(line.clone()), TokenOutcome::Held),
+            })
+        };
+        // Both requests are sent at once, because the token is only of use within seconds.
+        match tokio::join!(self.read_watchdog(limit), self.change(limit, TOKEN, take)) {
+            (Ok(Some(_)), taken) => {
+                if taken == Ok(TokenOutcome::Held) {
+                    let _ = self.release_token(holder, limit).await; // otherwise it expires
+                }
+                TokenOutcome::Taken(TOKEN_WITHHELD.to_owned())
+            }
+            (Ok(None), Ok(outcome)) | (Err(_), Ok(outcome @ TokenOutcome::Taken(_))) => outcome,
+            (Err(error), _) | (_, Err(error)) => TokenOutcome::Unreadable(error.to_string()),
+        }
+    }
+
+    /// The node that has the restart token in the topic, by a read without a write, within `limit`. `None` if there is
+    /// none, if that is unknown, and with ZooKeeper.
+    pub async fn last_token_holder(&self, limit: Duration) -> Option<String> {
+        let Store::Topic(topic) = self else { return None };
+        Some(token_holder(topic.last_token(limit).await?.as_bytes()))
+    }
+
+    /// Releases the restart token, within `limit`, if `holder` has it. If this fails, the token expires.
+    pub async fn release_token(&self, holder: &NodeName, limit: Duration) -> Result<(), StoreError> {
+        let release = |current: &Document| {
+            let is_ours = current.number.is_some() && token_holder(&current.text) == holder.as_str();
+            Ok((is_ours.then(String::new), ()))
+        };
+        self.change(limit, TOKEN, release).await
+    }
+
+    /// Publishes `presence` and reads the shared documents that this node needs, within `limit`.
+    pub async fn exchange<P: Procedure>(
+        &self,
+        me: &NodeIdentity,
+        presence: &Presence,
+        limit: Duration,
+    ) -> SharedOutcome {
+        let state = self.announce(me, presence, limit).await.map(|documents| shared_state::<P>(me, documents));
+        state.map_or_else(|error| SharedOutcome::Unread(error.to_string()), SharedOutcome::Seen)
+    }
+
+    async fn announce(
+        &self,
+        me: &NodeIdentity,
+        presence: &Presence,
+        limit: Duration,
+    ) -> Result<FollowedDocuments, StoreError> {
+        match self {
+            Store::ZooKeeper(session) => session.announce(me, presence, limit).await,
+            Store::Topic(topic) => topic.announce(me, presence, limit).await,
+            Store::Moving(session, topic) => match session.unless_moved(session.announce(me, presence, limit)).await {
+                Err(error) if self.is_in_topic(&error, limit).await? => topic.announce(me, presence, limit).await,
+                read => read,
+            },
+        }
+    }
+
+    /// Whether the documents are in the topic, after a request to ZooKeeper has failed with `error`. Completes the move if it has begun: the node that
+    /// began it may have crashed, and no document can be read before.
+    async fn is_in_topic(&self, error: &StoreError, limit: Duration) -> Result<bool, StoreError> {
+        if *error == StoreError::Moving {
+            self.move_to_topic(limit).await?;
+        }
+        Ok(matches!(error, StoreError::Moved | StoreError::Moving))
+    }
+
+    /// The supervisors that are online, sorted by node name, within `limit`. If the entry of a supervisor cannot be parsed, its place has the error
+    /// text.
+    pub async fn presences(&self, limit: Duration) -> Result<Vec<Result<OnlineNode, String>>, StoreError> {
+        let registered = self.registered(limit).await?;
+        Ok(registered.online.into_iter().map(|(_, node)| node).collect())
+    }
+
+    pub(crate) async fn registered(&self, limit: Duration) -> Result<Registered, StoreError> {
+        match self {
+            Store::ZooKeeper(session) => session.registered(limit).await,
+            Store::Topic(topic) => topic.registered(limit).await,
+            Store::Moving(session, topic) => match session.unless_moved(session.registered(limit)).await {
+                Err(error) if self.is_in_topic(&error, limit).await? => topic.registered(limit).await,
+                read => read,
+            },
+        }
+    }
+
+    /// As [`Store::change`], for a document that `parse` reads.
+    async fn change_parsed<D, T>(
+        &self,
+        limit: Duration,
+        path: &'static str,
+        parse: impl Fn(&[u8]) -> Result<D, ParseError>,
+        edit: impl Fn(&D) -> Result<(Option<String>, T), StoreError>,
+    ) -> Result<T, StoreError> {
+        let edit = |current: &Document| edit(&parse(&current.text).map_err(|why| StoreError::Invalid(path, why))?);
+        self.change(limit, path, edit).await
+    }
+
+    /// Changes the document at `path`, within `limit`. `edit` receives the current document and returns the new text (`None`: no change; empty: no
+    /// document) and the result of this call. If another node writes at the same time, `edit` is called again with the new document.
+    pub(crate) async fn change<T>(
+        &self,
+        limit: Duration,
+        path: &'static str,
+        edit: impl Fn(&Document) -> Result<(Option<String>, T), StoreError>,
+    ) -> Result<T, StoreError> {
+        match self {
+            Store::ZooKeeper(session) => session.change(limit, path, edit).await,
+            Store::Topic(topic) => topic.change(limit, path, edit).await,
+            Store::Moving(session, topic) => match session.unless_moved(session.change(limit, path, &edit)).await {
+                Err(error) if self.is_in_topic(&error, limit).await? => topic.change(limit, path, edit).await,
+                changed => changed,
+            },
+        }
+    }
+}
+
+/// Parses each document separately, so that a damaged one disables only what depends on it.
+fn shared_state<P: Procedure>(me: &NodeIdentity, documents: FollowedDocuments) -> SharedState {
+    let lock = LockDoc::parse(&documents.lock.text);
+    let roll = RollDoc::parse_optional(&documents.roll.text);
+    let upgrade = P::parse(&documents.upgrade.text);
+    let cluster_stop = cluster_stop(&documents.cluster_stop);
+    let errors = [
+        (LOCK, lock.as_ref().err()),
+        (ROLL, roll.as_ref().err()),
+        (UPGRADE, upgrade.as_ref().err()),
+        (CLUSTER_STOP, cluster_stop.as_ref().err()),
+    ];
+    let damaged =
+        errors.into_iter().filter_map(|(path, why)| Some(StoreError::Invalid(path, why?.clone()).to_string()));
+    let damaged = damaged.collect();
+    let cluster_stop = cluster_stop.unwrap_or_default();
+    let ordered = cluster_stop.is_some();
+    SharedState {
+        // Any node may hold a damaged lock.
+        lock: lock.map_or(LockSeen::Theirs, |lock| lock.seen(&me.machine, &me.node)),
+        // The next task of an upgrade depends on its rolling restart.
+        upgrade: upgrade.ok().zip(roll.as_ref().ok()).and_then(|(doc, roll)| doc.seen_by(&me.node, roll.as_ref())),
+        roll: roll.unwrap_or_default().map_or(RollTask::Rest, |roll| roll.task_of(&me.node, &me.boot, &me.life)),
+        cluster_stop,
+        witnesses: documents.others.into_iter().map(|(node, line)| witness(node, &line, ordered)).collect(),
+        damaged,
+        watchdog_off: watchdog::switch(&documents.watchdog.text).map(Box::new),
+    }
+}
+
+/// The nodes that acquired this lock because their machine powered off.
+pub(crate) fn powered_off(lock: &Document) -> Vec<NodeName> {
+    // If the lock cannot be parsed, return no node. The code that reads the lock itself reports the error.
+    let holders = LockDoc::parse(&lock.text).map(|lock| lock.holders).unwrap_or_default();
+    let powered_off = holders.into_iter().filter(|holder| holder.reason == LOCK_FOR_POWER_OFF);
+    powered_off.map(|holder| NodeName::new(&holder.node)).collect()
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Token {
+    node: String,
+    reason: String,
+    /// Seconds since 1970 in UTC, by the holder's clock. Only shown to people, never used in a calculation.
+    since: u64,
+}
+
+fn render_token(holder: &NodeName, reason: &str) -> String {
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+    let token = Token { node: holder.to_string(), reason: reason.to_owned(), since };
+    // Serializing strings and numbers cannot fail.
+    serde_json::to_string(&token).unwrap_or_default()
+}
+
+/// The node that holds the token with this content.
+fn token_holder(data: &[u8]) -> String {
+    let Token { node, .. } = serde_json::from_slice(data).unwrap_or_default();
+    if node.is_empty() { UNNAMED.to_owned() } else { node }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_token_names_its_holder() {
+        let line = render_token(&NodeName::new("kafkanode\"1"), "it hangs\nfor 12 s");
+        assert!(!line.contains('\n'), "{line}");
+        assert_eq!(token_holder(line.as_bytes()), "kafkanode\"1");
+        for without in ["", "{", "null", "[]", r#"{"node":7}"#, r#"{"node":""}"#, r#""kafkanode1""#] {
+            assert_eq!(token_holder(without.as_bytes()), UNNAMED, "{without}");
+        }
+    }
+}

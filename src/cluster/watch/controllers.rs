@@ -1,0 +1,231 @@
+//! Does for a KRaft cluster what `runtime::probes` otherwise does with ZooKeeper: reads the state of the quorum, and fences a crashed broker.
+//!
+//! `runtime::share` exchanges the data that supervisors share, such as the maintenance lock.
+//!
+//! Effects: TCP connections; reads a file of the controller, and the release of this node.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use crate::client::kafka::quorum::{self, Controller, ControllerOutcome};
+use crate::config::Config;
+use crate::logs::entries::Journal;
+use crate::machine::deadline::Deadline;
+use crate::machine::last_broker::chosen_release;
+use crate::model::{
+    BrokerId, EnsembleView, FenceOutcome, InSyncOutcome, MigrationPhase, NodeName, PeerView, Priority, QuorumAnswer,
+    Role, SessionId,
+};
+use crate::plan::Plan;
+use crate::supervisor::PROBE_LIMIT;
+use crate::supervisor::policy::KEEP_FENCED;
+
+use super::liveness::LATE_LIMIT;
+
+/// Used instead of a controller id if there is none.
+const NO_CONTROLLER: i32 = -1;
+/// The time limit for controllers on other nodes. It is short, so that a failed machine does not make this node's own controller look silent.
+const OTHERS_LIMIT: Duration = Duration::from_secs(1);
+
+/// How long brokers may need to follow a newly elected controller, and the pause between two checks.
+const FOLLOWS_WITHIN: Duration = Duration::from_secs(3);
+/// The longest time that the move of the leaders delays SIGTERM, however long `[stop] grace` is: Kafka's own limit for it.
+const ANNOUNCE_LIMIT: Duration = Duration::from_secs(300);
+const CHECK_PAUSE: Duration = Duration::from_millis(200);
+
+/// How long a broker that stops waits for a quorum of controllers: the duration of an election.
+const ELECTION: Duration = Duration::from_secs(4);
+
+/// The controllers of this cluster, and the broker of this node.
+pub(crate) struct Controllers {
+    cluster: String,
+    all: Vec<Controller>,
+    names: Vec<NodeName>,
+    /// The id of this node's own controller; [`NO_CONTROLLER`] if it has none.
+    own_id: i32,
+    broker: BrokerId,
+    /// The time that a broker has from the request to stop until it must have exited. Moving thousands of partition leaders takes some 10 s of it.
+    grace: Duration,
+    /// The last known leader. It is queried before the others, and as long as it still leads, they are not queried.
+    leader: AtomicI32,
+    /// For each controller to which kafka-node has no access: the reason that was logged.
+    no_access: Mutex<BTreeMap<i32, String>>,
+}
+
+impl Controllers {
+    /// `None` if the cluster uses ZooKeeper.
+    pub(crate) fn of(config: &Config) -> Option<Controllers> {
+        let this = config.this_node();
+        Some(Controllers {
+            cluster: config.cluster_id.clone()?,
+            all: Controller::all(config),
+            names: config.nodes_with(Role::Controller).map(|node| node.name.clone()).collect(),
+            own_id: if this.roles.controller { this.controller } else { NO_CONTROLLER },
+            broker: this.broker,
+            grace: config.stop.grace,
+            leader: AtomicI32::new(NO_CONTROLLER),
+            no_access: Mutex::default(),
+        })
+    }
+
+    async fn ask(&self, limit: Duration, wanted: impl Fn(i32) -> bool) -> Vec<(i32, ControllerOutcome)> {
+        let asked: Vec<Controller> = self.all.iter().filter(|controller| wanted(controller.id)).cloned().collect();
+        let outcomes = quorum::probe_all(&asked, limit).await;
+        let mut logged = self.no_access.lock().unwrap_or_else(PoisonError::into_inner);
+        for (id, outcome) in &outcomes {
+            let ControllerOutcome::NoAccess(reason) = outcome else {
+                logged.remove(id);
+                continue;
+            };
+            if logged.insert(*id, reason.clone()).as_ref() != Some(reason) {
+                tracing::warn!("kafka-node has no access to controller {id}: {reason}");
+            }
+        }
+        outcomes
+    }
+
+    /// The state of this node's own controller. A controller that does not lead cannot tell whether it follows, so its leader is queried too.
+    pub(crate) async fn own(&self) -> QuorumAnswer {
+        let mut outcomes = self.ask(LATE_LIMIT, |id| id == self.own_id).await;
+        let last_leader = self.leader.load(Ordering::Relaxed);
+        for asks_leader in [true, false] {
+            if !matches!(outcomes.first(), Some((_, ControllerOutcome::Follows))) || quorum::active(&outcomes).is_some()
+            {
+                break;
+            }
+            outcomes.extend(self.ask(OTHERS_LIMIT, |id| id != self.own_id && (id == last_leader) == asks_leader).await);
+        }
+        if let Some(active) = quorum::active(&outcomes) {
+            self.leader.store(active.leader, Ordering::Relaxed);
+        }
+        quorum::answers(&outcomes).into_iter().next().unwrap_or(QuorumAnswer::Refused)
+    }
+
+    /// The state of the controllers on the other nodes.
+    pub(crate) async fn others(&self) -> EnsembleView {
+        let outcomes = self.ask(OTHERS_LIMIT, |_| true).await;
+        let each = self.names.iter().zip(&self.all).zip(quorum::answers(&outcomes));
+        let others = each.filter(|((_, controller), _)| controller.id != self.own_id);
+        let peers = others.map(|((name, _), answer)| PeerView { name: name.clone(), answer }).collect();
+        EnsembleView { peers, session: false }
+    }
+
+    /// Checks whether this node's broker has current metadata; only then its own report that it is in sync counts. A broker that is cut off from the
+    /// controllers still answers from its last copy.
+    pub(crate) async fn confirm(&self, outcome: InSyncOutcome) -> InSyncOutcome {
+        if !matches!(outcome, InSyncOutcome::Seen(partitions) if partitions.behind == 0) {
+            return outcome;
+        }
+        let until = Deadline::after(FOLLOWS_WITHIN);
+        loop {
+            let active = quorum::leader(&self.all, OTHERS_LIMIT).await;
+            if active.as_ref().is_some_and(|(_, state)| state.is_fresh(self.broker.0)) {
+                return outcome;
+            }
+            if until.left() <= CHECK_PAUSE {
+                let reason = match active {
+                    Some((leader, _)) => format!(
+                        "the broker no longer receives metadata, according to the active controller ({leader}): check the network to the \
+                         controllers, or restart this node"
+                    ),
+                    None => {
+                        "no controller is active, so it is unknown whether the broker has current metadata; check the quorum with kafka-node status --cluster".to_owned()
+                    }
+                };
+                return InSyncOutcome::Unreadable(reason);
+            }
+            sleep(CHECK_PAUSE).await;
+        }
+    }
+
+    /// This node's broker, registered with this epoch, has exited. Fences it, so that other brokers take over its partitions at once.
+    pub(crate) async fn fence(&self, epoch: SessionId) -> FenceOutcome {
+        quorum::fence(&self.all, self.broker, epoch.0, PROBE_LIMIT).await
+    }
+
+    /// Keeps this node's running broker, which is registered with this epoch, fenced for a moment.
+    pub(crate) async fn keep_fenced(self: Arc<Self>, epoch: SessionId) {
+        quorum::keep_fenced(&self.all, self.broker, epoch.0, KEEP_FENCED).await;
+    }
+
+    /// Stops this node's broker, which is registered with this epoch: first the controller moves its partition leaders to other brokers, then `stop`
+    /// is called. From the first request on, the controller lets this broker into no ISR again. So `recorded` must first write that fact to disk; if
+    /// it cannot, the broker is stopped without moving its leaders.
+    ///
+    /// On the way back to ZooKeeper the order is reversed. A broker that learns the new leaders replicates from them until it exits. A leader that
+    /// uses ZooKeeper does not know that the broker is stopping: it expects the broker to join the ISR, and delays all writes for
+    /// `replica.lag.time.max.ms` (`Partition.shouldWaitForReplicaToJoinIsr`, Kafka 3.9).
+    pub(crate) async fn stop_broker(
+        self: Arc<Self>,
+        plan: Arc<Plan>,
+        epoch: SessionId,
+        recorded: impl Future<Output = bool>,
+        journal: Journal,
+        stop: impl FnOnce(),
+    ) {
+        let limit = (self.grace / 2).min(ANNOUNCE_LIMIT);
+        let announce = || quorum::announce_shutdown(&self.all, self.broker, epoch.0, ELECTION, limit);
+        if returns_to_zookeeper(&plan).await {
+            stop();
+            let _ = timeout(ELECTION, stops_reading_metadata(&plan)).await;
+            let _ = announce().await; // otherwise the leaders move when the broker has exited
+            return;
+        }
+        let announced = match recorded.await {
+            true => announce().await,
+            false => Err("kafka-node cannot record the shutdown in [paths] state_dir".to_owned()),
+        };
+        if let Err(error) = announced {
+            journal.say(
+                Priority::Info,
+                format!("stopping the broker before other brokers have taken over its partitions: {error}"),
+            );
+        }
+        stop();
+    }
+
+    /// This node's controller has exited. If it was the leader, reports that to the other controllers, as it would have done itself in a normal stop,
+    /// so that they elect a new leader at once.
+    pub(crate) async fn end_epoch(&self, epoch: i32) -> Result<(), String> {
+        let others: Vec<Controller> =
+            self.all.iter().filter(|controller| controller.id != self.own_id).cloned().collect();
+        quorum::end_epoch(&others, &self.cluster, self.own_id, epoch, PROBE_LIMIT).await
+    }
+}
+
+/// The epoch in which this node's controller leads, according to its own `quorum-state` file; `None` if another controller leads or the file is
+/// missing.
+pub(crate) fn led_epoch(config: &Config) -> Option<i32> {
+    let state = config.controller.data_dir.join("__cluster_metadata-0/quorum-state");
+    let state: serde_json::Value = serde_json::from_slice(&std::fs::read(state).ok()?).ok()?;
+    let own_id = i64::from(config.this_node().controller);
+    let epoch = state["leaderEpoch"].as_i64().filter(|_| state["leaderId"].as_i64() == Some(own_id));
+    epoch.and_then(|epoch| i32::try_from(epoch).ok())
+}
+
+/// Whether this node's broker uses the controllers now, and ZooKeeper after its next start.
+async fn returns_to_zookeeper(plan: &Arc<Plan>) -> bool {
+    if plan.config.phase() != Some(MigrationPhase::Brokers) {
+        return false;
+    }
+    let plan = Arc::clone(plan);
+    let next = timeout(PROBE_LIMIT, spawn_blocking(move || chosen_release(&plan.config)?.phase())).await;
+    matches!(next, Ok(Ok(Some(phase))) if phase < MigrationPhase::Brokers)
+}
+
+/// Waits until a broker that got SIGTERM applies no more metadata. That is the step after it has closed its listeners (`BrokerServer.shutdown`).
+async fn stops_reading_metadata(plan: &Plan) {
+    let Some(broker) = plan.service(Role::Kafka) else { return };
+    while TcpStream::connect(&broker.probe_address).await.is_ok() {
+        sleep(CHECK_PAUSE / 4).await;
+    }
+    sleep(CHECK_PAUSE).await;
+}

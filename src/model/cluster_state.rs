@@ -1,0 +1,181 @@
+//! What the supervisors of a cluster share, from the point of view of one of them: which nodes are online, which node has the maintenance lock, the rolling
+//! restart ("roll"), and the order to stop all nodes. `cluster::store` reads and writes this data; `supervisor` acts on it.
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use super::{GateMessage, NodeName, SessionId, UpgradeSeen, WatchdogOff};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RollVerb {
+    /// Stop both JVMs in order and start them again, with the current configuration and program.
+    Restart,
+    Reboot,
+    /// The supervisor loads the current configuration and program; both JVMs keep running.
+    Reload,
+}
+
+/// What a node does when it goes down. The text completes "safe to ..".
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum DownKind {
+    #[error("stop")]
+    Stop,
+    #[error("reboot")]
+    Reboot,
+    #[error("{0} for the rolling restart")]
+    Roll(RollVerb),
+}
+
+/// The state that a supervisor publishes about its node. It is written only when it changes, so its age tells how long the state has lasted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Presence {
+    /// The node is in a quorum and in sync, and is not about to stop.
+    #[serde(rename = "well")]
+    pub healthy: bool,
+    /// The short form of the status line. If the node is not healthy, it tells what the node is waiting for.
+    #[serde(rename = "words")]
+    pub status: String,
+    /// The machine is about to power off, not to reboot.
+    #[serde(default)]
+    pub powers_off: bool,
+    /// The ZooKeeper session of its broker. Other nodes close the session if this machine dies. `None` while the watchdog is off.
+    pub session: Option<SessionId>,
+    /// Nodes that this node has found dead: neither their machine nor their supervisor responds.
+    #[serde(default)]
+    pub silent: Vec<NodeName>,
+    /// The switch that turns the watchdog off on this node alone. The runtime adds it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watchdog_off: Option<WatchdogOff>,
+}
+
+impl Presence {
+    /// The `status` of a node that is about to stop. In a Kafka topic, a presence remains for half a minute after the node has stopped.
+    pub const STOPPING: &str = "stopping";
+}
+
+/// What another node reports about its broker, and about machines that do not respond.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Witness {
+    pub node: NodeName,
+    /// The ZooKeeper session of its broker.
+    pub session: Option<SessionId>,
+    /// Nodes that this witness has found dead.
+    pub silent: Vec<NodeName>,
+    /// The node is stopping or about to stop, and runs an older release of kafka-node that cannot stop a broker without a ZooKeeper quorum.
+    pub needs_quorum: bool,
+}
+
+/// The result of reading the documents that the supervisors share.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "one exists at a time, and almost always the large one")]
+pub enum SharedOutcome {
+    /// Everything was read, and this node's [`Presence`] is published.
+    Seen(SharedState),
+    /// At least one document could not be read. Contains the reason.
+    Unread(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedState {
+    pub lock: LockSeen,
+    pub roll: RollTask,
+    #[serde(rename = "power_down")]
+    pub cluster_stop: Option<ClusterStop>,
+    /// Reports from all other nodes that are present. They are only read while this node publishes a dead machine, or while this node stops; then
+    /// the list is complete.
+    pub witnesses: Vec<Witness>,
+    /// The upgrade of Kafka that is in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<UpgradeSeen>,
+    /// The documents that cannot be parsed, each as a sentence with the command that repairs it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub damaged: Vec<String>,
+    /// The switch that turns the watchdog off on all nodes. Its time may be over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watchdog_off: Option<Box<WatchdogOff>>,
+}
+
+/// The reason in a lock that a node takes because its machine powers off.
+pub const LOCK_FOR_POWER_OFF: &str = "power-off";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LockSeen {
+    Free,
+    Ours,
+    /// Another node holds the lock, or its document is damaged.
+    Theirs,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RollTask {
+    /// Nothing to do: there is no rolling restart, it is paused, another node is next, or this node is done.
+    Rest,
+    /// This node may begin its step: its own restart, reboot or reload.
+    Begin { id: String, verb: RollVerb },
+    /// This node has begun its step, and must report when it is healthy again. `this_boot` and `this_life` tell whether the current boot and the
+    /// current supervisor began the step.
+    Finish {
+        id: String,
+        verb: RollVerb,
+        this_boot: bool,
+        this_life: bool,
+        tries: u32,
+        /// Runs with this id or a higher one were started by a later supervisor than the one that began the step; `None` if
+        /// that is unknown.
+        #[serde(default)]
+        new_runs_from: Option<u64>,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StepResult {
+    Began,
+    Done,
+    /// The step failed, or the node did not become healthy again. Contains the reason. The rolling restart stops.
+    Failed(String),
+}
+
+/// The result of recording a [`StepResult`] in the shared plan of the rolling restart.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MarkOutcome {
+    Marked,
+    /// Nothing was written, because another rolling restart has replaced this one, or it is paused or finished. Contains the reason.
+    Refused(String),
+    /// It is unknown whether the result was written. Contains the reason.
+    Unread(String),
+}
+
+/// An order to stop all nodes (`kafka-node stop --cluster`). Every node stops without the safety check.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterStop {
+    /// Identifies the order: the creation of the znode, or the version of the document. A new order has a new number.
+    pub number: i64,
+    /// Who gave the order, why and when.
+    #[serde(rename = "words")]
+    pub text: String,
+}
+
+/// The result of the safety check: whether this node may stop.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum GateOutcome {
+    /// It is safe for the cluster. Contains remarks that the operator should see nevertheless.
+    Allowed(Vec<GateMessage>),
+    /// It is not safe, or the state of the cluster could not be determined. Contains the reasons; never empty.
+    Denied(Vec<GateMessage>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SystemOutcome {
+    /// The machine is shutting down: `powers_off` distinguishes a power-off from a reboot.
+    GoingDown { powers_off: bool },
+    /// The machine is not shutting down.
+    Staying,
+    /// Unknown. Contains the reason.
+    Unknown(String),
+}
+
+words! {
+    RollVerb { Restart => "restart", Reboot => "reboot", Reload => "reload", }
+}

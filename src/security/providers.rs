@@ -1,0 +1,161 @@
+//! Resolves references to Kafka's config providers, such as `${file:/etc/kafka/secrets:key}`, for kafka-node's own connections.
+//!
+//! The rules are those of Kafka's `ConfigTransformer`: only the names in `config.providers` are providers, their classes decide what they do, and a
+//! result is not resolved again. The rendered files keep the references, because Kafka resolves them itself.
+
+use std::path::{Path, PathBuf};
+
+use crate::config::{Config, Property, is_secret, pairs, unread};
+use crate::plan::properties::parse;
+
+use super::access::AccessError;
+use super::file::read_file;
+
+const FILE: &str = "org.apache.kafka.common.config.provider.FileConfigProvider";
+const DIRECTORY: &str = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
+
+type Pairs = [(String, String)];
+
+/// What the providers of this node's broker supply to its secret properties.
+#[derive(Debug, Default)]
+pub struct Provided {
+    pub values: Vec<Property>,
+    /// Each file, with the reason if it cannot be read.
+    pub files: Vec<(PathBuf, Option<AccessError>)>,
+}
+
+/// Reads the secrets that the providers supply to this node's broker. Blocks.
+pub fn provided(config: &Config) -> Provided {
+    let of_broker = &config.this_node().properties;
+    let properties = pairs(of_broker);
+    let mut found = Provided::default();
+    for property in of_broker.iter().filter(|it| is_secret(&it.key) && it.value.contains("${")) {
+        let value = resolve(&property.value, &properties, &mut |file| {
+            let content = read_file(file);
+            found.files.push((file.to_owned(), content.as_ref().err().cloned()));
+            content
+        });
+        found.values.extend(value.map(|value| Property { value, ..property.clone() }));
+    }
+    found
+}
+
+/// The properties with their references resolved. An unresolvable reference gets a placeholder (`config::unread`), which is an error only if a
+/// connection needs the value.
+pub(crate) fn resolved(
+    properties: &Pairs,
+    read: &mut dyn FnMut(&Path) -> Result<Vec<u8>, AccessError>,
+) -> Vec<(String, String)> {
+    let each = properties
+        .iter()
+        .map(|(key, value)| (key.clone(), resolve(value, properties, read).unwrap_or_else(|why| unread(&why))));
+    each.collect()
+}
+
+fn resolve(
+    value: &str,
+    properties: &Pairs,
+    read: &mut dyn FnMut(&Path) -> Result<Vec<u8>, AccessError>,
+) -> Result<String, String> {
+    let (mut text, mut rest) = (String::new(), value);
+    while let Some((before, after)) = rest.split_once("${")
+        && let Some((reference, after)) = after.split_once('}')
+    {
+        text.push_str(before);
+        text.push_str(&look_up(reference, properties, read)?.unwrap_or_else(|| format!("${{{reference}}}")));
+        rest = after;
+    }
+    Ok(text + rest)
+}
+
+/// The value of `provider:path:key`; `None` if there is no such provider, so that the text is not a reference.
+fn look_up(
+    reference: &str,
+    properties: &Pairs,
+    read: &mut dyn FnMut(&Path) -> Result<Vec<u8>, AccessError>,
+) -> Result<Option<String>, String> {
+    let get = |key: &str| properties.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.trim());
+    let Some((name, place)) = reference.split_once(':') else { return Ok(None) };
+    let is_listed = get("config.providers").is_some_and(|names| names.split(',').any(|it| it.trim() == name));
+    let Some(class) = get(&format!("config.providers.{name}.class")).filter(|_| is_listed) else { return Ok(None) };
+    if ![FILE, DIRECTORY].contains(&class) {
+        return Err(format!(
+            "only Kafka can use the config provider {name}; set [kafka] client.properties_file to a file that has the value instead of the reference"
+        ));
+    }
+    // Kafka would resolve a relative path from the working directory of the broker, which is not that of a command.
+    let (path, key) = place
+        .split_once(':')
+        .filter(|(path, _)| path.starts_with('/'))
+        .ok_or_else(|| format!("the config provider reference has no absolute path; write ${{{name}:/PATH:KEY}}"))?;
+    let allowed = get(&format!("config.providers.{name}.param.allowed.paths")).filter(|paths| !paths.is_empty());
+    let contains =
+        |allowed: &str| Path::new(path).starts_with(allowed.trim()) && !path.split('/').any(|part| part == "..");
+    if allowed.is_some_and(|paths| !paths.split(',').any(contains)) {
+        return Err(format!(
+            "{path} is not in config.providers.{name}.param.allowed.paths; add it there, or correct the path"
+        ));
+    }
+    let mut text = |file: &Path| {
+        let bytes = read(file).map_err(|error| error.to_string())?;
+        String::from_utf8(bytes).map_err(|_| format!("{} is not a text file in UTF-8", file.display()))
+    };
+    let value = match class {
+        FILE => parse(escaped(&text(Path::new(path))?).as_bytes())
+            .into_iter()
+            .rfind(|(name, _)| name == key)
+            .map(|(_, value)| value),
+        _ if key.contains('/') => None,
+        _ => Some(text(&Path::new(path).join(key))?),
+    };
+    value.map(Some).ok_or_else(|| format!("{path} does not contain {key}"))
+}
+
+/// The provider reads its file as UTF-8, but [`parse`] reads ISO-8859-1 with escapes.
+fn escaped(text: &str) -> String {
+    let unit = |unit: u16| match u8::try_from(unit).ok().filter(u8::is_ascii) {
+        Some(byte) => char::from(byte).to_string(),
+        None => format!("\\u{unit:04X}"),
+    };
+    text.encode_utf16().map(unit).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn value(text: &str) -> Result<String, String> {
+        let properties = format!(
+            "config.providers=f,d,vault\nconfig.providers.f.class={FILE}\nconfig.providers.d.class={DIRECTORY}\n\
+             config.providers.d.param.allowed.paths=/dir\nconfig.providers.vault.class=a.Vault\nconfig.providers.unlisted.class={FILE}"
+        );
+        resolve(text, &parse(properties.as_bytes()), &mut |file| match file.to_str() {
+            Some("/a") => Ok("k=old\nk = gr\u{fc}n\nagain=${f:/a:k}\n".into()),
+            Some("/dir/k") => Ok("whole".into()),
+            _ => Err(AccessError::Settings("missing".to_owned())),
+        })
+    }
+
+    #[test]
+    fn references_are_resolved_once_by_the_class_of_their_provider() {
+        assert_eq!(value("x=\"${f:/a:k}\" y=${d:/dir:k};").as_deref(), Ok("x=\"gr\u{fc}n\" y=whole;"));
+        assert_eq!(value("${f:/a:again}").as_deref(), Ok("${f:/a:k}"));
+        for plain in ["${file:/a:k}", "${unlisted:/a:k}", "pass${word}", "${f:/a:k"] {
+            assert_eq!(value(plain).as_deref(), Ok(plain));
+        }
+    }
+
+    #[test]
+    fn a_reference_without_a_value_has_a_reason() {
+        for (text, reason) in [
+            ("${f:/a:other}", "/a does not contain other"),
+            ("${f:/b:k}", "missing"),
+            ("${f:a:k}", "no absolute path"),
+            ("${d:/dir:/a}", "does not contain"),
+            ("${d:/dir/..:a}", "allowed.paths"),
+            ("${vault:k}", "only Kafka can use the config provider vault"),
+        ] {
+            assert!(value(text).is_err_and(|why| why.contains(reason)), "{text}: {:?}", value(text));
+        }
+    }
+}

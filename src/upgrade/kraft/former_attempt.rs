@@ -1,0 +1,63 @@
+//! Removes the controller's data that an abandoned migration from ZooKeeper to KRaft left. `runtime::share` calls it before the next attempt copies the
+//! metadata. Controllers of a new attempt must start on empty disks: with old data they delete topics that they do not know (`upgrade::kraft::proofs`).
+//!
+//! Effects: deletes files of the controller.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use crate::checks::is_blank;
+use crate::config::Config;
+use crate::model::Role;
+use crate::plan::features;
+use crate::plan::properties::parse;
+
+/// What a controller writes into its data directory.
+const METADATA_LOG: &str = "__cluster_metadata-0";
+const META: &str = "meta.properties";
+
+/// Removes the data of this node's controller if it belongs to `cluster`. The caller must make sure that this node's controller is not running. Data of another
+/// cluster stays, and prevents the start.
+pub fn remove(config: &Config, cluster: &str) -> io::Result<()> {
+    if !config.with_controllers().is_some_and(|config| config.this_node().roles.controller) {
+        return Ok(());
+    }
+    if !config.controller.data_dir.is_dir() {
+        let place = config.controller.data_dir.display();
+        return Err(io::Error::new(ErrorKind::NotFound, format!("[controller] data_dir {place} does not exist")));
+    }
+    let (data, directory) = (&config.controller.data_dir, config.paths.state_dir.join(Role::Controller.as_str()));
+    let copy = directory.join(META);
+    for file in [&data.join(META), &copy] {
+        let meta = match fs::read(file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            meta => meta?,
+        };
+        // A power failure can leave an empty file. The next start would write it again, beside the old metadata.
+        if !is_blank(&meta) && !parse(&meta).iter().any(|(key, value)| key == "cluster.id" && value == cluster) {
+            return Ok(());
+        }
+    }
+    // Remove meta.properties last, so that an interrupted removal is repeated.
+    ignore_not_found(fs::remove_file(data.join(features::FILE)))?;
+    ignore_not_found(fs::remove_dir_all(data.join(METADATA_LOG)))?;
+    ignore_not_found(fs::remove_file(&copy))?;
+    ignore_not_found(fs::remove_file(data.join(META)))?;
+    // Sync, so that a power failure cannot bring the old metadata back. If only the copy in `state_dir` came back, `preflight` would report a lost disk.
+    ignore_not_found(sync(&directory))?;
+    ignore_not_found(sync(data))
+}
+
+fn sync(directory: &Path) -> io::Result<()> {
+    File::open(directory)?.sync_all()
+}
+
+fn ignore_not_found(removed: io::Result<()>) -> io::Result<()> {
+    match removed {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}

@@ -1,0 +1,190 @@
+//! The metadata of a cluster as ZooKeeper has it: compared with that of the controllers during a migration to KRaft, and as a copy for people who have to
+//! repair something.
+//!
+//! Effects: reads ZooKeeper, and sends requests to brokers and to the active controller.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::Deserialize;
+use zookeeper_client::{Client, Error};
+
+use crate::client::kafka::bootstrap::connect_to_any;
+use crate::client::kafka::broker::{BrokerClient, KafkaErrorKind};
+use crate::client::kafka::entities::{self, ConfigZnode};
+use crate::client::kafka::quorum::{self, Controller};
+use crate::client::zookeeper::session::{ZooKeeperError, ZooKeeperSession};
+use crate::client::zookeeper::znode::{AT_ONCE, read_all};
+use crate::config::Config;
+use crate::machine::deadline::Deadline;
+use crate::model::{Counted, MigrationPhase};
+
+use super::proofs::with_session;
+
+const TOPICS: &str = "/brokers/topics";
+const CONFIG: &str = "/config";
+const BROKER_CONFIGS: &str = "/config/brokers";
+/// Topics in one request.
+const BATCH: usize = 50;
+
+/// What ZooKeeper has about a topic.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct TopicZnode {
+    /// Kafka before 2.8 does not write it.
+    pub(crate) topic_id: Option<String>,
+    /// The brokers of each partition.
+    pub(crate) partitions: BTreeMap<i32, Vec<i32>>,
+}
+
+/// Checks, within `limit`, whether the controllers have the same topics and settings as ZooKeeper. Brokers report quotas and logins, so these can only be
+/// compared when the brokers use the controllers.
+///
+/// # Errors
+/// The differences, with their names.
+pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
+    let deadline = Deadline::after(limit);
+    let (topics, znodes) = with_session(config, async |session| {
+        let topics = topics(session, deadline.left()).await?;
+        let read = session.ask(deadline.left(), |client| async move { tree(&client, CONFIG).await });
+        Ok((topics, read.await.map_err(|error| error.to_string())?))
+    })
+    .await?;
+    let settings = |name: &String| {
+        let text = znodes.get(&format!("{CONFIG}/topics/{name}"));
+        let znode: ConfigZnode = text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        znode.config
+    };
+    let ours: BTreeMap<String, _> = topics.keys().map(|name| (name.clone(), settings(name))).collect();
+    let controllers = config.with_controllers().map(Controller::all).unwrap_or_default();
+    let (address, _) = quorum::leader(&controllers, deadline.left()).await.ok_or("no controller is active")?;
+    let mut controller = BrokerClient::new(address);
+    let (mut absent, mut surplus, mut different) = (Counted::default(), Counted::default(), Counted::default());
+    let names: Vec<String> = ours.keys().cloned().collect();
+    for batch in names.chunks(BATCH) {
+        let keys: BTreeSet<&str> = batch.iter().flat_map(|name| ours[name].keys().map(String::as_str)).collect();
+        let keys: Vec<&str> = keys.into_iter().collect();
+        let theirs = match controller.topic_configs(batch, &keys, deadline.left()).await {
+            // Nothing is known about the settings then, but the topics are compared below.
+            Err(error) if matches!(error.kind, KafkaErrorKind::Version(_)) => break,
+            theirs => theirs.map_err(|error| error.to_string())?,
+        };
+        for name in batch {
+            // A topic that the controller does not have is found below.
+            let Some(Ok(theirs)) = theirs.get(name) else { continue };
+            let differs = |(key, value): &(&String, &String)| theirs.get(*key).is_some_and(|it| !is_same(it, value));
+            ours[name].iter().filter(differs).for_each(|(key, _)| different.add(format!("{key} of topic {name}")));
+        }
+    }
+    let mut broker = connect_to_any(config, deadline, |_| true).await?;
+    let seen = broker.metadata(None, deadline.left()).await.map_err(|error| error.to_string())?;
+    for (name, topic) in &topics {
+        let Some(theirs) = seen.topics.get(name) else {
+            absent.add(format!("topic {name}"));
+            continue;
+        };
+        let replicas =
+            theirs.partitions.iter().map(|it| (it.index, it.replicas.iter().map(|broker| broker.0).collect()));
+        if topic.partitions != replicas.collect::<BTreeMap<i32, Vec<i32>>>() {
+            different.add(format!("replicas of topic {name}"));
+        }
+    }
+    seen.topics.keys().filter(|name| !topics.contains_key(*name)).for_each(|name| surplus.add(format!("topic {name}")));
+    if config.phase() >= Some(MigrationPhase::Brokers) {
+        let theirs = broker.entities(deadline.left()).await.map_err(|error| error.to_string())?;
+        let ours = entities::of_zookeeper(&znodes);
+        for (name, value) in &ours {
+            match theirs.get(name) {
+                None => absent.add(name),
+                Some(theirs) if !is_same(theirs, value) => different.add(name),
+                Some(_) => {}
+            }
+        }
+        theirs.keys().filter(|name| !ours.contains_key(*name)).for_each(|name| surplus.add(name));
+    }
+    match (absent.is_empty(), surplus.is_empty(), different.is_empty()) {
+        (false, _, _) => Err(format!("the controllers have not copied this metadata from ZooKeeper yet: {absent}")),
+        (_, false, _) => Err(format!("the controllers have not written this metadata to ZooKeeper yet: {surplus}")),
+        (_, _, false) => Err(format!(
+            "ZooKeeper and the controllers have different values for {different}; if this continues, see the log of the active controller"
+        )),
+        (true, true, true) => Ok(()),
+    }
+}
+
+/// Whether two values of a setting are equal. Kafka writes numbers in its own form.
+fn is_same(one: &str, other: &str) -> bool {
+    let (one, other) = (one.trim(), other.trim());
+    one == other || one.parse::<f64>().is_ok_and(|one| other.parse() == Ok(one))
+}
+
+/// All topics, by name.
+pub(crate) async fn topics(
+    session: &ZooKeeperSession,
+    limit: Duration,
+) -> Result<BTreeMap<String, TopicZnode>, String> {
+    let topics = session.ask(limit, |client| async move {
+        let names = match client.list_children(TOPICS).await {
+            Err(Error::NoNode) => Vec::new(), // no broker has ever registered in this cluster
+            names => names?,
+        };
+        let paths: Vec<String> = names.iter().map(|name| format!("{TOPICS}/{name}")).collect();
+        let existing =
+            names.into_iter().zip(read_all(&client, &paths).await?).filter(|(_, znode)| znode.stat.is_some());
+        Ok(existing.map(|(name, znode)| (name, serde_json::from_slice(&znode.data).unwrap_or_default())).collect())
+    });
+    topics.await.map_err(|error| error.to_string())
+}
+
+/// The passwords among the settings of brokers that were set with `kafka-configs.sh`, within `limit`.
+pub(crate) async fn passwords(session: &ZooKeeperSession, limit: Duration) -> Result<Vec<String>, String> {
+    let read = session.ask(limit, |client| async move { tree(&client, BROKER_CONFIGS).await });
+    let znodes = match read.await {
+        Err(ZooKeeperError::NoNode) => return Ok(Vec::new()),
+        znodes => znodes.map_err(|error| error.to_string())?,
+    };
+    let settings = znodes.into_iter().flat_map(|(path, text)| {
+        let znode: ConfigZnode = serde_json::from_str(&text).unwrap_or_default();
+        znode.config.into_keys().map(move |key| (path.clone(), key))
+    });
+    let is_secret = |key: &str| key.ends_with("password") || key.ends_with("sasl.jaas.config");
+    let name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
+    Ok(settings
+        .filter(|(_, key)| is_secret(key))
+        .map(|(path, key)| format!("{key} of broker {}", name(&path)))
+        .collect())
+}
+
+/// All znodes and their content as JSON, within `limit`.
+pub async fn copy(config: &Config, limit: Duration) -> Result<String, String> {
+    let znodes = with_session(config, async |session| {
+        let read = session.ask(limit, |client| async move { tree(&client, "").await });
+        read.await.map_err(|error| format!("cannot copy ZooKeeper's data: {error}"))
+    });
+    serde_json::to_string_pretty(&znodes.await?).map_err(|error| error.to_string())
+}
+
+/// All znodes below `above`. The root is an empty text.
+async fn tree(client: &Client, above: &str) -> Result<BTreeMap<String, String>, ZooKeeperError> {
+    let (mut all, mut parents) = (BTreeMap::new(), vec![above.to_owned()]);
+    while !parents.is_empty() {
+        let some = parents.split_off(parents.len().saturating_sub(AT_ONCE));
+        let lists: Vec<_> =
+            some.iter().map(|path| (client.list_children(if path.is_empty() { "/" } else { path }), path)).collect();
+        let mut children = Vec::new();
+        for (list, path) in lists {
+            match list.await {
+                Ok(names) => children.extend(names.into_iter().map(|name| format!("{path}/{name}"))),
+                Err(Error::NoNode) => {} // deleted meanwhile
+                Err(error) => return Err(error.into()),
+            }
+        }
+        children.retain(|path| path != "/zookeeper");
+        for (znode, path) in read_all(client, &children).await?.into_iter().zip(children) {
+            let Some(stat) = znode.stat else { continue }; // deleted meanwhile
+            parents.extend((stat.num_children > 0).then(|| path.clone()));
+            all.insert(path, String::from_utf8_lossy(&znode.data).into_owned());
+        }
+    }
+    Ok(all)
+}

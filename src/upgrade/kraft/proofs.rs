@@ -1,0 +1,350 @@
+//! What proves that a phase of the migration from ZooKeeper to KRaft is complete: the replies of brokers and controllers, and two znodes. Log lines prove
+//! nothing here.
+//!
+//! The znodes of Kafka 3.9: `/controller` names the controller, which is a broker before the migration. `/migration` says how far the controllers have
+//! copied the metadata; they write it as long as they write to ZooKeeper. Neither is ephemeral once a KRaft controller has written it.
+//!
+//! If `/migration` is left from an earlier attempt whose controllers still have their data, these controllers delete all topics that they do not know. So
+//! [`clear`] deletes both znodes while no controller runs, and only then may a controller start, on an empty disk (`upgrade::kraft::former_attempt`).
+//!
+//! Effects: sends requests to brokers, controllers and ZooKeeper; deletes these two znodes, and raises `/controller_epoch`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use tokio::time::{sleep, timeout};
+
+use crate::client::connection::connector::Connector;
+use crate::client::connection::dial::{self, NoConnection};
+use crate::client::kafka::broker::BrokerClient;
+use crate::client::kafka::quorum::{self, Controller};
+use crate::client::zookeeper::session::{ZooKeeperError, ZooKeeperSession};
+use crate::config::{Config, Node};
+use crate::machine::deadline::Deadline;
+use crate::model::{MigrationPhase, Role};
+
+use super::inventory::{self, TopicZnode};
+
+const CONTROLLER: &str = "/controller";
+const CONTROLLER_EPOCH: &str = "/controller_epoch";
+const MIGRATION: &str = "/migration";
+const CLUSTER_ID: &str = "/cluster/id";
+/// The feature that every KRaft cluster has.
+const METADATA_VERSION: &str = "metadata.version";
+/// `kraftControllerEpoch` if a broker is the controller.
+const NO_EPOCH: i64 = -1;
+const CONTROLLER_LIMIT: Duration = Duration::from_secs(1);
+/// The pause between two looks at what the controllers have written.
+const WRITE_PAUSE: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Deserialize)]
+struct ControllerZnode {
+    /// Kafka 2.6 does not write it.
+    #[serde(default, rename = "kraftControllerEpoch")]
+    epoch: Option<i64>,
+}
+
+impl ControllerZnode {
+    /// Whether a KRaft controller has written it, and not a broker.
+    fn is_kraft(&self) -> bool {
+        self.epoch.is_some_and(|epoch| epoch != NO_EPOCH)
+    }
+}
+
+#[derive(Debug, Deserialize)]
+struct MigrationZnode {
+    kraft_metadata_offset: i64,
+    kraft_metadata_epoch: i64,
+    kraft_controller_epoch: i64,
+}
+
+#[derive(Debug, Deserialize)]
+struct ClusterId {
+    id: String,
+}
+
+/// The id of a cluster with ZooKeeper, within `limit`.
+pub async fn cluster_id(config: &Config, limit: Duration) -> Result<String, String> {
+    with_session(config, async |session| {
+        let ClusterId { id } = read(session, CLUSTER_ID, limit).await?.ok_or("the cluster has no id yet")?;
+        Ok(id)
+    })
+    .await
+}
+
+/// Checks, within `limit`, whether the whole cluster has completed this phase.
+///
+/// # Errors
+/// What is missing, as text.
+pub async fn check(config: &Config, phase: MigrationPhase, limit: Duration) -> Result<(), String> {
+    let deadline = Deadline::after(limit);
+    match phase {
+        MigrationPhase::Withdrawn => {
+            have_no_quorum(config).await?;
+            let controller: Option<ControllerZnode> =
+                with_session(config, async |session| read(session, CONTROLLER, deadline.left()).await).await?;
+            missing(controller.is_some_and(|it| !it.is_kraft()), || {
+                "no broker has become the active controller yet".to_owned()
+            })
+        }
+        MigrationPhase::Enabled => {
+            for (node, mut broker) in brokers(config) {
+                let ready = broker.is_migrating(deadline.left()).await.map_err(|error| error.to_string())?;
+                missing(ready, || format!("the broker on {} does not report that it is ready to migrate", node.name))?;
+            }
+            with_session(config, async |session| have_ids(session, deadline.left()).await).await
+        }
+        MigrationPhase::Copying => {
+            with_session(config, async |session| is_copied(session, deadline.left()).await).await?;
+            let controllers = config.with_controllers().ok_or("the configuration has no controllers")?;
+            follow(controllers, Role::Kafka, |node| node.broker.0, deadline).await?;
+            inventory::compare(config, deadline.left()).await
+        }
+        MigrationPhase::Brokers => use_controllers(config, deadline).await,
+        MigrationPhase::Finalized => {
+            for controller in config.with_controllers().map(Controller::all).unwrap_or_default() {
+                let mut client = BrokerClient::new(controller.address.clone());
+                let migrates = client.is_migrating(deadline.left()).await.map_err(|error| error.to_string())?;
+                missing(!migrates, || format!("the controller at {} still writes to ZooKeeper", controller.address))?;
+            }
+            Ok(())
+        }
+        MigrationPhase::Done => {
+            use_controllers(config, deadline).await?;
+            follow(config, Role::Controller, |node| node.controller, deadline).await
+        }
+    }
+}
+
+/// Waits, within `limit`, until ZooKeeper has every change that the controllers have decided until now. They write it a moment later, and a broker that
+/// becomes the controller again trusts ZooKeeper: with an old list of in-sync replicas it could elect a leader that lacks records.
+pub async fn await_written(config: &Config, limit: Duration) -> Result<(), String> {
+    let deadline = Deadline::after(limit);
+    let controllers = config.with_controllers().map(Controller::all).unwrap_or_default();
+    let Some((_, seen)) = quorum::leader(&controllers, deadline.left() / 2).await else {
+        return Ok(()); // without an active controller nothing more is written
+    };
+    with_session(config, async |session| {
+        loop {
+            let written: Option<MigrationZnode> = read(session, MIGRATION, deadline.left()).await?;
+            let offset = written.map_or(-1, |it| it.kraft_metadata_offset);
+            // A negative offset means that they have not copied the metadata, and decide nothing yet.
+            if offset < 0 || offset + 1 >= seen.high_watermark {
+                return Ok(());
+            }
+            missing(deadline.left() > WRITE_PAUSE, || {
+                "the controllers have not written their last changes to ZooKeeper yet".to_owned()
+            })?;
+            sleep(WRITE_PAUSE).await;
+        }
+    })
+    .await
+}
+
+/// Checks, within `limit`, whether the controller of this node can stop for good, because the migration is given up. The active one stops last: without
+/// the others it can decide nothing more, but it still writes the last changes to ZooKeeper.
+///
+/// # Errors
+/// What it waits for, as text.
+pub async fn may_withdraw(config: &Config, limit: Duration) -> Result<(), String> {
+    let deadline = Deadline::after(limit);
+    let Some(controllers) = config.with_controllers() else { return Ok(()) };
+    let (all, own) = (Controller::all(controllers), controllers.this_node().controller);
+    let leader = quorum::leader(&all, deadline.left() / 2).await;
+    let leads = leader.is_some_and(|(address, _)| all.iter().any(|it| it.id == own && it.address == address));
+    // The only controller of a cluster cannot wait for others.
+    if leads && all.len() > 1 {
+        have_no_quorum(config).await?;
+    }
+    await_written(config, deadline.left()).await
+}
+
+/// Deletes what the controllers of an attempt have left in ZooKeeper, within `limit`, so that a broker becomes the controller again. Fails if the controllers
+/// may have a quorum.
+pub async fn clear(config: &Config, limit: Duration) -> Result<(), String> {
+    have_no_quorum(config).await?;
+    with_session(config, async |session| {
+        let controller: Option<ControllerZnode> = read(session, CONTROLLER, limit).await?;
+        if let Some(epoch) = controller.filter(|it| it.is_kraft()).and_then(|it| it.epoch) {
+            raise_controller_epoch(session, epoch, limit).await?;
+            let is_kraft = |data: &[u8]| serde_json::from_slice(data).is_ok_and(|it: ControllerZnode| it.is_kraft());
+            delete(session, CONTROLLER, is_kraft, limit).await?;
+        }
+        delete(session, MIGRATION, |_| true, limit).await
+    })
+    .await
+}
+
+/// Raises `/controller_epoch` to the last epoch of the KRaft controllers. They write their own epoch into the state of each partition that they change
+/// (`ZkTopicMigrationClient`), and it is usually the higher one. A broker that is the controller elects no leader for a partition whose epoch is
+/// higher than its own (`ZkPartitionStateMachine`), so the partition would be offline whenever its leader is down.
+async fn raise_controller_epoch(session: &ZooKeeperSession, epoch: i64, limit: Duration) -> Result<(), String> {
+    let raised = session.ask(limit, |client| async move {
+        let (data, stat) = client.get_data(CONTROLLER_EPOCH).await?;
+        // With the version, a late request cannot depose a broker that has become the controller meanwhile.
+        if serde_json::from_slice(&data).is_ok_and(|current: i64| current < epoch) {
+            client.set_data(CONTROLLER_EPOCH, epoch.to_string().as_bytes(), Some(stat.version)).await?;
+        }
+        Ok(())
+    });
+    raised.await.map_err(|error| format!("{CONTROLLER_EPOCH} in ZooKeeper: {error}"))
+}
+
+fn missing(is_true: bool, what: impl FnOnce() -> String) -> Result<(), String> {
+    if is_true { Ok(()) } else { Err(what()) }
+}
+
+fn brokers(config: &Config) -> impl Iterator<Item = (&Node, BrokerClient)> {
+    let connector = Connector::of(config);
+    let client = move |node: &Node| Some(connector.client(node.client_listener()?.advertised.to_string()));
+    config.nodes_with(Role::Kafka).filter_map(move |node| Some((node, client(node)?)))
+}
+
+/// Whether each broker works without ZooKeeper.
+async fn use_controllers(config: &Config, deadline: Deadline) -> Result<(), String> {
+    for (node, mut broker) in brokers(config) {
+        let features = broker.features(deadline.left()).await.map_err(|error| error.to_string())?;
+        missing(features.contains_key(METADATA_VERSION), || {
+            format!("the broker on {} still uses ZooKeeper", node.name)
+        })?;
+    }
+    Ok(())
+}
+
+/// Whether each controller or broker has the current metadata, according to the active controller.
+async fn follow(config: &Config, role: Role, id: impl Fn(&Node) -> i32, deadline: Deadline) -> Result<(), String> {
+    let leader = quorum::leader(&Controller::all(config), deadline.left()).await;
+    let (_, seen) = leader.ok_or("no controller is active")?;
+    let late = config.nodes_with(role).find(|node| !seen.is_fresh(id(node)));
+    let what = if role == Role::Kafka { "broker" } else { "controller" };
+    late.map_or(Ok(()), |node| Err(format!("the {what} on {} does not follow the active controller yet", node.name)))
+}
+
+/// Without a majority, controllers change nothing, in ZooKeeper or elsewhere. A controller whose machine is down may start later.
+async fn have_no_quorum(config: &Config) -> Result<(), String> {
+    let known = config.with_controllers().map(Controller::all);
+    let controllers = known
+        .ok_or("this node does not take part in the migration, so it waits for another node to continue the upgrade")?;
+    let mut running = Vec::new();
+    for controller in &controllers {
+        match timeout(CONTROLLER_LIMIT, dial::connect(&controller.address)).await {
+            Ok(Err(NoConnection::Refused)) => {}
+            Ok(_) | Err(_) => running.push(controller.address.as_str()),
+        }
+    }
+    let has_none = running.len() * 2 < controllers.len();
+    missing(has_none, || {
+        format!(
+            "waiting for a majority of the controllers to stop: those at {} may still be running; if this continues, run on their nodes: kafka-node why",
+            running.join(", ")
+        )
+    })
+}
+
+/// Checks that no controller of an earlier attempt runs. It would bring its old metadata into the new quorum.
+pub async fn none_runs(config: &Config) -> Result<(), String> {
+    for controller in config.with_controllers().map(Controller::all).unwrap_or_default() {
+        let answer = timeout(CONTROLLER_LIMIT, dial::connect(&controller.address)).await;
+        missing(matches!(answer, Ok(Err(NoConnection::Refused))), || {
+            format!(
+                "a controller of an earlier migration attempt may still be running at {}; stop it, or make its machine reachable",
+                controller.address
+            )
+        })?;
+    }
+    Ok(())
+}
+
+/// Whether the controllers have copied the metadata, and write each change to ZooKeeper.
+async fn is_copied(session: &ZooKeeperSession, limit: Duration) -> Result<(), String> {
+    let controller: Option<ControllerZnode> = read(session, CONTROLLER, limit).await?;
+    let leads = controller.is_some_and(|it| it.is_kraft());
+    missing(leads, || "no KRaft controller has taken over as the active controller yet".to_owned())?;
+    let copied: Option<MigrationZnode> = read(session, MIGRATION, limit).await?;
+    let is_copied =
+        |it: MigrationZnode| it.kraft_metadata_offset >= 0 && it.kraft_metadata_epoch == it.kraft_controller_epoch;
+    missing(copied.is_some_and(is_copied), || {
+        "the controllers have not copied the metadata from ZooKeeper yet".to_owned()
+    })
+}
+
+/// Whether each topic has an id. A broker cannot migrate a replica whose topic has none.
+async fn have_ids(session: &ZooKeeperSession, limit: Duration) -> Result<(), String> {
+    let topics = inventory::topics(session, limit).await?;
+    let without: Vec<&str> =
+        topics.iter().filter(|(_, topic)| topic.topic_id.is_none()).map(|(name, _)| name.as_str()).collect();
+    without.first().map_or(Ok(()), |name| Err(format!("{} topics have no id yet, e.g. {name}", without.len())))
+}
+
+/// Checks, within `limit`, whether the controllers can copy everything. They wait for every broker that has a replica, also for one that does not exist
+/// any more. And they copy a password that was set with `kafka-configs.sh` in its encrypted form, which brokers without ZooKeeper cannot read.
+pub async fn can_be_copied(config: &Config, limit: Duration) -> Result<(), String> {
+    let deadline = Deadline::after(limit);
+    let (topics, passwords) = with_session(config, async |session| {
+        let topics = inventory::topics(session, deadline.left()).await?;
+        Ok((topics, inventory::passwords(session, deadline.left()).await?))
+    })
+    .await?;
+    let known: BTreeSet<i32> = config.nodes_with(Role::Kafka).map(|node| node.broker.0).collect();
+    let of = |topic: &TopicZnode| topic.partitions.values().flatten().copied().find(|broker| !known.contains(broker));
+    if let Some((name, broker)) = topics.iter().find_map(|(name, topic)| Some((name, of(topic)?))) {
+        let help = "move these replicas to other brokers with kafka-reassign-partitions.sh, or delete the topic";
+        return Err(format!(
+            "the topic {name} has replicas on broker {broker}, which is not in the configuration: {help}"
+        ));
+    }
+    missing(passwords.is_empty(), || {
+        let help =
+            "set them in [kafka.properties], and delete the dynamic settings with kafka-configs.sh --delete-config";
+        format!("passwords that were set with kafka-configs.sh cannot be migrated ({}): {help}", passwords.join(", "))
+    })
+}
+
+pub(crate) async fn with_session<T>(
+    config: &Config,
+    talk: impl AsyncFnOnce(&ZooKeeperSession) -> Result<T, String>,
+) -> Result<T, String> {
+    let session = ZooKeeperSession::of(config.with_zookeeper().ok_or("the cluster has no ZooKeeper")?);
+    let result = talk(&session).await;
+    session.close().await;
+    result
+}
+
+/// The JSON of a znode; `None` if it does not exist.
+async fn read<T: DeserializeOwned>(
+    session: &ZooKeeperSession,
+    path: &str,
+    limit: Duration,
+) -> Result<Option<T>, String> {
+    match session.ask(limit, |client| async move { Ok(client.get_data(path).await?) }).await {
+        Ok((data, _)) => {
+            serde_json::from_slice(&data).map(Some).map_err(|error| format!("{path} in ZooKeeper: {error}"))
+        }
+        Err(ZooKeeperError::NoNode) => Ok(None),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Deletes a znode if its content is `outdated`. The request names the version, because it may arrive late, after the controllers of a new attempt have
+/// written the znode.
+async fn delete(
+    session: &ZooKeeperSession,
+    path: &str,
+    outdated: impl Fn(&[u8]) -> bool,
+    limit: Duration,
+) -> Result<(), String> {
+    let outdated = &outdated;
+    let deleted = session.ask(limit, |client| async move {
+        let (data, stat) = client.get_data(path).await?;
+        if outdated(&data) {
+            client.delete(path, Some(stat.version)).await?;
+        }
+        Ok(())
+    });
+    match deleted.await {
+        Ok(()) | Err(ZooKeeperError::NoNode) => Ok(()),
+        Err(error) => Err(format!("{path} in ZooKeeper: {error}")),
+    }
+}

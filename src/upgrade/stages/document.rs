@@ -1,0 +1,502 @@
+//! An upgrade of Kafka: how far its stages are, which node does what next, and the document in the shared store. `stage` has the stages themselves.
+//!
+//! # Invariants
+//! - Each node is restarted at most once in a stage, and only if the stage changes something on it.
+//! - The step without a way back to ZooKeeper begins only after an operator has agreed to it.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::client::zookeeper::znode::UPGRADE;
+use crate::cluster::documents::json::{self, ParseError, check_length, check_name};
+use crate::cluster::documents::roll::{RollDoc, RollState, StepState, with_age};
+use crate::cluster::store::Procedure;
+use crate::machine::numbers;
+use crate::model::{
+    Migration, MigrationPhase, NodeName, Release, RollVerb, Span, UpgradeSeen, UpgradeTask, UpgradeWork,
+};
+use crate::plan::inter_broker::Protocol;
+
+use super::release_check::ReleaseCheck;
+use super::stage::{self, MigrationPath, Stage};
+
+/// The highest number of nodes in a cluster: ids go up to 255.
+const MAX_NODES: usize = 255;
+const MAX_STAGES: usize = 16;
+const WHAT: &str = "the upgrade";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpgradeDoc {
+    /// The question to all nodes whether they can run a release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check: Option<ReleaseCheck>,
+    /// The last upgrade, finished or not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<Upgrade>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Upgrade {
+    pub id: String,
+    /// The person who started the upgrade, and on which machine.
+    pub by: String,
+    /// The start time, as RFC 3339 in UTC. Only shown to people, like all times in this document.
+    pub since: String,
+    /// What the nodes ran before.
+    pub from: Release,
+    pub to: Release,
+    /// How long the new release must run before the protocol or the features are raised.
+    pub soak_seconds: u64,
+    /// An operator has agreed to the step after which there is no way back to ZooKeeper.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub through: bool,
+    /// The move of the shared documents to the topic has begun, so there is no way back to ZooKeeper.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub leaves_zookeeper: bool,
+    /// Stopped only if a stage could not be completed; the rolling restart of a stage has a state of its own.
+    pub state: RollState,
+    pub stages: Vec<Stage>,
+    /// How many stages are complete.
+    pub done: usize,
+    /// When the last stage was complete.
+    pub at: String,
+    pub nodes: Vec<NodeProgress>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeProgress {
+    pub node: String,
+    /// What the node runs after the stages that are complete.
+    pub runs: Release,
+    /// The node has made the class data archives for its next release.
+    pub prepared: bool,
+}
+
+impl Procedure for UpgradeDoc {
+    const PATH: &str = UPGRADE;
+
+    /// Parses the document; an empty one has neither a check nor an upgrade.
+    fn parse(bytes: &[u8]) -> Result<UpgradeDoc, ParseError> {
+        if bytes.is_empty() {
+            return Ok(UpgradeDoc::default());
+        }
+        let doc: UpgradeDoc = json::parse(bytes, WHAT)?;
+        if let Some(check) = &doc.check {
+            check_name(&check.id, "id", WHAT)?;
+            check_length(&check.answers, "answers", MAX_NODES, WHAT)?;
+        }
+        if let Some(upgrade) = &doc.upgrade {
+            check_name(&upgrade.id, "id", WHAT)?;
+            check_length(&upgrade.nodes, "nodes", MAX_NODES, WHAT)?;
+            check_length(&upgrade.stages, "stages", MAX_STAGES, WHAT)?;
+        }
+        Ok(doc)
+    }
+
+    fn render(&self) -> String {
+        json::render(self)
+    }
+
+    fn abortable_roll(&self) -> Option<String> {
+        // While the controllers stop there is no rolling restart, and an abort would leave the cluster without a controller.
+        self.upgrade.as_ref().filter(|it| !it.is_over(None) && !it.is_stopping_controllers()).map(Upgrade::roll_id)
+    }
+
+    fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<UpgradeSeen> {
+        let unanswered = |check: &&ReleaseCheck| !check.answers.iter().any(|answer| answer.node == node.as_str());
+        if let Some(check) = self.check.as_ref().filter(unanswered) {
+            let task = UpgradeTask { work: UpgradeWork::Check, id: check.id.clone(), after_seconds: 0 };
+            return Some(UpgradeSeen {
+                to: check.kafka.clone(),
+                stages: 0,
+                done: 0,
+                reversible: true,
+                task: Some(task),
+            });
+        }
+        let upgrade = self.upgrade.as_ref().filter(|upgrade| !upgrade.is_over(roll))?;
+        Some(UpgradeSeen {
+            to: upgrade.to.kafka.clone(),
+            stages: upgrade.stages.len(),
+            done: upgrade.done,
+            reversible: !upgrade.has_raised(roll),
+            task: upgrade.task(node, roll),
+        })
+    }
+}
+
+impl Upgrade {
+    /// A new upgrade of nodes that run these releases. `to` comes from [`target`].
+    pub fn plan(to: Release, nodes: Vec<(String, Release)>, raises_features: bool, soak_seconds: u64) -> Upgrade {
+        Upgrade::new(stage::stages(&releases(&nodes), &to, raises_features), to, nodes, soak_seconds)
+    }
+
+    /// A new upgrade from ZooKeeper to KRaft.
+    pub fn migrate(path: MigrationPath<'_>, nodes: Vec<(String, Release)>, soak_seconds: u64) -> Upgrade {
+        let migration = Some(Migration { phase: MigrationPhase::Done, cluster: path.cluster.to_owned(), bridge: None });
+        let to = Release { kafka: path.kafka.to_owned(), protocol: None, migration };
+        Upgrade::new(stage::migration(&releases(&nodes), path), to, nodes, soak_seconds)
+    }
+
+    /// The way back from a migration that is in progress; `None` if there is none any more.
+    pub fn withdraw(to: Release, nodes: Vec<(String, Release)>, soak_seconds: u64) -> Option<Upgrade> {
+        Some(Upgrade::new(stage::withdrawal(&releases(&nodes), &to)?, to, nodes, soak_seconds))
+    }
+
+    fn new(stages: Vec<Stage>, to: Release, nodes: Vec<(String, Release)>, soak_seconds: u64) -> Upgrade {
+        // A broker that is ahead of its quorum members would return to their release.
+        let runs = nodes.iter().map(|(_, runs)| Release { kafka: runs.of_quorum_members().to_owned(), ..runs.clone() });
+        let runs: Vec<Release> = runs.collect();
+        // After an aborted upgrade the nodes differ. The way back leads to the release that is farthest from the new one.
+        let returns = runs.iter().any(|runs| numbers(&runs.kafka) > numbers(&to.kafka));
+        // In the middle of a migration, a broker without ZooKeeper has no protocol, but returns to that of its release.
+        let migrates = |runs: &Release| runs.migration.as_ref().is_some_and(|it| it.phase < MigrationPhase::Done);
+        let read = |runs: &Release| {
+            Protocol::read(runs.protocol.as_deref().or(migrates(runs).then_some(runs.kafka.as_str()))?)
+        };
+        let by_age = |runs: &&Release| numbers(&runs.kafka);
+        let (kafka, protocol) = match returns {
+            true => (runs.iter().max_by_key(by_age), runs.iter().filter_map(read).max()),
+            false => (runs.iter().min_by_key(by_age), runs.iter().filter_map(read).min()),
+        };
+        // If a node has stopped its ZooKeeper, no node can return to it. Otherwise the way back leads to ZooKeeper.
+        let migration =
+            runs.iter().filter_map(|runs| runs.migration.clone()).find(|it| it.phase == MigrationPhase::Done);
+        let from = Release {
+            kafka: kafka.map(|runs| runs.kafka.clone()).unwrap_or_default(),
+            protocol: protocol.filter(|_| migration.is_none()).map(|protocol| protocol.to_string()),
+            migration,
+        };
+        let nodes = nodes.into_iter().map(|(node, runs)| NodeProgress { node, runs, prepared: false });
+        Upgrade {
+            id: String::new(),
+            by: String::new(),
+            since: String::new(),
+            from,
+            to,
+            soak_seconds,
+            through: false,
+            leaves_zookeeper: false,
+            state: if stages.is_empty() { RollState::Done } else { RollState::Running },
+            stages,
+            done: 0,
+            at: String::new(),
+            nodes: nodes.collect(),
+        }
+    }
+
+    /// What will happen, as text for the question to the operator.
+    pub fn plan_text(&self) -> String {
+        let mut text =
+            format!("from {} to {}, one node at a time, when the safety check allows it:\n", self.from, self.to);
+        let (order, mut next): (Vec<NodeName>, _) =
+            (self.nodes.iter().map(|progress| NodeName::new(&progress.node)).collect(), self.clone());
+        for (number, stage) in self.stages.iter().enumerate() {
+            let steps = next.steps(&order);
+            let restarts = match (next.verb(&steps), steps.len()) {
+                (_, 0) => "no restart".to_owned(),
+                (RollVerb::Reload, _) => "the brokers keep running".to_owned(),
+                (RollVerb::Restart | RollVerb::Reboot, 1) => "1 restart".to_owned(),
+                (RollVerb::Restart | RollVerb::Reboot, all) => format!("{all} restarts"),
+            };
+            let complete = match (stage, steps.len()) {
+                (Stage::Release(_), 1) => {
+                    "all replicas are in sync and the broker reports the API versions of this Kafka release"
+                }
+                _ => stage.proof(), // for several brokers
+            };
+            let soak = match self.soak_before(number) {
+                0 => String::new(),
+                soak => format!("when the new Kafka release has run for {}: ", Span(Duration::from_secs(soak))),
+            };
+            text += &format!("{:>2}. {soak}{stage}: {restarts}\n    complete when {complete}\n", number + 1);
+            if let (Stage::Migration(release), Some(MigrationPhase::Brokers)) = (stage, stage.phase())
+                && let Some(bridge) = release.bridge()
+            {
+                text += &format!(
+                    "    the Kafka project does not test this step: brokers of Kafka {} with controllers of Kafka {bridge} that still write to ZooKeeper\n",
+                    release.kafka
+                );
+            }
+            for (node, release) in steps {
+                next.nodes.iter_mut().filter(|it| it.node == node.as_str()).for_each(|it| it.runs = release.clone());
+            }
+            next.done += 1;
+        }
+        let documents = self.stages.iter().position(|stage| *stage == Stage::Documents);
+        let raise = documents.or_else(|| (0..self.stages.len()).find(|stage| self.is_raise(*stage)));
+        text += &format!(
+            "way back{}: {}\n",
+            raise.map_or(String::new(), |stage| format!(" before step {}", stage + 1)),
+            self.way_back(None)
+        );
+        if let Some(stage) = raise {
+            let raised = Upgrade { done: self.stages.len(), ..self.clone() };
+            text += &format!("way back from step {} on: {}\n", stage + 1, raised.way_back(None));
+        }
+        text
+    }
+
+    /// The version of Kafka that the nodes run after the next stage that names one.
+    pub fn next_release(&self) -> &str {
+        let release = self.stages.iter().skip(self.done).find_map(|stage| match stage {
+            Stage::Release(release) | Stage::Migration(release) => Some(&release.kafka),
+            Stage::Protocol(_) | Stage::Documents | Stage::Features(_) => None,
+        });
+        release.unwrap_or(&self.to.kafka)
+    }
+
+    /// The nodes run the new release, and the soak time before the next stage is not over.
+    pub fn soaks(&self, roll: Option<&RollDoc>) -> bool {
+        let waits = self.soak_before(self.done) > 0 && self.own_roll(roll).is_none();
+        waits && self.state == RollState::Running
+    }
+
+    /// The id of the rolling restart that carries out the next stage.
+    pub fn roll_id(&self) -> String {
+        format!("{}.{}", self.id, self.done + 1)
+    }
+
+    fn own_roll<'a>(&self, roll: Option<&'a RollDoc>) -> Option<&'a RollDoc> {
+        roll.filter(|roll| roll.id == self.roll_id())
+    }
+
+    /// The state of the upgrade; while a stage restarts nodes, that of its rolling restart.
+    pub fn current_state<'a>(&'a self, roll: Option<&'a RollDoc>) -> &'a RollState {
+        let own = self.own_roll(roll).map(|roll| &roll.state);
+        own.filter(|state| **state != RollState::Done && self.state == RollState::Running).unwrap_or(&self.state)
+    }
+
+    /// Whether another upgrade may replace this one.
+    pub fn is_over(&self, roll: Option<&RollDoc>) -> bool {
+        let aborted = self.own_roll(roll).is_some_and(|roll| matches!(roll.state, RollState::Aborted { .. }));
+        aborted || matches!(self.state, RollState::Done | RollState::Aborted { .. })
+    }
+
+    /// Whether this is the way back from a migration.
+    pub fn returns_to_zookeeper(&self) -> bool {
+        self.stages.iter().any(|stage| matches!(stage, Stage::Migration(release) if release.migration.is_none()))
+    }
+
+    /// The next stage has no way back to ZooKeeper, and no operator has agreed to it yet.
+    pub fn waits_for_operator(&self, roll: Option<&RollDoc>) -> bool {
+        let waits = self.stages.get(self.done) == Some(&Stage::Documents) && !self.through;
+        waits && self.state == RollState::Running && !self.is_over(roll)
+    }
+
+    /// All nodes enter the next stage at the same time, without a rolling restart: without a majority of controllers the cluster has none.
+    fn withdraws(&self) -> Option<&Stage> {
+        self.stages.get(self.done).filter(|stage| stage.phase() == Some(MigrationPhase::Withdrawn))
+    }
+
+    /// Some controllers have stopped for the way back, and others have not. Until all have, the cluster may have no controller.
+    pub fn is_stopping_controllers(&self) -> bool {
+        self.withdraws().is_some_and(|stage| (1..self.nodes.len()).contains(&self.missing(stage)))
+    }
+
+    /// How many nodes have not entered this stage yet.
+    fn missing(&self, stage: &Stage) -> usize {
+        self.nodes.iter().filter(|progress| stage.after(&progress.runs) != progress.runs).count()
+    }
+
+    fn task(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<UpgradeTask> {
+        let own = self.nodes.iter().find(|progress| progress.node == node.as_str())?;
+        let task = |work, after_seconds| Some(UpgradeTask { work, id: self.roll_id(), after_seconds });
+        match (&self.state, self.own_roll(roll).map(|roll| &roll.state)) {
+            _ if self.state != RollState::Running => None,
+            _ if !own.prepared => task(UpgradeWork::Prepare, 0),
+            _ if self.nodes.iter().any(|other| !other.prepared) => None,
+            (_, Some(RollState::Done)) => task(UpgradeWork::Complete, 0),
+            (_, Some(_)) => None,
+            (_, None) if self.waits_for_operator(roll) => None,
+            (_, None) => match self.withdraws() {
+                Some(stage) if stage.after(&own.runs) != own.runs => task(UpgradeWork::Withdraw, 0),
+                // The rest of the controllers can decide nothing: it is time for a broker to become the controller again.
+                Some(stage) if self.missing(stage) * 2 < self.nodes.len() => task(UpgradeWork::Complete, 0),
+                Some(_) => None,
+                None => task(UpgradeWork::Begin, self.soak_before(self.done)),
+            },
+        }
+    }
+
+    /// Whether this stage raises the protocol or the features: Kafka supports no way back from that.
+    fn is_raise(&self, stage: usize) -> bool {
+        match self.stages.get(stage) {
+            Some(Stage::Protocol(protocol)) => self.is_raised(protocol),
+            Some(Stage::Features(_) | Stage::Documents) => true,
+            Some(stage @ Stage::Migration(Release { protocol: Some(protocol), .. })) => {
+                stage.phase() == Some(MigrationPhase::Enabled) && self.is_raised(protocol)
+            }
+            Some(Stage::Release(_) | Stage::Migration(_)) | None => false,
+        }
+    }
+
+    /// Whether a protocol is newer than the one before the upgrade.
+    fn is_raised(&self, protocol: &str) -> bool {
+        let before = self.from.protocol.as_deref().and_then(Protocol::read);
+        Protocol::read(protocol) > before
+    }
+
+    /// How long the new release must run before this stage, in seconds. Without a new release there is nothing to wait for, and an operator who agrees
+    /// to a stage has waited.
+    fn soak_before(&self, stage: usize) -> u64 {
+        let agreed = self.stages.get(stage) == Some(&Stage::Documents);
+        if stage > 0 && !agreed && self.is_raise(stage) { self.soak_seconds } else { 0 }
+    }
+
+    /// The protocol or the features of at least one node may have been raised.
+    fn has_raised(&self, roll: Option<&RollDoc>) -> bool {
+        let begun = self.done + usize::from(self.own_roll(roll).is_some());
+        // Without a soak time the last node of a stage also takes the protocol of the next one.
+        let raised = begun + usize::from(self.soak_seconds == 0 && begun > 0);
+        // After an aborted upgrade some nodes may use the new protocol from the beginning.
+        let uses = |progress: &NodeProgress| progress.runs.protocol.as_ref().is_some_and(|it| self.is_raised(it));
+        (0..raised.min(self.stages.len())).any(|stage| self.is_raise(stage)) || self.nodes.iter().any(uses)
+    }
+
+    /// The steps of the next stage: the nodes that it changes, in this order, and what each of them will run.
+    pub fn steps(&self, order: &[NodeName]) -> Vec<(NodeName, Release)> {
+        let Some(stage) = self.stages.get(self.done) else { return Vec::new() };
+        let step = |node: &NodeName| {
+            let runs = &self.nodes.iter().find(|progress| progress.node == node.as_str())?.runs;
+            Some((node.clone(), stage.after(runs))).filter(|(_, after)| after != runs)
+        };
+        let mut steps: Vec<_> = order.iter().filter_map(step).collect();
+        // All other nodes run the new release by then, and support its protocol. This saves one restart.
+        if let (Stage::Release(_), 0, Some(next @ (Stage::Protocol(_) | Stage::Migration(_))), Some((_, last))) =
+            (stage, self.soak_seconds, self.stages.get(self.done + 1), steps.last_mut())
+        {
+            *last = next.after(last);
+        }
+        steps
+    }
+
+    /// How the nodes enter the next stage, which has these steps.
+    pub fn verb(&self, steps: &[(NodeName, Release)]) -> RollVerb {
+        let runs = |name: &NodeName| self.nodes.iter().find(|progress| progress.node == name.as_str());
+        let verb = |node| Some(self.stages.get(self.done)?.verb(&runs(node)?.runs));
+        let keeps_brokers = steps.iter().all(|(node, _)| verb(node) == Some(RollVerb::Reload));
+        if keeps_brokers { RollVerb::Reload } else { RollVerb::Restart }
+    }
+
+    /// The upgrade after `node` has entered its next stage without a rolling restart.
+    pub fn enter(&self, node: &NodeName) -> Upgrade {
+        let mut upgrade = self.clone();
+        if let Some(stage) = self.withdraws() {
+            let own = upgrade.nodes.iter_mut().filter(|progress| progress.node == node.as_str());
+            own.for_each(|progress| progress.runs = stage.after(&progress.runs));
+        }
+        upgrade
+    }
+
+    /// The upgrade after its next stage, which `roll` has carried out (`None` if no node had to restart).
+    pub fn complete(&self, roll: Option<&RollDoc>, at: &str) -> Upgrade {
+        if self.withdraws().is_some_and(|stage| self.missing(stage) > 0) {
+            return self.clone();
+        }
+        let mut upgrade = Upgrade { done: self.done + 1, at: at.to_owned(), ..self.clone() };
+        for step in self.own_roll(roll).iter().flat_map(|roll| &roll.steps) {
+            if let (StepState::Done { .. }, Some(release)) = (&step.state, &step.release) {
+                let own = upgrade.nodes.iter_mut().filter(|progress| progress.node == step.node);
+                own.for_each(|progress| progress.runs = release.clone());
+            }
+        }
+        // A migration has a second new release.
+        if let Some(Stage::Migration(next)) = self.stages.get(upgrade.done) {
+            let behind = upgrade.nodes.iter_mut().filter(|it| numbers(&it.runs.kafka) < numbers(&next.kafka));
+            behind.for_each(|progress| progress.prepared = false);
+        }
+        if upgrade.done >= upgrade.stages.len() {
+            upgrade.state = RollState::Done;
+        }
+        upgrade
+    }
+
+    /// The next stage does not begin until the upgrade is resumed.
+    pub fn pause(&self, by: &str) -> Upgrade {
+        Upgrade { state: RollState::Paused { by: by.to_owned() }, ..self.clone() }
+    }
+
+    /// Continues after a pause. `agrees` means that an operator agrees to the step without a way back, if the upgrade waits for that.
+    pub fn resume(&self, agrees: bool) -> Upgrade {
+        let through = self.through || (agrees && self.waits_for_operator(None));
+        Upgrade { state: RollState::Running, through, ..self.clone() }
+    }
+
+    /// Ends the upgrade. All nodes keep what they run.
+    pub fn abort(&self, by: &str) -> Upgrade {
+        Upgrade { state: RollState::Aborted { by: by.to_owned() }, ..self.clone() }
+    }
+
+    /// The upgrade as lines of text: a summary, each stage, and the way back. `now` is RFC 3339 in UTC and is used to show ages.
+    pub fn lines(&self, roll: Option<&RollDoc>, now: &str) -> Vec<String> {
+        let (own, state) = (self.own_roll(roll), self.current_state(roll));
+        let head = format!("upgrade from {} to {}", self.from, self.to);
+        let mut lines = vec![format!("{head}, started by {} at {}: {state}", self.by, with_age(&self.since, now))];
+        lines.extend(self.stages.iter().enumerate().map(|(number, stage)| {
+            let progress = match own {
+                _ if number < self.done => "done".to_owned(),
+                _ if number > self.done => "not started".to_owned(),
+                Some(roll) => format!("{} of {} done", roll.done(), roll.steps.len()),
+                None if self.is_over(roll) => "not started".to_owned(),
+                None => self.wait(number, now),
+            };
+            format!("{}. {stage}: {progress}", number + 1)
+        }));
+        lines.push(format!("way back: {}", self.way_back(roll)));
+        lines
+    }
+
+    /// What the next stage waits for.
+    fn wait(&self, stage: usize, now: &str) -> String {
+        let unprepared = self.nodes.iter().filter(|progress| !progress.prepared).map(|progress| progress.node.as_str());
+        let unprepared = unprepared.collect::<Vec<_>>().join(", ");
+        match self.soak_before(stage) {
+            _ if !unprepared.is_empty() => {
+                format!("waiting for {unprepared} to create class data archives, which shorten the JVM's start")
+            }
+            _ if self.waits_for_operator(None) => {
+                "waiting for the command kafka-node upgrade resume: from this step on there is no way back to ZooKeeper"
+                    .to_owned()
+            }
+            soak @ 1.. => {
+                let soak = Span(Duration::from_secs(soak));
+                format!(
+                    "begins when the new Kafka release has run for {soak}; it has run since {}",
+                    with_age(&self.at, now)
+                )
+            }
+            _ => "begins now".to_owned(),
+        }
+    }
+
+    /// How to return to the release before.
+    pub fn way_back(&self, roll: Option<&RollDoc>) -> String {
+        let features = self.stages.iter().any(|stage| matches!(stage, Stage::Features(_)));
+        let mut begun = self.stages.iter().take(self.done + usize::from(self.own_roll(roll).is_some()));
+        let is_final = self.leaves_zookeeper || begun.any(|stage| *stage == Stage::Documents);
+        if self.stages.contains(&Stage::Documents) && !is_final {
+            let back = "kafka-node upgrade --back undoes the completed steps and returns to";
+            let step = self.stages.iter().position(|stage| *stage == Stage::Documents).unwrap_or_default() + 1;
+            let limit = stage::return_limit(&self.from, &self.stages);
+            return format!("{back} {}; this is possible until step {step} begins{limit}", self.from);
+        }
+        if self.stages.contains(&Stage::Documents) {
+            return "a return to ZooKeeper is not possible, because the controllers no longer write to it".to_owned();
+        }
+        match (self.has_raised(roll), features) {
+            (false, _) => format!("kafka-node upgrade --back restarts each node with {}", self.from),
+            (true, true) => "not possible, because Kafka cannot lower the feature levels again".to_owned(),
+            (true, false) => format!(
+                "kafka-node upgrade --back lowers the protocol, restarts each node twice, and returns to {}. \
+                 The Kafka project does not support this downgrade, but kafka-node was tested with a downgrade from 3.9.1 to 2.6.0",
+                self.from
+            ),
+        }
+    }
+}
+
+fn releases(nodes: &[(String, Release)]) -> Vec<Release> {
+    nodes.iter().map(|(_, runs)| runs.clone()).collect()
+}

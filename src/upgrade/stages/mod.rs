@@ -1,0 +1,5 @@
+//! The stages of an upgrade, and the shared document that says how far they are.
+
+pub mod document;
+pub mod release_check;
+pub mod stage;
