@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::model::NodeName;
-use crate::plan::inter_broker::{BrokerProtocol, KEY, LastRun, Protocol, has_standstill, is_ours, planned};
+use crate::plan::inter_broker::{BrokerProtocol, InterBroker, KEY, LastRun, has_standstill, is_ours, planned};
 use crate::plan::{Plan, features};
 
 use super::Finding;
@@ -14,7 +14,7 @@ use super::Weight::{Advise, Warn};
 /// not respond.
 pub fn judge_release(plan: &Plan, others: &[(NodeName, Option<BrokerProtocol>)]) -> Vec<Finding> {
     let Some(mut run) = planned(plan) else { return Vec::new() };
-    let Some(newest) = Protocol::read(&run.release) else { return Vec::new() };
+    let Some(newest) = InterBroker::read(&run.release) else { return Vec::new() };
     let cluster = plan.facts.kafka.protocol.clone().with_answers(others);
     if is_ours(&plan.config) {
         // The protocol that a start would select.
@@ -30,7 +30,7 @@ pub fn judge_release(plan: &Plan, others: &[(NodeName, Option<BrokerProtocol>)])
 }
 
 /// The finding if `release` does not support the protocol that the other brokers use.
-pub fn protocol_unknown(release: &str, newer: &Protocol) -> Finding {
+pub fn protocol_unknown(release: &str, newer: &InterBroker) -> Finding {
     let text = format!(
         "the other brokers use inter-broker protocol {newer}, which Kafka {release} does not support: this broker will not get in sync"
     );
@@ -50,7 +50,7 @@ fn too_new(run: &LastRun, others: &[(NodeName, Option<BrokerProtocol>)]) -> Opti
 
 /// The finding if this release and protocol have the bug KAFKA-13972, which blocks writes while a broker restarts.
 fn standstill(run: &LastRun) -> Option<Finding> {
-    let old = Protocol::read("2.6").is_some_and(|first| run.protocol < first);
+    let old = InterBroker::read("2.6").is_some_and(|first| run.protocol < first);
     if old || !has_standstill(&run.release) {
         return None;
     }
@@ -68,7 +68,7 @@ fn standstill(run: &LastRun) -> Option<Finding> {
 }
 
 /// The next step of an upgrade, if there is one.
-fn next_step(run: &LastRun, newest: &Protocol) -> Option<Finding> {
+fn next_step(run: &LastRun, newest: &InterBroker) -> Option<Finding> {
     // If the newer protocol triggers KAFKA-13972, the older one is the better choice.
     if run.protocol >= *newest || has_standstill(&run.release) {
         return None;

@@ -7,11 +7,11 @@ use std::os::unix::process::parent_id;
 use std::time::Duration;
 
 use crate::cluster::documents::identity::NodeIdentity;
-use crate::cluster::safety::permission::ask_gate;
+use crate::cluster::safety::permission::check_safety;
 use crate::config::Config;
 use crate::jvm::RunFile;
 use crate::model::Denial;
-use crate::supervisor::GATE_LIMIT;
+use crate::supervisor::SAFETY_LIMIT;
 
 use super::Exit;
 use super::common::{print, with_store};
@@ -24,8 +24,8 @@ pub(super) fn can_reboot(config: &Config, json: bool, powers_off: bool) -> Exit 
     with_store(config, async |store| {
         let identity = NodeIdentity::here(config, String::new()).ok();
         let supervisor = RunFile::read(&config.paths.state_dir).ok().and_then(|runs| runs.running_supervisor());
-        let limit = if supervisor == Some(parent_id().cast_signed()) { CHILD_LIMIT } else { GATE_LIMIT };
-        let verdict = ask_gate(config, store, identity.as_ref(), powers_off, limit).await;
+        let limit = if supervisor == Some(parent_id().cast_signed()) { CHILD_LIMIT } else { SAFETY_LIMIT };
+        let verdict = check_safety(config, store, identity.as_ref(), powers_off, limit).await;
         let node = &config.this_node().name;
         let (exit, head) = match verdict.allows() {
             true => (Exit::Yes, format!("yes: {node} is safe to stop now")),

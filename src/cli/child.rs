@@ -9,7 +9,7 @@
 
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::safety::election::elect_preferred;
-use crate::cluster::safety::permission::ask_gate;
+use crate::cluster::safety::permission::check_safety;
 use crate::cluster::safety::snapshot::check_failover;
 use crate::cluster::safety::verdict::outcome_from_json;
 use crate::cluster::store::Store;
@@ -42,11 +42,12 @@ pub(super) fn child() -> Exit {
 async fn answer(config: &Config, request: Request) -> Reply {
     let (store, limit) = (Store::of(config), request.limit());
     let reply = match request {
-        Request::Gate { powers_off, .. } => {
+        Request::Safety { powers_off, .. } => {
             let me = NodeIdentity::here(config, String::new()).ok();
-            let verdict = ask_gate(config, &store, me.as_ref(), powers_off, limit).await.json(&config.this_node().name);
+            let verdict =
+                check_safety(config, &store, me.as_ref(), powers_off, limit).await.json(&config.this_node().name);
             // The parser shortens the texts and replaces control characters: other machines wrote parts of them.
-            outcome_from_json(verdict.as_bytes()).map(Reply::Gate).map_err(|error| error.to_string())
+            outcome_from_json(verdict.as_bytes()).map(Reply::Safety).map_err(|error| error.to_string())
         }
         Request::Failover => Ok(Reply::Failover(check_failover(config, &store, limit).await)),
         Request::Shared { life, request } => {

@@ -11,11 +11,11 @@ use crate::cluster::documents::fingerprint::is_same_configuration;
 use crate::cluster::documents::identity::OnlineNode;
 use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::documents::roll::RollDoc;
-use crate::cluster::safety::snapshot::read_view;
-use crate::cluster::safety::verdict::{ClusterView, GatePolicy, MemberState, judge};
+use crate::cluster::safety::snapshot::read_snapshot;
+use crate::cluster::safety::verdict::{ClusterSnapshot, MemberState, SafetyPolicy, judge};
 use crate::cluster::store::{Store, StoreError};
 use crate::config::{Config, Node};
-use crate::model::{Denial, GateMessage, GateRemark, NodeName, PartitionSeen, Role, Span, WatchdogOff};
+use crate::model::{Denial, NodeName, PartitionSeen, Role, SafetyMessage, SafetyRemark, Span, WatchdogOff};
 use crate::report::peers;
 use crate::report::status::StatusReport;
 use crate::upgrade::stages::document::UpgradeDoc;
@@ -27,7 +27,7 @@ use super::watchdog::ignores_switch;
 /// The results of all queries.
 struct ClusterStatus<'a> {
     config: &'a Config,
-    view: ClusterView,
+    view: ClusterSnapshot,
     online_nodes: Result<Vec<Result<OnlineNode, String>>, StoreError>,
     lock: Result<LockDoc, StoreError>,
     roll: Result<Option<RollDoc>, StoreError>,
@@ -59,7 +59,7 @@ pub(super) async fn json(config: &Config, store: &Store, limit: Duration) -> Str
 async fn read<'a>(config: &'a Config, store: &Store, with_reports: bool, limit: Duration) -> ClusterStatus<'a> {
     let reports = async { if with_reports { peers::reports(config).await } else { Vec::new() } };
     let (view, online_nodes, lock, roll, upgrade, watchdog, reports) = tokio::join!(
-        read_view(config, limit),
+        read_snapshot(config, limit),
         store.presences(REQUEST_TIMEOUT),
         store.read_lock(REQUEST_TIMEOUT),
         store.read_roll(REQUEST_TIMEOUT),
@@ -263,16 +263,16 @@ impl ClusterStatus<'_> {
     }
 
     /// Why the cluster is not healthy. The safety check needs a node to stop, so it gets a placeholder without a broker and a vote.
-    fn problems(&self) -> Vec<GateMessage> {
-        let policy = GatePolicy {
+    fn problems(&self) -> Vec<SafetyMessage> {
+        let policy = SafetyPolicy {
             node: NodeName::new(""),
             broker: None,
             settle: Duration::ZERO,
-            ..GatePolicy::of(self.config, false)
+            ..SafetyPolicy::of(self.config, false)
         };
         let verdict = judge(&self.view, &policy);
         let denials = verdict.denials.iter().map(Denial::message);
-        denials.chain(verdict.remarks.iter().map(GateRemark::message)).collect()
+        denials.chain(verdict.remarks.iter().map(SafetyRemark::message)).collect()
     }
 
     fn node_json(&self, node: &Node) -> Value {

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use crate::cluster::documents::identity::NodeIdentity;
-use crate::cluster::safety::permission::{Permission, ask_gate};
+use crate::cluster::safety::permission::{Permission, check_safety};
 use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::host::{HostRoot, as_root};
@@ -16,10 +16,10 @@ use crate::machine::programs::{Programs, SystemPrograms};
 use crate::machine::reboot::{RebootError, local_time, reboot as reboot_machine};
 use crate::machine::reboot_needed::{RebootNeeds, look};
 use crate::machine::window::Window;
-use crate::model::{Denial, GateOutcome, LockSeen, Priority, Role, Span};
+use crate::model::{Denial, LockSeen, Priority, Role, SafetyOutcome, Span};
 use crate::report::ask;
 use crate::report::status::jvms;
-use crate::supervisor::GATE_LIMIT;
+use crate::supervisor::SAFETY_LIMIT;
 
 use super::Exit;
 use super::can_reboot::denial_lines;
@@ -62,7 +62,7 @@ pub(super) fn reboot(config: &Config, args: &RebootArgs) -> Exit {
 /// Prints the results of all checks and what would happen. Returns the exit code of the real reboot.
 async fn dry_run_report(config: &Config, args: &RebootArgs, window: &Window, store: &Store) -> Exit {
     let identity = NodeIdentity::here(config, String::new());
-    let verdict = ask_gate(config, store, identity.as_ref().ok(), false, GATE_LIMIT).await;
+    let verdict = check_safety(config, store, identity.as_ref().ok(), false, SAFETY_LIMIT).await;
     let (needs, window) = (needs(config), window_now(window));
     let window_allows = needs.ordered.is_some() || window.is_ok();
     let unneeded = args.if_needed && !needs.any();
@@ -186,9 +186,10 @@ async fn reboot_without_supervisor(config: &Config, store: &Store) -> Exit {
         .await
         .is_ok_and(|lock| lock.seen(&identity.machine, &identity.node) == LockSeen::Ours);
     let permission = Permission::new(store, &identity);
-    let safety_check =
-        async || print_verdict(config, ask_gate(config, store, Some(&identity), false, GATE_LIMIT).await.outcome());
-    let denied = |denial: Denial| print_verdict(config, GateOutcome::Denied(vec![denial.message()]));
+    let safety_check = async || {
+        print_verdict(config, check_safety(config, store, Some(&identity), false, SAFETY_LIMIT).await.outcome())
+    };
+    let denied = |denial: Denial| print_verdict(config, SafetyOutcome::Denied(vec![denial.message()]));
     let steps = permission.acquire("reboot", safety_check, denied);
     let end = tokio::select! {
         end = steps => end,
@@ -209,11 +210,11 @@ async fn reboot_without_supervisor(config: &Config, store: &Store) -> Exit {
 }
 
 /// Prints the result of the safety check.
-fn print_verdict(config: &Config, outcome: GateOutcome) -> Result<(), Exit> {
+fn print_verdict(config: &Config, outcome: SafetyOutcome) -> Result<(), Exit> {
     let node = &config.this_node().name;
     let (end, priority, head, messages) = match outcome {
-        GateOutcome::Allowed(remarks) => (Ok(()), Priority::Info, format!("{node} is safe to stop"), remarks),
-        GateOutcome::Denied(denials) => {
+        SafetyOutcome::Allowed(remarks) => (Ok(()), Priority::Info, format!("{node} is safe to stop"), remarks),
+        SafetyOutcome::Denied(denials) => {
             let head =
                 format!("no reboot now: {node} is not safe to stop (to see what to do: kafka-node reboot --dry-run)");
             (Err(Exit::TryLater), Priority::Warning, head, denials)

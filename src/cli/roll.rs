@@ -10,14 +10,14 @@ use clap::{Args, Subcommand};
 
 use crate::cluster::documents::identity::OnlineNode;
 use crate::cluster::documents::roll::{RollDoc, RollState, StepState};
-use crate::cluster::safety::snapshot::read_view;
+use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::order;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, Store};
 use crate::config::Config;
 use crate::machine::deadline::poll_forever;
 use crate::model::{NodeName, RollVerb, Span};
-use crate::supervisor::GATE_LIMIT;
+use crate::supervisor::SAFETY_LIMIT;
 use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::Exit;
@@ -105,7 +105,7 @@ pub(super) fn roll(config: &Config, args: &RollArgs) -> Exit {
 }
 
 async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs) -> Exit {
-    let (view, online) = tokio::join!(read_view(config, GATE_LIMIT), store.presences(REQUEST_TIMEOUT));
+    let (view, online) = tokio::join!(read_snapshot(config, SAFETY_LIMIT), store.presences(REQUEST_TIMEOUT));
     let names: Vec<NodeName> = config.nodes.iter().map(|node| node.name.clone()).collect();
     let order = order(&view, &names);
     let places = order.iter().enumerate().map(|(at, (node, why))| format!("{:>2}. {node}: {why}\n", at + 1));

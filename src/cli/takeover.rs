@@ -13,9 +13,9 @@ use tokio::time::sleep;
 
 use crate::checks::{Finding, Weight, service_user, survey};
 use crate::cluster::documents::identity::NodeIdentity;
-use crate::cluster::safety::permission::{Permission, ask_gate};
-use crate::cluster::safety::snapshot::read_view;
-use crate::cluster::safety::verdict::GatePolicy;
+use crate::cluster::safety::permission::{Permission, check_safety};
+use crate::cluster::safety::snapshot::read_snapshot;
+use crate::cluster::safety::verdict::SafetyPolicy;
 use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::deadline::{Deadline, poll, poll_forever};
@@ -24,7 +24,7 @@ use crate::machine::programs::{Programs, SystemPrograms};
 use crate::model::{Denial, Role, WaitReason};
 use crate::report::ask;
 use crate::report::status::StatusReport;
-use crate::supervisor::GATE_LIMIT;
+use crate::supervisor::SAFETY_LIMIT;
 use crate::takeover::switch::{
     Machine, OldService, Step, UNIT, changes, delete_record, missing, old_services, perform, read_record,
     steps_to_kafka_node, steps_to_old, write_record,
@@ -194,7 +194,7 @@ fn can_start(config: &Config, running: &[OldService], user: &str) -> bool {
 /// Runs the safety check for this node.
 async fn denials(config: &Config, store: &Store) -> Vec<Denial> {
     let identity = NodeIdentity::here(config, String::new()).ok();
-    let mut denials = ask_gate(config, store, identity.as_ref(), false, GATE_LIMIT).await.denials;
+    let mut denials = check_safety(config, store, identity.as_ref(), false, SAFETY_LIMIT).await.denials;
     // Nodes that were not migrated yet run no kafka-node. Their brokers and ZooKeeper servers are queried directly.
     denials.retain(|denial| !matches!(denial, Denial::NodesAbsent { .. }));
     denials
@@ -307,11 +307,11 @@ fn return_to_old(config: &Config, steps: &[Step], begun: Instant) -> Exit {
     if !execute(config, steps, begun) {
         return Exit::No;
     }
-    let policy = GatePolicy::of(config, false);
+    let policy = SafetyPolicy::of(config, false);
     with_store(config, async |store| {
         let follow = async {
             let mut printed = String::new();
-            while let Some(waiting_for) = missing(&read_view(config, CLUSTER_TIMEOUT).await, &policy) {
+            while let Some(waiting_for) = missing(&read_snapshot(config, CLUSTER_TIMEOUT).await, &policy) {
                 if waiting_for != printed {
                     print_at(begun, &waiting_for);
                     printed = waiting_for;

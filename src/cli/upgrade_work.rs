@@ -10,14 +10,14 @@ use tokio::task::spawn_blocking;
 
 use crate::client::kafka::inter_broker::ask_all;
 use crate::cluster::documents::roll::{RollDoc, RollState};
-use crate::cluster::safety::snapshot::read_view;
+use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::order;
 use crate::cluster::store::{Procedure, Store, StoreError};
 use crate::config::Config;
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::last_broker::{chosen_release, in_phase, last_run, load_in_phase, release_of};
 use crate::model::{Migration, MigrationPhase, NodeName, Release, Role, UpgradeWork};
-use crate::plan::inter_broker::Protocol;
+use crate::plan::inter_broker::InterBroker;
 use crate::report::ask;
 use crate::report::status::jvms;
 use crate::upgrade::kraft::proofs;
@@ -180,14 +180,14 @@ fn running(config: &Config) -> Release {
     let installed = || facts(config, &HostRoot::machine()).ok().and_then(|facts| facts.kafka.kafka);
     let kafka = pids.iter().find_map(|(_, pid)| release_of(*pid)).or_else(installed).unwrap_or_default();
     let has_protocol = config.cluster_id.is_none() && config.this_node().roles.kafka;
-    let protocol = has_protocol.then(|| last_run(config).map(|run| run.protocol).or_else(|| Protocol::read(&kafka)));
+    let protocol = has_protocol.then(|| last_run(config).map(|run| run.protocol).or_else(|| InterBroker::read(&kafka)));
     Release { kafka, protocol: protocol.flatten().map(|protocol| protocol.to_string()), migration }
 }
 
 /// Begins the next stage: its rolling restart, or the request that raises the features.
 async fn begin(config: &Config, store: &Store, upgrade: &Upgrade) -> Result<Vec<String>, TaskError> {
     may_begin(config, upgrade).await?;
-    let view = read_view(config, CLUSTER_TIMEOUT).await;
+    let view = read_snapshot(config, CLUSTER_TIMEOUT).await;
     if let Some(unread) = view.unread.first() {
         return Err(format!(
             "cannot start the next step, because the state of the cluster cannot be read completely: {unread}"

@@ -19,7 +19,7 @@ use crate::logs::entries::Journal;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::last_broker::{has_data, last_run, memory, release_of};
 use crate::model::Priority;
-use crate::plan::inter_broker::{BrokerProtocol, ClusterProtocol, LastRun, Protocol, is_ours};
+use crate::plan::inter_broker::{BrokerProtocol, ClusterProtocol, InterBroker, LastRun, is_ours};
 use crate::plan::{self, Plan, ServiceSpec};
 
 /// Time limit for other brokers. They respond within milliseconds, and a machine that is down must not delay a start for long.
@@ -87,7 +87,7 @@ pub fn remember_adopted(plan: &Plan, pid: i32) -> io::Result<()> {
     }
     let Some(release) = release_of(pid).or_else(|| plan.facts.kafka.kafka.clone()) else { return Ok(()) };
     // The broker's properties name the protocol version; otherwise it is the default of the release.
-    let protocol = last_run(&plan.config).map(|run| run.protocol).or_else(|| Protocol::read(&release));
+    let protocol = last_run(&plan.config).map(|run| run.protocol).or_else(|| InterBroker::read(&release));
     protocol.map_or(Ok(()), |protocol| write(plan, &LastRun { release, protocol }))
 }
 

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{GateMessage, NodeName, SessionId, UpgradeSeen, WatchdogOff};
+use super::{NodeName, SafetyMessage, SessionId, UpgradeSeen, WatchdogOff};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -159,11 +159,11 @@ pub struct ClusterStop {
 /// The result of the safety check: whether this node may stop.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum GateOutcome {
+pub enum SafetyOutcome {
     /// It is safe for the cluster. Contains remarks that the operator should see nevertheless.
-    Allowed(Vec<GateMessage>),
+    Allowed(Vec<SafetyMessage>),
     /// It is not safe, or the state of the cluster could not be determined. Contains the reasons; never empty.
-    Denied(Vec<GateMessage>),
+    Denied(Vec<SafetyMessage>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,5 +1,5 @@
 //! The results of the safety check (the "gate"), which runs before a node stops: each reason against the stop (`Denial`), and each warning that does not block
-//! it (`GateRemark`), as a variant with one sentence. `cluster::safety::verdict` creates them.
+//! it (`SafetyRemark`), as a variant with one sentence. `cluster::safety::verdict` creates them.
 //!
 //! `can-reboot`, `reboot`, `roll`, the status line, wall messages and the journal all show the same sentence. `docs/maintenance.md` tells for
 //! each code what an operator can do.
@@ -12,7 +12,7 @@ use thiserror::Error;
 
 use super::{NodeName, Span};
 
-/// The code of [`GateRemark::ClusterStop`]. A node that receives it does not need the maintenance lock.
+/// The code of [`SafetyRemark::ClusterStop`]. A node that receives it does not need the maintenance lock.
 pub const CLUSTER_STOP: &str = "power-down";
 /// How many elements of a list a sentence names.
 pub const MOST_NAMED: usize = 10;
@@ -72,7 +72,7 @@ pub enum Denial {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum GateRemark {
+pub enum SafetyRemark {
     #[error("{} will be read-only, offline or down to one copy while this node is down (too few replicas): {partitions}", .partitions.total())]
     NoSpareReplica { partitions: Counted },
     #[error("there will be no quorum while this node is down: a quorum of {members} cannot lose a member")]
@@ -91,7 +91,7 @@ pub enum GateRemark {
 /// A denial or remark in the form in which it is sent to another process or node: its stable code and its sentence.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[error("{code}: {text}")]
-pub struct GateMessage {
+pub struct SafetyMessage {
     pub code: String,
     pub text: String,
 }
@@ -156,25 +156,25 @@ impl Denial {
         }
     }
 
-    pub fn message(&self) -> GateMessage {
-        GateMessage { code: self.code().to_owned(), text: self.to_string() }
+    pub fn message(&self) -> SafetyMessage {
+        SafetyMessage { code: self.code().to_owned(), text: self.to_string() }
     }
 }
 
-impl GateRemark {
+impl SafetyRemark {
     pub fn code(&self) -> &'static str {
         match self {
-            GateRemark::NoSpareReplica { .. } => "no-spare-replica",
-            GateRemark::NoSpareMember { .. } => "no-spare-member",
-            GateRemark::ConfigurationsDiffer { .. } => "configurations-differ",
-            GateRemark::DocumentDamaged { .. } => "document-damaged",
-            GateRemark::ClusterStop { .. } => CLUSTER_STOP,
-            GateRemark::ServesNothing => "serves-nothing",
+            SafetyRemark::NoSpareReplica { .. } => "no-spare-replica",
+            SafetyRemark::NoSpareMember { .. } => "no-spare-member",
+            SafetyRemark::ConfigurationsDiffer { .. } => "configurations-differ",
+            SafetyRemark::DocumentDamaged { .. } => "document-damaged",
+            SafetyRemark::ClusterStop { .. } => CLUSTER_STOP,
+            SafetyRemark::ServesNothing => "serves-nothing",
         }
     }
 
-    pub fn message(&self) -> GateMessage {
-        GateMessage { code: self.code().to_owned(), text: self.to_string() }
+    pub fn message(&self) -> SafetyMessage {
+        SafetyMessage { code: self.code().to_owned(), text: self.to_string() }
     }
 }
 

@@ -40,10 +40,10 @@ mod upgrade;
 mod watchdog;
 
 pub use cluster_state::{
-    ClusterStop, DownKind, GateOutcome, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, Presence, RollTask, RollVerb,
+    ClusterStop, DownKind, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, Presence, RollTask, RollVerb, SafetyOutcome,
     SharedOutcome, SharedState, StepResult, SystemOutcome, Witness,
 };
-pub use denial::{CLUSTER_STOP, Counted, Denial, GateMessage, GateRemark, MOST_NAMED};
+pub use denial::{CLUSTER_STOP, Counted, Denial, MOST_NAMED, SafetyMessage, SafetyRemark};
 pub use exit::{Cure, Evidence, ExitCause, ExitStatus, HangKind, SignalReason, Signature, StopCause};
 pub use fields::Fields;
 pub use id::{BrokerId, MyId, NodeName, Role, Roles, RunFact, RunId, SessionId};

@@ -9,8 +9,8 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::{
-    DownKind, ExitCause, FencedBroker, GateMessage, HangKind, Intervention, NodeName, NodeState, NotFencedReason,
-    QuorumRole, Remedy, Restraint, Role, RollVerb, RunId, SessionId, SignalReason, Span, StopCause, WaitReason,
+    DownKind, ExitCause, FencedBroker, HangKind, Intervention, NodeName, NodeState, NotFencedReason, QuorumRole,
+    Remedy, Restraint, Role, RollVerb, RunId, SafetyMessage, SessionId, SignalReason, Span, StopCause, WaitReason,
     WatchdogOff,
 };
 
@@ -207,16 +207,16 @@ pub enum Notice {
     #[error("{role}: the disk of {path} completes writes again")]
     DiskRecovered { role: Role, path: String },
     #[error("{}", WaitReason::Gate { kind: *kind, denials: denials.clone(), left: None })]
-    GateWaits { kind: DownKind, denials: Vec<GateMessage> },
+    GateWaits { kind: DownKind, denials: Vec<SafetyMessage> },
     #[error("safe to {kind}: the safety check of the cluster passed after {:.1}{}", Span(*.waited), list(.remarks))]
-    GateOpens { kind: DownKind, waited: Duration, remarks: Vec<GateMessage> },
+    GateOpens { kind: DownKind, waited: Duration, remarks: Vec<SafetyMessage> },
     /// The node has waited for the longest time that is allowed.
     #[error(
         "the safety check did not pass within {}; this node stops now, although that is not safe for the cluster{}",
         Span(*.waited),
         list(.denials)
     )]
-    GateExpired { waited: Duration, denials: Vec<GateMessage> },
+    GateExpired { waited: Duration, denials: Vec<SafetyMessage> },
     #[error("maintenance lock acquired: other nodes must wait before they stop, restart or reboot")]
     LockAcquired,
     #[error("maintenance lock released: this node is healthy, so other nodes may stop, restart or reboot")]
@@ -237,7 +237,7 @@ fn restarts(pause: Option<Duration>) -> String {
     pause.map_or_else(String::new, |pause| format!("; restarts in {:.1}", Span(pause)))
 }
 
-fn list(messages: &[GateMessage]) -> String {
+fn list(messages: &[SafetyMessage]) -> String {
     messages.iter().map(|message| format!("; {message}")).collect()
 }
 

@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use super::denial::List;
 use super::{
-    BrokerId, DownKind, ExitCause, GateMessage, HangKind, Intervention, NodeName, Remedy, Restraint, Role, SessionId,
+    BrokerId, DownKind, ExitCause, HangKind, Intervention, NodeName, Remedy, Restraint, Role, SafetyMessage, SessionId,
     Span, WatchdogOff,
 };
 
@@ -141,7 +141,7 @@ pub enum WaitReason {
     StopDeferred { recovering: bool },
     /// If `denials` is empty, the safety check is still running. After `left` the node stops in any case.
     #[error(fmt = gate)]
-    Gate { kind: DownKind, denials: Vec<GateMessage>, left: Option<Duration> },
+    Gate { kind: DownKind, denials: Vec<SafetyMessage>, left: Option<Duration> },
     /// This node keeps the maintenance lock, because it was down or may have been down.
     #[error("this node holds the maintenance lock until it has been healthy for {} ({} so far); then the next node can restart", Span(*.settle), Span(whole_seconds(*.healthy_for)))]
     LockHeld { healthy_for: Duration, settle: Duration },
@@ -296,7 +296,12 @@ fn restart_token(holder: &Option<Result<String, String>>) -> String {
     }
 }
 
-fn gate(kind: &DownKind, denials: &[GateMessage], left: &Option<Duration>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn gate(
+    kind: &DownKind,
+    denials: &[SafetyMessage],
+    left: &Option<Duration>,
+    f: &mut fmt::Formatter<'_>,
+) -> fmt::Result {
     if denials.is_empty() {
         return write!(f, "kafka-node is checking whether it is safe to {kind}");
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::denial::List;
-use super::{FencedBroker, GateMessage, HangKind, Role, Span};
+use super::{FencedBroker, HangKind, Role, SafetyMessage, Span};
 
 /// Who switched the watchdog off, why, and for how long. The times are RFC 3339.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,7 +84,7 @@ pub enum Restraint {
     #[error("it has reached [watchdog] budget ({times} in {})", Span(*.period))]
     Budget { times: u32, period: Duration },
     #[error("other brokers cannot take over safely: {}", List(.0, "; "))]
-    NoFailover(Vec<GateMessage>),
+    NoFailover(Vec<SafetyMessage>),
     #[error("a new JVM would wait for the stalled disk of {path} too")]
     StalledDisk { path: String },
 }
@@ -96,7 +96,7 @@ pub enum FailoverOutcome {
     /// The broker is in the ISR of no partition that has a leader.
     Unneeded,
     /// Contains the reasons; never empty.
-    Unsafe(Vec<GateMessage>),
+    Unsafe(Vec<SafetyMessage>),
 }
 
 /// A data directory in which a small synced write has not finished.

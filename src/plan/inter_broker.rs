@@ -20,17 +20,17 @@ pub const KEY: &str = "inter.broker.protocol.version";
 
 /// A protocol, named after the release that introduced it: `2.5`, `3.6`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Protocol(Vec<u32>);
+pub struct InterBroker(Vec<u32>);
 
-impl Protocol {
+impl InterBroker {
     /// Reads a protocol (`2.5`, `3.6-IV2`) or the version of a release (`3.9.1`).
-    pub fn read(text: &str) -> Option<Protocol> {
+    pub fn read(text: &str) -> Option<InterBroker> {
         let numbers: Option<Vec<u32>> =
             text.trim().split('-').next()?.split('.').map(|part| part.parse().ok()).collect();
         let mut numbers = numbers.filter(|numbers| numbers.len() >= 2)?;
         // Before 1.0 the name of a release had three numbers, such as 0.11.0.
         numbers.truncate(if numbers.first() == Some(&0) { 3 } else { 2 });
-        Some(Protocol(numbers))
+        Some(InterBroker(numbers))
     }
 
     fn is(&self, major: u32, minor: u32) -> bool {
@@ -38,7 +38,7 @@ impl Protocol {
     }
 }
 
-impl fmt::Display for Protocol {
+impl fmt::Display for InterBroker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0.iter().map(u32::to_string).collect::<Vec<_>>().join("."))
     }
@@ -60,16 +60,16 @@ pub struct ClusterProtocol {
 pub struct LastRun {
     /// The release of Kafka, e.g. `2.6.0`; empty if unknown.
     pub release: String,
-    pub protocol: Protocol,
+    pub protocol: InterBroker,
 }
 
 /// The protocols that another broker supports and uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerProtocol {
     /// The newest protocol that the broker supports.
-    pub newest: Protocol,
+    pub newest: InterBroker,
     /// The protocol that the broker uses; `None` if the broker did not report it.
-    pub used: Option<Protocol>,
+    pub used: Option<InterBroker>,
 }
 
 /// The newest protocol of a broker with these highest versions of Fetch and LeaderAndIsr, from the message files of Kafka 2.6.0 to 3.9.0.
@@ -86,25 +86,25 @@ const NEWEST_BY_REQUESTS: [((i16, i16), [u32; 2]); 9] = [
 ];
 
 /// The newest protocol of a broker that runs `release`, as other nodes derive it from the request versions that the broker supports.
-fn newest_reported_by(release: &str) -> Option<Protocol> {
-    let of_release = Protocol::read(release)?;
+fn newest_reported_by(release: &str) -> Option<InterBroker> {
+    let of_release = InterBroker::read(release)?;
     let listed =
-        NEWEST_BY_REQUESTS.iter().map(|(_, line)| Protocol(line.to_vec())).filter(|listed| *listed <= of_release);
+        NEWEST_BY_REQUESTS.iter().map(|(_, line)| InterBroker(line.to_vec())).filter(|listed| *listed <= of_release);
     listed.max()
 }
 
 impl BrokerProtocol {
     /// A broker that supports Fetch and LeaderAndIsr up to these versions. `used` is the protocol that it uses, if it reported one.
-    pub fn new(fetch: i16, leader_and_isr: i16, used: Option<Protocol>) -> BrokerProtocol {
+    pub fn new(fetch: i16, leader_and_isr: i16, used: Option<InterBroker>) -> BrokerProtocol {
         let entry = NEWEST_BY_REQUESTS.iter().rev().find(|((one, other), _)| *one <= fetch && *other <= leader_and_isr);
-        let newest = entry.map_or_else(BrokerProtocol::oldest, |(_, line)| Protocol(line.to_vec()));
+        let newest = entry.map_or_else(BrokerProtocol::oldest, |(_, line)| InterBroker(line.to_vec()));
         BrokerProtocol { newest: used.clone().map_or(newest.clone(), |used| used.max(newest)), used }
     }
 
     /// Whether a broker that reports this runs `release`.
     pub fn fits(&self, release: &Release) -> bool {
         // With an authorizer a broker may not tell which protocol it uses.
-        let uses_protocol = self.used.is_none() || self.used == release.protocol.as_deref().and_then(Protocol::read);
+        let uses_protocol = self.used.is_none() || self.used == release.protocol.as_deref().and_then(InterBroker::read);
         // `new` raises `newest` to `used`, because some releases have the same request versions as the one before.
         uses_protocol && Some(&self.newest) == newest_reported_by(&release.kafka).as_ref().max(self.used.as_ref())
     }
@@ -114,8 +114,8 @@ impl BrokerProtocol {
         BrokerProtocol { newest: BrokerProtocol::oldest(), used: None }
     }
 
-    fn oldest() -> Protocol {
-        Protocol(vec![2, 6])
+    fn oldest() -> InterBroker {
+        InterBroker(vec![2, 6])
     }
 }
 
@@ -130,21 +130,24 @@ impl LastRun {
     pub fn read(text: &[u8]) -> Option<LastRun> {
         let lines = parse(text);
         let value = |key: &str| lines.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.as_str());
-        Some(LastRun { release: value("kafka").unwrap_or_default().to_owned(), protocol: Protocol::read(value(KEY)?)? })
+        Some(LastRun {
+            release: value("kafka").unwrap_or_default().to_owned(),
+            protocol: InterBroker::read(value(KEY)?)?,
+        })
     }
 
     /// The release and protocol that `broker` starts with: the protocol in its properties, else the release's default.
     pub fn of(broker: &ServiceSpec, release: &str) -> Option<LastRun> {
         let file = broker.files.iter().find(|file| broker.properties_path() == file.path.to_str())?;
         let configured = LastRun::read(file.text.as_bytes()).map(|configured| configured.protocol);
-        Some(LastRun { release: release.to_owned(), protocol: configured.or_else(|| Protocol::read(release))? })
+        Some(LastRun { release: release.to_owned(), protocol: configured.or_else(|| InterBroker::read(release))? })
     }
 }
 
 impl ClusterProtocol {
     /// Whether this node's broker already ran with `release` and the protocol of that release. Then the other brokers very likely use it too.
     pub fn is_established(&self, release: &str) -> bool {
-        let of_release = Protocol::read(release).as_ref().map(avoid_2_6);
+        let of_release = InterBroker::read(release).as_ref().map(avoid_2_6);
         self.last.as_ref().is_some_and(|last| last.release == release && of_release.as_ref() == Some(&last.protocol))
     }
 
@@ -155,15 +158,15 @@ impl ClusterProtocol {
     }
 
     /// The oldest protocol that the other brokers use, if `release` does not support it.
-    pub fn beyond(&self, release: &str) -> Option<&Protocol> {
-        let of_release = Protocol::read(release)?;
+    pub fn beyond(&self, release: &str) -> Option<&InterBroker> {
+        let of_release = InterBroker::read(release)?;
         self.others.iter().filter_map(|other| other.used.as_ref()).min().filter(|used| **used > of_release)
     }
 
     /// The protocol for a broker that runs `release`.
-    pub(crate) fn for_release(&self, release: &str) -> Option<Protocol> {
-        let of_release = Protocol::read(release)?;
-        let used: Vec<&Protocol> = self.others.iter().filter_map(|other| other.used.as_ref()).collect();
+    pub(crate) fn for_release(&self, release: &str) -> Option<InterBroker> {
+        let of_release = InterBroker::read(release)?;
+        let used: Vec<&InterBroker> = self.others.iter().filter_map(|other| other.used.as_ref()).collect();
         let agreed = used.first().filter(|first| used.iter().all(|protocol| protocol == *first)).copied();
         let last = self.last.as_ref().map(|last| &last.protocol);
         // During a rolling change of the protocol the brokers differ: this broker then keeps its last protocol. It also does so if a broker did not
@@ -179,8 +182,8 @@ impl ClusterProtocol {
 /// down. The new leader then counts that broker as in sync for `replica.lag.time.max.ms` (30 s), and does not show consumers any message that the
 /// broker has not fetched. In a rolling restart, partitions made no progress for 19.5 s and 31.9 s. The code is in `ReplicaManager.stopReplicas` and
 /// `Partition.maybeIncrementLeaderHW`.
-fn avoid_2_6(protocol: &Protocol) -> Protocol {
-    if protocol.is(2, 6) { Protocol(vec![2, 5]) } else { protocol.clone() }
+fn avoid_2_6(protocol: &InterBroker) -> InterBroker {
+    if protocol.is(2, 6) { InterBroker(vec![2, 5]) } else { protocol.clone() }
 }
 
 /// Whether the release has the bug KAFKA-13972: `ReplicaManager.stopReplicas` ignores a request with the epoch that it already knows. This concerns
@@ -206,8 +209,8 @@ pub fn planned(plan: &Plan) -> Option<LastRun> {
 mod tests {
     use super::*;
 
-    fn protocol(text: &str) -> Protocol {
-        Protocol::read(text).expect("a protocol")
+    fn protocol(text: &str) -> InterBroker {
+        InterBroker::read(text).expect("a protocol")
     }
 
     fn last(release: &str, used: &str) -> Option<LastRun> {
@@ -284,6 +287,6 @@ mod tests {
         {
             assert_eq!(LastRun::read(damaged.as_bytes()), None, "{damaged}");
         }
-        assert_eq!(Protocol::read("0.11.0-IV2").map(|it| it.to_string()).as_deref(), Some("0.11.0"));
+        assert_eq!(InterBroker::read("0.11.0-IV2").map(|it| it.to_string()).as_deref(), Some("0.11.0"));
     }
 }

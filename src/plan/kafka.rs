@@ -7,7 +7,7 @@
 use crate::config::{Config, Endpoint, Listener};
 use crate::model::Role;
 
-use super::inter_broker::{self, Protocol};
+use super::inter_broker::{self, InterBroker};
 use super::properties::Properties;
 use super::spec::line_of;
 use super::{KafkaInstall, controller};
@@ -139,7 +139,7 @@ fn replication(file: &mut Properties, config: &Config, has_share_groups: bool) {
 
 /// The inter-broker protocol and its reason; `None` if it is the release's default.
 fn protocol(release: &str, install: &KafkaInstall) -> Option<(String, String)> {
-    let of_release = Protocol::read(release)?;
+    let of_release = InterBroker::read(release)?;
     if let Some(chosen) = install.chosen.as_ref().and_then(|chosen| chosen.protocol.clone()) {
         return Some((
             chosen,

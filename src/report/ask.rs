@@ -11,13 +11,12 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 #![allow(missing_docs)] // the comment of each variant explains its fields
 
-use std::fmt;
-use std::fs;
 use std::io::{self, BufRead, Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, fs};
 
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
@@ -26,7 +25,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::machine::node_lock::{StartError, remove_file};
-use crate::model::{GateOutcome, SwitchChange};
+use crate::model::{SafetyOutcome, SwitchChange};
 
 use super::status::StatusReport;
 use super::watchdog::WatchdogReport;
@@ -44,7 +43,8 @@ pub const TALK_LIMIT: Duration = Duration::from_secs(2);
 /// The client's time limit for each step. It is longer than the supervisor's limit, so that the client receives the supervisor's error message.
 const STEP_LIMIT: Duration = Duration::from_secs(5);
 /// How long a reboot request may wait for the safety check, the maintenance lock and the second safety check.
-const REBOOT_LIMIT: Duration = crate::supervisor::GATE_LIMIT.saturating_mul(2).saturating_add(Duration::from_secs(30));
+const REBOOT_LIMIT: Duration =
+    crate::supervisor::SAFETY_LIMIT.saturating_mul(2).saturating_add(Duration::from_secs(30));
 /// Connections at a time. One more receives an error message and is closed.
 const CONNECTION_LIMIT: usize = 16;
 
@@ -58,7 +58,7 @@ pub enum ControlRequest {
     /// Stop the node and keep it stopped.
     Stop { now: bool, uid: u32, answer: oneshot::Sender<()> },
     /// Whether the machine may reboot now. If so, the node holds the cluster's maintenance lock for the reboot.
-    Reboot(oneshot::Sender<GateOutcome>),
+    Reboot(oneshot::Sender<SafetyOutcome>),
     /// Change a switch of the watchdog. The answer follows when the change is stored, or after [`TALK_LIMIT`].
     Watchdog(SwitchChange, oneshot::Sender<WatchdogReport>),
 }
@@ -100,7 +100,7 @@ enum Reply {
     /// The requested stop has begun.
     Stopping(bool),
     /// Whether the machine may reboot now.
-    Reboot(GateOutcome),
+    Reboot(SafetyOutcome),
     /// The state of the watchdog after the change.
     Watchdog(Box<WatchdogReport>),
     /// Why the request failed, as text.
@@ -332,7 +332,7 @@ pub fn stop(runtime_dir: &Path, now: bool) -> Result<(), ControlError> {
 }
 
 /// Queries whether the machine may reboot now. If so, the supervisor holds the cluster's maintenance lock and expects the machine to shut down.
-pub fn reboot(runtime_dir: &Path) -> Result<GateOutcome, ControlError> {
+pub fn reboot(runtime_dir: &Path) -> Result<SafetyOutcome, ControlError> {
     let limit = REBOOT_LIMIT + STEP_LIMIT;
     ask(runtime_dir, Request::new("reboot"), limit, |reply| if let Reply::Reboot(it) = reply { Some(it) } else { None })
 }
@@ -419,7 +419,7 @@ mod tests {
                     match asked {
                         ControlRequest::Status(sender) | ControlRequest::Metrics(sender) => drop(sender),
                         ControlRequest::Watchdog(_, answer) => drop(answer),
-                        ControlRequest::Reboot(answer) => drop(answer.send(GateOutcome::Allowed(Vec::new()))),
+                        ControlRequest::Reboot(answer) => drop(answer.send(SafetyOutcome::Allowed(Vec::new()))),
                         // The two kinds of stop differ in whether the client receives an answer.
                         ControlRequest::Stop { now: true, answer, .. } => drop(answer.send(())),
                         ControlRequest::Stop { now: false, answer, .. } => drop(answer),

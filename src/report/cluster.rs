@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::documents::roll::RollDoc;
-use crate::model::{GateMessage, WatchdogOff};
+use crate::model::{SafetyMessage, WatchdogOff};
 
 use super::status::StatusReport;
 
@@ -44,7 +44,7 @@ pub struct ClusterReport {
     /// The upgrade of Kafka that is in progress, as lines of text.
     pub upgrade: Option<Vec<String>>,
     /// Why the cluster is not healthy, as the safety check sees it.
-    pub problems: Vec<GateMessage>,
+    pub problems: Vec<SafetyMessage>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]

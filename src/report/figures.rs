@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use crate::jvm::hsperf;
 use crate::machine::progress::Stat;
-use crate::model::{GateMessage, Partitions, UpgradeSeen};
+use crate::model::{Partitions, SafetyMessage, UpgradeSeen};
 
 /// How long an answer waits for the measurement.
 const MEASURE_LIMIT: Duration = Duration::from_millis(500);
@@ -46,7 +46,7 @@ pub struct Figures {
     #[serde(rename = "answers")]
     pub response_times: Vec<ResponseTimes>,
     /// The result of the last safety check for the metrics: whether this node was safe to stop. Null before the first check.
-    pub gate: Option<GateFigures>,
+    pub gate: Option<SafetyFigures>,
     /// Log records that name a known problem (`logs/signatures.toml`) of a running JVM, since the supervisor started.
     pub troubles: Vec<TroubleFigures>,
     /// The certificate of each listener with TLS.
@@ -145,11 +145,11 @@ pub struct ResponseTimes {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GateFigures {
+pub struct SafetyFigures {
     /// When this was checked.
     pub at: String,
     /// Why this node was not safe to stop; empty if it was safe.
-    pub denials: Vec<GateMessage>,
+    pub denials: Vec<SafetyMessage>,
     /// Whether the configuration has changed since the JVMs were started; null if this cannot be determined.
     pub restart_needed: Option<bool>,
 }

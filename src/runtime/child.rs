@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
 use crate::machine::{background, programs};
-use crate::model::{Denial, FailoverOutcome, GateOutcome};
+use crate::model::{Denial, FailoverOutcome, SafetyOutcome};
 
 use super::share::{SharedReply, SharedRequest};
 
@@ -35,7 +35,7 @@ const MARGIN: Duration = Duration::from_secs(1);
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Request {
     /// The safety check. `powers_off`: the machine will power off, not reboot. The supervisor chooses `limit`.
-    Gate { powers_off: bool, limit: Duration },
+    Safety { powers_off: bool, limit: Duration },
     /// Check whether other brokers can take over from this node's broker.
     Failover,
     /// Read or change the shared documents in the topic. `life` identifies the supervisor's process.
@@ -51,7 +51,7 @@ pub enum Request {
 #[derive(Debug, Serialize, Deserialize)]
 #[expect(clippy::large_enum_variant, reason = "one exists at a time")]
 pub enum Reply {
-    Gate(GateOutcome),
+    Safety(SafetyOutcome),
     Failover(FailoverOutcome),
     /// With the addresses of the brokers that the child has seen.
     Shared(SharedReply, BTreeMap<i32, String>),
@@ -75,7 +75,7 @@ impl Request {
     /// The time that the child has for this request.
     pub fn limit(&self) -> Duration {
         match self {
-            Request::Gate { limit, .. } => *limit,
+            Request::Safety { limit, .. } => *limit,
             // The answer about the restart token is valid only for two seconds after the request.
             Request::Shared { request: SharedRequest::Token { .. }, .. } => Duration::from_millis(1500),
             Request::Shared { .. } => Duration::from_secs(4),
@@ -123,10 +123,10 @@ impl Child {
     }
 
     /// Whether this node can stop without harm to the cluster. Without an answer it cannot.
-    pub(super) fn gate(&self, powers_off: bool, limit: Duration) -> GateOutcome {
-        match self.ask(Request::Gate { powers_off, limit }) {
-            Reply::Gate(outcome) => outcome,
-            other => GateOutcome::Denied(vec![Denial::ViewUnread { what: other.failure() }.message()]),
+    pub(super) fn gate(&self, powers_off: bool, limit: Duration) -> SafetyOutcome {
+        match self.ask(Request::Safety { powers_off, limit }) {
+            Reply::Safety(outcome) => outcome,
+            other => SafetyOutcome::Denied(vec![Denial::ViewUnread { what: other.failure() }.message()]),
         }
     }
 

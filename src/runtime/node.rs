@@ -26,14 +26,14 @@ use crate::machine::node_lock::{StartError, mark_stop, unmark_stop};
 use crate::machine::reboot::{self, wall};
 use crate::model::clock::rfc3339_millis;
 use crate::model::{
-    DownKind, GateOutcome, Moment, Notice, Priority, Progress, Rng, Role, RollVerb, RunId, SharedOutcome, StopCause,
+    DownKind, Moment, Notice, Priority, Progress, Rng, Role, RollVerb, RunId, SafetyOutcome, SharedOutcome, StopCause,
     UpgradeSeen,
 };
 use crate::plan::{self, Plan};
 use crate::report::ask::ControlRequest;
-use crate::report::figures::{GateFigures, Measure, PeerFigures};
+use crate::report::figures::{Measure, PeerFigures, SafetyFigures};
 use crate::report::status::StatusReport;
-use crate::supervisor::{Action, Event, GATE_LIMIT, NodeView, Probe, Supervisor};
+use crate::supervisor::{Action, Event, NodeView, Probe, SAFETY_LIMIT, Supervisor};
 
 use super::adoption::{adopt, controller_is_of_earlier_phase};
 use super::begin;
@@ -46,7 +46,7 @@ use super::watchdog::WatchdogState;
 /// Maximum number of queued events of the JVMs. If the queue is full, the task of the JVM waits, not the loop.
 const EVENT_QUEUE: usize = 64;
 /// Interval between two safety checks (the gate) for the metrics. Each check starts a process that reads the state of the whole cluster.
-const GATE_INTERVAL: Duration = Duration::from_secs(300);
+const SAFETY_INTERVAL: Duration = Duration::from_secs(300);
 
 /// How long a reload waits for the probes of the disks.
 const WRITES_LIMIT: Duration = Duration::from_secs(5);
@@ -90,11 +90,11 @@ pub(super) struct Node {
     events: mpsc::Receiver<Event>,
     check: SuccessorCheck,
     /// The client that requested a reboot of the machine and is waiting for the answer.
-    reboot: Option<oneshot::Sender<GateOutcome>>,
+    reboot: Option<oneshot::Sender<SafetyOutcome>>,
     measure: Measure,
     /// The result of the last safety check for the metrics, and when that check started.
-    gate: Arc<Mutex<Option<GateFigures>>>,
-    gate_queried: Option<Instant>,
+    gate: Arc<Mutex<Option<SafetyFigures>>>,
+    safety_queried: Option<Instant>,
 }
 
 /// What woke the loop.
@@ -184,7 +184,7 @@ impl Node {
             reboot: None,
             measure: Measure::default(),
             gate: Arc::default(),
-            gate_queried: None,
+            safety_queried: None,
         })
     }
 
@@ -274,20 +274,20 @@ impl Node {
     }
 
     /// Runs the safety check for the metrics if the last one is old enough. The next report contains the result.
-    fn query_gate(&mut self) {
-        if self.gate_queried.is_some_and(|asked| asked.elapsed() < GATE_INTERVAL) || self.supervisor.is_stopping() {
+    fn query_safety(&mut self) {
+        if self.safety_queried.is_some_and(|asked| asked.elapsed() < SAFETY_INTERVAL) || self.supervisor.is_stopping() {
             return;
         }
-        self.gate_queried = Some(Instant::now());
+        self.safety_queried = Some(Instant::now());
         let (gate, child) = (Arc::clone(&self.gate), self.reporter.child.clone());
         spawn_blocking(move || {
             let at = rfc3339_millis(SystemTime::now());
-            let denials = match child.gate(false, GATE_LIMIT) {
-                GateOutcome::Allowed(_) => Vec::new(),
-                GateOutcome::Denied(denials) => denials,
+            let denials = match child.gate(false, SAFETY_LIMIT) {
+                SafetyOutcome::Allowed(_) => Vec::new(),
+                SafetyOutcome::Denied(denials) => denials,
             };
             let restart_needed = begin::restart_needed();
-            *gate.lock().unwrap_or_else(PoisonError::into_inner) = Some(GateFigures { at, denials, restart_needed });
+            *gate.lock().unwrap_or_else(PoisonError::into_inner) = Some(SafetyFigures { at, denials, restart_needed });
         });
     }
 

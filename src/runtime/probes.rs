@@ -35,8 +35,8 @@ use crate::machine::disks::Disks;
 use crate::machine::progress::{self, ProcessCounters};
 use crate::machine::reboot;
 use crate::model::{
-    Denial, EnsembleView, FenceOutcome, GateOutcome, MachineAnswer, NodeName, PeerView, Priority, ProcessState,
-    Progress, QuorumAnswer, RegistrationOutcome, Role, RunId, UpgradeSeen,
+    Denial, EnsembleView, FenceOutcome, MachineAnswer, NodeName, PeerView, Priority, ProcessState, Progress,
+    QuorumAnswer, RegistrationOutcome, Role, RunId, SafetyOutcome, UpgradeSeen,
 };
 use crate::plan::Plan;
 use crate::report::figures::ResponseTimes;
@@ -255,15 +255,15 @@ impl Probes {
                     Event::InSync { run, outcome }
                 });
             }
-            Probe::Gate { ask, powers_off, limit } => {
+            Probe::Safety { ask, powers_off, limit } => {
                 // A stop must not wait for the check of an earlier request, nor the end of the process for this one.
                 let (child, (sender, outcome)) = (self.child.clone(), oneshot::channel());
                 let check = move || drop(sender.send(child.gate(powers_off, limit)));
                 let _ = thread::Builder::new().name("gate".to_owned()).spawn(check);
                 self.begin(kind, None, async move {
                     let what = "kafka-node cannot start a thread".to_owned();
-                    let failed = |_| GateOutcome::Denied(vec![Denial::ViewUnread { what }.message()]);
-                    Event::Gate { ask, outcome: outcome.await.unwrap_or_else(failed) }
+                    let failed = |_| SafetyOutcome::Denied(vec![Denial::ViewUnread { what }.message()]);
+                    Event::Safety { ask, outcome: outcome.await.unwrap_or_else(failed) }
                 });
             }
             Probe::Failover { ask } => {

@@ -14,7 +14,7 @@ use x509_parser::asn1_rs::{Any, FromDer, OctetString, Sequence, Tag};
 use crate::model::Fields;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub(crate) enum StoreError {
+pub(crate) enum KeystoreError {
     #[error("the password is wrong, or the file is damaged")]
     Password,
     #[error("the file is damaged or incomplete")]
@@ -61,22 +61,22 @@ pub(crate) fn read(
     bytes: &[u8],
     password: Option<&str>,
     key_password: Option<&str>,
-) -> Result<Certificates, StoreError> {
+) -> Result<Certificates, KeystoreError> {
     match bytes {
         [0xfe, 0xed, 0xfe, 0xed, ..] => jks(bytes, password, key_password.or(password).unwrap_or_default()),
-        [0xce, 0xce, 0xce, 0xce, ..] => Err(StoreError::Jceks),
+        [0xce, 0xce, 0xce, 0xce, ..] => Err(KeystoreError::Jceks),
         [0x30, ..] => pkcs12(bytes, password.unwrap_or_default()),
         _ if bytes.windows(BEGIN.len()).any(|some| some == BEGIN) => pem(bytes),
-        _ => Err(StoreError::Unknown),
+        _ => Err(KeystoreError::Unknown),
     }
 }
 
 const BEGIN: &[u8] = b"-----BEGIN ";
 
-fn pem(bytes: &[u8]) -> Result<Certificates, StoreError> {
+fn pem(bytes: &[u8]) -> Result<Certificates, KeystoreError> {
     let (mut chain, mut key) = (Vec::new(), None);
     for section in <(SectionKind, Vec<u8>)>::pem_slice_iter(bytes) {
-        let (kind, content) = section.map_err(|_| StoreError::Damaged)?;
+        let (kind, content) = section.map_err(|_| KeystoreError::Damaged)?;
         match kind {
             SectionKind::Certificate => chain.push(CertificateDer::from(content)),
             kind => key = key.or(PrivateKeyDer::from_pem(kind, content)),
@@ -86,7 +86,7 @@ fn pem(bytes: &[u8]) -> Result<Certificates, StoreError> {
     match key {
         Some(key) => certificates.add_identity(chain, key),
         None if String::from_utf8_lossy(bytes).contains("BEGIN ENCRYPTED PRIVATE KEY") => {
-            return Err(StoreError::EncryptedPem);
+            return Err(KeystoreError::EncryptedPem);
         }
         None => certificates.trusted = chain,
     }
@@ -120,13 +120,13 @@ fn iterations(mut der: &[u8], depth: u32) -> u64 {
     sum
 }
 
-fn pkcs12(bytes: &[u8], password: &str) -> Result<Certificates, StoreError> {
+fn pkcs12(bytes: &[u8], password: &str) -> Result<Certificates, KeystoreError> {
     if iterations(bytes, 0) > MOST_ITERATIONS {
-        return Err(StoreError::Costly);
+        return Err(KeystoreError::Costly);
     }
     let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|error| match error {
-        Pkcs12Error::MacError(_) | Pkcs12Error::Pkcs5Error(_) | Pkcs12Error::UnpadError => StoreError::Password,
-        _ => StoreError::Damaged,
+        Pkcs12Error::MacError(_) | Pkcs12Error::Pkcs5Error(_) | Pkcs12Error::UnpadError => KeystoreError::Password,
+        _ => KeystoreError::Damaged,
     })?;
     let mut certificates = Certificates::default();
     for (_, entry) in store.entries() {
@@ -149,13 +149,13 @@ const TRUSTED: i32 = 2;
 const WHITENER: &[u8] = b"Mighty Aphrodite";
 
 /// The format is that of `sun.security.provider.JavaKeyStore`. Its last bytes are a hash of password and content.
-fn jks(bytes: &[u8], password: Option<&str>, key_password: &str) -> Result<Certificates, StoreError> {
-    let end = bytes.len().checked_sub(SHA1_OUTPUT_LEN).ok_or(StoreError::Damaged)?;
+fn jks(bytes: &[u8], password: Option<&str>, key_password: &str) -> Result<Certificates, KeystoreError> {
+    let end = bytes.len().checked_sub(SHA1_OUTPUT_LEN).ok_or(KeystoreError::Damaged)?;
     let (content, digest) = bytes.split_at(end);
     if password.is_some_and(|password| sha1(&[&utf16(password), WHITENER, content]) != digest) {
-        return Err(StoreError::Password);
+        return Err(KeystoreError::Password);
     }
-    let entries = jks_entries(content).map_err(|_| StoreError::Damaged)?;
+    let entries = jks_entries(content).map_err(|_| KeystoreError::Damaged)?;
     let mut certificates = Certificates::default();
     for (key, chain) in entries {
         match key {
@@ -204,20 +204,20 @@ fn jks_entries(content: &[u8]) -> Result<Entries<'_>, String> {
 }
 
 /// Decrypts a private key as `sun.security.provider.KeyProtector` does: a salt, then the key combined with a chain of hashes, then a hash of the key.
-fn unseal(sealed: &[u8], password: &str) -> Result<Vec<u8>, StoreError> {
-    let damaged = |_| StoreError::Damaged;
+fn unseal(sealed: &[u8], password: &str) -> Result<Vec<u8>, KeystoreError> {
+    let damaged = |_| KeystoreError::Damaged;
     let (_, outer) = Sequence::from_der(sealed).map_err(damaged)?;
     let (rest, _algorithm) = Any::from_der(&outer.content).map_err(damaged)?;
     let (_, content) = OctetString::from_der(rest).map_err(damaged)?;
-    let (salt, rest) = content.as_ref().split_at_checked(SHA1_OUTPUT_LEN).ok_or(StoreError::Damaged)?;
-    let end = rest.len().checked_sub(SHA1_OUTPUT_LEN).ok_or(StoreError::Damaged)?;
+    let (salt, rest) = content.as_ref().split_at_checked(SHA1_OUTPUT_LEN).ok_or(KeystoreError::Damaged)?;
+    let end = rest.len().checked_sub(SHA1_OUTPUT_LEN).ok_or(KeystoreError::Damaged)?;
     let ((sealed, digest), password) = (rest.split_at(end), utf16(password));
     let (mut key, mut hash) = (Vec::with_capacity(sealed.len()), salt.to_vec());
     for part in sealed.chunks(SHA1_OUTPUT_LEN) {
         hash = sha1(&[&password, &hash]);
         key.extend(part.iter().zip(&hash).map(|(sealed, mask)| sealed ^ mask));
     }
-    if sha1(&[&password, &key]) == digest { Ok(key) } else { Err(StoreError::Password) }
+    if sha1(&[&password, &key]) == digest { Ok(key) } else { Err(KeystoreError::Password) }
 }
 
 fn sha1(parts: &[&[u8]]) -> Vec<u8> {
@@ -239,19 +239,19 @@ mod tests {
 
     #[test]
     fn a_format_is_recognised_by_its_first_bytes() {
-        assert_eq!(read(b"keystore", None, None).err(), Some(StoreError::Unknown));
-        assert_eq!(read(&[0xce, 0xce, 0xce, 0xce, 0, 0], None, None).err(), Some(StoreError::Jceks));
-        assert_eq!(read(&[0x30, 0x82, 0xff], None, None).err(), Some(StoreError::Damaged));
+        assert_eq!(read(b"keystore", None, None).err(), Some(KeystoreError::Unknown));
+        assert_eq!(read(&[0xce, 0xce, 0xce, 0xce, 0, 0], None, None).err(), Some(KeystoreError::Jceks));
+        assert_eq!(read(&[0x30, 0x82, 0xff], None, None).err(), Some(KeystoreError::Damaged));
         let pem = b"-----BEGIN ENCRYPTED PRIVATE KEY-----\nAA==\n-----END ENCRYPTED PRIVATE KEY-----\n";
-        assert_eq!(read(pem, None, None).err(), Some(StoreError::EncryptedPem));
+        assert_eq!(read(pem, None, None).err(), Some(KeystoreError::EncryptedPem));
     }
 
     #[test]
     fn a_costly_store_is_refused_before_any_key_is_derived() {
         let costly = include_bytes!("../../tests/stores/costly.p12");
         assert_eq!(iterations(costly, 0), 3_000_000);
-        assert_eq!(read(costly, Some("changeit"), None).err(), Some(StoreError::Costly));
-        assert_eq!(read(&[&[0x30, 11, 6, 9], SCRYPT].concat(), None, None).err(), Some(StoreError::Costly));
+        assert_eq!(read(costly, Some("changeit"), None).err(), Some(KeystoreError::Costly));
+        assert_eq!(read(&[&[0x30, 11, 6, 9], SCRYPT].concat(), None, None).err(), Some(KeystoreError::Costly));
     }
 
     #[test]
@@ -259,8 +259,8 @@ mod tests {
         let entry =
             [&TRUSTED.to_be_bytes()[..], &[0, 1, b'a'], &[0; 8], &[0, 1, b'X'], &i32::MAX.to_be_bytes()].concat();
         let store = [&[0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2, 0x7f, 0xff, 0xff, 0xff], &entry[..], &[0; 20]].concat();
-        assert_eq!(read(&store, None, None).err(), Some(StoreError::Damaged));
-        assert_eq!(read(&store, Some("changeit"), None).err(), Some(StoreError::Password));
+        assert_eq!(read(&store, None, None).err(), Some(KeystoreError::Damaged));
+        assert_eq!(read(&store, Some("changeit"), None).err(), Some(KeystoreError::Password));
     }
 
     proptest! {

@@ -4,7 +4,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use super::access::StoreSettings;
-use super::keystore::{self, Certificates, Identity, StoreError};
+use super::keystore::{self, Certificates, Identity, KeystoreError};
 
 /// A key store and a trust store for the broker, and for the controller.
 const KEPT: usize = 4;
@@ -12,7 +12,7 @@ const KEPT: usize = 4;
 static DECRYPTED: Mutex<Vec<(StoreSettings, Vec<u8>, Certificates)>> = Mutex::new(Vec::new());
 
 /// The content of the store with these bytes. Blocks while another thread decrypts a store, which is usually the same one.
-pub(crate) fn read(settings: &StoreSettings, bytes: Vec<u8>) -> Result<Certificates, StoreError> {
+pub(crate) fn read(settings: &StoreSettings, bytes: Vec<u8>) -> Result<Certificates, KeystoreError> {
     let mut cache = DECRYPTED.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((.., content)) =
         cache.iter().find(|(cached_settings, cached_bytes, _)| cached_settings == settings && *cached_bytes == bytes)
@@ -43,6 +43,6 @@ mod tests {
             let pem = format!("-----BEGIN CERTIFICATE-----\n{base64}\n-----END CERTIFICATE-----\n");
             assert_eq!(read(&settings, pem.into_bytes()).expect("a store").trusted[0].as_ref(), [expected]);
         }
-        assert_eq!(read(&settings, b"damaged".to_vec()).err(), Some(StoreError::Unknown));
+        assert_eq!(read(&settings, b"damaged".to_vec()).err(), Some(KeystoreError::Unknown));
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! # States and events
 //! ```text
-//! System --GoingDown, Unknown--> Gate --Allowed--> Lock --Held--> GateAgain --Allowed--> the node goes down
+//! System --GoingDown, Unknown--> Safety --Allowed--> Lock --Held--> SafetyAgain --Allowed--> the node goes down
 //!   |                             ^ ^                |                |
 //!   '--Staying--> no gate         | '--Taken, Unread-'                |
 //!                                 '---- Denied: the lock is released -'
@@ -22,20 +22,20 @@ use std::time::Duration;
 
 use crate::config::Gate;
 use crate::model::{
-    CLUSTER_STOP, Denial, DownKind, GateMessage, GateOutcome, GateRemark, LOCK_FOR_POWER_OFF, LockSeen, Moment, Notice,
-    RollVerb, StepResult, StopCause, TokenOutcome, WaitReason,
+    CLUSTER_STOP, Denial, DownKind, LOCK_FOR_POWER_OFF, LockSeen, Moment, Notice, RollVerb, SafetyMessage,
+    SafetyOutcome, SafetyRemark, StepResult, StopCause, TokenOutcome, WaitReason,
 };
 
-use super::event::{Action, GATE_LIMIT, Probe};
+use super::event::{Action, Probe, SAFETY_LIMIT};
 use super::leaving::Leaving;
 use super::node::Supervisor;
-use super::policy::{GATE_INTERVAL, LOCK_AGAIN};
+use super::policy::{LOCK_AGAIN, SAFETY_INTERVAL};
 use super::poll_timer::{PollTimer, earliest};
 use super::roll_step::{RollStep, Stage};
 use super::stop::After;
 
 /// The check of a stop ends this long before the time limit of the stop, but has at least [`SHORTEST_GATE`].
-const GATE_MARGIN: Duration = Duration::from_secs(2);
+const SAFETY_MARGIN: Duration = Duration::from_secs(2);
 const SHORTEST_GATE: Duration = Duration::from_millis(3500);
 
 /// A request to go down; see the head of this file.
@@ -52,7 +52,7 @@ pub(super) struct DownRequest {
     /// This request acquired the lock, which was free before or held by another node.
     took_lock: bool,
     /// Why the node may not go down, according to the last answer; empty before the first one.
-    denials: Vec<GateMessage>,
+    denials: Vec<SafetyMessage>,
 }
 
 /// Why the node goes down.
@@ -72,9 +72,9 @@ pub(super) enum Purpose {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     System,
-    Gate,
+    Safety,
     Lock,
-    GateAgain,
+    SafetyAgain,
 }
 
 impl Purpose {
@@ -94,7 +94,7 @@ impl DownRequest {
             purpose,
             since: now,
             until: None,
-            phase: Phase::Gate,
+            phase: Phase::Safety,
             timer: PollTimer::due(now),
             powers_off: false,
             took_lock: false,
@@ -126,7 +126,7 @@ impl Supervisor {
         let is_unused = self.serves_nothing(now);
         let Some(request) = self.leaving.request_mut() else { return };
         if is_unused && matches!(request.purpose, Purpose::Stop(_)) {
-            return self.allow_request(now, vec![GateRemark::ServesNothing.message()]);
+            return self.allow_request(now, vec![SafetyRemark::ServesNothing.message()]);
         }
         if request.until.is_some_and(|until| until <= now) {
             let (waited, denials) = (now.since(request.since), request.denials.clone());
@@ -146,12 +146,12 @@ impl Supervisor {
         let Some(ask) = request.timer.ask(now, &mut self.out) else { return };
         let powers_off = request.powers_off;
         self.out.probe(match request.phase {
-            Phase::System | Phase::Gate | Phase::GateAgain => {
+            Phase::System | Phase::Safety | Phase::SafetyAgain => {
                 // A stop should learn what does not respond before its own time is over.
-                let left = request.until.map_or(GATE_LIMIT, |until| until.since(now).saturating_sub(GATE_MARGIN));
-                let limit = left.clamp(SHORTEST_GATE, GATE_LIMIT);
+                let left = request.until.map_or(SAFETY_LIMIT, |until| until.since(now).saturating_sub(SAFETY_MARGIN));
+                let limit = left.clamp(SHORTEST_GATE, SAFETY_LIMIT);
                 request.timer.allow(limit);
-                Probe::Gate { ask, powers_off, limit }
+                Probe::Safety { ask, powers_off, limit }
             }
             Phase::Lock => {
                 // Users see this reason.
@@ -183,24 +183,26 @@ impl Supervisor {
         if stays && policy.gate != Gate::Always {
             self.go_down(now);
         } else if request.phase == Phase::System {
-            request.enter(now, Phase::Gate);
+            request.enter(now, Phase::Safety);
         }
     }
 
     /// Handles an answer of the gate.
-    pub(super) fn handle_gate(&mut self, now: Moment, ask: u64, outcome: GateOutcome) {
-        let locked = self.request_in(Phase::GateAgain, ask).is_some();
-        let Some(request) = self.request_in(if locked { Phase::GateAgain } else { Phase::Gate }, ask) else { return };
+    pub(super) fn handle_safety(&mut self, now: Moment, ask: u64, outcome: SafetyOutcome) {
+        let locked = self.request_in(Phase::SafetyAgain, ask).is_some();
+        let Some(request) = self.request_in(if locked { Phase::SafetyAgain } else { Phase::Safety }, ask) else {
+            return;
+        };
         match outcome {
             // If the whole cluster powers down, the node waits for no other node and needs no lock.
-            GateOutcome::Allowed(remarks) if locked || remarks.iter().any(|message| message.code == CLUSTER_STOP) => {
+            SafetyOutcome::Allowed(remarks) if locked || remarks.iter().any(|message| message.code == CLUSTER_STOP) => {
                 self.allow_request(now, remarks);
             }
-            GateOutcome::Allowed(_) => request.enter(now, Phase::Lock),
-            GateOutcome::Denied(denials) => {
+            SafetyOutcome::Allowed(_) => request.enter(now, Phase::Lock),
+            SafetyOutcome::Denied(denials) => {
                 // A stop must have time left to ask again.
-                let pause = request.timer.paced(now, GATE_INTERVAL);
-                let most = request.until.map_or(pause, |until| until.since(now) / 2).max(GATE_INTERVAL);
+                let pause = request.timer.paced(now, SAFETY_INTERVAL);
+                let most = request.until.map_or(pause, |until| until.since(now) / 2).max(SAFETY_INTERVAL);
                 self.deny_request(now, denials, pause.min(most));
             }
         }
@@ -211,7 +213,7 @@ impl Supervisor {
         let Some(request) = self.request_in(Phase::Lock, ask) else { return };
         let denial = match outcome {
             TokenOutcome::Held => {
-                request.enter(now, Phase::GateAgain);
+                request.enter(now, Phase::SafetyAgain);
                 if !std::mem::replace(&mut self.cluster.lock_announced, true) {
                     self.out.say(Notice::LockAcquired);
                 }
@@ -226,31 +228,31 @@ impl Supervisor {
     }
 
     /// The node cannot go down now, and asks again after `pause`. A reboot that a user requested is cancelled instead.
-    fn deny_request(&mut self, now: Moment, denials: Vec<GateMessage>, pause: Duration) {
+    fn deny_request(&mut self, now: Moment, denials: Vec<SafetyMessage>, pause: Duration) {
         let Some(request) = self.leaving.request_mut() else { return };
         let kind = request.purpose.kind();
         // Compare only the codes: the numbers in the texts change with every answer.
         if !denials.iter().map(|message| &message.code).eq(request.denials.iter().map(|message| &message.code)) {
             self.out.say(Notice::GateWaits { kind, denials: denials.clone() });
         }
-        let locked = request.phase == Phase::GateAgain;
+        let locked = request.phase == Phase::SafetyAgain;
         if (locked || kind == DownKind::Reboot) && std::mem::take(&mut request.took_lock) {
             self.cluster.unlock.schedule(now);
         }
-        request.enter(now + pause, Phase::Gate);
+        request.enter(now + pause, Phase::Safety);
         request.denials.clone_from(&denials);
         if kind == DownKind::Reboot {
-            self.out.act(Action::AnswerReboot(GateOutcome::Denied(denials)));
+            self.out.act(Action::AnswerReboot(SafetyOutcome::Denied(denials)));
             self.leaving = Leaving::Staying;
         }
     }
 
     /// The gate allows the node to go down, with these remarks.
-    fn allow_request(&mut self, now: Moment, remarks: Vec<GateMessage>) {
+    fn allow_request(&mut self, now: Moment, remarks: Vec<SafetyMessage>) {
         let Some(request) = self.leaving.request() else { return };
         let kind = request.purpose.kind();
         if kind == DownKind::Reboot {
-            self.out.act(Action::AnswerReboot(GateOutcome::Allowed(remarks.clone())));
+            self.out.act(Action::AnswerReboot(SafetyOutcome::Allowed(remarks.clone())));
         }
         // Nodes that ask the gate after this node has gone could no longer see that the whole cluster powers down.
         if request.powers_off && remarks.iter().any(|message| message.code == CLUSTER_STOP) {
@@ -304,7 +306,7 @@ mod tests {
     fn asked(node: &mut Supervisor, second: u64) -> Vec<Probe> {
         node.advance_request(at(second));
         let probes = std::iter::from_fn(|| node.poll_action()).filter_map(|action| {
-            if let Action::Probe(probe @ (Probe::Gate { .. } | Probe::Lock { .. })) = action {
+            if let Action::Probe(probe @ (Probe::Safety { .. } | Probe::Lock { .. })) = action {
                 Some(probe)
             } else {
                 None
@@ -316,21 +318,21 @@ mod tests {
     #[test]
     fn a_slow_check_counts_and_is_repeated_less_often() {
         let mut node = asking(None);
-        let [Probe::Gate { ask, limit: GATE_LIMIT, .. }] = asked(&mut node, 0)[..] else { panic!("no check") };
+        let [Probe::Safety { ask, limit: SAFETY_LIMIT, .. }] = asked(&mut node, 0)[..] else { panic!("no check") };
         assert_eq!(asked(&mut node, 12), []);
-        let outcome = GateOutcome::Denied(vec![Denial::Leaving.message()]);
-        node.handle_event(at(12), Event::Gate { ask, outcome });
+        let outcome = SafetyOutcome::Denied(vec![Denial::Leaving.message()]);
+        node.handle_event(at(12), Event::Safety { ask, outcome });
         assert_eq!(asked(&mut node, 59), []);
-        let [Probe::Gate { ask, .. }] = asked(&mut node, 60)[..] else { panic!("no second check") };
+        let [Probe::Safety { ask, .. }] = asked(&mut node, 60)[..] else { panic!("no second check") };
         assert_eq!(asked(&mut node, 120), []);
-        node.handle_event(at(120), Event::Gate { ask, outcome: GateOutcome::Allowed(Vec::new()) });
+        node.handle_event(at(120), Event::Safety { ask, outcome: SafetyOutcome::Allowed(Vec::new()) });
         assert!(matches!(asked(&mut node, 120)[..], [Probe::Lock { .. }]));
     }
 
     #[test]
     fn a_time_limit_shortens_the_check_and_does_not_wait_for_it() {
         let mut node = asking(Some(at(20)));
-        let [Probe::Gate { limit, .. }] = asked(&mut node, 0)[..] else { panic!("no check") };
+        let [Probe::Safety { limit, .. }] = asked(&mut node, 0)[..] else { panic!("no check") };
         assert_eq!(limit, Duration::from_secs(18));
         assert_eq!(node.leaving.request().and_then(|request| request.wakeup(false)), Some(at(20)));
         asked(&mut node, 20);

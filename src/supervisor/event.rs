@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use crate::model::{
     BrokerOutcome, BrokerReadiness, ChallengeOutcome, Denial, EnsembleView, Evidence, ExitCause, ExitStatus,
-    FailoverOutcome, FenceOutcome, GateOutcome, InSyncOutcome, Intervention, MachineAnswer, MarkOutcome, Moment,
-    NodeName, NodeState, Notice, Partitions, PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole,
-    RegistrationOutcome, Remedy, Role, RollVerb, RunId, ServiceState, SessionId, SharedOutcome, SpawnFailure,
+    FailoverOutcome, FenceOutcome, InSyncOutcome, Intervention, MachineAnswer, MarkOutcome, Moment, NodeName,
+    NodeState, Notice, Partitions, PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole, RegistrationOutcome,
+    Remedy, Role, RollVerb, RunId, SafetyOutcome, ServiceState, SessionId, SharedOutcome, SpawnFailure,
     StalledDirectory, StepResult, StopCause, SystemOutcome, TokenOutcome, WaitReason, WatchdogOff,
 };
 
@@ -60,8 +60,8 @@ pub enum Event {
     Challenge { ask: u64, outcome: ChallengeOutcome },
     /// Answer to [`Probe::SharedState`].
     SharedState { ask: u64, outcome: SharedOutcome },
-    /// Answer to [`Probe::Gate`].
-    Gate { ask: u64, outcome: GateOutcome },
+    /// Answer to [`Probe::Safety`].
+    Safety { ask: u64, outcome: SafetyOutcome },
     /// Answer to [`Probe::Lock`].
     Lock { ask: u64, outcome: TokenOutcome },
     /// Answer to [`Probe::Unlock`].
@@ -91,7 +91,7 @@ pub enum Action {
     Spawn { role: Role, run: RunId },
     /// Answer a request to reboot: whether the cluster can do without this node. If so, this node holds the lock, and the machine is expected to go
     /// down within [`super::policy::REBOOT_PATIENCE`].
-    AnswerReboot(GateOutcome),
+    AnswerReboot(SafetyOutcome),
     /// Send SIGTERM to the process of `run`. For a broker with controllers, first inform them that it shuts down; `RunFact::ShutdownAnnounced` is on disk
     /// by then.
     Terminate { role: Role, run: RunId },
@@ -160,7 +160,7 @@ pub enum Probe {
     SharedState { ask: u64, presence: Presence },
     /// Ask the gate (the safety check of `kafka-node can-reboot`) whether the cluster can do without this node. The check
     /// may take `limit`, in place of [`PROBE_LIMIT`].
-    Gate { ask: u64, powers_off: bool, limit: Duration },
+    Safety { ask: u64, powers_off: bool, limit: Duration },
     /// Acquire the maintenance lock, which a node holds while it may be down, or confirm that this node holds it.
     Lock { ask: u64, reason: &'static str, roll: String },
     /// Release the maintenance lock, if this node holds it.
@@ -198,9 +198,10 @@ impl Probe {
             Probe::Lock { ask, .. } => Event::Lock { ask, outcome: TokenOutcome::Unreadable(reason) },
             Probe::Unlock { ask } => Event::Unlock { ask, outcome: Err(reason) },
             Probe::RecordStep { ask, .. } => Event::StepRecorded { ask, outcome: MarkOutcome::Unread(reason) },
-            Probe::Gate { ask, .. } => {
-                Event::Gate { ask, outcome: GateOutcome::Denied(vec![Denial::ViewUnread { what: reason }.message()]) }
-            }
+            Probe::Safety { ask, .. } => Event::Safety {
+                ask,
+                outcome: SafetyOutcome::Denied(vec![Denial::ViewUnread { what: reason }.message()]),
+            },
             Probe::Challenge { ask, .. } => Event::Challenge { ask, outcome: ChallengeOutcome::Undelivered },
             Probe::Failover { ask } => {
                 let outcome = FailoverOutcome::Unsafe(vec![Denial::ViewUnread { what: reason }.message()]);
@@ -221,7 +222,7 @@ pub const PROBE_LIMIT: Duration = Duration::from_secs(5);
 
 /// The time that the safety check has for planned maintenance. It reads the state of every partition and the
 /// configuration of every topic, which takes many seconds in a large cluster or with a distant ensemble.
-pub const GATE_LIMIT: Duration = Duration::from_secs(60);
+pub const SAFETY_LIMIT: Duration = Duration::from_secs(60);
 
 /// Every run in the record on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use std::time::Duration;
 use crate::config::SHUTDOWN_LIMIT;
 use crate::model::{Moment, Progress, SignalReason};
 
-use super::health::ProgressWatch;
 use super::policy::{CLOSED_GRACE, PROGRESS_INTERVAL, PROLONG_BY, PROLONG_IF_WITHIN};
+use super::watchdog::health::ProgressWatch;
 
 /// A poll tells about the present for this long, and proves at most this much time without progress.
 const POLL_COVERS: Duration = PROGRESS_INTERVAL.saturating_mul(3);

@@ -12,13 +12,13 @@ use crate::model::{
 };
 
 use super::event::{Action, Probe, RunFact};
-use super::health::{Hang, Health, Probed, ProgressWatch, Verdict};
 use super::policy::{
     EAGER_FOR, EAGER_INTERVAL, HEALTH_INTERVAL, IN_SYNC_INTERVAL, LISTED_WITHIN, LOOK_AFTER, PATIENT_INTERVAL,
     PROGRESS_INTERVAL, SESSION_PROOF,
 };
 use super::poll_timer::{Poll, PollTimer, next_aligned};
 use super::service::{Context, Level, Run, Service, State};
+use super::watchdog::health::{Hang, Health, Probed, ProgressWatch, Verdict};
 
 /// A run that is not stopping, and what is known of it.
 #[derive(Debug)]

@@ -10,33 +10,27 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants))]
 
 mod cluster_sync;
-mod disks;
 mod down_request;
 mod event;
 mod fencing;
-mod health;
 mod kill_timer;
 mod leaving;
 mod living;
 mod machines;
 mod node;
 mod outage;
-mod permit;
 pub mod policy;
 mod poll_timer;
-mod restart_hung;
 mod roll_step;
 mod service;
 mod shutdown;
 mod status;
 mod stop;
-mod suspicion;
-mod token;
 mod waiting;
 mod watchdog;
 
 pub use event::{
-    Action, Event, FoundRun, FoundRuns, GATE_LIMIT, Liveness, NodeView, PROBE_LIMIT, Probe, RunFact, ServiceView,
+    Action, Event, FoundRun, FoundRuns, Liveness, NodeView, PROBE_LIMIT, Probe, RunFact, SAFETY_LIMIT, ServiceView,
     Waiting, WatchdogView,
 };
 pub use kill_timer::{KillTimer, KillVerdict};

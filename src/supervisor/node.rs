@@ -12,21 +12,21 @@ use crate::model::{
 };
 
 use super::cluster_sync::ClusterSync;
-use super::disks::Disks;
 use super::event::{Action, Event, FoundRuns, PROBE_LIMIT, Probe, RunFact};
 use super::fencing::Fencing;
 use super::leaving::Leaving;
 use super::machines::Machines;
-use super::permit::FailoverCheck;
 use super::policy::{ENSEMBLE_INTERVAL, LATE_TOLERANCE, LOCAL_QUORUM_PATIENCE, Policy};
 use super::poll_timer::{Poll, PollTimer, earliest};
 use super::roll_step::Comeback;
 use super::service::{Context, Level, Run, Service, State};
 use super::shutdown::Shutdown;
 use super::stop::Quorum;
-use super::suspicion::Suspicion;
-use super::token::Token;
 use super::watchdog::Watchdog;
+use super::watchdog::disks::Disks;
+use super::watchdog::permit::FailoverCheck;
+use super::watchdog::suspicion::Suspicion;
+use super::watchdog::token::Token;
 
 /// What is known of the other quorum members is valid for this long: three polls and one lost answer.
 const ENSEMBLE_VALID: Duration = Duration::from_secs(3 * ENSEMBLE_INTERVAL.as_secs() + 2 * PROBE_LIMIT.as_secs());
@@ -202,8 +202,8 @@ impl Supervisor {
             Event::StepRecorded { ask, outcome } => self.handle_step_recorded(now, ask, outcome),
             Event::Successor { ask, outcome } => self.handle_successor(now, ask, outcome),
             Event::System { ask, outcome } => self.handle_system(now, ask, &outcome),
-            Event::Gate { ask, outcome } => {
-                self.handle_gate(now, ask, outcome);
+            Event::Safety { ask, outcome } => {
+                self.handle_safety(now, ask, outcome);
             }
             Event::Lock { ask, outcome } => self.handle_lock(now, ask, outcome),
             Event::Watchdog { off } => {

@@ -212,7 +212,7 @@ pub const SHARED_INTERVAL: Duration = Duration::from_secs(5);
 /// lock, or after a failed read, the interval is [`LOCK_AGAIN`], because a change is likely soon.
 pub const TOPIC_INTERVAL: Duration = Duration::from_secs(10);
 /// Time between safety checks after a denial: each check starts a process and reads the state of the whole cluster.
-pub const GATE_INTERVAL: Duration = Duration::from_secs(5);
+pub const SAFETY_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between attempts to acquire or release the cluster's lock, or to write to a rolling restart.
 pub const LOCK_AGAIN: Duration = Duration::from_secs(3);
 /// Time from the order to reboot, or to restart in place, to the exit of this supervisor.

@@ -16,8 +16,8 @@
 //! - A step that has happened is not repeated, however often the supervisor is replaced afterwards.
 
 use crate::model::{
-    Denial, GateOutcome, MarkOutcome, Moment, Notice, ProcessState, Progress, ReadinessLevel, RollTask, RollVerb,
-    RunId, StepResult,
+    Denial, MarkOutcome, Moment, Notice, ProcessState, Progress, ReadinessLevel, RollTask, RollVerb, RunId,
+    SafetyOutcome, StepResult,
 };
 
 use super::down_request::{DownRequest, Purpose};
@@ -252,7 +252,7 @@ impl Supervisor {
             Leaving::Staying => {}
             Leaving::Step(_) | Leaving::Asking(_) | Leaving::Stopping(_) => {
                 let denials = vec![Denial::Leaving.message()];
-                return self.out.act(Action::AnswerReboot(GateOutcome::Denied(denials)));
+                return self.out.act(Action::AnswerReboot(SafetyOutcome::Denied(denials)));
             }
         }
         self.leaving = Leaving::Asking(DownRequest::new(now, Purpose::Reboot));

@@ -100,7 +100,7 @@ impl Supervisor {
             (StopCause::ClusterStop | StopCause::Roll, _) | (_, Gate::Never) => None,
             (StopCause::Command { .. }, Gate::Shutdown) => None,
             (StopCause::Signal { .. }, Gate::Shutdown | Gate::Always) => Some(Phase::System),
-            (StopCause::Command { .. }, Gate::Always) => Some(Phase::Gate),
+            (StopCause::Command { .. }, Gate::Always) => Some(Phase::Safety),
         }
     }
 

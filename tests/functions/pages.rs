@@ -33,7 +33,7 @@ fn every_reason_to_wait_has_its_line_and_no_other_has() {
 fn every_denial_and_remark_of_the_safety_check_has_its_line_and_no_other_has() {
     let codes = |of| codes_of(include_str!("../../src/model/denial.rs"), of);
     assert_eq!(first_cells(MAINTENANCE, "The safety check"), codes("Denial"));
-    assert_eq!(first_cells(MAINTENANCE, "Remarks of the safety check"), codes("GateRemark"));
+    assert_eq!(first_cells(MAINTENANCE, "Remarks of the safety check"), codes("SafetyRemark"));
 }
 
 #[test]

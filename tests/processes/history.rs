@@ -16,11 +16,11 @@ use proptest::prelude::*;
 
 const AT: &str = "2026-01-01T00:00:00.000Z";
 
-type GateMessage = Arc<Mutex<Vec<String>>>;
+type SafetyMessage = Arc<Mutex<Vec<String>>>;
 
 /// A history in `dir`, and the messages about it.
-fn open(dir: &Path) -> (History, GateMessage) {
-    let said = GateMessage::default();
+fn open(dir: &Path) -> (History, SafetyMessage) {
+    let said = SafetyMessage::default();
     let heard = Arc::clone(&said);
     let history = History::open(dir, move |_, text| heard.lock().expect("whole").push(text.to_owned()));
     (history.expect("a thread"), said)

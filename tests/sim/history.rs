@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use kafka_node::config::Gate;
 use kafka_node::model::{
-    DownKind, GateOutcome, LockSeen, MarkOutcome, NodeState, Notice, RollVerb, SharedOutcome, SignalReason, StepResult,
-    StopCause, SystemOutcome, TokenOutcome, WaitReason,
+    DownKind, LockSeen, MarkOutcome, NodeState, Notice, RollVerb, SafetyOutcome, SharedOutcome, SignalReason,
+    StepResult, StopCause, SystemOutcome, TokenOutcome, WaitReason,
 };
 use kafka_node::supervisor::{Action, Event, Probe};
 
@@ -56,7 +56,7 @@ pub struct Permission {
     pub exempt: bool,
     /// The number of the last request of each kind. Replies to earlier ones are ignored.
     shared_ask: u64,
-    gate_ask: u64,
+    safety_ask: u64,
     lock_ask: u64,
     /// The same for the request that records the beginning of a step, with the id of its rolling restart.
     step_ask: Option<(u64, String)>,
@@ -150,7 +150,7 @@ impl World {
         let cluster_stop = self.store.cluster_stop.is_some() && self.session_is_up(node);
         let (healthy, needed) = (self.history.healthy, self.topics.need(node));
         let permission = &mut self.history.nodes[node].permission;
-        if permission.gate_ask == ask {
+        if permission.safety_ask == ask {
             permission.pending = Some(SafetyCheck { requested, made: self.now, cluster_stop, healthy, needed });
         }
     }
@@ -171,12 +171,12 @@ impl World {
                 permission.needs_check = gated && self.nodes[node].jvms.iter().any(Option::is_some);
                 // A stop replaces whatever the supervisor was doing, and its earlier requests no longer count.
                 (permission.requested, permission.may_lock, permission.check) = (Some(now), false, None);
-                (permission.gate_ask, permission.lock_ask, permission.step_ask, *leaving) = (0, 0, None, None);
+                (permission.safety_ask, permission.lock_ask, permission.step_ask, *leaving) = (0, 0, None, None);
             }
             Event::System { outcome: SystemOutcome::Staying, .. } => permission.exempt |= gate == Gate::Shutdown,
-            Event::Gate { ask, outcome } if *ask == permission.gate_ask => {
+            Event::Safety { ask, outcome } if *ask == permission.safety_ask => {
                 permission.is_checking = false;
-                permission.denied = matches!(outcome, GateOutcome::Denied(_));
+                permission.denied = matches!(outcome, SafetyOutcome::Denied(_));
                 (permission.may_lock, permission.check) = (!permission.denied, permission.pending.take());
             }
             Event::Lock { ask, outcome: TokenOutcome::Held } if *ask == permission.lock_ask => {
@@ -216,8 +216,8 @@ impl World {
         let permission = &mut self.history.nodes[node].permission;
         match action {
             Action::Probe(Probe::SharedState { ask, .. }) => permission.shared_ask = *ask,
-            Action::Probe(Probe::Gate { ask, .. }) => {
-                permission.gate_ask = *ask;
+            Action::Probe(Probe::Safety { ask, .. }) => {
+                permission.safety_ask = *ask;
                 // No supervisor can show the result of a check that the simulation has lost.
                 if std::mem::replace(&mut permission.is_checking, true) {
                     permission.unexplained = None;

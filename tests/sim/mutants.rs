@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kafka_node::model::{
-    BrokerOutcome, FailoverOutcome, GateOutcome, HangKind, MarkOutcome, NodeState, Notice, ProcessState, Progress,
-    QuorumAnswer, QuorumRole, RegistrationOutcome, Remedy, Role, RunId, ServiceState, SessionId, SharedOutcome,
+    BrokerOutcome, FailoverOutcome, HangKind, MarkOutcome, NodeState, Notice, ProcessState, Progress, QuorumAnswer,
+    QuorumRole, RegistrationOutcome, Remedy, Role, RunId, SafetyOutcome, ServiceState, SessionId, SharedOutcome,
     SignalReason, StepResult, TokenOutcome,
 };
 use kafka_node::supervisor::{Action, Event, FoundRuns, NodeView, Policy, Probe, RunFact};
@@ -582,8 +582,9 @@ fn caught_skipping_the_second_safety_check() {
         memory.count += u32::from(matches!(event, Event::Lock { outcome: TokenOutcome::Held, .. }));
     };
     let fake_reply = |memory: &mut Memory, probe: &Probe| {
-        let Probe::Gate { ask, .. } = *probe else { return None };
-        (std::mem::take(&mut memory.count) > 0).then(|| Event::Gate { ask, outcome: GateOutcome::Allowed(Vec::new()) })
+        let Probe::Safety { ask, .. } = *probe else { return None };
+        (std::mem::take(&mut memory.count) > 0)
+            .then(|| Event::Safety { ask, outcome: SafetyOutcome::Allowed(Vec::new()) })
     };
     expect_caught_in_maintenance(
         Flaw { change_event, fake_reply, ..CORRECT },
@@ -626,8 +627,8 @@ fn caught_following_an_old_cluster_stop() {
 #[test]
 fn caught_ignoring_denials() {
     let change_event = |_: &mut Memory, event: &mut Event| {
-        if let Event::Gate { outcome, .. } = event {
-            *outcome = GateOutcome::Allowed(Vec::new());
+        if let Event::Safety { outcome, .. } = event {
+            *outcome = SafetyOutcome::Allowed(Vec::new());
         }
     };
     expect_caught_in_maintenance(Flaw { change_event, ..CORRECT }, &["the_lock_is_never_requested_after_a_denial"]);

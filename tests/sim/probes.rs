@@ -71,7 +71,7 @@ impl World {
                 Event::Broker { run, outcome }
             }
             Probe::InSync { run } => Event::InSync { run, outcome: self.in_sync(node, run) },
-            Probe::SharedState { .. } | Probe::Gate { .. } if self.is_maintenance() => {
+            Probe::SharedState { .. } | Probe::Safety { .. } if self.is_maintenance() => {
                 return self.send_request(node, probe);
             }
             Probe::SharedState { ask, presence } if self.shares(node) => {
@@ -80,7 +80,7 @@ impl World {
             Probe::SharedState { ask, .. } => {
                 Event::SharedState { ask, outcome: SharedOutcome::Unread(NO_SESSION.into()) }
             }
-            Probe::Gate { .. } => unreachable!("only maintenance asks the safety check"),
+            Probe::Safety { .. } => unreachable!("only maintenance asks the safety check"),
             Probe::Failover { ask } => Event::Failover { ask, outcome: self.failover(node) },
             Probe::Disks => {
                 let Some(pending) = self.pending_writes(node) else { return };

@@ -7,10 +7,10 @@ use kafka_node::cluster::documents::identity::PresenceSeen;
 use kafka_node::cluster::documents::lock::{Holder, LockDoc};
 use kafka_node::cluster::documents::roll::RollDoc;
 use kafka_node::cluster::safety::verdict::{
-    self, BrokerSeen, ClusterView, GatePolicy, MemberSeen, MemberState, NodeSeen, TopicSeen,
+    self, BrokerSeen, ClusterSnapshot, MemberSeen, MemberState, NodeSeen, SafetyPolicy, TopicSeen,
 };
 use kafka_node::model::{
-    ClusterStop, GateOutcome, LockSeen, MarkOutcome, PartitionSeen, Presence, QuorumAnswer, RollTask, SharedOutcome,
+    ClusterStop, LockSeen, MarkOutcome, PartitionSeen, Presence, QuorumAnswer, RollTask, SafetyOutcome, SharedOutcome,
     SharedState, SystemOutcome, TokenOutcome, Witness,
 };
 use kafka_node::supervisor::{Event, Probe};
@@ -109,9 +109,9 @@ impl World {
             }
             Probe::Successor { ask, .. } => Event::Successor { ask, outcome: Ok(()) },
             Probe::Elect { ask } => Event::Elect { ask, moved: self.rng.chance(50) },
-            Probe::Gate { ask, .. } => {
+            Probe::Safety { ask, .. } => {
                 self.note_safety_check(node, ask, request.sent);
-                Event::Gate { ask, outcome: self.safety_check(node, fails) }
+                Event::Safety { ask, outcome: self.safety_check(node, fails) }
             }
             _ if fails => return self.reply_to(&request, None),
             Probe::System { ask } if machine.shutting_down => {
@@ -238,21 +238,21 @@ impl World {
         self.now + self.ensemble.leader.map_or(0, |leader| self.schedule.nodes[leader].offset % (3 * SEC))
     }
 
-    fn safety_check(&self, node: usize, fails: bool) -> GateOutcome {
+    fn safety_check(&self, node: usize, fails: bool) -> SafetyOutcome {
         let mut view = self.cluster_view(node);
         view.unread.extend(fails.then(|| "the topics could not be read".into()));
         let (node, broker, settle) = (name(node), Some(broker_id(node)), to_duration(self.schedule.settle));
         let policy =
-            GatePolicy { node, broker, headroom: 0, settle, strict: false, config: CONFIG.into(), powers_off: false };
+            SafetyPolicy { node, broker, headroom: 0, settle, strict: false, config: CONFIG.into(), powers_off: false };
         verdict::judge(&view, &policy).outcome()
     }
 
     /// The cluster as this node can read it.
-    pub fn cluster_view(&self, node: usize) -> ClusterView {
+    pub fn cluster_view(&self, node: usize) -> ClusterSnapshot {
         let readable = self.session_is_up(node);
         let controller = nodes_of(self.brokers).next().map(broker_id);
         let cluster_stop = self.store.cluster_stop.filter(|_| readable).map(|number| number.to_string());
-        let mut view = ClusterView { controller, cluster_stop, ..ClusterView::default() };
+        let mut view = ClusterSnapshot { controller, cluster_stop, ..ClusterSnapshot::default() };
         view.unread.extend((!readable).then(|| "ZooKeeper could not be read".into()));
         view.unread.extend(controller.is_none().then(|| "no broker responds".into()));
         for (index, topic) in self.topics.0.iter().enumerate() {

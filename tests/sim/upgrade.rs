@@ -6,7 +6,7 @@ use kafka_node::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node::cluster::safety::verdict::order;
 use kafka_node::cluster::store::Procedure;
 use kafka_node::model::{MigrationPhase, NodeName, Release, Rng, RollTask, RollVerb, StepResult, UpgradeWork};
-use kafka_node::plan::inter_broker::Protocol;
+use kafka_node::plan::inter_broker::InterBroker;
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use kafka_node::upgrade::stages::stage::{MigrationPath, Stage, oldest_return, target};
 
@@ -317,7 +317,7 @@ impl World {
 
     fn check(&mut self) -> Result<(), String> {
         self.check_migration()?;
-        let read = |text: &str| Protocol::read(text).expect("a protocol");
+        let read = |text: &str| InterBroker::read(text).expect("a protocol");
         for (one, other) in self.nodes.iter().flat_map(|one| self.nodes.iter().map(move |other| (one, other))) {
             let used = one.runs.protocol.as_deref().map(read);
             if used.is_some_and(|used| used > read(&other.runs.kafka)) {
@@ -343,7 +343,7 @@ impl World {
     /// The upgrade itself returns to an older release.
     fn is_older(&self, upgrade: &Upgrade) -> bool {
         let place = |kafka: &str| RELEASES.iter().position(|release| *release == kafka);
-        let read = |release: &Release| release.protocol.as_deref().and_then(Protocol::read);
+        let read = |release: &Release| release.protocol.as_deref().and_then(InterBroker::read);
         place(&upgrade.to.kafka) < place(&upgrade.from.kafka) || read(&upgrade.to) < read(&upgrade.from)
     }
 

@@ -8,7 +8,7 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::{BinaryHeap, VecDeque};
 use std::ops::Range;
 
-use kafka_node::model::{GateOutcome, Moment, Notice, Rng, Role, RunId};
+use kafka_node::model::{Moment, Notice, Rng, Role, RunId, SafetyOutcome};
 use kafka_node::supervisor::{Action, Event, NodeView, Probe, RunFact};
 
 use crate::clock::{MIN, MS, SEC, Time, to_duration};
@@ -604,7 +604,7 @@ impl World {
                     hold!(fencing_a_running_broker_needs_the_token(session.0, lives, token));
                 }
                 Probe::Token { .. } | Probe::SharedState { .. } | Probe::Machines { .. } | Probe::Challenge { .. } => {}
-                Probe::Gate { .. } | Probe::Lock { .. } | Probe::Unlock { .. } => {}
+                Probe::Safety { .. } | Probe::Lock { .. } | Probe::Unlock { .. } => {}
                 Probe::Failover { .. } | Probe::Disks => {}
                 Probe::RecordStep { .. } | Probe::System { .. } | Probe::Successor { .. } | Probe::Elect { .. } => {}
             },
@@ -716,7 +716,7 @@ impl World {
             Action::RestartInPlace => self.end_supervisor(node, End::Reload),
             // A reboot may fail to start, and the command that requested one may have been interrupted.
             Action::Reboot if self.rng.chance(97) => self.within(300 * MS..5 * SEC, Task::Reboot { node, boots }),
-            Action::AnswerReboot(GateOutcome::Allowed(_)) if self.rng.chance(90) => {
+            Action::AnswerReboot(SafetyOutcome::Allowed(_)) if self.rng.chance(90) => {
                 self.within(MS..SEC, Task::Reboot { node, boots })
             }
             Action::WithdrawClusterStop if self.session_is_up(node) => {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use kafka_node::client::kafka::broker::BrokerClient;
 use kafka_node::client::kafka::requests::NewTopic;
 use kafka_node::cluster::safety::snapshot;
-use kafka_node::cluster::safety::verdict::{self, GatePolicy};
+use kafka_node::cluster::safety::verdict::{self, SafetyPolicy};
 use kafka_node::config::{self, Source};
 
 fn main() {
@@ -22,12 +22,12 @@ fn main() {
         return make(&config, args.get(4..7).expect("TOPICS PARTITIONS REPLICAS"));
     }
     let rounds: usize = args.get(3).map_or(5, |rounds| rounds.parse().expect("a number of rounds"));
-    let policy = GatePolicy::of(&config, false);
+    let policy = SafetyPolicy::of(&config, false);
     for _ in 0..rounds {
         // Like the command, start and drop a runtime in each round.
         let begin = Instant::now();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let view = runtime.block_on(snapshot::read_view(&config, Duration::from_secs(30)));
+        let view = runtime.block_on(snapshot::read_snapshot(&config, Duration::from_secs(30)));
         drop(runtime);
         let gathered = begin.elapsed();
         let verdict = verdict::judge(&view, &policy);

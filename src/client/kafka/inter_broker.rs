@@ -15,7 +15,7 @@ use crate::client::connection::connector::{Connector, Target};
 use crate::client::connection::wire::{Failure, exchange, request, text};
 use crate::config::{Config, Node};
 use crate::model::{BrokerId, Fields, NodeName, Role};
-use crate::plan::inter_broker::{BrokerProtocol, KEY, Protocol};
+use crate::plan::inter_broker::{BrokerProtocol, InterBroker, KEY};
 
 use super::prober::{API_VERSIONS, versions};
 
@@ -80,7 +80,7 @@ async fn ask_broker(
     // A broker that does not return its configuration, because a permission is missing, is judged by its supported requests alone.
     let reply = exchange(&mut link, &request(DESCRIBE_CONFIGS, 2, &describe_request(broker)), CAP).await;
     let configured = reply.ok().and_then(|reply| property(&reply, 2).ok().flatten());
-    Ok(BrokerProtocol::new(fetch, leader_and_isr, configured.and_then(|text| Protocol::read(&text))))
+    Ok(BrokerProtocol::new(fetch, leader_and_isr, configured.and_then(|text| InterBroker::read(&text))))
 }
 
 /// Requests one property of one broker, without its synonyms.

@@ -7,10 +7,10 @@
 
 use crate::model::{BrokerId, Counted, Denial, FailoverOutcome, MOST_NAMED};
 
-use super::verdict::ClusterView;
+use super::verdict::ClusterSnapshot;
 
 /// What follows if `prober` leaves every ISR. `lagging` are brokers that may be in an ISR, but cannot take over.
-pub fn judge_failover(view: &ClusterView, broker: BrokerId, lagging: &[BrokerId]) -> FailoverOutcome {
+pub fn judge_failover(view: &ClusterSnapshot, broker: BrokerId, lagging: &[BrokerId]) -> FailoverOutcome {
     let (mut too_few, mut under_replicated, mut is_needed) = (Counted::default(), Counted::default(), false);
     let can_take_over = |other: &BrokerId| *other != broker && !lagging.contains(other);
     for (topic, partition) in view.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
@@ -50,18 +50,18 @@ mod tests {
     use crate::cluster::safety::verdict::TopicSeen;
     use crate::model::PartitionSeen;
 
-    fn view(min_insync: u32, leader: Option<i32>, replicas: &[i32], in_sync: &[i32]) -> ClusterView {
+    fn view(min_insync: u32, leader: Option<i32>, replicas: &[i32], in_sync: &[i32]) -> ClusterSnapshot {
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
         let (leader, replicas, in_sync) = (leader.map(BrokerId), ids(replicas), ids(in_sync));
         let partitions = vec![PartitionSeen { index: 0, leader, replicas, in_sync, reassigning: false }];
-        ClusterView {
+        ClusterSnapshot {
             topics: vec![TopicSeen { name: "t".to_owned(), min_insync, partitions }],
-            ..ClusterView::default()
+            ..ClusterSnapshot::default()
         }
     }
 
     /// The outcome for broker 1: the codes of its denials, or its name.
-    fn outcome(view: &ClusterView, lagging: &[BrokerId]) -> String {
+    fn outcome(view: &ClusterSnapshot, lagging: &[BrokerId]) -> String {
         match judge_failover(view, BrokerId(1), lagging) {
             FailoverOutcome::Unsafe(denials) => denials.into_iter().map(|denial| denial.code).collect(),
             other => format!("{other:?}"),
@@ -90,7 +90,7 @@ mod tests {
         let healthy = view(2, Some(1), &[1, 2, 3], &[1, 2, 3]);
         assert_eq!(outcome(&healthy, &[BrokerId(2)]), "under-min-isr");
         assert_eq!(
-            outcome(&ClusterView { unread: vec!["no broker responds".to_owned()], ..healthy }, &[]),
+            outcome(&ClusterSnapshot { unread: vec!["no broker responds".to_owned()], ..healthy }, &[]),
             "view-unread"
         );
     }

@@ -10,27 +10,27 @@ use std::time::Duration;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::store::{Store, StoreError};
 use crate::config::Config;
-use crate::model::{Denial, GateRemark, TokenOutcome};
+use crate::model::{Denial, SafetyRemark, TokenOutcome};
 
-use super::snapshot::read_view;
-use super::verdict::{GatePolicy, Verdict, judge};
+use super::snapshot::read_snapshot;
+use super::verdict::{SafetyPolicy, Verdict, judge};
 
 /// The time limit of one request for the lock.
 const LOCK_LIMIT: Duration = Duration::from_secs(10);
 
 /// Runs the safety check within `limit`: whether this node can go down, or power off with `powers_off`. A maintenance lock of another node is a denial.
 /// The lock of `me` is not; without `me`, a lock with this node's name counts as its own.
-pub async fn ask_gate(
+pub async fn check_safety(
     config: &Config,
     store: &Store,
     me: Option<&NodeIdentity>,
     powers_off: bool,
     limit: Duration,
 ) -> Verdict {
-    let (view, lock) = tokio::join!(read_view(config, limit), store.read_lock(limit.min(LOCK_LIMIT)));
-    let mut verdict = judge(&view, &GatePolicy::of(config, powers_off));
+    let (view, lock) = tokio::join!(read_snapshot(config, limit), store.read_lock(limit.min(LOCK_LIMIT)));
+    let mut verdict = judge(&view, &SafetyPolicy::of(config, powers_off));
     // If all nodes power off, no node waits for another.
-    let is_cluster_stop = |remark: &GateRemark| matches!(remark, GateRemark::ClusterStop { .. });
+    let is_cluster_stop = |remark: &SafetyRemark| matches!(remark, SafetyRemark::ClusterStop { .. });
     if !verdict.remarks.iter().any(is_cluster_stop) {
         let machine = me.map(|identity| identity.machine.as_str());
         verdict.denials.extend(match lock {

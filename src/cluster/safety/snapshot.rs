@@ -32,7 +32,7 @@ use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, PartitionSeen, QuorumAnswer, Role};
 
 use super::failover::judge_failover;
-use super::verdict::{BrokerSeen, ClusterView, MemberSeen, MemberState, NodeSeen, TopicSeen};
+use super::verdict::{BrokerSeen, ClusterSnapshot, MemberSeen, MemberState, NodeSeen, TopicSeen};
 use super::zookeeper_topics;
 
 /// The time limit for the reply of a quorum member. The reply needs no quorum and normally arrives within a millisecond.
@@ -46,9 +46,9 @@ const CONNECTIONS: usize = 4;
 const MIN_INSYNC: &str = "min.insync.replicas";
 
 /// Reads the cluster of `config` as seen from this node, within `limit` in total.
-pub async fn read_view(config: &Config, limit: Duration) -> ClusterView {
+pub async fn read_snapshot(config: &Config, limit: Duration) -> ClusterSnapshot {
     let deadline = Deadline::after(limit);
-    let mut view = ClusterView::default();
+    let mut view = ClusterSnapshot::default();
     let store = Store::of(config);
     let deciding = deciding(config).await;
     let (members, registered, live) = tokio::join!(
@@ -85,7 +85,7 @@ pub async fn read_view(config: &Config, limit: Duration) -> ClusterView {
 /// Runs the failover check for this node's broker, within `limit`. It asks neither the active controller of a ZooKeeper
 /// cluster nor the shared topic, because the broker in question may be the one or lead the other.
 pub async fn check_failover(config: &Config, store: &Store, limit: Duration) -> FailoverOutcome {
-    let (deadline, deciding, mut view) = (Deadline::after(limit), deciding(config).await, ClusterView::default());
+    let (deadline, deciding, mut view) = (Deadline::after(limit), deciding(config).await, ClusterSnapshot::default());
     let broker = config.this_node().broker;
     read_topics(deciding, deadline, false, &mut view).await;
     let mut lagging = Vec::new();
@@ -111,7 +111,7 @@ async fn deciding(config: &Config) -> &Config {
     if quorum::leader(&Controller::all(other), MEMBER_LIMIT).await.is_some() { other } else { config }
 }
 
-fn add_registered(view: &mut ClusterView, config: &Config, registered: Registered) {
+fn add_registered(view: &mut ClusterSnapshot, config: &Config, registered: Registered) {
     view.brokers = brokers(config, |broker| registered.brokers.contains(&broker));
     match cluster_stop(&registered.cluster_stop) {
         Ok(order) => view.cluster_stop = order.map(|order| order.text),
@@ -209,7 +209,7 @@ async fn read_topics(
     config: &Config,
     deadline: Deadline,
     with_reassignments: bool,
-    view: &mut ClusterView,
+    view: &mut ClusterSnapshot,
 ) -> Vec<BrokerId> {
     if config.this_node().loopback_listener().is_some() {
         let read = zookeeper_topics::read_topics(config, deadline, view).await;

@@ -14,8 +14,8 @@ use crate::cluster::documents::identity::PresenceSeen;
 use crate::cluster::documents::json::{self, ParseError};
 use crate::config::Config;
 use crate::model::{
-    BrokerId, Counted, Denial, GateMessage, GateOutcome, GateRemark, MOST_NAMED, NodeName, PartitionSeen, QuorumRole,
-    Role,
+    BrokerId, Counted, Denial, MOST_NAMED, NodeName, PartitionSeen, QuorumRole, Role, SafetyMessage, SafetyOutcome,
+    SafetyRemark,
 };
 
 /// The longest text accepted from the child process: ten partitions with topic names of 249 characters, and some reserve.
@@ -24,7 +24,7 @@ const VERDICT: &str = "the result of the safety check";
 
 /// The cluster as seen from one node at one time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClusterView {
+pub struct ClusterSnapshot {
     /// All nodes of the configuration that have a broker, in the order of the configuration.
     pub brokers: Vec<BrokerSeen>,
     /// The active controller, if a broker named it.
@@ -101,7 +101,7 @@ pub struct NodeSeen {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GatePolicy {
+pub struct SafetyPolicy {
     pub node: NodeName,
     pub broker: Option<BrokerId>,
     /// `[reboot] headroom`: in-sync replicas that must remain beyond the minimum.
@@ -114,11 +114,11 @@ pub struct GatePolicy {
     pub powers_off: bool,
 }
 
-impl GatePolicy {
+impl SafetyPolicy {
     /// The policy for this node of `config`. `powers_off`: its machine is powering off.
-    pub fn of(config: &Config, powers_off: bool) -> GatePolicy {
+    pub fn of(config: &Config, powers_off: bool) -> SafetyPolicy {
         let node = config.this_node();
-        GatePolicy {
+        SafetyPolicy {
             node: node.name.clone(),
             broker: node.roles.has(Role::Kafka).then_some(node.broker),
             headroom: config.reboot.headroom,
@@ -135,15 +135,15 @@ impl GatePolicy {
 pub struct Verdict {
     pub denials: Vec<Denial>,
     /// What the operator should know although it does not block the stop.
-    pub remarks: Vec<GateRemark>,
+    pub remarks: Vec<SafetyRemark>,
 }
 
 #[derive(Serialize, Deserialize)]
 struct VerdictJson {
     allowed: bool,
-    denials: Vec<GateMessage>,
+    denials: Vec<SafetyMessage>,
     node: String,
-    remarks: Vec<GateMessage>,
+    remarks: Vec<SafetyMessage>,
 }
 
 impl Verdict {
@@ -156,13 +156,13 @@ impl Verdict {
         self.denials.extend(found.into_iter().filter(|(is_found, _)| *is_found).map(|(_, denial)| denial));
     }
 
-    fn messages(&self) -> (Vec<GateMessage>, Vec<GateMessage>) {
-        (self.denials.iter().map(Denial::message).collect(), self.remarks.iter().map(GateRemark::message).collect())
+    fn messages(&self) -> (Vec<SafetyMessage>, Vec<SafetyMessage>) {
+        (self.denials.iter().map(Denial::message).collect(), self.remarks.iter().map(SafetyRemark::message).collect())
     }
 
-    pub fn outcome(&self) -> GateOutcome {
+    pub fn outcome(&self) -> SafetyOutcome {
         let (denials, remarks) = self.messages();
-        if self.allows() { GateOutcome::Allowed(remarks) } else { GateOutcome::Denied(denials) }
+        if self.allows() { SafetyOutcome::Allowed(remarks) } else { SafetyOutcome::Denied(denials) }
     }
 
     /// The verdict about `node` as one line of JSON.
@@ -175,15 +175,15 @@ impl Verdict {
 }
 
 /// Parses the output of [`Verdict::json`], with or without the newline at its end. A contradictory verdict is an error, so the node must not stop.
-pub fn outcome_from_json(bytes: &[u8]) -> Result<GateOutcome, ParseError> {
+pub fn outcome_from_json(bytes: &[u8]) -> Result<SafetyOutcome, ParseError> {
     let VerdictJson { allowed, denials, remarks, .. } = json::parse_plain(bytes, VERDICT, LONGEST_SENTENCE)?;
     match (allowed, denials.is_empty()) {
-        (true, true) => Ok(GateOutcome::Allowed(remarks)),
+        (true, true) => Ok(SafetyOutcome::Allowed(remarks)),
         (true, false) => Err(ParseError(format!(
             "{VERDICT} both allows and denies the stop: this is a bug in kafka-node, please report it; kafka-node stop --now stops this node without the check"
         ))),
         (false, true) => Err(ParseError(format!("{VERDICT} denies the stop without a reason"))),
-        (false, false) => Ok(GateOutcome::Denied(denials)),
+        (false, false) => Ok(SafetyOutcome::Denied(denials)),
     }
 }
 
@@ -196,9 +196,9 @@ const MOST_BEHIND: u32 = 1_000;
 /// If something could not be read, the answer is no, but everything else is still checked. With an order to stop all nodes the answer is always yes:
 /// the person who gave the order has decided. The answer is also yes if all machines are powering off, for example in a power cut: then no other node
 /// needs this one.
-pub fn judge(view: &ClusterView, policy: &GatePolicy) -> Verdict {
+pub fn judge(view: &ClusterSnapshot, policy: &SafetyPolicy) -> Verdict {
     if let Some(order) = &view.cluster_stop {
-        return Verdict { denials: vec![], remarks: vec![GateRemark::ClusterStop { text: order.clone() }] };
+        return Verdict { denials: vec![], remarks: vec![SafetyRemark::ClusterStop { text: order.clone() }] };
     }
     let nodes: Vec<&NodeSeen> = view.nodes.iter().filter(|other| other.node != policy.node).collect();
     // A machine that reboots will return, so its node still counts.
@@ -206,7 +206,7 @@ pub fn judge(view: &ClusterView, policy: &GatePolicy) -> Verdict {
         |other: &&NodeSeen| other.presence.as_ref().map_or(other.powered_off, |presence| presence.powers_off);
     if policy.powers_off && nodes.iter().all(powers_off) {
         let order = "all machines are powering off".to_owned();
-        return Verdict { denials: vec![], remarks: vec![GateRemark::ClusterStop { text: order }] };
+        return Verdict { denials: vec![], remarks: vec![SafetyRemark::ClusterStop { text: order }] };
     }
     let mut verdict = Verdict { denials: vec![], remarks: vec![] };
     let unread = view.unread.iter().take(MOST_NAMED).map(|what| Denial::ViewUnread { what: what.clone() });
@@ -216,14 +216,14 @@ pub fn judge(view: &ClusterView, policy: &GatePolicy) -> Verdict {
     brokers(view, policy, &mut verdict);
     ensemble(view, policy, &mut verdict);
     supervisors(&nodes, policy, &mut verdict);
-    verdict.remarks.extend(view.damaged.iter().map(|text| GateRemark::DocumentDamaged { text: text.clone() }));
+    verdict.remarks.extend(view.damaged.iter().map(|text| SafetyRemark::DocumentDamaged { text: text.clone() }));
     verdict
 }
 
 /// Checks brokers and partitions: how many in-sync replicas each partition would have without this node, and whether all replicas on other nodes are
 /// in sync. This node's own replicas may be out of sync, because an unhealthy node restarts first. Leaders do not matter: a controlled shutdown moves
 /// them.
-fn brokers(view: &ClusterView, policy: &GatePolicy, verdict: &mut Verdict) {
+fn brokers(view: &ClusterSnapshot, policy: &SafetyPolicy, verdict: &mut Verdict) {
     let missing = |broker: &&BrokerSeen| broker.node != policy.node && !broker.registered;
     let nodes: Vec<NodeName> = view.brokers.iter().filter(missing).map(|broker| broker.node.clone()).collect();
     let (mut offline, mut under_replicated, mut reassigning) =
@@ -271,7 +271,7 @@ fn brokers(view: &ClusterView, policy: &GatePolicy, verdict: &mut Verdict) {
     match (no_spare.is_empty(), policy.strict) {
         (true, _) => {}
         (false, true) => verdict.denials.push(Denial::NoSpareReplica { partitions: no_spare }),
-        (false, false) => verdict.remarks.push(GateRemark::NoSpareReplica { partitions: no_spare }),
+        (false, false) => verdict.remarks.push(SafetyRemark::NoSpareReplica { partitions: no_spare }),
     }
 }
 
@@ -284,7 +284,7 @@ fn count(brokers: &BTreeSet<&BrokerId>) -> u32 {
 /// The view has the reply of each member itself, because a leader notices late that a follower has stopped. A member that does not respond counts as
 /// down. That alone does not block the stop while the others have a majority, because an ensemble of five tolerates it. This node's own member may be
 /// the unhealthy one.
-fn ensemble(view: &ClusterView, policy: &GatePolicy, verdict: &mut Verdict) {
+fn ensemble(view: &ClusterSnapshot, policy: &SafetyPolicy, verdict: &mut Verdict) {
     let voters: Vec<&MemberSeen> =
         view.members.iter().filter(|it| it.votes && it.state.role() != Some(QuorumRole::Observer)).collect();
     if !voters.iter().any(|member| member.node == policy.node) {
@@ -300,7 +300,7 @@ fn ensemble(view: &ClusterView, policy: &GatePolicy, verdict: &mut Verdict) {
     match (can_lose_one, policy.strict) {
         (true, _) => {}
         (false, true) => verdict.denials.push(Denial::NoSpareMember { members }),
-        (false, false) => verdict.remarks.push(GateRemark::NoSpareMember { members }),
+        (false, false) => verdict.remarks.push(SafetyRemark::NoSpareMember { members }),
     }
     // A quorum of one or two members always loses its majority without this node. In that case all other members must be up, so that the quorum
     // returns as soon as this node does.
@@ -340,7 +340,7 @@ fn epoch_and_counter(voters: &[&MemberSeen]) -> Option<(u32, u32)> {
 }
 
 /// Checks the supervisors of the other nodes: they must be online and healthy, and healthy for long enough.
-fn supervisors(others: &[&NodeSeen], policy: &GatePolicy, verdict: &mut Verdict) {
+fn supervisors(others: &[&NodeSeen], policy: &SafetyPolicy, verdict: &mut Verdict) {
     let absent = others.iter().filter(|other| other.presence.is_none()).map(|other| other.node.clone());
     let nodes: Vec<NodeName> = absent.collect();
     verdict.deny([(!nodes.is_empty(), Denial::NodesAbsent { nodes })]);
@@ -359,7 +359,7 @@ fn supervisors(others: &[&NodeSeen], policy: &GatePolicy, verdict: &mut Verdict)
     let differing = present.iter().filter(|(_, presence)| differs(&presence.config));
     let nodes: Vec<NodeName> = differing.map(|(node, _)| (*node).clone()).collect();
     if !nodes.is_empty() {
-        verdict.remarks.push(GateRemark::ConfigurationsDiffer { nodes });
+        verdict.remarks.push(SafetyRemark::ConfigurationsDiffer { nodes });
     }
 }
 
@@ -368,7 +368,7 @@ fn supervisors(others: &[&NodeSeen], policy: &GatePolicy, verdict: &mut Verdict)
 /// Unhealthy nodes are first: the cluster already runs without them, and no other node may stop while a node is unhealthy. The node with the active
 /// controller is last, so that the controller moves only once and not with every restart. For the same reason the leader of the ZooKeeper quorum is
 /// just before it.
-pub fn order(view: &ClusterView, nodes: &[NodeName]) -> Vec<(NodeName, String)> {
+pub fn order(view: &ClusterSnapshot, nodes: &[NodeName]) -> Vec<(NodeName, String)> {
     let mut placed: Vec<_> = nodes.iter().map(|node| (rank_and_reason(view, node), node.clone())).collect();
     // The sort is stable: nodes with the same rank stay in the order of the configuration.
     placed.sort_by_key(|((rank, _), _)| *rank);
@@ -376,7 +376,7 @@ pub fn order(view: &ClusterView, nodes: &[NodeName]) -> Vec<(NodeName, String)> 
 }
 
 /// The rank of a node, and the first reason that applies.
-fn rank_and_reason(view: &ClusterView, node: &NodeName) -> (u8, String) {
+fn rank_and_reason(view: &ClusterSnapshot, node: &NodeName) -> (u8, String) {
     let broker = view.brokers.iter().find(|broker| broker.node == *node);
     let member = view.members.iter().find(|member| member.node == *node).map(|member| member.state);
     let presence = view.nodes.iter().find(|other| other.node == *node).map(|other| &other.presence);
@@ -421,7 +421,7 @@ mod tests {
     fn it_is_heard_as_it_was_said() {
         let node = NodeName::new("kafkanode1");
         let nodes = vec![NodeName::new("kafkanode2")];
-        let remarks = vec![GateRemark::NoSpareMember { members: 1 }];
+        let remarks = vec![SafetyRemark::NoSpareMember { members: 1 }];
         let denials = vec![Denial::BrokersMissing { nodes }, Denial::ViewUnread { what: "no \"answer\"".to_owned() }];
         for verdict in [
             Verdict { denials: vec![], remarks: vec![] },

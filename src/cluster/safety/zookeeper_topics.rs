@@ -24,7 +24,7 @@ use crate::model::{BrokerId, PartitionSeen};
 
 use super::election::{ELECTED_AT_ONCE, NEW_LEADER_LIMIT};
 use super::snapshot::min_insync;
-use super::verdict::{ClusterView, TopicSeen};
+use super::verdict::{ClusterSnapshot, TopicSeen};
 
 const TOPICS: &str = "/brokers/topics";
 /// The controller elects the preferred leaders of the partitions in this znode, and then deletes it.
@@ -54,7 +54,7 @@ struct Controller {
 }
 
 /// Adds the topics and the controller to `snapshot`.
-pub(crate) async fn read_topics(config: &Config, deadline: Deadline, view: &mut ClusterView) -> Result<(), String> {
+pub(crate) async fn read_topics(config: &Config, deadline: Deadline, view: &mut ClusterSnapshot) -> Result<(), String> {
     let session = ZooKeeperSession::of(config);
     let seen = session.ask(deadline.left(), metadata).await;
     session.close().await;

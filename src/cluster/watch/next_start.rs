@@ -10,7 +10,7 @@ use crate::config::{Config, Listener, pairs};
 use crate::model::Role;
 use crate::security::access::{AccessError, Settings, StoreContent};
 use crate::security::file::read_file;
-use crate::security::keystore::{Certificates, StoreError};
+use crate::security::keystore::{Certificates, KeystoreError};
 use crate::security::providers::{provided, resolved};
 use crate::security::tls;
 
@@ -64,9 +64,9 @@ fn content(settings: &Settings<'_>, kind: &str) -> Result<Option<Certificates>, 
     let Some(found) = found.filter(|it| matches!(&it.content, StoreContent::File(path) if path.is_absolute())) else {
         return Ok(None);
     };
-    let mut only_java = vec![StoreError::Jceks, StoreError::EncryptedPem, StoreError::Costly];
+    let mut only_java = vec![KeystoreError::Jceks, KeystoreError::EncryptedPem, KeystoreError::Costly];
     // Without a password Java skips the check of the store's integrity.
-    only_java.extend(found.password.is_none().then_some(StoreError::Password));
+    only_java.extend(found.password.is_none().then_some(KeystoreError::Password));
     match store(&found, &mut read_file) {
         Err(AccessError::Store { problem, .. }) if only_java.iter().any(|it| it.to_string() == problem) => Ok(None),
         read => read.map(Some),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::documents::roll::{RollDoc, RollState, Step, StepState};
-use crate::model::{GateMessage, Span};
+use crate::model::{SafetyMessage, Span};
 use crate::report::cluster::{ClusterRead, ClusterReport, NodeSeen};
 use crate::report::status::StatusReport;
 
@@ -54,7 +54,7 @@ pub(super) struct Overview<'a> {
     cluster: Arc<ClusterReport>,
     rows: Vec<Row>,
     /// How old the state of the other nodes is, or why it is unknown.
-    read: Result<String, GateMessage>,
+    read: Result<String, SafetyMessage>,
 }
 
 struct Row {
@@ -62,7 +62,7 @@ struct Row {
     level: Level,
     state: String,
     lasting: Option<String>,
-    reasons: Vec<GateMessage>,
+    reasons: Vec<SafetyMessage>,
 }
 
 impl<'a> Overview<'a> {
@@ -72,7 +72,7 @@ impl<'a> Overview<'a> {
             Some(ClusterRead { report: Err(error), .. }) => (None, Err(error.clone())),
             None => (None, Err("kafka-node is reading it now".to_owned())),
         };
-        let read = read.map_err(|text| GateMessage { code: "view-unread".to_owned(), text });
+        let read = read.map_err(|text| SafetyMessage { code: "view-unread".to_owned(), text });
         let cluster = cluster.unwrap_or_else(|| Arc::new(without_read(local)));
         let rows = cluster.nodes.iter().map(|node| Row::new(node, local, &cluster)).collect();
         Overview { local, cluster, rows, read }
@@ -351,8 +351,8 @@ impl Row {
 }
 
 /// Why a node is not ready, as far as it is known.
-fn reasons(node: &NodeSeen, local: &StatusReport, is_read: bool) -> Vec<GateMessage> {
-    let message = |code: &str, text: String| GateMessage { code: code.to_owned(), text };
+fn reasons(node: &NodeSeen, local: &StatusReport, is_read: bool) -> Vec<SafetyMessage> {
+    let message = |code: &str, text: String| SafetyMessage { code: code.to_owned(), text };
     match (&node.report, &node.presence) {
         (Some(report), _) => {
             let waits = report.waiting_for.iter().map(|it| message(&it.code, format!("{}: {}", it.service, it.text)));

@@ -1,7 +1,7 @@
 //! The part of the loop that passes the wishes of operators to the supervisor: requests from the control socket, and the
 //! switches of the watchdog.
 
-use crate::model::{Denial, GateOutcome, StopCause};
+use crate::model::{Denial, SafetyOutcome, StopCause};
 use crate::report::ask::ControlRequest;
 use crate::supervisor::Event;
 
@@ -20,7 +20,7 @@ impl Node {
         match request {
             ControlRequest::Status(answer) => self.report(answer),
             ControlRequest::Metrics(answer) => {
-                self.query_gate();
+                self.query_safety();
                 self.report(answer);
             }
             ControlRequest::Stop { now, uid, answer } => {
@@ -38,7 +38,7 @@ impl Node {
                 self.follow_switches();
             }
             ControlRequest::Reboot(answer) if self.reboot.as_ref().is_some_and(|waiting| !waiting.is_closed()) => {
-                let _ = answer.send(GateOutcome::Denied(vec![Denial::Leaving.message()]));
+                let _ = answer.send(SafetyOutcome::Denied(vec![Denial::Leaving.message()]));
             }
             ControlRequest::Reboot(answer) => {
                 self.reboot = Some(answer);

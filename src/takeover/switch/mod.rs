@@ -21,7 +21,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::safety::verdict::{ClusterView, GatePolicy};
+use crate::cluster::safety::verdict::{ClusterSnapshot, SafetyPolicy};
 use crate::plan::ServiceSpec;
 use crate::plan::diff::{Difference, OPTION, Started, differences};
 
@@ -198,7 +198,7 @@ pub fn changes(spec: &ServiceSpec, old: &Jvm, mut properties: Vec<u8>, user: &st
 }
 
 /// What this node still needs to be healthy again, according to the cluster; `None` if it is healthy.
-pub fn missing(view: &ClusterView, policy: &GatePolicy) -> Option<String> {
+pub fn missing(view: &ClusterSnapshot, policy: &SafetyPolicy) -> Option<String> {
     if let Some(unread) = view.unread.first() {
         return Some(unread.clone());
     }

@@ -273,7 +273,7 @@ fn a_node_is_whole_when_its_member_serves_and_its_broker_has_caught_up() {
     use crate::cluster::safety::verdict::{BrokerSeen, MemberSeen, MemberState, TopicSeen};
     use crate::model::PartitionSeen;
     let (node, broker) = (NodeName::new("a"), BrokerId(7));
-    let policy = GatePolicy {
+    let policy = SafetyPolicy {
         node: node.clone(),
         broker: Some(broker),
         headroom: 0,
@@ -290,11 +290,11 @@ fn a_node_is_whole_when_its_member_serves_and_its_broker_has_caught_up() {
         in_sync: in_sync.to_vec(),
         reassigning: false,
     };
-    let view = |state, registered, in_sync: &[BrokerId]| ClusterView {
+    let view = |state, registered, in_sync: &[BrokerId]| ClusterSnapshot {
         brokers: vec![BrokerSeen { node: node.clone(), broker, registered }],
         members: vec![MemberSeen { node: node.clone(), votes: true, state }],
         topics: vec![TopicSeen { name: "t".to_owned(), min_insync: 1, partitions: vec![partition(in_sync)] }],
-        ..ClusterView::default()
+        ..ClusterSnapshot::default()
     };
     let both = [broker, BrokerId(8)];
     assert_eq!(missing(&view(serving, true, &both), &policy), None);
@@ -302,7 +302,7 @@ fn a_node_is_whole_when_its_member_serves_and_its_broker_has_caught_up() {
         (view(MemberState::NotServing, true, &both), "quorum"),
         (view(serving, false, &both), "registered"),
         (view(serving, true, &both[1..]), "1 replicas that are not in sync"),
-        (ClusterView { unread: vec!["no broker answers".to_owned()], ..view(serving, true, &both) }, "no broker"),
+        (ClusterSnapshot { unread: vec!["no broker answers".to_owned()], ..view(serving, true, &both) }, "no broker"),
     ] {
         assert!(missing(&view, &policy).is_some_and(|reason| reason.contains(expected)), "{expected}");
     }

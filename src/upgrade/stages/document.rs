@@ -16,7 +16,7 @@ use crate::machine::numbers;
 use crate::model::{
     Migration, MigrationPhase, NodeName, Release, RollVerb, Span, UpgradeSeen, UpgradeTask, UpgradeWork,
 };
-use crate::plan::inter_broker::Protocol;
+use crate::plan::inter_broker::InterBroker;
 
 use super::release_check::ReleaseCheck;
 use super::stage::{self, MigrationPath, Stage};
@@ -153,7 +153,7 @@ impl Upgrade {
         // In the middle of a migration, a broker without ZooKeeper has no protocol, but returns to that of its release.
         let migrates = |runs: &Release| runs.migration.as_ref().is_some_and(|it| it.phase < MigrationPhase::Done);
         let read = |runs: &Release| {
-            Protocol::read(runs.protocol.as_deref().or(migrates(runs).then_some(runs.kafka.as_str()))?)
+            InterBroker::read(runs.protocol.as_deref().or(migrates(runs).then_some(runs.kafka.as_str()))?)
         };
         let by_age = |runs: &&Release| numbers(&runs.kafka);
         let (kafka, protocol) = match returns {
@@ -334,8 +334,8 @@ impl Upgrade {
 
     /// Whether a protocol is newer than the one before the upgrade.
     fn is_raised(&self, protocol: &str) -> bool {
-        let before = self.from.protocol.as_deref().and_then(Protocol::read);
-        Protocol::read(protocol) > before
+        let before = self.from.protocol.as_deref().and_then(InterBroker::read);
+        InterBroker::read(protocol) > before
     }
 
     /// How long the new release must run before this stage, in seconds. Without a new release there is nothing to wait for, and an operator who agrees

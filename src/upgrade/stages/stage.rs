@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::numbers;
 use crate::model::{Migration, MigrationPhase, Release, RollVerb};
-use crate::plan::inter_broker::{ClusterProtocol, Protocol, has_standstill};
+use crate::plan::inter_broker::{ClusterProtocol, InterBroker, has_standstill};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -141,7 +141,7 @@ impl fmt::Display for Stage {
 
 /// The release that an operator asked for, with the protocol that its brokers will use.
 pub fn target(kafka: &str, nodes: &[Release]) -> Release {
-    let used = nodes.iter().filter_map(|runs| Protocol::read(runs.protocol.as_deref()?)).min();
+    let used = nodes.iter().filter_map(|runs| InterBroker::read(runs.protocol.as_deref()?)).min();
     let own = used.as_ref().and_then(|_| ClusterProtocol::default().for_release(kafka));
     let protocol = if nodes.iter().any(|runs| numbers(&runs.kafka) > numbers(kafka)) {
         used.min(own)
@@ -156,10 +156,10 @@ pub fn target(kafka: &str, nodes: &[Release]) -> Release {
 
 /// The stages from what the nodes run to `to`, in a cluster that does not migrate.
 pub(crate) fn stages(nodes: &[Release], to: &Release, raises_features: bool) -> Vec<Stage> {
-    let read = |release: &Release| Protocol::read(release.protocol.as_deref()?);
-    let (mut used, goal): (Vec<Protocol>, _) = (nodes.iter().filter_map(read).collect(), read(to));
+    let read = |release: &Release| InterBroker::read(release.protocol.as_deref()?);
+    let (mut used, goal): (Vec<InterBroker>, _) = (nodes.iter().filter_map(read).collect(), read(to));
     let mut stages = Vec::new();
-    let supported = Protocol::read(&to.kafka);
+    let supported = InterBroker::read(&to.kafka);
     if let Some(goal) = &goal
         && used.iter().any(|used| Some(used) > supported.as_ref())
     {
@@ -167,7 +167,7 @@ pub(crate) fn stages(nodes: &[Release], to: &Release, raises_features: bool) -> 
         used = vec![goal.clone()];
     }
     if nodes.iter().any(|runs| runs.kafka != to.kafka) {
-        let protocol = used.iter().min().map(Protocol::to_string);
+        let protocol = used.iter().min().map(InterBroker::to_string);
         stages.push(Stage::Release(Release { kafka: to.kafka.clone(), protocol, migration: None }));
     }
     if let Some(goal) = goal.filter(|goal| used.iter().any(|used| used != goal)) {
@@ -197,11 +197,11 @@ pub(crate) fn migration(nodes: &[Release], path: MigrationPath<'_>) -> Vec<Stage
     let MigrationPath { kafka, bridge, cluster, fast } = path;
     // After an aborted attempt, brokers that already run the new release keep it.
     let fast = fast || nodes.iter().any(|runs| runs.bridge().is_some());
-    let protocol = Protocol::read(bridge).map(|protocol| protocol.to_string());
+    let protocol = InterBroker::read(bridge).map(|protocol| protocol.to_string());
     let reached = nodes.iter().map(Release::phase).min().flatten();
     let mut stages = Vec::new();
     if reached.is_none() && nodes.iter().any(|runs| runs.kafka != bridge) {
-        let used = nodes.iter().filter_map(|runs| Protocol::read(runs.protocol.as_deref()?)).min();
+        let used = nodes.iter().filter_map(|runs| InterBroker::read(runs.protocol.as_deref()?)).min();
         let protocol = used.map(|used| used.to_string());
         stages.push(Stage::Release(Release { kafka: bridge.to_owned(), protocol, migration: None }));
     }
@@ -239,7 +239,7 @@ pub const UNREADABLE_OFFSETS: &str = "Kafka before 3.5 cannot read the consumer 
 /// version 4 of `OffsetCommitValue`. A coordinator before 3.5 that finds one loads no offsets at all, so consumers skip records or read them again.
 pub fn oldest_return<'a>(from: &Release, mut nodes: impl Iterator<Item = &'a Release>) -> Option<Release> {
     let bridge = nodes.find_map(Release::bridge).filter(|_| numbers(&from.kafka) < numbers("3.5"))?;
-    let protocol = Protocol::read(bridge).map(|protocol| protocol.to_string());
+    let protocol = InterBroker::read(bridge).map(|protocol| protocol.to_string());
     Some(Release { kafka: bridge.to_owned(), protocol, migration: None })
 }
 
@@ -260,7 +260,7 @@ pub(crate) fn withdrawal(nodes: &[Release], to: &Release) -> Option<Vec<Stage>> 
         return None;
     }
     let bridge = farthest.of_quorum_members();
-    let protocol = Protocol::read(bridge).map(|protocol| protocol.to_string());
+    let protocol = InterBroker::read(bridge).map(|protocol| protocol.to_string());
     let stage = |phase| {
         let migration = Some(Migration { phase, cluster: cluster.clone(), bridge: None });
         Stage::Migration(Release { kafka: bridge.to_owned(), protocol: protocol.clone(), migration })

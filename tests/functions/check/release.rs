@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kafka_node::checks::{Finding, judge_features, judge_release};
 use kafka_node::model::NodeName;
-use kafka_node::plan::inter_broker::{BrokerProtocol, LastRun, Protocol};
+use kafka_node::plan::inter_broker::{BrokerProtocol, InterBroker, LastRun};
 use kafka_node::plan::{KafkaInstall, Plan, make};
 
 use crate::builder::{facts, property, read, three_nodes};
@@ -13,8 +13,8 @@ use crate::builder::{facts, property, read, three_nodes};
 pub const CODES: [&str; 5] =
     ["protocol-unknown", "protocol-too-new", "protocol-old", "roll-standstill", "features-old"];
 
-fn protocol(text: &str) -> Protocol {
-    Protocol::read(text).expect("a protocol")
+fn protocol(text: &str) -> InterBroker {
+    InterBroker::read(text).expect("a protocol")
 }
 
 /// The plan of this node for `release`. Its broker last ran with `before`: a release and its protocol.

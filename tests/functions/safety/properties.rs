@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kafka_node::cluster::safety::verdict::{
-    ClusterView, GatePolicy, MemberState, TopicSeen, judge, order, outcome_from_json,
+    ClusterSnapshot, MemberState, SafetyPolicy, TopicSeen, judge, order, outcome_from_json,
 };
 use kafka_node::model::{BrokerId, NodeName, PartitionSeen, QuorumRole};
 use proptest::prelude::*;
@@ -94,11 +94,11 @@ fn written(
     view.unread = unread;
     let broker = Some(BrokerId(i32::try_from(this).expect("small")));
     let settle = Duration::from_secs(settle);
-    Written { view, policy: GatePolicy { node: name(this), broker, headroom, strict, settle, ..policy } }
+    Written { view, policy: SafetyPolicy { node: name(this), broker, headroom, strict, settle, ..policy } }
 }
 
 /// Calculates again, in another way, whether a partition keeps its required replicas, or could never have them.
-fn bears(topic: &TopicSeen, partition: &PartitionSeen, policy: &GatePolicy) -> bool {
+fn bears(topic: &TopicSeen, partition: &PartitionSeen, policy: &SafetyPolicy) -> bool {
     let replicas: BTreeSet<i32> = partition.replicas.iter().map(|broker| broker.0).collect();
     let ours = policy.broker.map_or(0, |broker| broker.0);
     if !replicas.contains(&ours) {
@@ -112,7 +112,7 @@ fn bears(topic: &TopicSeen, partition: &PartitionSeen, policy: &GatePolicy) -> b
     if never { !policy.strict } else { left.len() >= floor + policy.headroom as usize }
 }
 
-fn whole_elsewhere(view: &ClusterView, policy: &GatePolicy) -> bool {
+fn whole_elsewhere(view: &ClusterSnapshot, policy: &SafetyPolicy) -> bool {
     view.topics.iter().flat_map(|topic| &topic.partitions).all(|partition| {
         let others = partition.replicas.iter().filter(|broker| Some(**broker) != policy.broker);
         others.clone().all(|broker| partition.in_sync.contains(broker)) && !partition.reassigning
@@ -120,7 +120,7 @@ fn whole_elsewhere(view: &ClusterView, policy: &GatePolicy) -> bool {
 }
 
 /// The number of voting members that remain ready without this one, and the number of voting members.
-fn quorum(view: &ClusterView, policy: &GatePolicy) -> (usize, usize) {
+fn quorum(view: &ClusterSnapshot, policy: &SafetyPolicy) -> (usize, usize) {
     let observes = |state| matches!(state, MemberState::Serving { role: QuorumRole::Observer, .. });
     let votes = |state| matches!(state, MemberState::Serving { role: QuorumRole::Leader | QuorumRole::Follower, .. });
     let others = view.members.iter().filter(|member| member.node != policy.node && votes(member.state));
@@ -185,7 +185,7 @@ proptest! {
         view.topics.push(TopicSeen { name: "orders".to_owned(), min_insync: 2, partitions });
         view.nodes.retain(|other| other.node != name(this));
         let broker = Some(BrokerId(i32::try_from(this).expect("small")));
-        let policy = GatePolicy { node: name(this), broker, ..policy };
+        let policy = SafetyPolicy { node: name(this), broker, ..policy };
         prop_assert!(judge(&view, &policy).allows());
     }
 

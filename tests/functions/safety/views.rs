@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use kafka_node::cluster::safety::verdict::{Verdict, judge};
-use kafka_node::model::{Denial, GateRemark};
+use kafka_node::model::{Denial, SafetyRemark};
 
 use super::written;
 use crate::codes::codes_of;
@@ -84,7 +84,7 @@ fn judged(lines: &[String]) -> (String, Vec<String>) {
         codes.push_str(" say");
         remarks.iter().for_each(|remark| write!(codes, " {}", remark.code()).expect("text"));
     }
-    let sentences = denials.iter().map(Denial::to_string).chain(remarks.iter().map(GateRemark::to_string)).collect();
+    let sentences = denials.iter().map(Denial::to_string).chain(remarks.iter().map(SafetyRemark::to_string)).collect();
     (codes, sentences)
 }
 

@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use kafka_node::cluster::documents::identity::PresenceSeen;
 use kafka_node::cluster::safety::verdict::{
-    BrokerSeen, ClusterView, GatePolicy, MemberSeen, MemberState, NodeSeen, TopicSeen,
+    BrokerSeen, ClusterSnapshot, MemberSeen, MemberState, NodeSeen, SafetyPolicy, TopicSeen,
 };
 use kafka_node::model::{BrokerId, NodeName, PartitionSeen, QuorumRole};
 
 /// A view, and the node that asks for the safety check.
 #[derive(Debug)]
 pub struct Written {
-    pub view: ClusterView,
-    pub policy: GatePolicy,
+    pub view: ClusterSnapshot,
+    pub policy: SafetyPolicy,
 }
 
 pub fn name(number: usize) -> NodeName {
@@ -41,7 +41,7 @@ pub fn healthy(nodes: usize) -> Written {
         version: "0.1.0".to_owned(),
         config: "aa".to_owned(),
     };
-    let view = ClusterView {
+    let view = ClusterSnapshot {
         brokers: (1..=nodes).map(|n| BrokerSeen { node: name(n), broker: id(n), registered: true }).collect(),
         controller: Some(BrokerId(1)),
         topics: vec![],
@@ -53,7 +53,7 @@ pub fn healthy(nodes: usize) -> Written {
         damaged: vec![],
         unread: vec![],
     };
-    let policy = GatePolicy {
+    let policy = SafetyPolicy {
         node: name(1),
         broker: Some(BrokerId(1)),
         headroom: 0,

@@ -1,7 +1,7 @@
 //! The invariants of a cluster: safety check, maintenance lock, rolling restart, cluster stop, and machines that vanish.
 
 use kafka_node::cluster::documents::roll::RollState;
-use kafka_node::supervisor::{GATE_LIMIT, NodeView};
+use kafka_node::supervisor::{NodeView, SAFETY_LIMIT};
 
 use super::{Verdict, require, s};
 use crate::clock::{MIN, SEC, Time};
@@ -75,7 +75,7 @@ pub fn a_denied_stop_waits_until_its_limit(permission: &Permission, limit: Time,
 
 /// The bound allows for one safety check, and several other lost requests in a row.
 pub fn a_wait_for_the_gate_gets_a_reason(permission: &Permission, now: Time) -> Verdict {
-    let bound = (90 + GATE_LIMIT.as_secs()) * SEC;
+    let bound = (90 + SAFETY_LIMIT.as_secs()) * SEC;
     require(permission.unexplained.is_none_or(|since| now - since <= bound), || format!("{permission:?}"))
 }
 

@@ -9,8 +9,8 @@ use bytes::{Buf, BytesMut};
 use kafka_node::client::kafka::broker::BrokerClient;
 use kafka_node::client::kafka::requests::NewTopic;
 use kafka_node::cluster::safety::election::elect_preferred;
-use kafka_node::cluster::safety::snapshot::read_view;
-use kafka_node::cluster::safety::verdict::{ClusterView, MemberState, TopicSeen};
+use kafka_node::cluster::safety::snapshot::read_snapshot;
+use kafka_node::cluster::safety::verdict::{ClusterSnapshot, MemberState, TopicSeen};
 use kafka_node::config::{self, Config, Source};
 use kafka_node::model::{BrokerId, NodeName, PartitionSeen, QuorumRole};
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
@@ -44,12 +44,12 @@ impl Looker {
         Looker { config, runtime }
     }
 
-    fn look(&self) -> ClusterView {
-        self.runtime.block_on(read_view(&self.config, LIMIT))
+    fn look(&self) -> ClusterSnapshot {
+        self.runtime.block_on(read_snapshot(&self.config, LIMIT))
     }
 
     /// Reads the view until `fact` is true.
-    fn until(&self, what: &str, fact: impl Fn(&ClusterView) -> bool) -> ClusterView {
+    fn until(&self, what: &str, fact: impl Fn(&ClusterSnapshot) -> bool) -> ClusterSnapshot {
         let begin = Instant::now();
         loop {
             let view = self.look();
@@ -78,15 +78,15 @@ impl Looker {
     }
 }
 
-fn topic<'a>(view: &'a ClusterView, name: &str) -> &'a TopicSeen {
+fn topic<'a>(view: &'a ClusterSnapshot, name: &str) -> &'a TopicSeen {
     view.topics.iter().find(|topic| topic.name == name).unwrap_or_else(|| panic!("no {name}: {view:#?}"))
 }
 
-fn partitions(view: &ClusterView) -> impl Iterator<Item = &PartitionSeen> {
+fn partitions(view: &ClusterSnapshot) -> impl Iterator<Item = &PartitionSeen> {
     view.topics.iter().flat_map(|topic| &topic.partitions)
 }
 
-fn whole(view: &ClusterView) -> bool {
+fn whole(view: &ClusterSnapshot) -> bool {
     let well = |partition: &PartitionSeen| {
         partition.leader.is_some() && partition.in_sync.len() == partition.replicas.len() && !partition.reassigning
     };
@@ -94,11 +94,11 @@ fn whole(view: &ClusterView) -> bool {
 }
 
 /// The number of partitions whose leader is not the preferred replica.
-fn displaced(view: &ClusterView) -> usize {
+fn displaced(view: &ClusterSnapshot) -> usize {
     partitions(view).filter(|partition| partition.leader != partition.replicas.first().copied()).count()
 }
 
-fn states(view: &ClusterView) -> Vec<MemberState> {
+fn states(view: &ClusterSnapshot) -> Vec<MemberState> {
     view.members.iter().map(|member| member.state).collect()
 }
 
@@ -199,7 +199,7 @@ fn lacking_node_3(looker: &Looker) {
 }
 
 /// If no server responds, each part of the view reports that, and the nodes are still listed.
-fn unread(config: &Config, view: &ClusterView) {
+fn unread(config: &Config, view: &ClusterSnapshot) {
     assert_eq!(view.unread.len(), 2, "{view:#?}");
     assert!(view.unread[0].starts_with("no broker responds: ApiVersions request to "), "{view:#?}");
     assert!(view.unread[1].contains("in ZooKeeper"), "{view:#?}");

@@ -13,14 +13,14 @@
 //! - One silence costs one session. A stalled broker is fenced again only if it is back in an ISR.
 
 use crate::model::{FencedBroker, Moment, Remedy, Role, RunId};
+use crate::supervisor::event::Action;
+use crate::supervisor::node::Supervisor;
+use crate::supervisor::policy::{EAGER_INTERVAL, KEEP_FENCED, KEEP_FENCED_LIMIT, STALLED_AGAIN};
 
-use super::event::Action;
-use super::node::Supervisor;
 use super::permit::Needs;
-use super::policy::{EAGER_INTERVAL, KEEP_FENCED, KEEP_FENCED_LIMIT, STALLED_AGAIN};
 
 #[derive(Debug)]
-pub(super) struct Suspicion {
+pub(in crate::supervisor) struct Suspicion {
     run: RunId,
     /// When its session was last queued for closing.
     fenced: Option<Moment>,
@@ -30,7 +30,7 @@ pub(super) struct Suspicion {
 
 impl Supervisor {
     /// Fences the running broker once there is proof and permission.
-    pub(super) fn suspect(&mut self, now: Moment) {
+    pub(in crate::supervisor) fn suspect(&mut self, now: Moment) {
         let (late, is_stalled) = (self.out.late, self.disks.stalled(Role::Kafka).is_some());
         let live = self.kafka.live().filter(|live| live.served());
         let live = live.filter(|live| is_stalled || live.health.silent(now, late) >= self.out.policy.fence_after);
@@ -78,7 +78,7 @@ impl Supervisor {
     }
 
     /// The broker serves again, stops, or is gone: a session that is not closed yet stays open.
-    pub(super) fn end_suspicion(&mut self, now: Moment) {
+    pub(in crate::supervisor) fn end_suspicion(&mut self, now: Moment) {
         let Some(Suspicion { run, fenced, .. }) = self.suspicion.take() else { return };
         self.fencing.cancel_running(Some(run));
         if let Some(live) = self.kafka.live_run(run).filter(|_| fenced.is_some()) {

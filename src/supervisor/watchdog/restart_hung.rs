@@ -17,17 +17,17 @@
 //! - Only a frozen process gets SIGKILL at once, because it cannot handle SIGTERM or SIGQUIT.
 
 use crate::model::{HangKind, Moment, Notice, Remedy, Role, SignalReason, WaitReason};
+use crate::supervisor::event::Action;
+use crate::supervisor::node::Supervisor;
+use crate::supervisor::policy::DUMP_TIME;
+use crate::supervisor::service::{Context, Service, State};
 
-use super::event::Action;
 use super::health::{Hang, Verdict};
-use super::node::Supervisor;
 use super::permit::Needs;
-use super::policy::DUMP_TIME;
-use super::service::{Context, Service, State};
 
 impl Supervisor {
     /// Checks the services, and restarts a hung one as far as permitted.
-    pub(super) fn restart_hung(&mut self, now: Moment) {
+    pub(in crate::supervisor) fn restart_hung(&mut self, now: Moment) {
         for role in [Role::Kafka, self.member.role, self.other_member.role] {
             let (service, out) = self.service_mut(role);
             let Some((kind, hang)) = service.note_verdict(now, out) else { continue };
@@ -74,7 +74,7 @@ impl Supervisor {
     }
 
     /// Why a hung or slow service is not restarted yet; `None` if the service is healthy.
-    pub(super) fn hang_reason(&self, now: Moment, role: Role) -> Option<WaitReason> {
+    pub(in crate::supervisor) fn hang_reason(&self, now: Moment, role: Role) -> Option<WaitReason> {
         let service = self.service(role);
         match (service.verdict(now, &self.out), service.hang()) {
             (Verdict::Hung(kind), Some(_)) if self.restart_needs(now, role, kind).is_none() => {
@@ -88,7 +88,7 @@ impl Supervisor {
     }
 
     /// When the time for a thread dump is over.
-    pub(super) fn wakeup_dumps(&self) -> Option<Moment> {
+    pub(in crate::supervisor) fn wakeup_dumps(&self) -> Option<Moment> {
         let over = |service: &Service| match service.hang()? {
             Hang::Announced => None,
             Hang::Dumped(at) => Some(at + DUMP_TIME).filter(|at| *at > self.last_advance),
@@ -133,7 +133,7 @@ impl Service {
     }
 
     /// The phase of the restart of the hung run; `None` if the run is not hung.
-    pub(super) fn hang(&self) -> Option<Hang> {
+    pub(in crate::supervisor) fn hang(&self) -> Option<Hang> {
         self.live()?.hang
     }
 }

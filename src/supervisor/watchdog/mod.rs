@@ -5,6 +5,13 @@
 //! - While the watchdog is off, no running JVM is fenced or restarted. What would have been done is announced once.
 //! - No kind of action happens more than `budget` times within `budget_period`, also across supervisors.
 
+pub(super) mod disks;
+pub(super) mod health;
+pub(super) mod permit;
+pub(super) mod restart_hung;
+pub(super) mod suspicion;
+pub(super) mod token;
+
 use std::mem::{discriminant, take};
 use std::time::Duration;
 

@@ -12,16 +12,15 @@
 
 use std::time::Duration;
 
-use crate::model::{FailoverOutcome, GateMessage, HangKind, Moment, Remedy, Restraint};
-
-use super::event::Probe;
-use super::node::Supervisor;
-use super::policy::{FAILOVER_AGAIN, FAILOVER_AGAIN_CAP, FAILOVER_FRESH};
-use super::poll_timer::{PollTimer, earliest};
+use crate::model::{FailoverOutcome, HangKind, Moment, Remedy, Restraint, SafetyMessage};
+use crate::supervisor::event::Probe;
+use crate::supervisor::node::Supervisor;
+use crate::supervisor::policy::{FAILOVER_AGAIN, FAILOVER_AGAIN_CAP, FAILOVER_FRESH};
+use crate::supervisor::poll_timer::{PollTimer, earliest};
 
 /// What an action needs besides the watchdog's consent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Needs {
+pub(in crate::supervisor) enum Needs {
     /// No quorum can grant a token, and the JVM is of no use to any client.
     Nothing,
     Token,
@@ -31,7 +30,7 @@ pub(super) enum Needs {
 
 /// Asks whether other brokers can take over the partitions of this node's broker.
 #[derive(Debug, Default)]
-pub(super) struct FailoverCheck {
+pub(in crate::supervisor) struct FailoverCheck {
     /// The current round of decisions needs the check.
     wanted: bool,
     timer: PollTimer,
@@ -48,7 +47,7 @@ struct Checked {
 }
 
 impl FailoverCheck {
-    pub(super) fn handle(&mut self, now: Moment, ask: u64, outcome: FailoverOutcome) {
+    pub(in crate::supervisor) fn handle(&mut self, now: Moment, ask: u64, outcome: FailoverOutcome) {
         let Some(asked) = self.timer.sent_at().filter(|_| self.timer.is_answer(ask)) else { return };
         self.timer.stop();
         self.pause = (self.pause * 2).clamp(FAILOVER_AGAIN, FAILOVER_AGAIN_CAP);
@@ -57,7 +56,7 @@ impl FailoverCheck {
 }
 
 /// The reasons of `outcome` against `remedy`: `None` if it may go ahead, and empty if it would change nothing.
-fn objections(outcome: &FailoverOutcome, remedy: &Remedy) -> Option<Vec<GateMessage>> {
+fn objections(outcome: &FailoverOutcome, remedy: &Remedy) -> Option<Vec<SafetyMessage>> {
     match (outcome, remedy) {
         (FailoverOutcome::Safe, _) | (FailoverOutcome::Unneeded, Remedy::Restart { .. }) => None,
         (FailoverOutcome::Unneeded, Remedy::Fence(_)) => Some(Vec::new()),
@@ -72,7 +71,7 @@ fn objections(outcome: &FailoverOutcome, remedy: &Remedy) -> Option<Vec<GateMess
 
 impl Supervisor {
     /// Fences or restarts what is hung, as far as that is permitted: one round of decisions.
-    pub(super) fn watch(&mut self, now: Moment) {
+    pub(in crate::supervisor) fn watch(&mut self, now: Moment) {
         if self.leaving.stop().is_some() {
             // A stop has its own signals and time limits.
             self.end_suspicion(now);
@@ -90,7 +89,7 @@ impl Supervisor {
     }
 
     /// Whether `remedy` may be applied now. If so, the caller calls [`Supervisor::commit`] before it acts.
-    pub(super) fn permit(&mut self, now: Moment, remedy: &Remedy, needs: Needs) -> bool {
+    pub(in crate::supervisor) fn permit(&mut self, now: Moment, remedy: &Remedy, needs: Needs) -> bool {
         let stalled = self.disks.stalled(remedy.role()).filter(|_| matches!(remedy, Remedy::Restart { .. }));
         let stalled = stalled.map(|path| Restraint::StalledDisk { path: path.to_owned() });
         if let Some(why) = self.watchdog.restraint(now, remedy.intervention(), &self.out.policy).or(stalled) {
@@ -126,7 +125,7 @@ impl Supervisor {
     }
 
     /// Counts `remedy` against the budget, and keeps the token until its service is back.
-    pub(super) fn commit(&mut self, now: Moment, remedy: Remedy) {
+    pub(in crate::supervisor) fn commit(&mut self, now: Moment, remedy: Remedy) {
         self.watchdog.spend(now, remedy.intervention(), &mut self.out);
         if self.token.is_fresh(now) {
             self.token.keep(now, remedy);
@@ -135,7 +134,7 @@ impl Supervisor {
 
     /// When [`Supervisor::watch`] next has something to do by time alone. The polls of a silent JVM and of a stalled
     /// disk wake it often enough for the rest.
-    pub(super) fn wakeup_watch(&self) -> Option<Moment> {
+    pub(in crate::supervisor) fn wakeup_watch(&self) -> Option<Moment> {
         earliest([self.token.wakeup(), self.failover.timer.wakeup(), self.wakeup_dumps()])
     }
 }

@@ -18,15 +18,14 @@
 use std::time::Duration;
 
 use crate::model::{HangKind, JvmCounters, Moment, ProcessState, Progress, WaitReason};
-
-use super::policy::{
+use crate::supervisor::policy::{
     COLLECTING_LIMIT, COLLECTING_WEIGHT, HEAP_FULL_PERCENT, IDLE_PROOF, LATE_TOLERANCE, LOOK_FRESH, PAUSE_PROOF,
     PAUSED_PERCENT, PROGRESS_BYTES, PROGRESS_CPU_PERCENT, Policy,
 };
 
 /// What one probe says about the JVM.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Probed {
+pub(in crate::supervisor) enum Probed {
     Responds,
     /// The JVM got the request and did not reply, or does not listen.
     Silent,
@@ -40,9 +39,9 @@ pub(super) enum Probed {
 
 /// What is known of the health of one run.
 #[derive(Debug)]
-pub(super) struct Health {
+pub(in crate::supervisor) struct Health {
     /// When the JVM last responded; initially its start.
-    pub(super) answered: Moment,
+    pub(in crate::supervisor) answered: Moment,
     /// The supervisor's total delay at that time.
     late_at_answer: Duration,
     /// When the first probe without a reply was sent, and the supervisor's total delay at that time.
@@ -59,12 +58,12 @@ pub(super) struct Health {
     deficit: Duration,
     grows: bool,
     /// See [`HangKind::IsrFrozen`].
-    pub(super) isr_frozen: bool,
+    pub(in crate::supervisor) isr_frozen: bool,
 }
 
 /// What was done about a hung run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Hang {
+pub(in crate::supervisor) enum Hang {
     /// The hang was announced.
     Announced,
     /// A thread dump was requested at this moment.
@@ -73,7 +72,7 @@ pub(super) enum Hang {
 
 /// The result of all sources together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(in crate::supervisor) enum Verdict {
     /// The JVM responds, or its silence is too short to count.
     Healthy,
     /// Silent, but it makes progress, or was not polled often enough to tell.
@@ -90,7 +89,7 @@ pub(super) enum Verdict {
 
 impl Health {
     /// A run that was just started or adopted.
-    pub(super) fn begin(now: Moment, late: Duration) -> Health {
+    pub(in crate::supervisor) fn begin(now: Moment, late: Duration) -> Health {
         Health {
             answered: now,
             late_at_answer: late,
@@ -108,7 +107,7 @@ impl Health {
     }
 
     /// A probe was sent. Returns whether it may begin a silence: no earlier one is without a reply.
-    pub(super) fn ask(&mut self, now: Moment, late: Duration) -> bool {
+    pub(in crate::supervisor) fn ask(&mut self, now: Moment, late: Duration) -> bool {
         let is_first = self.asked.is_none();
         if is_first {
             (self.asked, self.polls) = (Some((now, late)), 0);
@@ -117,7 +116,7 @@ impl Health {
     }
 
     /// Handles the result of a probe.
-    pub(super) fn note(&mut self, now: Moment, late: Duration, probed: Probed) {
+    pub(in crate::supervisor) fn note(&mut self, now: Moment, late: Duration, probed: Probed) {
         match probed {
             Probed::Responds => (self.answered, self.late_at_answer, self.asked) = (now, late, None),
             Probed::Unknown(_) => self.asked = None,
@@ -137,12 +136,12 @@ impl Health {
     }
 
     /// Why the last probe says nothing about the JVM.
-    pub(super) fn unknown(&self) -> Option<&str> {
+    pub(in crate::supervisor) fn unknown(&self) -> Option<&str> {
         if let Probed::Unknown(error) = &self.probed { Some(error) } else { None }
     }
 
     /// Handles a poll of its process state and counters.
-    pub(super) fn look(&mut self, now: Moment, progress: Progress) {
+    pub(in crate::supervisor) fn look(&mut self, now: Moment, progress: Progress) {
         let was_stopped = matches!(self.state, ProcessState::Stopped | ProcessState::Traced);
         if self.polls == 0 || (was_stopped && progress.state != self.state) {
             // A stopped process cannot make progress, so the watch starts again.
@@ -169,12 +168,12 @@ impl Health {
     }
 
     /// The time since the last response, less the supervisor's own delay.
-    pub(super) fn unheard(&self, now: Moment, late: Duration) -> Duration {
+    pub(in crate::supervisor) fn unheard(&self, now: Moment, late: Duration) -> Duration {
         now.since(self.answered).saturating_sub(late.saturating_sub(self.late_at_answer))
     }
 
     /// How long a probe has been without a reply, less the supervisor's own delay.
-    pub(super) fn silent(&self, now: Moment, late: Duration) -> Duration {
+    pub(in crate::supervisor) fn silent(&self, now: Moment, late: Duration) -> Duration {
         self.asked.map_or(Duration::ZERO, |(at, _)| now.since(at).saturating_sub(self.slept(late)))
     }
 
@@ -189,13 +188,13 @@ impl Health {
     }
 
     /// How long the silent JVM has certainly made no progress.
-    pub(super) fn inert(&self, now: Moment, late: Duration) -> Duration {
+    pub(in crate::supervisor) fn inert(&self, now: Moment, late: Duration) -> Duration {
         let idle = self.watched(now).filter(|_| self.has_failed()).map(|at| at.since(self.watch.last));
         idle.unwrap_or_default().min(self.silent(now, late))
     }
 
     /// Whether the silent JVM certainly serves no client: it is suspended, paused for garbage collection, or idle.
-    pub(super) fn serves_nothing(&self, now: Moment, late: Duration) -> bool {
+    pub(in crate::supervisor) fn serves_nothing(&self, now: Moment, late: Duration) -> bool {
         let is_workless = self.watched(now).is_some_and(|at| at.since(self.watch.worked) >= PAUSE_PROOF);
         // An idle broker that has not accepted the connection may serve its few clients well.
         let is_proven = self.probed == Probed::Silent
@@ -205,7 +204,7 @@ impl Health {
     }
 
     /// The health of a run that was ready at some time.
-    pub(super) fn judge(&self, now: Moment, late: Duration, policy: &Policy) -> Verdict {
+    pub(in crate::supervisor) fn judge(&self, now: Moment, late: Duration, policy: &Policy) -> Verdict {
         let since = self.silent(now, late);
         if self.deficit >= COLLECTING_LIMIT && self.grows {
             return Verdict::Hung(HangKind::Collecting { deficit: self.deficit });
@@ -242,7 +241,7 @@ fn is_full(jvm: JvmCounters) -> bool {
 
 impl Verdict {
     /// The reason to show while nothing is done yet; `None` if the run is healthy.
-    pub(super) fn reason(self) -> Option<WaitReason> {
+    pub(in crate::supervisor) fn reason(self) -> Option<WaitReason> {
         match self {
             Verdict::Healthy => None,
             Verdict::Slow { since } => Some(WaitReason::Slow { since }),
@@ -258,11 +257,11 @@ impl Verdict {
 
 /// Detects the progress of one run from its counters.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ProgressWatch {
+pub(in crate::supervisor) struct ProgressWatch {
     /// The last poll that was evaluated, with or without progress.
     last_poll: Option<(Moment, Progress)>,
     /// When progress was last seen; initially the start of the watch.
-    pub(super) last: Moment,
+    pub(in crate::supervisor) last: Moment,
     /// As `last`, without progress during which the application's threads were paused.
     worked: Moment,
     /// The application's threads were paused for most of the time between the last two polls.
@@ -271,12 +270,12 @@ pub(super) struct ProgressWatch {
 
 impl ProgressWatch {
     /// Starts the watch; the start itself counts as progress.
-    pub(super) fn begin(now: Moment) -> ProgressWatch {
+    pub(in crate::supervisor) fn begin(now: Moment) -> ProgressWatch {
         ProgressWatch { last_poll: None, last: now, worked: now, is_paused: false }
     }
 
     /// Compares the counters with those of the last poll.
-    pub(super) fn look(&mut self, now: Moment, progress: Progress) {
+    pub(in crate::supervisor) fn look(&mut self, now: Moment, progress: Progress) {
         let Some((at, before)) = self.last_poll else {
             self.last_poll = Some((now, progress));
             return;
@@ -306,12 +305,12 @@ impl ProgressWatch {
     }
 
     /// The recovery steps at the last poll.
-    pub(super) fn steps(&self) -> u64 {
+    pub(in crate::supervisor) fn steps(&self) -> u64 {
         self.last_poll.map_or(0, |(_, progress)| progress.recovery_steps)
     }
 
     /// Whether the run's log said at the last poll that the broker is recovering.
-    pub(super) fn recovering(&self) -> bool {
+    pub(in crate::supervisor) fn recovering(&self) -> bool {
         self.last_poll.is_some_and(|(_, progress)| progress.recovering)
     }
 }

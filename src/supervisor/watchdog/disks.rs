@@ -6,14 +6,13 @@
 //! - A report that was lost proves nothing.
 
 use crate::model::{Moment, Notice, Role, StalledDirectory, WaitReason};
-
-use super::event::Probe;
-use super::policy::DISK_AGAIN;
-use super::poll_timer::{Poll, PollTimer, next_aligned};
-use super::service::Context;
+use crate::supervisor::event::Probe;
+use crate::supervisor::policy::DISK_AGAIN;
+use crate::supervisor::poll_timer::{Poll, PollTimer, next_aligned};
+use crate::supervisor::service::Context;
 
 #[derive(Debug, Default)]
-pub(super) struct Disks {
+pub(in crate::supervisor) struct Disks {
     /// Idle while no JVM runs.
     timer: PollTimer,
     /// The last report.
@@ -23,7 +22,7 @@ pub(super) struct Disks {
 
 impl Disks {
     /// Polls the directories while they are `in_use`.
-    pub(super) fn tick(&mut self, now: Moment, in_use: bool, out: &mut Context) {
+    pub(in crate::supervisor) fn tick(&mut self, now: Moment, in_use: bool, out: &mut Context) {
         if !in_use {
             self.timer.stop_after_reply(now);
             return self.forget();
@@ -41,7 +40,7 @@ impl Disks {
         (self.pending, self.stalled) = (Vec::new(), Vec::new());
     }
 
-    pub(super) fn handle(&mut self, now: Moment, pending: Vec<StalledDirectory>, out: &mut Context) {
+    pub(in crate::supervisor) fn handle(&mut self, now: Moment, pending: Vec<StalledDirectory>, out: &mut Context) {
         if self.timer.sent_at().is_none() {
             return;
         }
@@ -63,20 +62,20 @@ impl Disks {
     }
 
     /// A stalled directory of this service.
-    pub(super) fn stalled(&self, role: Role) -> Option<&str> {
+    pub(in crate::supervisor) fn stalled(&self, role: Role) -> Option<&str> {
         self.stalled.iter().find(|it| it.role == role).map(|it| it.path.as_str())
     }
 
-    pub(super) fn any_stalled(&self) -> bool {
+    pub(in crate::supervisor) fn any_stalled(&self) -> bool {
         !self.stalled.is_empty()
     }
 
-    pub(super) fn reasons(&self, role: Role) -> impl Iterator<Item = WaitReason> {
+    pub(in crate::supervisor) fn reasons(&self, role: Role) -> impl Iterator<Item = WaitReason> {
         let stalled = self.stalled.iter().filter(move |it| it.role == role);
         stalled.map(|it| WaitReason::DiskStalled { path: it.path.clone(), since: it.since })
     }
 
-    pub(super) fn wakeup(&self) -> Option<Moment> {
+    pub(in crate::supervisor) fn wakeup(&self) -> Option<Moment> {
         self.timer.wakeup()
     }
 }

@@ -11,16 +11,15 @@
 use std::time::Duration;
 
 use crate::model::{Moment, Notice, Remedy, Role, TokenOutcome};
-
-use super::event::{Action, Probe};
-use super::living::LiveRun;
-use super::node::Supervisor;
-use super::policy::{TOKEN_AGAIN, TOKEN_FRESH, TOKEN_LIMIT, TOKEN_RENEW};
-use super::poll_timer::{PollTimer, earliest};
-use super::service::Context;
+use crate::supervisor::event::{Action, Probe};
+use crate::supervisor::living::LiveRun;
+use crate::supervisor::node::Supervisor;
+use crate::supervisor::policy::{TOKEN_AGAIN, TOKEN_FRESH, TOKEN_LIMIT, TOKEN_RENEW};
+use crate::supervisor::poll_timer::{PollTimer, earliest};
+use crate::supervisor::service::Context;
 
 #[derive(Debug, Default)]
-pub(super) struct Token {
+pub(in crate::supervisor) struct Token {
     /// What the current round of decisions needs the token for.
     wanted: Option<Remedy>,
     /// The actions whose services are not back yet.
@@ -34,7 +33,7 @@ pub(super) struct Token {
     may_hold: bool,
     announced: bool,
     /// Which node holds the token instead, or why the request failed; `None` before an answer.
-    pub(super) holder: Option<Result<String, String>>,
+    pub(in crate::supervisor) holder: Option<Result<String, String>>,
 }
 
 #[derive(Debug)]
@@ -49,7 +48,7 @@ struct Kept {
 impl Token {
     /// Requests the token, or checks that this node still holds it. Returns since when this node holds it, if that is
     /// certain enough to act on.
-    pub(super) fn request(&mut self, now: Moment, remedy: &Remedy) -> Option<Moment> {
+    pub(in crate::supervisor) fn request(&mut self, now: Moment, remedy: &Remedy) -> Option<Moment> {
         self.wanted.get_or_insert_with(|| remedy.clone());
         if !self.is_fresh(now) {
             self.timer.start(now);
@@ -57,18 +56,18 @@ impl Token {
         self.since.filter(|_| self.is_fresh(now))
     }
 
-    pub(super) fn is_fresh(&self, now: Moment) -> bool {
+    pub(in crate::supervisor) fn is_fresh(&self, now: Moment) -> bool {
         self.confirmed.is_some_and(|asked| now.since(asked) <= TOKEN_FRESH)
     }
 
     /// Keeps the token until the service of `remedy` is back.
-    pub(super) fn keep(&mut self, now: Moment, remedy: Remedy) {
+    pub(in crate::supervisor) fn keep(&mut self, now: Moment, remedy: Remedy) {
         self.kept.retain(|kept| kept.remedy.role() != remedy.role());
         self.kept.push(Kept { remedy, progressed: now, behind: u32::MAX });
     }
 
     /// Releases the token, if this node may hold it.
-    pub(super) fn release(&mut self, out: &mut Context) {
+    pub(in crate::supervisor) fn release(&mut self, out: &mut Context) {
         if self.may_hold {
             out.act(Action::ReleaseToken);
         }
@@ -79,7 +78,7 @@ impl Token {
     }
 
     /// Handles the answer to a request for the token. If it is not `Held`, the request is repeated after `again`.
-    pub(super) fn handle(
+    pub(in crate::supervisor) fn handle(
         &mut self,
         now: Moment,
         ask: u64,
@@ -107,14 +106,14 @@ impl Token {
         }
     }
 
-    pub(super) fn wakeup(&self) -> Option<Moment> {
+    pub(in crate::supervisor) fn wakeup(&self) -> Option<Moment> {
         earliest([self.timer.wakeup(), self.kept.iter().map(|kept| kept.progressed + TOKEN_LIMIT).min()])
     }
 }
 
 impl Supervisor {
     /// Ends a round of decisions: sends the request that is due, or releases the token if nothing needs it any more.
-    pub(super) fn tick_token(&mut self, now: Moment) {
+    pub(in crate::supervisor) fn tick_token(&mut self, now: Moment) {
         let mut kept = std::mem::take(&mut self.token.kept);
         kept.retain_mut(|kept| self.is_coming_back(now, kept));
         let token = &mut self.token;
