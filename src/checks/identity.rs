@@ -37,7 +37,7 @@ pub(super) fn identity(plan: &Plan, role: Role, facts: &DirectoryFacts, found: &
 /// Code, text and remedy if the identity file does not belong to this node, or is incomplete.
 fn wrong_identity(plan: &Plan, role: Role, file: &str, bytes: &[u8]) -> Option<(&'static str, String, String)> {
     let config = plan.config_of(role);
-    let (node, cluster) = (config.this_node(), &config.cluster_id);
+    let (node, cluster) = (config.this_node(), config.cluster_id());
     let (key, id) = match role {
         Role::ZooKeeper => return wrong_myid(node, file, bytes),
         Role::Controller => ("[controller] data_dir", node.controller),

@@ -1,8 +1,7 @@
 //! Findings about memory, the kernel, limits, the clock, heap dumps and logs, the versions in `libs/`, and topics. `checks::judge` and `judge_survey` call it.
 
-use crate::model::{MIB, size};
+use crate::model::{MIB, Version, size};
 use crate::plan::memory::jvm_memory;
-use crate::plan::spec::line_of;
 use crate::plan::{Plan, ServiceSpec};
 
 use super::Weight::{Advise, Refuse, Warn};
@@ -62,14 +61,14 @@ pub(super) fn service_warnings(plan: &Plan, survey: &Survey, found: &mut Finding
     let mut warn = |role, code, text, remedy: String| {
         found.0.push(Finding { role: Some(role), ..Finding::new(Warn, code, text, remedy) });
     };
-    let (first, paths) = (plan.services.first().map(|service| service.role), &plan.config.paths);
+    let (first, paths) = (plan.services.first().map(|service| service.role()), &plan.config.paths);
     if let (Some(role), Some(value)) = (first, survey.swappiness.filter(|value| *value > SWAPPINESS)) {
         let text = format!(
             "vm.swappiness is {value}, and this machine has swap: a JVM stalls if the kernel swaps out its heap"
         );
         warn(role, "swappiness", text, "set vm.swappiness = 1 in /etc/sysctl.d".into());
     }
-    for role in plan.services.iter().map(|service| service.role) {
+    for role in plan.services.iter().map(|service| service.role()) {
         let heap = plan.memory.heap(role).bytes;
         if let Some(free) = survey.state_space.filter(|free| *free < heap.saturating_add(STATE_SPARE)) {
             let (place, free, heap) = (paths.state_dir.display(), size(free), size(heap));
@@ -224,9 +223,9 @@ pub(super) fn versions(plan: &Plan, found: &mut Findings) {
     let install = &plan.facts.kafka;
     let Some(kafka) = &install.kafka else { return };
     // The ZooKeeper version that each Kafka release contains.
-    let (major, minor) = match line_of(kafka) {
-        Some((3, 9) | (4, _)) if plan.config.cluster_id.is_some() => return,
-        Some(_) if plan.config.cluster_id.is_some() => {
+    let (major, minor) = match Version::of(kafka).line() {
+        Some((3, 9) | (4, _)) if plan.config.uses_controllers() => return,
+        Some(_) if plan.config.uses_controllers() => {
             let text =
                 format!("kafka-node was not tested with Kafka {kafka} in KRaft mode, only with Kafka 3.9 and 4.x");
             return found.add(
@@ -250,7 +249,7 @@ pub(super) fn versions(plan: &Plan, found: &mut Findings) {
         }
     };
     if let Some(zookeeper) = install.zookeeper.as_ref().filter(|_| plan.config.zookeeper.home.is_none())
-        && line_of(zookeeper).is_some_and(|line| line != (major, minor))
+        && Version::of(zookeeper).line().is_some_and(|line| line != (major, minor))
     {
         let text = format!(
             "Kafka's libs directory contains ZooKeeper {zookeeper}, but Kafka {kafka} was released and tested with ZooKeeper {major}.{minor}"

@@ -138,7 +138,7 @@ pub fn judge(plan: &Plan, role: Role, facts: &ServiceFacts) -> Vec<Finding> {
     let mut found = Findings::default();
     machine::heaps_and_paths(plan, &mut found);
     data::directories(plan, role, facts, &mut found);
-    network::ports(plan.config_of(service.role), service, facts, &mut found);
+    network::ports(plan.config_of(service.role()), service, facts, &mut found);
     if role != Role::Kafka {
         network::ensemble(&facts.unresolved, &mut found);
     }

@@ -40,7 +40,7 @@ pub fn binds(config: &Config, role: Role) -> Vec<(String, Endpoint)> {
 /// Whether the service can bind its address and ports.
 pub(super) fn ports(config: &Config, service: &ServiceSpec, facts: &ServiceFacts, found: &mut Findings) {
     for (host, address) in &facts.own_addresses {
-        let ports = binds(config, service.role).into_iter().filter(|(_, at)| at.host == *host);
+        let ports = binds(config, service.role()).into_iter().filter(|(_, at)| at.host == *host);
         let OwnAddress::Up(address) = address else { return own_address(host, address, found) };
         for (key, at) in ports {
             let blocks = |listener: &&Listener| listener.port == at.port && conflicts(listener.address, *address);
@@ -75,7 +75,7 @@ fn own_address(host: &str, address: &OwnAddress, found: &mut Findings) {
 }
 
 fn port_in_use(service: &ServiceSpec, key: &str, listener: &Listener) -> Finding {
-    let (role, port) = (service.role, listener.port);
+    let (role, port) = (service.role(), listener.port);
     let (holder, remedy) = match &listener.holder {
         None => (
             "a process of another user".to_owned(),

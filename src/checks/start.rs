@@ -23,14 +23,14 @@ pub fn spec_for_start(plan: &Plan, mut spec: ServiceSpec, directories: &[Directo
     if !points.is_empty() && is_complete {
         spec.files.push(RenderedFile { path: spec.directory.join(MOUNTS), text: points.concat() });
     }
-    match spec.role {
+    match spec.role() {
         Role::Kafka => {
             let failed: Vec<PathBuf> =
                 failed_directories(plan, directories).into_iter().map(|(path, _)| path).collect();
             without_directories(plan, spec, &failed)
         }
         Role::ZooKeeper | Role::Controller => {
-            let text = voters(plan.config_of(spec.role), spec.role);
+            let text = voters(plan.config_of(spec.role()), spec.role());
             spec.files.push(RenderedFile { path: spec.directory.join(VOTERS), text });
             spec
         }

@@ -23,10 +23,10 @@ use crate::config::Config;
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostError, HostRoot, as_root};
+use crate::machine::java;
 use crate::machine::jvm_options::{JvmOptionsError, check_jvm_options};
 use crate::machine::programs::SystemPrograms;
-use crate::machine::{java, numbers};
-use crate::model::{NodeName, Priority, Role, WaitReason};
+use crate::model::{NodeName, Priority, Role, Version, WaitReason};
 use crate::plan::inter_broker::BrokerProtocol;
 use crate::plan::{self, Java, KafkaInstall, Plan};
 use crate::report::ask;
@@ -159,9 +159,11 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
 
 /// The finding if a newer release of Kafka is unpacked, but no Java of this machine can run it.
 fn java_for_next_release(plan: &Plan, root: &HostRoot) -> Option<Finding> {
-    let current = numbers(plan.facts.kafka.kafka.as_deref()?);
-    let next =
-        host::releases(&plan.config).into_iter().max_by_key(|it| numbers(it)).filter(|it| numbers(it) > current)?;
+    let current = Version::of(plan.facts.kafka.kafka.as_deref()?);
+    let next = host::releases(&plan.config)
+        .into_iter()
+        .max_by_key(|it| Version::of(it))
+        .filter(|it| Version::of(it) > current)?;
     let remedy = java::find(&plan.config, root, Some(&next)).err()?;
     let text =
         format!("Kafka {next} is unpacked, but this node's Java cannot run it; change Java before you upgrade Kafka");
@@ -252,7 +254,7 @@ fn cluster(config: &Config) -> Option<ClusterFacts> {
                     Some(ListedTopic { name, internal: topic.internal, replicas })
                 });
                 let topics = (listed.collect(), metadata.brokers.len());
-                let features = match config.cluster_id {
+                let features = match config.cluster_id() {
                     Some(_) => broker.features(BROKER_LIMIT).await.unwrap_or_default(),
                     None => Features::new(),
                 };
@@ -272,7 +274,7 @@ fn cluster(config: &Config) -> Option<ClusterFacts> {
 /// The releases of the brokers on the other nodes. Empty in a KRaft cluster, where no setting depends on them.
 pub(super) fn other_brokers(config: &Config) -> Vec<(NodeName, Option<BrokerProtocol>)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let Some(runtime) = runtime.ok().filter(|_| config.cluster_id.is_none()) else { return Vec::new() };
+    let Some(runtime) = runtime.ok().filter(|_| config.uses_zookeeper()) else { return Vec::new() };
     let releases = runtime.block_on(ask_others(config, BROKER_LIMIT));
     runtime.shutdown_background();
     releases

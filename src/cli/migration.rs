@@ -117,13 +117,13 @@ async fn way(config: &Config, to: &str) -> Result<(String, String), Exit> {
         let reason = "only Kafka 3.9 can migrate from ZooKeeper, but Kafka 3.9 is not unpacked on this node";
         return Err(fail(Exit::No, &format!("cannot upgrade to Kafka {to}: {reason}\n  help: {help}")));
     };
-    let cluster = match config.with_controllers().and_then(|config| config.cluster_id.clone()) {
+    let cluster = match config.with_controllers().and_then(|config| config.cluster_id().map(str::to_owned)) {
         Some(cluster) => Ok(cluster),
         None => proofs::cluster_id(config, REQUEST_TIMEOUT).await,
     };
     let cluster = cluster.map_err(|error| fail(Exit::Unavailable, &error))?;
     // Later the controllers have all data, and ZooKeeper may have no quorum any more.
-    if config.cluster_id.is_none() {
+    if config.uses_zookeeper() {
         let checked = proofs::can_be_copied(config, CLUSTER_TIMEOUT).await;
         checked.map_err(|error| fail(Exit::No, &format!("cannot upgrade to Kafka {to}: {error}")))?;
     }

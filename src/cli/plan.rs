@@ -53,7 +53,7 @@ fn archives(plan: &Plan) -> String {
             Some(_) => "none yet: kafka-node creates it when the node has been healthy for 30 s; to create it now: kafka-node warm".to_owned(),
             None => "none: this Java version does not support class data archives, or jvm_options disable or replace them".to_owned(),
         };
-        text += &format!("    {:<11} {option}\n", service.role.as_str());
+        text += &format!("    {:<11} {option}\n", service.role().as_str());
     }
     text
 }
@@ -109,7 +109,7 @@ fn compare(config: Config) -> Result<(Vec<Difference>, Vec<Role>), String> {
     for spec in &plan.services {
         if let Some(started) = started(spec)? {
             found.extend(differences(spec, &started));
-            running_roles.push(spec.role);
+            running_roles.push(spec.role());
         }
     }
     for removed in crate::jvm::started::running(&plan.config).jvms.iter().filter(|jvm| plan.service(jvm.role).is_none())

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
-use crate::machine::numbers;
+use crate::model::Version;
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::upgrade::stages::release_check::{CheckAnswer, ReleaseCheck};
 
@@ -85,7 +85,7 @@ pub(super) async fn ask_nodes(
 /// Why waiting for these nodes is pointless: their kafka-node is too old to know the question.
 async fn cannot_answer(store: &Store, silent: &[&str]) -> Option<String> {
     let online = store.presences(REQUEST_TIMEOUT).await.ok()?;
-    let old = |version: &str| numbers(version) < vec![0, 2];
+    let old = |version: &str| Version::of(version) < Version::new(&[0, 2]);
     let old = online.iter().flatten().find(|it| silent.contains(&it.node.as_str()) && old(&it.seen.version))?;
     Some(format!(
         "{} runs kafka-node {}, which cannot upgrade Kafka: first update the kafka-node package on that node",

@@ -60,7 +60,8 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     }
     // If a JVM of the previous supervisor still runs, take it over without these checks: it is running already, so their findings do not matter.
     if !has_running_jvm(&plan) {
-        let preflights: Vec<_> = plan.services.iter().map(|it| (it.role, preflight::examine(&plan, it.role))).collect();
+        let preflights: Vec<_> =
+            plan.services.iter().map(|it| (it.role(), preflight::examine(&plan, it.role()))).collect();
         let refusals = judge_services(&plan, &preflights).into_iter().filter(is_permanent);
         let refusals: Vec<String> = refusals.map(|finding| finding.to_string()).collect();
         if !refusals.is_empty() {

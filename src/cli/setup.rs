@@ -6,10 +6,10 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::config::{self, Config, Source};
-use crate::machine::host::{HostRoot, as_root, major, releases};
+use crate::machine::host::{HostRoot, as_root, releases};
 use crate::machine::last_broker::chosen_release;
 use crate::machine::programs::SystemPrograms;
-use crate::model::MigrationPhase;
+use crate::model::{MigrationPhase, Version};
 use crate::setup::{Machine, Outcome, Request, SetupStep, State, checksum, lock};
 
 use super::common::{confirm, fail};
@@ -63,7 +63,7 @@ struct Report {
 impl SetupArgs {
     /// Adds the id of the cluster, if the cluster has migrated from ZooKeeper and the configuration in `source` does not say so yet.
     pub(super) fn with_migration(self, source: &Source) -> SetupArgs {
-        let migration = config::load(source).ok().filter(|config| config.cluster_id.is_none());
+        let migration = config::load(source).ok().filter(|config| config.uses_zookeeper());
         let migration = migration.and_then(|config| chosen_release(&config)?.migration);
         let migrated = migration.filter(|migration| migration.phase == MigrationPhase::Done);
         SetupArgs { migrated: migrated.map(|migration| (source.clone(), migration.cluster)), ..self }
@@ -151,9 +151,9 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
 /// Whether this node uses ZooKeeper, but has a release that does not support it, or is about to get one.
 fn will_migrate(config: &Config, archive: Option<&Path>) -> bool {
     let name = archive.and_then(Path::file_name).map(|name| name.to_string_lossy().into_owned());
-    let unpacks = name.and_then(|name| major(name.strip_prefix("kafka_")?.split_once('-')?.1));
-    config.cluster_id.is_none()
-        && releases(config).iter().filter_map(|version| major(version)).chain(unpacks).any(|it| it >= 4)
+    let unpacks = name.and_then(|name| Version::of(name.strip_prefix("kafka_")?.split_once('-')?.1).major());
+    config.uses_zookeeper()
+        && releases(config).iter().filter_map(|version| Version::of(version).major()).chain(unpacks).any(|it| it >= 4)
 }
 
 /// Only characters that are safe in a path, because the version becomes part of one.

@@ -17,9 +17,8 @@ use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, Store, StoreError};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
-use crate::machine::host::{major, suits};
-use crate::machine::numbers;
-use crate::model::{MigrationPhase, Release, systemd_span};
+use crate::machine::host::suits;
+use crate::model::{MigrationPhase, Release, Version, systemd_span};
 use crate::plan::features::{lower_than, newer_than};
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use crate::upgrade::stages::stage::{Stage, target};
@@ -217,7 +216,7 @@ async fn begin(config: &Config, store: &Store, args: &UpgradeArgs) -> Result<(),
 
 /// Whether `to` needs a cluster without ZooKeeper, and this one still has it.
 fn migrates(config: &Config, to: &str) -> bool {
-    major(to) >= Some(4) && config.with_zookeeper().is_some()
+    Version::of(to).major() >= Some(4) && config.with_zookeeper().is_some()
 }
 
 /// Waits until no node is stopping for the rolling restart. A node that is starting again reports its new release, even if it does not become healthy.
@@ -266,19 +265,19 @@ async fn plan_and_start(
     let answers = ask_nodes(config, store, to, None).await?;
     if answers.iter().any(|answer| answer.runs.migration.as_ref().is_some_and(|it| it.phase < MigrationPhase::Done)) {
         // This node has finished its last step already, and others have not.
-        if !args.back && major(to) >= Some(4) {
+        if !args.back && Version::of(to).major() >= Some(4) {
             let upgrade = plan_migration(config, store, to, args.soak, args.fast, last).await?;
             return start(config, store, args, last, Upgrade { through: args.through, ..upgrade }).await;
         }
         let upgrade = plan_withdrawal(store, to, answers, last.filter(|_| args.back))?;
         return start(config, store, args, last, upgrade).await;
     }
-    let features = match config.cluster_id {
+    let features = match config.cluster_id() {
         Some(_) => of_cluster(config, CLUSTER_TIMEOUT).await.map_err(|error| fail(Exit::No, &error))?,
         None => Default::default(),
     };
     let runs: Vec<Release> = answers.iter().map(|answer| answer.runs.clone()).collect();
-    let is_downgrade = runs.iter().any(|runs| numbers(&runs.kafka) > numbers(to));
+    let is_downgrade = runs.iter().any(|runs| Version::of(&runs.kafka) > Version::of(to));
     let mut obstacles = obstacles(&answers);
     let newer = newer_than(&features, to);
     if is_downgrade && !newer.is_empty() {
@@ -288,7 +287,7 @@ async fn plan_and_start(
         ));
     }
     refuse(to, &obstacles)?;
-    let raises_features = config.cluster_id.is_some() && !is_downgrade && !lower_than(&features, to).is_empty();
+    let raises_features = config.uses_controllers() && !is_downgrade && !lower_than(&features, to).is_empty();
     let nodes = answers.into_iter().map(|answer| (answer.node, answer.runs)).collect();
     let target = target(to, &runs);
     let to = match last.filter(|_| args.back).map(|last| &last.from) {

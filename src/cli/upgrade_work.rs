@@ -179,7 +179,7 @@ fn running(config: &Config) -> Release {
     }
     let installed = || facts(config, &HostRoot::machine()).ok().and_then(|facts| facts.kafka.kafka);
     let kafka = pids.iter().find_map(|(_, pid)| release_of(*pid)).or_else(installed).unwrap_or_default();
-    let has_protocol = config.cluster_id.is_none() && config.this_node().roles.kafka;
+    let has_protocol = config.uses_zookeeper() && config.this_node().roles.kafka;
     let protocol = has_protocol.then(|| last_run(config).map(|run| run.protocol).or_else(|| InterBroker::read(&kafka)));
     Release { kafka, protocol: protocol.flatten().map(|protocol| protocol.to_string()), migration }
 }
@@ -283,7 +283,7 @@ async fn complete(
         .into());
     }
     // Without ZooKeeper brokers do not tell their release. They are in sync, which the rolling restart has checked.
-    let brokers = if config.cluster_id.is_none() { ask_all(config, BROKER).await } else { Vec::new() };
+    let brokers = if config.uses_zookeeper() { ask_all(config, BROKER).await } else { Vec::new() };
     for (node, seen) in brokers {
         let Some(own) = after.nodes.iter().find(|progress| progress.node == node.as_str()) else { continue };
         let seen = seen.ok_or_else(|| format!("the broker on {node} does not respond"))?;

@@ -184,9 +184,9 @@ impl Verifier<'_> {
 
     async fn run_checks(&mut self) {
         self.jvms();
-        match self.config.cluster_id {
-            Some(_) => self.controllers().await,
-            None => self.registrations().await,
+        match self.config.uses_controllers() {
+            true => self.controllers().await,
+            false => self.registrations().await,
         }
         if self.config.this_node().loopback_listener().is_some() {
             self.brokers.retain(|broker| broker.id == self.config.this_node().broker);

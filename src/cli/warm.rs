@@ -25,7 +25,7 @@ pub(super) fn warm(config: Config) -> Exit {
     let is_cancelled = || false;
     let mut exit = Exit::Yes;
     for service in &plan.services {
-        let role = service.role;
+        let role = service.role();
         let made = match Archive::of(&plan, service) {
             None if plan.facts.java.major < OLDEST_JAVA => Ok(format!(
                 "no class data archive, because Java {} cannot create one; the service works without it, but starts more slowly",

@@ -12,9 +12,8 @@ use clap::{Args, Subcommand};
 use crate::cluster::documents::identity::OnlineNode;
 use crate::cluster::store::Store;
 use crate::config::Config;
-use crate::machine::numbers;
 use crate::model::clock::rfc3339;
-use crate::model::{OffScope, SwitchChange, WatchdogOff, systemd_span};
+use crate::model::{OffScope, SwitchChange, Version, WatchdogOff, systemd_span};
 use crate::report::watchdog::WatchdogReport;
 
 use super::common::{REQUEST_TIMEOUT, fail, log_change, print, user_on, with_store};
@@ -191,7 +190,7 @@ async fn other_nodes(config: &Config, store: &Store, is_off: bool) -> Vec<String
 /// Says so if this node runs a release that does not know the switch of the cluster.
 pub(super) fn ignores_switch(online: &OnlineNode) -> Option<String> {
     let (node, version) = (&online.node, &online.seen.version);
-    (numbers(version) < numbers(FIRST_RELEASE)).then(|| {
+    (Version::of(version) < Version::of(FIRST_RELEASE)).then(|| {
         format!("{node} runs kafka-node {version}, which ignores the switch; install {FIRST_RELEASE} or later there")
     })
 }

@@ -31,7 +31,7 @@ pub(super) fn offered(config: &Config, node: &Node) -> Option<Listener> {
     let mechanism =
         has("sasl.mechanism.inter.broker.protocol").or(has("sasl.kerberos.service.name").map(|_| "GSSAPI"))?;
     let is_possible = ["GSSAPI", "OAUTHBEARER"].contains(&mechanism)
-        && config.cluster_id.is_none()
+        && config.uses_zookeeper()
         && config.kafka.client.listener.is_none()
         && config.nodes.iter().all(|node| node.roles.kafka);
     // Several nodes on one machine differ by their loopback addresses.

@@ -6,6 +6,7 @@ use crate::model::{MigrationPhase, Role};
 
 use super::endpoints::Ensemble;
 use super::file::File;
+use super::kind::ClusterKind;
 use super::valid::{Config, Tables};
 
 /// The broker's properties that tune its connection to ZooKeeper. They apply until the broker uses the controllers. Other `zookeeper.*` properties are
@@ -16,15 +17,6 @@ const ZOOKEEPER_TUNING: [&str; 4] = [
     "zookeeper.session.timeout.ms",
     "zookeeper.sync.time.ms",
 ];
-
-/// The migration that the node of a configuration takes part in.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Migrating {
-    pub phase: MigrationPhase,
-    /// The configuration for the other kind of quorum: that of the controllers as long as the broker uses ZooKeeper, and that of the ZooKeeper servers
-    /// afterwards.
-    pub other: Box<Config>,
-}
 
 /// Changes the tables to their state after the migration: sets the id of the cluster, and replaces ZooKeeper servers with controllers.
 pub(super) fn without_zookeeper(tables: &mut Tables, cluster: &str) {
@@ -82,13 +74,13 @@ pub fn rewritten(name: &str, text: &str, cluster: &str) -> Option<String> {
 impl Config {
     /// The configuration of a node in `phase`, from the one `with` ZooKeeper and the one `without` it.
     pub fn in_migration(phase: MigrationPhase, with: Config, without: Config) -> Config {
-        let (mut main, other) = match phase {
+        let (main, other) = match phase {
             MigrationPhase::Withdrawn | MigrationPhase::Enabled | MigrationPhase::Copying => (with, without),
             MigrationPhase::Brokers | MigrationPhase::Finalized => (without, with),
             MigrationPhase::Done => return without,
         };
-        main.migration = Some(Migrating { phase, other: Box::new(other) });
-        main
+        let id = main.cluster_id().or(other.cluster_id()).unwrap_or_default().to_owned();
+        Config { kind: ClusterKind::Migrating { phase, id, other: Box::new(other) }, ..main }
     }
 
     /// The configuration for `kafka-node setup` before a migration: each node with a ZooKeeper server also gets the directory and port of a controller.
@@ -96,32 +88,5 @@ impl Config {
         let nodes = self.nodes.iter_mut().filter(|node| node.roles.zookeeper);
         nodes.for_each(|node| node.roles.controller = true);
         self
-    }
-
-    /// The phase of the migration; `None` if the node takes part in none.
-    pub fn phase(&self) -> Option<MigrationPhase> {
-        self.migration.as_ref().map(|migrating| migrating.phase)
-    }
-
-    /// During a migration a node runs both a ZooKeeper server and a controller. Returns the configuration of the one that the node's broker does not use.
-    pub fn other_member(&self) -> Option<&Config> {
-        let migrating = self.migration.as_ref().filter(|migrating| migrating.phase >= MigrationPhase::Copying)?;
-        Some(&*migrating.other).filter(|other| other.this_node().roles.member())
-    }
-
-    /// The configuration with ZooKeeper, if the cluster still has ZooKeeper.
-    pub fn with_zookeeper(&self) -> Option<&Config> {
-        [Some(self), self.migration.as_ref().map(|migrating| &*migrating.other)]
-            .into_iter()
-            .flatten()
-            .find(|config| config.cluster_id.is_none())
-    }
-
-    /// The configuration with controllers, if the cluster has them or will have them.
-    pub fn with_controllers(&self) -> Option<&Config> {
-        [Some(self), self.migration.as_ref().map(|migrating| &*migrating.other)]
-            .into_iter()
-            .flatten()
-            .find(|config| config.cluster_id.is_some())
     }
 }

@@ -90,7 +90,7 @@ fn ports_of(files: &Files<'_>, config: &Config, index: usize, node: &Node) -> Ve
     let written =
         [&node_key[..], &["kafka", "properties", "listeners"]].into_iter().find(|path| !files.line(path).is_empty());
     // The first release of kafka-node only checked [kafka] port, not the broker's other listeners.
-    let checks_all_listeners = config.cluster_id.is_some() || !has_plaintext_at(config.kafka.port, &node.properties);
+    let checks_all_listeners = config.uses_controllers() || !has_plaintext_at(config.kafka.port, &node.properties);
     let path: Vec<String> = written.unwrap_or(&["kafka", "port"]).iter().map(|step| (*step).to_owned()).collect();
     ports.extend(node.listeners.iter().map(|listener| Port {
         name: node.port_key(listener),

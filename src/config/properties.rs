@@ -274,7 +274,7 @@ fn on_controller(config: &Config, node: &Node, key: &str) -> Option<Reserved> {
 }
 
 fn on_kafka(config: &Config, node: &Node, by_keys: &KeyListener, key: &str) -> Option<Reserved> {
-    if config.cluster_id.is_some() {
+    if config.uses_controllers() {
         let of_kraft = match key {
             "process.roles" => reserved(["broker".to_owned()], "set the roles of the [[node]] instead"),
             "node.id" => reserved([node.broker.to_string()], "set the id or broker_id of the [[node]] instead"),

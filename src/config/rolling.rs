@@ -40,7 +40,7 @@ impl Node {
 
 fn kind(new: &Config, running: &Running) -> Option<String> {
     let has_controllers = running.jvm(Role::Kafka)?.properties.iter().any(|(key, _)| key == "process.roles");
-    (new.migration.is_none() && has_controllers != new.cluster_id.is_some()).then(|| {
+    (new.phase().is_none() && has_controllers != new.uses_controllers()).then(|| {
         "whether the cluster uses ZooKeeper or KRaft: undo the change of [cluster] id; kafka-node upgrade migrates a \
          cluster to KRaft"
             .to_owned()

@@ -9,6 +9,7 @@ use crate::model::{BrokerId, HeapOption, MyId, NodeName, Role, Roles, Span};
 
 use super::endpoints::{Endpoint, Server};
 use super::file::{ConfigError, Files};
+use super::kind::ClusterKind;
 use super::valid::{CONTROLLERS, Config, Gate, Heap, JavaHome, JvmOption, Node, NodeTable, Property, Tables};
 use super::{controller_listeners, ports, properties};
 
@@ -33,8 +34,7 @@ pub(super) fn validate(
     let this = this_node(files, &nodes, requested, host_names)?;
     let mut config = Config {
         cluster: tables.cluster.name,
-        cluster_id: tables.cluster.id,
-        migration: None,
+        kind: tables.cluster.id.map_or(ClusterKind::ZooKeeper, |id| ClusterKind::Kraft { id }),
         nodes,
         this,
         ensemble: std::mem::take(&mut tables.zookeeper.connect),
@@ -395,6 +395,7 @@ fn directories(files: &Files<'_>, config: &mut Config) -> Checked {
 
 /// Adds warnings about settings that work but are not advisable.
 fn add_warnings(files: &Files<'_>, config: &mut Config) {
+    let uses_zookeeper = config.uses_zookeeper();
     let mut warn = |paths: &[&[&str]], text: String| config.warnings.push(files.warning(paths, text));
     let members = config.nodes.iter().filter(|node| node.votes).count();
     if members == 1 {
@@ -419,7 +420,7 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
         }
     }
     match config.nodes.iter().filter(|node| node.roles.has(Role::Kafka)).count() {
-        0 if config.cluster_id.is_none() => {
+        0 if uses_zookeeper => {
             warn(&[], "no node has the role \"kafka\": this cluster has ZooKeeper servers but no broker; unless this is intended, add the role to a [[node]]".to_owned());
         }
         0 => warn(&[], "no node has the role \"kafka\": this cluster has controllers but no broker; unless this is intended, add the role to a [[node]]".to_owned()),

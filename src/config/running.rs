@@ -73,8 +73,8 @@ impl Config {
     pub fn as_running(&self, running: &Running) -> Config {
         let mut config = self.clone();
         config.origin.running = running.clone();
-        if let Some(migrating) = &mut config.migration {
-            *migrating.other = migrating.other.as_running(running);
+        if let Some(other) = config.other_mut() {
+            *other = other.as_running(running);
         }
         let seen = running.brokers.iter().map(|(id, address)| (BrokerId(*id), address.clone()));
         let configured = self.nodes.iter().flat_map(|node| {
@@ -106,7 +106,7 @@ impl Config {
             let path = |path: &str| PathBuf::from(path.strip_prefix(OFFLINE).unwrap_or(path));
             self.kafka.log_dirs = list.split(',').map(path).collect();
         }
-        match (self.cluster_id.is_some(), value(&properties, "zookeeper.connect").and_then(Ensemble::parse)) {
+        match (self.uses_controllers(), value(&properties, "zookeeper.connect").and_then(Ensemble::parse)) {
             (true, _) => self.follow_voters(&properties),
             (false, Some(ensemble)) if !ensemble.servers.is_empty() => self.follow_connect(ensemble, &properties),
             (false, _) => {}

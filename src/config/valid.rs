@@ -11,7 +11,7 @@ use crate::model::{BrokerId, MyId, NodeName, ReadinessLevel, Role, Roles};
 
 use super::controller_listeners::ControllerListener;
 use super::endpoints::{Ensemble, Listener};
-use super::migration::Migrating;
+use super::kind::ClusterKind;
 use super::notation::{self, HOUR, MINUTE};
 use super::origin::Origin;
 use super::secret_files::Secrets;
@@ -91,10 +91,7 @@ pub(super) struct NodeTable {
 pub struct Config {
     /// `[cluster] name`: a label for people; Kafka never sees it.
     pub cluster: String,
-    /// `[cluster] id` of a KRaft cluster. `None` for a cluster with ZooKeeper, where ZooKeeper stores the id.
-    pub cluster_id: Option<String>,
-    /// The migration from ZooKeeper to KRaft, while it is in progress.
-    pub migration: Option<Migrating>,
+    pub kind: ClusterKind,
     /// Every `[[node]]`, in the order of the file; never empty.
     pub nodes: Vec<Node>,
     /// The index of this machine in `nodes`.
@@ -450,11 +447,6 @@ impl Config {
     /// The `[[node]]` that this machine is.
     pub fn this_node(&self) -> &Node {
         &self.nodes[self.this]
-    }
-
-    /// The role of the quorum members: ZooKeeper or controller.
-    pub fn quorum(&self) -> Role {
-        if self.cluster_id.is_some() { Role::Controller } else { Role::ZooKeeper }
     }
 
     /// The operator's own log4j file for this service; `None` if not set.

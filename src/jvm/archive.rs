@@ -53,7 +53,7 @@ impl Archive {
         let class_path = service.args.iter().skip_while(|arg| arg.text != "-cp").nth(1)?.text.clone();
         let mut hasher = DefaultHasher::new();
         (jvm_options::key(plan, service), jars(&class_path)).hash(&mut hasher);
-        let name = format!("{}-{:016x}", service.role, hasher.finish());
+        let name = format!("{}-{:016x}", service.role(), hasher.finish());
         let directory = plan.config.paths.cache_dir.join("classes");
         Some(Archive {
             file: directory.join(format!("{name}.jsa")),
@@ -112,7 +112,7 @@ impl Archive {
         if !self.class_list.is_file() {
             return Err("cannot create the class data archive (it only speeds up starts) before the JVM has run and listed its classes: start the node once, then try again".to_owned());
         }
-        let lock = self.class_list.with_file_name(format!("{}.lock", service.role));
+        let lock = self.class_list.with_file_name(format!("{}.lock", service.role()));
         let file = File::create(&lock).map_err(|error| failed(&lock, &error))?;
         let lock_guard = Flock::lock(file, FlockArg::LockExclusiveNonblock);
         let lock_guard = lock_guard.map_err(|_| "another kafka-node process is creating the archive".to_owned())?;

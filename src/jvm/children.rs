@@ -25,7 +25,7 @@ use crate::logs::entries::Journal;
 use crate::logs::{ReportedTrouble, Step};
 use crate::machine::host::uptime;
 use crate::machine::proc::ProcessId;
-use crate::model::{Moment, Priority, Progress, Role, RunId, SessionId};
+use crate::model::{Moment, Priority, Progress, Role, Roles, RunId, SessionId};
 use crate::plan::{Plan, ServiceSpec};
 use crate::supervisor::{Event, FoundRun, FoundRuns, Liveness, RunFact};
 
@@ -115,7 +115,7 @@ impl Children {
     pub fn adopt(&mut self, record: RunRecord, running: &Plan) {
         let (role, run) = (record.role, record.run);
         // If nothing is known about the JVM, its output must still be read.
-        let any = || running.services.first().map(|spec| ServiceSpec { role, ..spec.clone() });
+        let any = || running.services.first().map(|spec| ServiceSpec { roles: Roles::only(role), ..spec.clone() });
         let Some(spec) = running.service(role).cloned().or_else(any) else { return };
         // The files may no longer contain the secrets that this JVM knows.
         let known = running.config.secret_values().into_iter().map(String::into_bytes);
@@ -152,7 +152,7 @@ impl Children {
         watches: Watches,
         start: impl FnOnce(RunTask, mpsc::UnboundedReceiver<Order>) -> JoinHandle<()>,
     ) {
-        let role = spec.role;
+        let role = spec.role();
         let (orders, receiver) = mpsc::unbounded_channel();
         let (sender, pid) = watch::channel(None);
         let task = RunTask {
@@ -219,11 +219,11 @@ impl Children {
                 let Some(archive) = Archive::of(&plan, service).filter(Archive::is_due) else { continue };
                 let text = match archive.create_and_remove_outdated(service, || unhealthy.load(Ordering::Relaxed)) {
                     Ok(()) => {
-                        format!("created a class data archive for {}; its next start is faster", service.role)
+                        format!("created a class data archive for {}; its next start is faster", service.role())
                     }
                     Err(reason) => format!(
                         "could not create a class data archive for {} (harmless: it only speeds up starts): {reason}",
-                        service.role
+                        service.role()
                     ),
                 };
                 journal.say(Priority::Info, text);
@@ -340,7 +340,7 @@ mod tests {
         };
         let mut plan = crate::plan::make(config, facts);
         for service in &mut plan.services {
-            let script = if service.role == Role::Kafka { kafka } else { zookeeper };
+            let script = if service.role() == Role::Kafka { kafka } else { zookeeper };
             service.program = "/bin/sh".into();
             let arg = |text: &str| Reasoned { text: text.to_owned(), why: String::new() };
             service.args = vec![arg("-c"), arg(script)];

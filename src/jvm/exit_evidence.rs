@@ -238,6 +238,7 @@ fn file_id(place: &Path) -> Option<FileId> {
 
 #[cfg(test)]
 mod tests {
+    use crate::model::Roles;
     use std::collections::VecDeque;
     use std::io;
 
@@ -293,7 +294,7 @@ mod tests {
     fn spec(directory: &Path) -> ServiceSpec {
         let error_file = format!("-XX:ErrorFile={}/hs_err_pid%p.log", directory.display());
         ServiceSpec {
-            role: Role::Kafka,
+            roles: Roles::only(Role::Kafka),
             program: "/bin/java".into(),
             args: vec![Reasoned { text: error_file, why: String::new() }],
             environment: vec![],

@@ -76,13 +76,13 @@ async fn is_in_use(plan: &Plan) -> bool {
 
 /// Saves the protocol version with which the broker of `spec` starts. Blocks.
 pub fn remember(plan: &Plan, spec: &ServiceSpec) -> io::Result<()> {
-    let release = plan.facts.kafka.kafka.as_deref().filter(|_| plan.config.cluster_id.is_none());
+    let release = plan.facts.kafka.kafka.as_deref().filter(|_| plan.config.uses_zookeeper());
     release.and_then(|release| LastRun::of(spec, release)).map_or(Ok(()), |run| write(plan, &run))
 }
 
 /// Saves the protocol version of the running broker `pid` if it was started by a kafka-node version that did not save it. Blocks.
 pub fn remember_adopted(plan: &Plan, pid: i32) -> io::Result<()> {
-    if plan.config.cluster_id.is_some() || memory(&plan.config).exists() {
+    if plan.config.uses_controllers() || memory(&plan.config).exists() {
         return Ok(());
     }
     let Some(release) = release_of(pid).or_else(|| plan.facts.kafka.kafka.clone()) else { return Ok(()) };

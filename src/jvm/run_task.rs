@@ -239,7 +239,7 @@ impl RunTask {
             if file.is_some_and(|file| std::fs::remove_file(file).is_ok()) {
                 let text = format!(
                     "the JVM of {} crashed; kafka-node removed its class data archive, which may be damaged, and creates a new one later",
-                    spec.role
+                    spec.role()
                 );
                 journal.say(Priority::Warning, text);
             }

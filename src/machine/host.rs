@@ -17,13 +17,12 @@ use thiserror::Error;
 
 use crate::config::Config;
 use crate::machine::last_broker::{chosen_release, last_run};
-use crate::model::Release;
+use crate::model::{Release, Version};
 use crate::plan::inter_broker::ClusterProtocol;
-use crate::plan::spec::line_of;
 use crate::plan::{HostFacts, Java, KafkaInstall};
 
 use super::cgroup::limits;
-use super::{java, numbers};
+use super::java;
 
 /// The file tree and the environment from which facts are read. Tests use a directory with files of their own.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -170,11 +169,11 @@ fn home_of(config: &Config, kafka: &str) -> PathBuf {
 /// The bridge release, which this node can run on the way from ZooKeeper to KRaft: the present one, or the newest suitable one beside `[kafka] home`. Only 3.9
 /// supports both and can migrate (the upgrade notes of 4.0).
 pub fn bridge_version(config: &Config) -> Option<String> {
-    let is_bridge = |version: &String| line_of(version) == Some((3, 9));
+    let is_bridge = |version: &String| Version::of(version).line() == Some((3, 9));
     let install = facts(config, &HostRoot::machine()).ok().map(|facts| facts.kafka);
     let of_quorum_members = install.as_ref().map(|install| install.bridge.as_deref().unwrap_or(install));
     let present = of_quorum_members.and_then(|install| install.kafka.clone()).filter(is_bridge);
-    present.or_else(|| releases(config).into_iter().filter(is_bridge).max_by_key(|version| numbers(version)))
+    present.or_else(|| releases(config).into_iter().filter(is_bridge).max_by_key(|version| Version::of(version)))
 }
 
 /// The releases beside `[kafka] home`, where `kafka-node setup` unpacks them.
@@ -195,7 +194,7 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     let (jars, names) = jars_of(home).map_err(refuse)?;
     let kafka = one_version(&names, kafka_jar).map_err(refuse)?;
     let has_no = |jar| format!("has no {jar} in libs, lib, share/java/kafka or the directory itself");
-    let kraft = config.cluster_id.is_some();
+    let kraft = config.uses_controllers();
     if (roles.kafka || kraft) && kafka.is_none() && chosen.is_none() {
         let release = if kraft { "Kafka 3.9 or later" } else { "kafka_2.13-2.6.0.tgz" };
         let unpack = format!(
@@ -241,7 +240,7 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
 /// # Errors
 /// The reason, as a verb phrase about the release, such as "needs ZooKeeper".
 pub fn suits(config: &Config, version: &str) -> Result<(), String> {
-    match (major(version), config.cluster_id.is_some()) {
+    match (Version::of(version).major(), config.uses_controllers()) {
         (Some(4..), false) => Err("does not support ZooKeeper: use 2.6 to 3.9".to_owned()),
         (Some(..=2), true) => Err("needs ZooKeeper, but this cluster uses KRaft: use Kafka 3.9 or later".to_owned()),
         _ => Ok(()),
@@ -282,11 +281,6 @@ fn one_version(names: &[String], version: fn(&str) -> Option<&str>) -> Result<Op
             Err(format!("contains jars of several versions ({}): remove all but one version", several.join(", ")))
         }
     }
-}
-
-/// The major version of a release: 2 for `2.6.0`.
-pub fn major(version: &str) -> Option<u32> {
-    version.split('.').next()?.parse().ok()
 }
 
 /// The Kafka version in the name of its core jar: `kafka_2.13-2.6.0.jar`.

@@ -11,10 +11,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::config::{Config, JavaHome};
+use crate::model::Version;
 use crate::plan::Java;
 use crate::plan::java_flags::{self, JavaSupport};
 
-use super::host::{HostRoot, major};
+use super::host::HostRoot;
 use super::jvm_options::jvm;
 use super::programs::run;
 
@@ -64,7 +65,7 @@ fn named(home: &Path, sasl_fails: Option<u32>, kafka: Option<&str>) -> Result<Ja
 /// Selects JAVA_HOME if it is suitable, otherwise the version nearest to the one that this Kafka is best tested with. Untested versions come after all tested
 /// ones, and Java 8 comes last of the tested ones unless it is that version. Among equals the newest wins, then the first one found.
 fn best(candidates: Vec<Candidate>, sasl_fails: Option<u32>, kafka: Option<&str>) -> Result<Java, String> {
-    let install = if kafka.and_then(major) >= Some(4) { INSTALL_17 } else { INSTALL };
+    let install = if kafka.and_then(|it| Version::of(it).major()) >= Some(4) { INSTALL_17 } else { INSTALL };
     if candidates.is_empty() {
         return Err(format!("no Java found in JAVA_HOME, {JVM_DIRECTORY} or PATH: {install}"));
     }
@@ -94,7 +95,7 @@ fn best(candidates: Vec<Candidate>, sasl_fails: Option<u32>, kafka: Option<&str>
             is_untested,
             major == 8 && best_tested != 8,
             major.abs_diff(best_tested),
-            Reverse(numbers(&version)),
+            Reverse(Version::of(&version)),
         );
         if best.as_ref().is_none_or(|(first, _)| rank < *first) {
             let home = stable_name(candidate, &candidates, major);
@@ -194,14 +195,10 @@ fn plausible(version: &str) -> Option<String> {
 
 /// The feature number: 8 for `1.8.0_412`, 11 for `11.0.24`, 25 for `25-ea`.
 fn feature(version: &str) -> Option<u32> {
-    match numbers(version).as_slice() {
+    match Version::of(version).numbers() {
         [1, feature, ..] | [feature, ..] => Some(*feature),
         [] => None,
     }
-}
-
-pub fn numbers(version: &str) -> Vec<u32> {
-    version.split(|c: char| !c.is_ascii_digit()).filter_map(|part| part.parse().ok()).collect()
 }
 
 #[cfg(test)]
@@ -355,7 +352,6 @@ mod tests {
         );
         let features = ["1.8.0_412", "11.0.24", "25-ea", "17", "x"].map(feature);
         assert_eq!(features, [Some(8), Some(11), Some(25), Some(17), None]);
-        assert!(numbers("11.0.24") > numbers("11.0.9"));
     }
 
     proptest! {

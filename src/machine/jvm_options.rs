@@ -65,7 +65,7 @@ pub fn check_jvm_options(plan: &Plan) -> Result<Vec<(Role, String)>, JvmOptionsE
                 warnings
             }
         };
-        found.extend(warnings.into_iter().map(|message| (service.role, message)));
+        found.extend(warnings.into_iter().map(|message| (service.role(), message)));
     }
     Ok(found)
 }
@@ -107,7 +107,7 @@ fn store(plan: &Plan, service: &ServiceSpec, directory: &Path, warnings: &[Strin
 
 fn run_jvm(service: &ServiceSpec, directory: &Path) -> Result<Vec<String>, JvmOptionsError> {
     let refuse = |message: String| JvmOptionsError {
-        role: service.role,
+        role: service.role(),
         program: service.program.clone(),
         option: option_at_fault(service, &message),
         message: without_secrets(service, message),

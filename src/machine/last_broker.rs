@@ -59,13 +59,12 @@ pub fn load_in_phase(source: &Source) -> Result<Config, ConfigError> {
 /// Puts `config`, which is in no phase yet, into the phase that an upgrade has chosen for this node.
 pub fn in_phase(config: Config) -> Result<Config, ConfigError> {
     let migration = chosen_release(&config).and_then(|release| release.migration);
-    if migration.as_ref().is_some_and(|migration| migration.phase < MigrationPhase::Done) && config.cluster_id.is_some()
-    {
+    if migration.as_ref().is_some_and(|migration| migration.phase < MigrationPhase::Done) && config.uses_controllers() {
         return Err(ConfigError::new(
             "[cluster] id is set, but the cluster has not finished its migration from ZooKeeper: remove [cluster] id; kafka-node setup adds it after the migration",
         ));
     }
-    match migration.filter(|_| config.cluster_id.is_none()) {
+    match migration.filter(|_| config.uses_zookeeper()) {
         Some(Migration { phase, cluster, .. }) => config.origin.in_phase(Some((phase, cluster))).config(),
         None => Ok(config),
     }

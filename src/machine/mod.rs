@@ -23,7 +23,6 @@ pub mod sockets;
 pub mod window;
 
 pub use host::kafka_jar;
-pub use java::numbers;
 pub use node_lock::{NodeLock, StartError, stop_was_intended};
 
 /// A fact, or the reason why it is not known.

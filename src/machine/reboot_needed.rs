@@ -11,12 +11,12 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::model::{Counted, Role};
+use crate::model::{Counted, Role, Version};
 
 use super::host::HostRoot;
 use super::processes::boot_time;
 use super::programs::Programs;
-use super::{numbers, reboot};
+use super::reboot;
 
 /// A reboot order skips the safety check, so it must expire before the supervisor gives up the step and releases the lock (`REBOOT_PATIENCE`).
 const ORDER_LIFE: Duration = Duration::from_secs(60);
@@ -134,8 +134,9 @@ fn newer_kernel(root: &HostRoot) -> Option<String> {
     let entries = fs::read_dir(root.at("/lib/modules")).ok()?.flatten();
     let since = entries.filter(|entry| installed(entry).is_ok_and(|installed| installed > booted));
     let names = since.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    let newest = names.filter(|name| kind(name) == kind(running)).max_by_key(|name| numbers(name))?;
-    (numbers(&newest) > numbers(running)).then(|| format!("kernel {newest} is installed, but {running} is running"))
+    let newest = names.filter(|name| kind(name) == kind(running)).max_by_key(|name| Version::of(name))?;
+    (Version::of(&newest) > Version::of(running))
+        .then(|| format!("kernel {newest} is installed, but {running} is running"))
 }
 
 /// The letters of a kernel release: "elx" for every stock kernel of EL, "amd" and "cloudamd" for two kinds of Debian's. The next boot would not

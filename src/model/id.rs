@@ -115,7 +115,7 @@ words! {
     Role { ZooKeeper => "zookeeper", Controller => "controller", Kafka => "kafka", }
 }
 
-/// Which services a node runs: at least one.
+/// The roles of a node, or of one JVM: at least one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Roles {
     pub zookeeper: bool,
@@ -132,6 +132,15 @@ impl Roles {
             Role::Controller => self.controller,
             Role::Kafka => self.kafka,
         }
+    }
+
+    pub fn only(role: Role) -> Roles {
+        Roles { zookeeper: role == Role::ZooKeeper, controller: role == Role::Controller, kafka: role == Role::Kafka }
+    }
+
+    /// The role after which a JVM with these roles is named, in events, files and messages: the one that starts last.
+    pub fn name(self) -> Role {
+        Role::ALL.into_iter().rfind(|role| self.has(*role)).unwrap_or(Role::Kafka)
     }
 
     pub fn without(self, role: Role) -> Roles {

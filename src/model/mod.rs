@@ -37,6 +37,7 @@ mod size;
 mod switches;
 mod time;
 mod upgrade;
+mod version;
 mod watchdog;
 
 pub use cluster_state::{
@@ -60,4 +61,5 @@ pub use size::{GIB, HeapOption, MIB, jvm_size, parse_size, size};
 pub use switches::{SwitchChange, Switches, TOKEN_WITHHELD};
 pub use time::{Moment, Rng, Span, since_1970, systemd_span};
 pub use upgrade::{Migration, MigrationPhase, Release, UpgradeSeen, UpgradeTask, UpgradeWork};
+pub use version::Version;
 pub use watchdog::{FailoverOutcome, Intervention, OffScope, Remedy, Restraint, StalledDirectory, WatchdogOff};

@@ -28,7 +28,7 @@ pub fn describe(plan: &Plan) -> String {
 
 fn head(text: &mut String, plan: &Plan) {
     let node = plan.config.this_node();
-    let roles: Vec<&str> = plan.services.iter().map(|service| service.role.as_str()).collect();
+    let roles: Vec<&str> = plan.services.iter().map(|service| service.role().as_str()).collect();
     let java = &plan.facts.java;
     let install = &plan.facts.kafka;
     let version = |version: &Option<String>| version.clone().unwrap_or_else(|| "not found".to_string());
@@ -41,7 +41,7 @@ fn head(text: &mut String, plan: &Plan) {
     let chosen = if install.chosen.is_some() { " (chosen by kafka-node upgrade)" } else { "" };
     let home = format!("{}{chosen}", plan.config.kafka.home.display());
     match &plan.config.zookeeper.home {
-        _ if plan.config.cluster_id.is_some() => line(text, &format!("kafka     {kafka} in {home}")),
+        _ if plan.config.uses_controllers() => line(text, &format!("kafka     {kafka} in {home}")),
         None => line(text, &format!("kafka     {kafka}, zookeeper {zookeeper} in {home}")),
         Some(zookeeper_home) => {
             line(text, &format!("kafka     {kafka} in {home}, zookeeper {zookeeper} in {}", zookeeper_home.display()))
@@ -100,9 +100,9 @@ fn reason(listener: &Listener, config: &Config) -> String {
 
 fn one_service(text: &mut String, service: &ServiceSpec, config: &Config) {
     let node = config.this_node();
-    line(text, &format!("service {}", service.role));
+    line(text, &format!("service {}", service.role()));
     line(text, &format!("  probed at {}, working directory {}", service.probe_address, service.directory.display()));
-    if let Some(listener) = node.client_listener().filter(|it| service.role == Role::Kafka && is_chosen(node, it)) {
+    if let Some(listener) = node.client_listener().filter(|it| service.role() == Role::Kafka && is_chosen(node, it)) {
         line(text, &format!("  kafka-node connects to the listener {}, {}", listener.name, reason(listener, config)));
     }
     line(text, &format!("\n  command line ({} bytes, limit {ARGV_LIMIT})", service.argv_length()));

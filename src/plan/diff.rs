@@ -8,11 +8,10 @@ use std::path::Path;
 use crate::config::{FROM_FILE, HIDDEN, Property, masked};
 use crate::model::Role;
 
-use super::OFFLINE;
-use super::ServiceSpec;
 use super::dynamic::{UpdateMode, update_mode};
 use super::make::METADATA_DIR;
 use super::properties::parse;
+use super::{OFFLINE, ServiceSpec};
 
 /// The name of a difference in the command line.
 pub const OPTION: &str = "command line";
@@ -46,7 +45,7 @@ pub fn differences(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
     let mut found = arguments(spec, started);
     for (file, present) in spec.files.iter().zip(&started.files) {
         let name = file.path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-        let broker = spec.role == Role::Kafka && spec.properties_path() == file.path.to_str();
+        let broker = spec.role() == Role::Kafka && spec.properties_path() == file.path.to_str();
         let prefix = if spec.properties_path() == file.path.to_str() { String::new() } else { format!("{name}: ") };
         let hidden = [present.as_deref().unwrap_or_default(), file.text.as_bytes()].map(keys_from_files).concat();
         let mut present = present.as_deref().map(parse).unwrap_or_default();
@@ -66,7 +65,7 @@ pub fn differences(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
                 Some(Property { key: key.clone(), value, place: String::new() }.shown().to_owned())
             };
             found.push(Difference {
-                role: spec.role,
+                role: spec.role(),
                 what: format!("{prefix}{key}"),
                 from: shown(from.get(key)),
                 to: shown(to.get(key)),
@@ -96,7 +95,7 @@ fn as_configured(present: &mut Vec<(String, String)>, directory: &Path) {
 /// Arguments that only one side has. Two arguments of the same kind, one on each side, become one difference.
 fn arguments(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
     let restart = |from: Option<&str>, to: Option<&str>| Difference {
-        role: spec.role,
+        role: spec.role(),
         what: OPTION.to_owned(),
         from: from.map(masked),
         to: to.map(masked),
@@ -176,6 +175,7 @@ impl fmt::Display for Difference {
 
 #[cfg(test)]
 mod tests {
+    use crate::model::Roles;
     use std::path::PathBuf;
 
     use super::*;
@@ -188,7 +188,7 @@ mod tests {
         let arg = |text: &&str| Reasoned { text: (*text).to_owned(), why: String::new() };
         let file = |name: &str, text: &str| RenderedFile { path: PathBuf::from(name), text: text.to_owned() };
         ServiceSpec {
-            role: Role::Kafka,
+            roles: Roles::only(Role::Kafka),
             program: PathBuf::from(argv[0]),
             args: argv[1..].iter().map(arg).collect(),
             environment: Vec::new(),

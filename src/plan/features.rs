@@ -7,8 +7,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::model::Version;
+
 use super::properties::parse;
-use super::spec::line_of;
 
 /// The file in a controller's data directory that contains the features.
 pub const FILE: &str = "bootstrap.checkpoint";
@@ -35,7 +36,7 @@ const LEVELS: [((u32, u32), [i16; 6]); 5] = [
 
 /// The features of a new cluster of this release. Empty if `metadata.version` is the only feature, as in 3.9.
 pub fn of_release(version: &str) -> impl Iterator<Item = (&'static str, i16)> {
-    let line = line_of(version);
+    let line = Version::of(version).line();
     let levels = LEVELS.iter().rev().find(|(first, _)| Some(*first) <= line).map(|(_, levels)| levels);
     NAMES.into_iter().zip(levels.into_iter().flatten().copied()).filter(|(_, level)| *level > 0)
 }

@@ -9,10 +9,9 @@
 use std::fmt;
 
 use crate::config::Config;
-use crate::model::{NodeName, Release, Role};
+use crate::model::{NodeName, Release, Role, Version};
 
 use super::properties::parse;
-use super::spec::line_of;
 use super::{Plan, ServiceSpec};
 
 /// Kafka's property for the protocol.
@@ -20,27 +19,26 @@ pub const KEY: &str = "inter.broker.protocol.version";
 
 /// A protocol, named after the release that introduced it: `2.5`, `3.6`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct InterBroker(Vec<u32>);
+pub struct InterBroker(Version);
 
 impl InterBroker {
     /// Reads a protocol (`2.5`, `3.6-IV2`) or the version of a release (`3.9.1`).
     pub fn read(text: &str) -> Option<InterBroker> {
-        let numbers: Option<Vec<u32>> =
-            text.trim().split('-').next()?.split('.').map(|part| part.parse().ok()).collect();
-        let mut numbers = numbers.filter(|numbers| numbers.len() >= 2)?;
+        let name = text.trim().split('-').next()?;
+        let version = Version::of(name);
         // Before 1.0 the name of a release had three numbers, such as 0.11.0.
-        numbers.truncate(if numbers.first() == Some(&0) { 3 } else { 2 });
-        Some(InterBroker(numbers))
+        let length = if version.line()?.0 == 0 { version.numbers().len().min(3) } else { 2 };
+        (version.to_string() == name).then(|| InterBroker(Version::new(&version.numbers()[..length])))
     }
 
     fn is(&self, major: u32, minor: u32) -> bool {
-        self.0 == [major, minor]
+        self.0.numbers() == [major, minor]
     }
 }
 
 impl fmt::Display for InterBroker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.iter().map(u32::to_string).collect::<Vec<_>>().join("."))
+        self.0.fmt(f)
     }
 }
 
@@ -88,8 +86,10 @@ const NEWEST_BY_REQUESTS: [((i16, i16), [u32; 2]); 9] = [
 /// The newest protocol of a broker that runs `release`, as other nodes derive it from the request versions that the broker supports.
 fn newest_reported_by(release: &str) -> Option<InterBroker> {
     let of_release = InterBroker::read(release)?;
-    let listed =
-        NEWEST_BY_REQUESTS.iter().map(|(_, line)| InterBroker(line.to_vec())).filter(|listed| *listed <= of_release);
+    let listed = NEWEST_BY_REQUESTS
+        .iter()
+        .map(|(_, line)| InterBroker(Version::new(line)))
+        .filter(|listed| *listed <= of_release);
     listed.max()
 }
 
@@ -97,7 +97,7 @@ impl BrokerProtocol {
     /// A broker that supports Fetch and LeaderAndIsr up to these versions. `used` is the protocol that it uses, if it reported one.
     pub fn new(fetch: i16, leader_and_isr: i16, used: Option<InterBroker>) -> BrokerProtocol {
         let entry = NEWEST_BY_REQUESTS.iter().rev().find(|((one, other), _)| *one <= fetch && *other <= leader_and_isr);
-        let newest = entry.map_or_else(BrokerProtocol::oldest, |(_, line)| InterBroker(line.to_vec()));
+        let newest = entry.map_or_else(BrokerProtocol::oldest, |(_, line)| InterBroker(Version::new(line)));
         BrokerProtocol { newest: used.clone().map_or(newest.clone(), |used| used.max(newest)), used }
     }
 
@@ -115,7 +115,7 @@ impl BrokerProtocol {
     }
 
     fn oldest() -> InterBroker {
-        InterBroker(vec![2, 6])
+        InterBroker(Version::new(&[2, 6]))
     }
 }
 
@@ -183,25 +183,25 @@ impl ClusterProtocol {
 /// broker has not fetched. In a rolling restart, partitions made no progress for 19.5 s and 31.9 s. The code is in `ReplicaManager.stopReplicas` and
 /// `Partition.maybeIncrementLeaderHW`.
 fn avoid_2_6(protocol: &InterBroker) -> InterBroker {
-    if protocol.is(2, 6) { InterBroker(vec![2, 5]) } else { protocol.clone() }
+    if protocol.is(2, 6) { InterBroker(Version::new(&[2, 5])) } else { protocol.clone() }
 }
 
 /// Whether the release has the bug KAFKA-13972: `ReplicaManager.stopReplicas` ignores a request with the epoch that it already knows. This concerns
 /// 2.6.0 to 3.4.0 (fixed in 3.4.1 and 3.5.0). With protocol 2.6 or later, a broker that shuts down receives such requests, and acks=all writes to its
 /// partitions can wait for `replica.lag.time.max.ms`.
 pub fn has_standstill(release: &str) -> bool {
-    line_of(release).is_some_and(|line| ((2, 6)..=(3, 3)).contains(&line)) || release.starts_with("3.4.0")
+    Version::of(release).line().is_some_and(|line| ((2, 6)..=(3, 3)).contains(&line)) || release.starts_with("3.4.0")
 }
 
 /// Whether kafka-node chooses the protocol of this node's broker, because `config` does not set it.
 pub fn is_ours(config: &Config) -> bool {
     let node = config.this_node();
-    config.cluster_id.is_none() && node.roles.kafka && !node.passes(KEY)
+    config.uses_zookeeper() && node.roles.kafka && !node.passes(KEY)
 }
 
 /// The release and the protocol that the broker of `plan` starts with; `None` without a broker, or in a cluster without ZooKeeper.
 pub fn planned(plan: &Plan) -> Option<LastRun> {
-    let broker = plan.service(Role::Kafka).filter(|_| plan.config.cluster_id.is_none())?;
+    let broker = plan.service(Role::Kafka).filter(|_| plan.config.uses_zookeeper())?;
     LastRun::of(broker, plan.facts.kafka.kafka.as_deref()?)
 }
 

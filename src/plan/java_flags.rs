@@ -10,10 +10,9 @@
 use std::path::Path;
 
 use crate::config::{Config, JvmOption};
-use crate::model::{Role, jvm_size};
+use crate::model::{Role, Version, jvm_size};
 
 use super::memory::OperatorHeap;
-use super::spec::line_of;
 use super::{Java, MemoryShare, Reasoned};
 
 pub(super) struct JvmInputs<'a> {
@@ -235,13 +234,12 @@ const OLDEST_OF_4: u32 = 17;
 
 /// Whether this Kafka's SASL client calls `Subject.getSubject`. Since 3.9.1 it does not (`CompositeStrategy` in `clients`).
 fn asks_for_subject(kafka: &str) -> bool {
-    let patch = kafka.split(['.', '-']).nth(2).and_then(|patch| patch.parse::<u32>().ok());
-    (line_of(kafka), patch) < (Some((3, 9)), Some(1))
+    Version::of(kafka) < Version::new(&[3, 9, 1])
 }
 
 /// Judges Java `major` for this release of Kafka; `None` if the release is unknown.
 pub fn judge_java_for(kafka: Option<&str>, major: u32, sasl_fails: Option<u32>) -> JavaSupport {
-    let is_4 = kafka.and_then(line_of) >= Some((4, 0));
+    let is_4 = kafka.and_then(|it| Version::of(it).line()) >= Some((4, 0));
     match kafka.filter(|_| is_4 && major < OLDEST_OF_4) {
         Some(kafka) => {
             JavaSupport::Refused(format!("Java {major} is too old for Kafka {kafka}: use Java {OLDEST_OF_4} or later"))
@@ -252,7 +250,7 @@ pub fn judge_java_for(kafka: Option<&str>, major: u32, sasl_fails: Option<u32>) 
 
 /// The Java that a release of Kafka was tested with most, by its own tests and by its users.
 pub fn best_known(kafka: Option<&str>) -> u32 {
-    match kafka.and_then(line_of) {
+    match kafka.and_then(|it| Version::of(it).line()) {
         Some(line) if line < (2, 1) => 8,
         Some((3.., _)) => 17,
         Some(_) | None => 11,

@@ -5,11 +5,10 @@
 //! that only repeats the default or, like `group.initial.rebalance.delay.ms=0`, is meant for development.
 
 use crate::config::{Config, Endpoint, Listener};
-use crate::model::Role;
+use crate::model::{Role, Version};
 
 use super::inter_broker::{self, InterBroker};
 use super::properties::Properties;
-use super::spec::line_of;
 use super::{KafkaInstall, controller};
 
 /// Replicas of a topic whose creator did not ask for a number. Three replicas survive the loss of one node and of a disk on another node.
@@ -31,7 +30,7 @@ const FETCH_WAIT_MS: u32 = 100;
 /// The properties of this node's broker. `cores` and `install` are facts about the machine.
 pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) -> Properties {
     let node = config.this_node();
-    let kraft = config.cluster_id.is_some();
+    let kraft = config.uses_controllers();
     let mut file = Properties::default();
     if kraft {
         without_zookeeper(&mut file, config);
@@ -72,7 +71,11 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
     }
     let log_dirs = config.kafka.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>();
     file.own("log.dirs", log_dirs.join(","), "[kafka] log_dirs");
-    replication(&mut file, config, kraft && install.kafka.as_deref().and_then(line_of) >= Some((4, 0)));
+    replication(
+        &mut file,
+        config,
+        kraft && install.kafka.as_deref().and_then(|it| Version::of(it).line()) >= Some((4, 0)),
+    );
     let why = "the cores divided by the log directories: log recovery after a crash takes a third less time than with the default 1";
     let threads = (cores as usize).div_ceil(log_dirs.len().max(1));
     file.set_default("num.recovery.threads.per.data.dir", threads.to_string(), why);

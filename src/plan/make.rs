@@ -6,10 +6,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::config::{Config, ConfigWarning, OFFLINE, Property, Running};
-use crate::model::{MigrationPhase, Role};
+use crate::model::{Role, Roles, Version};
 
 use super::java_flags::{self, JavaSupport, JvmInputs, reasoned};
-use super::spec::line_of;
 use super::{
     HostFacts, MemoryBudget, Plan, Reasoned, RenderedFile, ServiceSpec, controller, kafka, log4j, memory, zookeeper,
 };
@@ -30,16 +29,16 @@ const ENVIRONMENT: [&str; 4] = ["PATH", "LANG", "LC_ALL", "TZ"];
 /// Decides everything about the services of this node. Pure: the same configuration and facts always result in the same plan.
 pub fn make(mut config: Config, facts: HostFacts) -> Plan {
     config.kafka.home = facts.kafka.home.clone().unwrap_or(config.kafka.home);
-    if let Some(migrating) = &mut config.migration {
-        migrating.other.kafka.home.clone_from(&config.kafka.home);
+    let home = config.kafka.home.clone();
+    if let Some(other) = config.other_mut() {
+        other.kafka.home = home;
     }
     let (budget, memory_warnings) = memory::budget(&config, &facts);
     let mut warnings = config.warnings.clone();
     warnings.extend(memory_warnings);
     warnings.extend(java_warnings(&config, &facts));
 
-    let zookeeper =
-        config.with_zookeeper().filter(|_| config.phase().is_some_and(|phase| phase < MigrationPhase::Finalized));
+    let zookeeper = config.with_live_zookeeper().filter(|_| config.phase().is_some());
     let services = Role::ALL.into_iter().filter_map(|role| {
         if config.this_node().roles.has(role) {
             return Some(service(role, &config, zookeeper, &facts, &budget));
@@ -54,7 +53,8 @@ pub fn make(mut config: Config, facts: HostFacts) -> Plan {
         if length >= ARGV_LIMIT {
             let text = format!(
                 "the command line of the {} JVM has {length} bytes, but kernels before 4.2 show only {ARGV_LIMIT}: jps may not find {}; shorten jvm_options or class_path",
-                service.role, service.main_class
+                service.role(),
+                service.main_class
             );
             warnings.push(ConfigWarning::of_all(text));
         }
@@ -94,7 +94,9 @@ fn service(
     let (option, rendered) = if role == Role::ZooKeeper && logs_by_logback(config, facts) {
         let text = log4j::logback(log_dir);
         ("logback.configurationFile", RenderedFile { path: runtime_dir.join("zookeeper-logback.xml"), text })
-    } else if role != Role::ZooKeeper && facts.kafka.kafka.as_deref().and_then(line_of) >= Some((4, 0)) {
+    } else if role != Role::ZooKeeper
+        && facts.kafka.kafka.as_deref().and_then(|it| Version::of(it).line()) >= Some((4, 0))
+    {
         // log4j2 recognizes the format of the file by the end of its name.
         let path = runtime_dir.join(format!("{role}-log4j2.properties"));
         ("log4j2.configurationFile", RenderedFile { path, text: log4j::log4j2(role, log_dir).render(HEAD) })
@@ -149,7 +151,7 @@ fn service(
     let mut files = vec![RenderedFile { path: properties_path, text: properties.render(HEAD) }];
     files.extend(config.log4j(role).is_none().then_some(rendered));
     ServiceSpec {
-        role,
+        roles: Roles::only(role),
         program: facts.java.home.join("bin/java"),
         args,
         environment: environment(facts, &directory, variables),
@@ -200,7 +202,7 @@ pub fn without_directories(plan: &Plan, mut spec: ServiceSpec, failed: &[PathBuf
     spec.identity.retain(|file| !file.path.parent().is_some_and(is_failed));
     let mut properties = kafka::properties(&config, plan.facts.cores, &plan.facts.kafka);
     let node = config.this_node();
-    if let Some(id) = config.cluster_id.as_ref().filter(|_| first_failed && !node.passes(METADATA_DIR)) {
+    if let Some(id) = config.cluster_id().filter(|_| first_failed && !node.passes(METADATA_DIR)) {
         // Kafka keeps the cluster's metadata in its first log directory. In an empty directory it fetches the metadata from the controllers again.
         let why = "Kafka keeps the cluster's metadata in its first log directory, which is offline";
         properties.own(METADATA_DIR, spec.directory.display().to_string(), why);
@@ -220,7 +222,7 @@ pub(super) const METADATA_DIR: &str = "metadata.log.dir";
 /// lost its disk and must not vote with an empty log (`checks::preflight`).
 fn identity(role: Role, config: &Config, facts: &HostFacts, directory: &Path) -> Vec<RenderedFile> {
     let (node, kafka) = (config.this_node(), config.kafka.log_dirs.iter());
-    match (role, &config.cluster_id) {
+    match (role, config.cluster_id()) {
         (Role::ZooKeeper, _) => {
             vec![RenderedFile { path: config.zookeeper.data_dir.join("myid"), text: format!("{}\n", node.my_id) }]
         }
@@ -258,7 +260,7 @@ fn class_path(role: Role, config: &Config, facts: &HostFacts) -> Reasoned {
 
 /// ZooKeeper's own releases contain logback from 3.8 on. Kafka's releases contain log4j 1.2 or reload4j, which read the same file.
 fn logs_by_logback(config: &Config, facts: &HostFacts) -> bool {
-    let version = facts.kafka.zookeeper.as_deref().and_then(line_of);
+    let version = facts.kafka.zookeeper.as_deref().and_then(|it| Version::of(it).line());
     config.zookeeper.home.is_some() && version >= Some((3, 8))
 }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use crate::config::{Config, ConfigWarning, masked};
-use crate::model::{Release, Role};
+use crate::model::{Release, Role, Roles};
 
 use super::inter_broker::ClusterProtocol;
 
@@ -60,7 +60,7 @@ impl MemoryBudget {
 /// One JVM.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceSpec {
-    pub role: Role,
+    pub roles: Roles,
     /// Absolute path of `bin/java`.
     pub program: PathBuf,
     /// Every argument after the program.
@@ -113,6 +113,11 @@ impl fmt::Debug for RenderedFile {
 }
 
 impl ServiceSpec {
+    /// The role after which the JVM is named.
+    pub fn role(&self) -> Role {
+        self.roles.name()
+    }
+
     /// Length of the command line in bytes as in `/proc/PID/cmdline`: program and arguments, each with a NUL at its end.
     pub fn argv_length(&self) -> usize {
         let program = self.program.as_os_str().len() + 1;
@@ -134,7 +139,7 @@ impl Plan {
 
     /// The service with `role`; `None` if this node does not have it.
     pub fn service(&self, role: Role) -> Option<&ServiceSpec> {
-        self.services.iter().find(|service| service.role == role)
+        self.services.iter().find(|service| service.roles.has(role))
     }
 }
 
@@ -188,10 +193,4 @@ pub struct KafkaInstall {
     pub chosen: Option<Release>,
     /// The release that the controller and ZooKeeper run during a migration to KRaft, if it differs from the broker's.
     pub bridge: Option<Box<KafkaInstall>>,
-}
-
-/// Major and minor version of a release: 2 and 6 for `2.6.0`.
-pub(crate) fn line_of(version: &str) -> Option<(u32, u32)> {
-    let mut numbers = version.split('.').map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }

@@ -99,7 +99,7 @@ pub(super) fn controller_is_of_earlier_phase(plan: &Plan) -> bool {
 /// Whether a migration has removed this service from the plan: a controller on the way back, or ZooKeeper at the end.
 fn is_left_by_migration(plan: &Plan, role: Role) -> bool {
     match role {
-        Role::Controller => plan.config.migration.is_some(),
+        Role::Controller => plan.config.phase().is_some(),
         Role::ZooKeeper => plan.facts.kafka.chosen.as_ref().is_some_and(|chosen| chosen.migration.is_some()),
         Role::Kafka => false,
     }

@@ -24,7 +24,6 @@ use crate::client::kafka::prober::BrokerProber;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::srvr;
 use crate::cluster::documents::identity::NodeIdentity;
-use crate::cluster::store::with_documents;
 use crate::cluster::watch::controllers::Controllers;
 use crate::cluster::watch::isr::in_sync;
 use crate::cluster::watch::liveness::{BrokerLiveness, LATE_LIMIT, MemberLiveness};
@@ -340,7 +339,7 @@ impl Probes {
     }
 
     pub(super) fn shared_documents(&self) -> SharedDocuments {
-        let session = with_documents(&self.plan.config).map(|_| Arc::clone(&self.session));
+        let session = self.plan.config.with_live_zookeeper().map(|_| Arc::clone(&self.session));
         let (plan, identity) = (Arc::clone(&self.plan), self.identity.clone());
         SharedDocuments {
             plan,

@@ -20,7 +20,7 @@ use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::store::{Store, StoreError};
 use crate::config::Config;
 use crate::machine::last_broker::{chosen_file, chosen_release};
-use crate::model::{MarkOutcome, Presence, Remedy, Role, SharedOutcome, StepResult, TokenOutcome};
+use crate::model::{MarkOutcome, Presence, Remedy, SharedOutcome, StepResult, TokenOutcome};
 use crate::plan::Plan;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
 use crate::upgrade::stages::document::UpgradeDoc;
@@ -120,7 +120,7 @@ impl SharedDocuments {
                 if let SharedOutcome::Seen(shared) = &outcome {
                     self.upgrade.follow(shared.upgrade.clone());
                     let config = &self.plan.config;
-                    if let Some(session) = self.session.as_ref().filter(|_| config.quorum() == Role::ZooKeeper) {
+                    if let Some(session) = self.session.as_ref().filter(|_| config.uses_zookeeper()) {
                         session.answer_challenges(&config.this_node().name).await;
                     }
                 }

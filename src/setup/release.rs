@@ -15,11 +15,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::machine::host::{major, suits};
+use crate::machine::host::suits;
 use crate::machine::kafka_jar;
 use crate::machine::last_broker::{chosen_file, read_release};
 use crate::machine::programs::Programs;
-use crate::model::{MigrationPhase, Release};
+use crate::model::{MigrationPhase, Release, Version};
 
 use super::Machine;
 use super::step::{Action, Outcome, SetupStep, State};
@@ -319,7 +319,7 @@ fn contents(listing: &str) -> Result<(String, BTreeMap<String, u64>), String> {
     let jars = || files.keys().filter_map(|path| path.strip_prefix("libs/")).filter(|name| !name.contains('/'));
     let help = "use the binary release, e.g. kafka_2.13-2.6.0.tgz";
     let version = jars().find_map(kafka_jar).map(str::to_owned);
-    let with_zookeeper = version.as_deref().and_then(major).is_none_or(|major| major < 4);
+    let with_zookeeper = version.as_deref().and_then(|it| Version::of(it).major()).is_none_or(|major| major < 4);
     if with_zookeeper && !jars().any(|name| name.starts_with("zookeeper-") && name.ends_with(".jar")) {
         return Err(format!("it contains no libs/zookeeper-*.jar: {help}"));
     }

@@ -290,7 +290,7 @@ impl Service {
 
     /// Updates the level (Starting, Up or Ready) from what is known.
     pub(super) fn judge(&mut self, now: Moment, out: &mut Context) {
-        let role = self.role;
+        let role = self.role();
         let State::Running(live) = &mut self.state else { return };
         let (run, previous_level, after) = (live.run.id, live.level, now.since(live.run.born));
         let (served, serves) = match role {
@@ -343,7 +343,7 @@ impl Service {
 
     /// Sends the probes of a running service that are due.
     pub(super) fn tick_running(&mut self, now: Moment, out: &mut Context) {
-        let role = self.role;
+        let role = self.role();
         let State::Running(live) = &mut self.state else { return };
         let run = live.run.id;
         if live.in_sync.poll(now) != Poll::NotDue {

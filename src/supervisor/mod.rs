@@ -13,6 +13,7 @@ mod cluster_sync;
 mod down_request;
 mod event;
 mod fencing;
+mod jvms;
 mod kill_timer;
 mod leaving;
 mod living;

@@ -14,6 +14,7 @@ use crate::model::{
 use super::cluster_sync::ClusterSync;
 use super::event::{Action, Event, FoundRuns, PROBE_LIMIT, Probe, RunFact};
 use super::fencing::Fencing;
+use super::jvms::Jvms;
 use super::leaving::Leaving;
 use super::machines::Machines;
 use super::policy::{ENSEMBLE_INTERVAL, LATE_TOLERANCE, LOCAL_QUORUM_PATIENCE, Policy};
@@ -37,13 +38,7 @@ const ENSEMBLE_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Supervisor {
     pub(super) out: Context,
-    /// This node's quorum member: a ZooKeeper server or a controller. Permanently down if the node has none.
-    pub(super) member: Service,
-    /// The quorum member that this node runs besides `member` while the cluster migrates from ZooKeeper to KRaft: no service of this node waits for it.
-    /// Permanently down otherwise.
-    pub(super) other_member: Service,
-    /// This node's broker. Permanently down if the node has none.
-    pub(super) kafka: Service,
+    pub(super) jvms: Jvms,
     /// Closes the sessions that a dead broker run left in ZooKeeper.
     pub(super) fencing: Fencing,
     /// The off switch and the budget of automatic actions.
@@ -87,24 +82,20 @@ impl Supervisor {
     pub fn new(policy: Policy, past: &FoundRuns, now: Moment, rng: Rng) -> Supervisor {
         let (actions, next_run, others) = (VecDeque::new(), policy.first_run, Machines::new(now, &policy.others));
         let mut out = Context { policy, actions, rng, next_run, asks: 0, late: Duration::ZERO };
-        let member = Service::new(out.policy.quorum, now, past, &mut out);
-        let other = if member.role == Role::ZooKeeper { Role::Controller } else { Role::ZooKeeper };
-        let other_member = Service::new(other, now, past, &mut out);
-        let kafka = Service::new(Role::Kafka, now, past, &mut out);
+        let jvms = Jvms::new(now, past, &mut out);
         let mut fencing = Fencing::default();
         for dead in past.dead(Role::Kafka) {
             fencing.note_end(now, dead.run, &dead.sessions, &mut out);
         }
-        for role in [member.role, other] {
+        for role in [jvms.quorum(), jvms.other_quorum()] {
             for dead in past.dead(role) {
                 out.act(Action::ForgetRun { role, run: dead.run });
             }
         }
-        let cluster = ClusterSync::new(now, member.run().into_iter().chain(kafka.run()).map(|run| run.id).min());
+        let cluster =
+            ClusterSync::new(now, jvms.member().run().into_iter().chain(jvms.broker().run()).map(|run| run.id).min());
         let mut supervisor = Supervisor {
-            member,
-            other_member,
-            kafka,
+            jvms,
             fencing,
             watchdog: Watchdog::default(),
             token: Token::default(),
@@ -170,8 +161,9 @@ impl Supervisor {
             }
             Event::QuorumMember { run, outcome } => {
                 // The service that does not have this run ignores the reply.
-                self.other_member.handle_srvr(now, run, outcome.clone(), &mut self.out);
-                self.member.handle_srvr(now, run, outcome, &mut self.out);
+                for member in self.jvms.iter_mut().filter(|service| service.roles.member()) {
+                    member.handle_srvr(now, run, outcome.clone(), &mut self.out);
+                }
             }
             Event::Ensemble { view } => {
                 let serves = |peer: &PeerView| matches!(peer.answer, QuorumAnswer::Serving(_));
@@ -182,17 +174,17 @@ impl Supervisor {
                 self.announce_quorum(now);
             }
             Event::Registration { ask, outcome } => {
-                let waited = matches!(self.kafka.state, State::Waiting(_));
-                self.kafka.handle_registration(now, ask, outcome, &mut self.out);
-                let started = waited && self.kafka.live().is_some();
+                let waited = matches!(self.jvms.broker().state, State::Waiting(_));
+                self.jvms.broker_mut().handle_registration(now, ask, outcome, &mut self.out);
+                let started = waited && self.jvms.broker().live().is_some();
                 if started && self.out.policy.roles.member() && self.local_unready.is_some() {
-                    self.out.say(Notice::StartsOnPeers { member: self.member.role });
+                    self.out.say(Notice::StartsOnPeers { member: self.jvms.quorum() });
                 }
             }
-            Event::Broker { run, outcome } => self.kafka.handle_broker(now, run, outcome, &mut self.out),
-            Event::InSync { run, outcome } => self.kafka.handle_in_sync(now, run, outcome, &mut self.out),
+            Event::Broker { run, outcome } => self.jvms.broker_mut().handle_broker(now, run, outcome, &mut self.out),
+            Event::InSync { run, outcome } => self.jvms.broker_mut().handle_in_sync(now, run, outcome, &mut self.out),
             Event::Progress { role, run, progress } => {
-                self.comeback.look(now, &self.kafka, run, progress);
+                self.comeback.look(now, self.jvms.broker(), run, progress);
                 let (service, out) = self.service_mut(role);
                 service.handle_progress(now, run, progress, out.late);
             }
@@ -236,9 +228,7 @@ impl Supervisor {
             return None;
         }
         earliest([
-            self.member.wakeup(),
-            self.other_member.wakeup(),
-            self.kafka.wakeup(),
+            self.jvms.iter().filter_map(Service::wakeup).min(),
             self.ensemble.wakeup(),
             self.machines.wakeup(),
             self.fencing.wakeup(),
@@ -250,32 +240,17 @@ impl Supervisor {
         ])
     }
 
-    pub(super) fn service(&self, role: Role) -> &Service {
-        match role {
-            Role::Kafka => &self.kafka,
-            role if role == self.other_member.role => &self.other_member,
-            Role::ZooKeeper | Role::Controller => &self.member,
-        }
-    }
-
     pub(super) fn service_mut(&mut self, role: Role) -> (&mut Service, &mut Context) {
-        let service = match role {
-            Role::Kafka => &mut self.kafka,
-            role if role == self.other_member.role => &mut self.other_member,
-            Role::ZooKeeper | Role::Controller => &mut self.member,
-        };
-        (service, &mut self.out)
+        (&mut self.jvms[role], &mut self.out)
     }
 
     /// The process of `run` is gone. The supervisor closes its sessions at once, so that other nodes take over.
     fn handle_death(&mut self, now: Moment, role: Role, run: RunId) {
         // A broker that was asked to stop closes its ZooKeeper session itself, and its last log lines say so. KRaft controllers do not learn from the
         // broker that it has exited.
-        let is_orderly_stop = self
-            .service(role)
-            .stopping_run()
-            .is_some_and(|stopping| stopping.killed.is_none() && stopping.hang.is_none());
-        if role == Role::Kafka && is_orderly_stop && self.member.role != Role::Controller {
+        let is_orderly_stop =
+            self.jvms[role].stopping_run().is_some_and(|stopping| stopping.killed.is_none() && stopping.hang.is_none());
+        if role == Role::Kafka && is_orderly_stop && self.jvms.quorum() != Role::Controller {
             return;
         }
         let (service, out) = self.service_mut(role);
@@ -291,7 +266,7 @@ impl Supervisor {
         // A broker that did not log a complete stop may not have closed its session. If kafka-node told the broker that its session had expired, the
         // broker did not close it. KRaft controllers never learn from the broker that it has exited.
         let expired = self.leaving.stop().is_some_and(|stop| stop.quorum == Quorum::GivenUp { expires_session: true });
-        let uses_zookeeper = self.member.role != Role::Controller;
+        let uses_zookeeper = self.jvms.quorum() != Role::Controller;
         let closed = uses_zookeeper && !expired && matches!(&end, Ok((_, evidence)) if evidence.said_stopped);
         let wanted = self.wanted(role);
         let (service, out) = self.service_mut(role);
@@ -316,27 +291,30 @@ impl Supervisor {
 
     /// The ZooKeeper session that holds the registration of the running broker, as far as known.
     pub(super) fn session(&self) -> Option<SessionId> {
-        self.kafka.run()?.session()
+        self.jvms.broker().run()?.session()
     }
 
     /// The broker logged one of its sessions. The session is written to disk before anything depends on it.
     fn note_session(&mut self, now: Moment, run: RunId, session: SessionId) {
-        if !self.kafka.run_mut(run).is_some_and(|current| current.name_session(session)) {
+        if !self.jvms.broker_mut().run_mut(run).is_some_and(|current| current.name_session(session)) {
             return;
         }
         self.out.act(Action::RecordFact { role: Role::Kafka, run, fact: RunFact::Session(session) });
-        if let Some(live) = self.kafka.live_run(run) {
+        if let Some(live) = self.jvms.broker_mut().live_run(run) {
             live.registration.bring_forward(now); // the new session may hold the registration now
         }
     }
 
     /// Records which of the broker's sessions holds its registration.
     fn note_registration(&mut self, now: Moment) {
-        let Some((run, (session, proof))) = self.kafka.live().and_then(|live| Some((live.run.id, live.holder(now)?)))
+        let Some((run, (session, proof))) =
+            self.jvms.broker().live().and_then(|live| Some((live.run.id, live.holder(now)?)))
         else {
             return;
         };
-        let Some((before, moved)) = self.kafka.run_mut(run).and_then(|current| current.register(session, proof)) else {
+        let Some((before, moved)) =
+            self.jvms.broker_mut().run_mut(run).and_then(|current| current.register(session, proof))
+        else {
             return;
         };
         if moved {
@@ -345,7 +323,7 @@ impl Supervisor {
         if before.is_some_and(|before| before != session) && self.leaving.stop().is_none() {
             self.out.say(Notice::NewSession { run, session });
             // Other brokers led its partitions in the meantime: check again whether it is in sync.
-            if let Some(live) = self.kafka.live_run(run) {
+            if let Some(live) = self.jvms.broker_mut().live_run(run) {
                 live.sync = None;
                 live.in_sync.bring_forward(now);
             }
@@ -355,7 +333,7 @@ impl Supervisor {
     /// Whether to restart a service that exited. During a stop, the quorum member is restarted as long as Kafka needs it.
     fn wanted(&self, role: Role) -> bool {
         self.leaving.stop().is_none_or(|stop| {
-            role != Role::Kafka && !self.kafka.is_down() && !matches!(stop.quorum, Quorum::GivenUp { .. })
+            role != Role::Kafka && !self.jvms.broker().is_down() && !matches!(stop.quorum, Quorum::GivenUp { .. })
         })
     }
 
@@ -367,16 +345,15 @@ impl Supervisor {
         self.advance_stop(now);
         if !self.has_stopped() {
             self.watch_shutdown(now);
-            self.member.tick(now, true, false, &mut self.out);
-            self.other_member.tick(now, true, false, &mut self.out);
-            let serves = self.member.ready().is_some();
+            self.jvms.members_mut().for_each(|member| member.tick(now, true, false, &mut self.out));
+            let serves = self.jvms.member().ready().is_some();
             self.local_unready = if serves { None } else { self.local_unready.or(Some(now)) };
             let (quorum, is_fencing) = (self.quorum(now), self.fencing.pending_since().is_some());
-            self.kafka.tick(now, quorum, is_fencing, &mut self.out);
+            self.jvms.broker_mut().tick(now, quorum, is_fencing, &mut self.out);
             self.note_registration(now);
             self.watch_machines(now);
             self.watchdog.begin_round();
-            let runs = [&self.member, &self.other_member, &self.kafka].iter().any(|service| service.run().is_some());
+            let runs = self.jvms.iter().any(|service| service.run().is_some());
             self.disks.tick(now, runs, &mut self.out);
             self.watch(now);
             self.fencing.tick(now, &mut self.out);
@@ -394,7 +371,7 @@ impl Supervisor {
     /// while it stops, and while its broker does not respond.
     pub(super) fn tick_ensemble(&mut self, now: Moment) {
         let has_member = self.out.policy.roles.member();
-        let service = if has_member { &self.member } else { &self.kafka };
+        let service = if has_member { self.jvms.member() } else { self.jvms.broker() };
         let needed = match (&service.state, has_member) {
             (State::Waiting(_), _) | (State::Stopping(_), false) | (State::Backoff { .. }, true) => true,
             (State::Running(live), true) => live.hang.is_some() || live.level != Level::Ready,
@@ -417,13 +394,13 @@ impl Supervisor {
 
     /// Announces which members are missing for a quorum, each time that changes.
     pub(super) fn announce_quorum(&mut self, now: Moment) {
-        let up = self.member.live().is_some_and(|live| live.level == Level::Up);
+        let up = self.jvms.member().live().is_some_and(|live| live.level == Level::Up);
         let missing = up.then(|| self.missing_quorum());
         if let Some(reason) = &missing
             && missing != self.missing
             && !self.quorum(now)
         {
-            self.out.say(Notice::Waits { role: self.member.role, reason: reason.clone() });
+            self.out.say(Notice::Waits { role: self.jvms.quorum(), reason: reason.clone() });
         }
         self.missing = missing;
     }
@@ -437,7 +414,7 @@ impl Supervisor {
         let fresh = self.ensemble_view_is_fresh(now);
         let patience = if self.out.policy.roles.member() { LOCAL_QUORUM_PATIENCE } else { Duration::ZERO };
         let others = self.others_serve.is_some_and(|since| now.since(since) >= patience);
-        let registered = !self.out.policy.roles.member() && self.kafka.ready().is_some();
+        let registered = !self.out.policy.roles.member() && self.jvms.broker().ready().is_some();
         self.local_unready.is_none() || registered || (fresh && others)
     }
 

@@ -1,5 +1,4 @@
-//! One supervised service: its states, its runs (one for each JVM process), and the backoff between them. `node` holds one `Service` for each role,
-//! and all of them have the same states.
+//! One supervised service: its states, its runs (one for each JVM process), and the backoff between them. All services in `jvms` have the same states.
 //!
 //! ```text
 //!            +----------------------------- backoff over ------------------------------+
@@ -16,7 +15,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::model::{
-    Evidence, ExitCause, ExitStatus, Moment, Notice, Rng, Role, RunId, ServiceState, SessionId, SpawnFailure,
+    Evidence, ExitCause, ExitStatus, Moment, Notice, Rng, Role, Roles, RunId, ServiceState, SessionId, SpawnFailure,
 };
 
 use super::event::{Action, FoundRuns, Probe};
@@ -118,10 +117,10 @@ impl Run {
     }
 }
 
-/// One service of the node.
+/// One JVM of the node, through all its runs.
 #[derive(Debug)]
 pub(super) struct Service {
-    pub(super) role: Role,
+    pub(super) roles: Roles,
     pub(super) state: State,
     /// When the state that `word` returns last changed.
     pub(super) since: Moment,
@@ -165,9 +164,10 @@ impl Context {
 impl Service {
     /// A service that waits for its start, or that adopts the run of an earlier supervisor. A service that this node does not have is permanently
     /// down.
-    pub(super) fn new(role: Role, now: Moment, past: &FoundRuns, out: &mut Context) -> Service {
+    pub(super) fn new(roles: Roles, now: Moment, past: &FoundRuns, out: &mut Context) -> Service {
+        let role = roles.name();
         let mut service = Service {
-            role,
+            roles,
             state: State::Waiting(Wait::new(now)),
             since: now,
             starts: 0,
@@ -192,6 +192,11 @@ impl Service {
             out.say(Notice::Adopted { role, run: past.run, pid, lived });
         }
         service
+    }
+
+    /// The role after which the JVM is named.
+    pub(super) fn role(&self) -> Role {
+        self.roles.name()
     }
 
     /// The state as `status --json` shows it.
@@ -266,7 +271,7 @@ impl Service {
 
     /// Starts a new run. `previous_session` is a session that held the broker's registration before, so it cannot belong to this run.
     pub(super) fn spawn(&mut self, now: Moment, previous_session: Option<SessionId>, out: &mut Context) {
-        let (role, run) = (self.role, out.next_run);
+        let (role, run) = (self.role(), out.next_run);
         out.next_run = run.next();
         self.starts = self.starts.saturating_add(1);
         let new_run = Run {
@@ -289,7 +294,7 @@ impl Service {
 
     /// The process of `run` exists.
     pub(super) fn handle_spawned(&mut self, now: Moment, run: RunId, pid: i32, out: &mut Context) {
-        let role = self.role;
+        let role = self.role();
         let Some(current) = self.run_mut(run).filter(|current| current.pid.is_none()) else { return };
         current.pid = Some(pid);
         // Otherwise the run is already stopping: the stop overtook this event, and the signal was already ordered for this run.
@@ -308,7 +313,7 @@ impl Service {
         wanted: bool,
         out: &mut Context,
     ) -> Option<Run> {
-        let role = self.role;
+        let role = self.role();
         let ended = self.run_mut(run)?.clone();
         let stopping = self.stopping_run();
         let (cause, last_lines) = match (end, stopping.and_then(|stopping| stopping.hang)) {
@@ -351,7 +356,7 @@ impl Service {
             self.enter(now, State::Waiting(Wait::new(now)));
         }
         match &mut self.state {
-            State::Waiting(wait) => wait.tick(now, self.role, quorum, is_fencing, out),
+            State::Waiting(wait) => wait.tick(now, self.roles.name(), quorum, is_fencing, out),
             State::Running(_) => self.tick_running(now, out),
             State::Stopping(_) => self.tick_stopping(now, quorum, out),
             State::Down | State::Backoff { .. } => {}

@@ -31,7 +31,7 @@ impl Supervisor {
         if let Some(ask) = self.shutdown.timer.ask(now, &mut self.out) {
             self.out.probe(Probe::System { ask });
         }
-        for service in [&mut self.kafka, &mut self.member, &mut self.other_member] {
+        for service in self.jvms.iter_mut() {
             service.set_shutdown(self.shutdown.since);
         }
     }

@@ -18,8 +18,8 @@ impl Supervisor {
         let waiting_for = self.waiting_for(now);
         let policy = &self.out.policy;
         let is_configured =
-            |service: &&Service| policy.roles.has(service.role) || policy.other_member == Some(service.role);
-        let services = [&self.member, &self.other_member, &self.kafka].into_iter().filter(is_configured);
+            |service: &&Service| policy.roles.has(service.role()) || policy.other_member == Some(service.role());
+        let services = self.jvms.iter().filter(is_configured);
         let services: Vec<ServiceView> = services.map(Service::view).collect();
         NodeView {
             state: self.state,
@@ -28,7 +28,7 @@ impl Supervisor {
             since: self.state_since,
             services,
             waiting_for,
-            partitions: self.kafka.live().and_then(LiveRun::partitions),
+            partitions: self.jvms.broker().live().and_then(LiveRun::partitions),
             machines: self.machines.reachable(),
             watchdog: self.watchdog.view(now, policy),
         }
@@ -61,12 +61,12 @@ impl Supervisor {
 
     fn waiting_for(&self, now: Moment) -> Vec<Waiting> {
         let mut list = Vec::new();
-        for service in [&self.member, &self.other_member, &self.kafka] {
-            let reasons = self.disks.reasons(service.role).chain(self.waits(service, now));
-            list.extend(reasons.map(|reason| Waiting { role: service.role, reason }));
+        for service in self.jvms.iter() {
+            let reasons = self.disks.reasons(service.role()).chain(self.waits(service, now));
+            list.extend(reasons.map(|reason| Waiting { role: service.role(), reason }));
         }
         // The node's own reasons are shown with the service that the cluster would miss first.
-        let role = if self.out.policy.roles.kafka { Role::Kafka } else { self.member.role };
+        let role = if self.out.policy.roles.kafka { Role::Kafka } else { self.jvms.quorum() };
         if let Some(request) = self.leaving.request() {
             list.push(Waiting { role, reason: request.reason(now) });
         } else if let Some(healthy_for) = self.lock_held(now) {
@@ -80,20 +80,20 @@ impl Supervisor {
     fn waits(&self, service: &Service, now: Moment) -> Vec<WaitReason> {
         let since = now.since(service.since);
         let mut reasons = match &service.state {
-            State::Down if service.role == Role::Kafka && self.leaving.stop().is_some() => {
+            State::Down if service.roles.kafka && self.leaving.stop().is_some() => {
                 return self.fencing.reason(&self.out).into_iter().collect();
             }
             State::Down => return Vec::new(),
             State::Waiting(wait) => wait.reasons(now, &self.out),
             State::Running(live)
-                if service.role == Role::Kafka && live.level != Level::Ready && self.leaving.stop().is_some() =>
+                if service.roles.kafka && live.level != Level::Ready && self.leaving.stop().is_some() =>
             {
                 vec![WaitReason::StopDeferred { recovering: live.watch.recovering() }]
             }
-            State::Running(live) => self.missing(service.role, live, now).into_iter().collect(),
+            State::Running(live) => self.missing(service.role(), live, now).into_iter().collect(),
             State::Stopping(stopping) if stopping.killed.is_some() => return vec![WaitReason::KernelToEnd { since }],
-            State::Stopping(_) if service.role != Role::Kafka => {
-                return vec![WaitReason::MemberStopping { role: service.role, since }];
+            State::Stopping(_) if !service.roles.kafka => {
+                return vec![WaitReason::MemberStopping { role: service.role(), since }];
             }
             State::Stopping(stopping) => {
                 let shutdown = WaitReason::ControlledShutdown { since, drain: stopping.drain };
@@ -103,11 +103,11 @@ impl Supervisor {
                 vec![WaitReason::Backoff { left: until.since(now), cause: cause.clone() }]
             }
         };
-        match service.role {
+        match service.role() {
             Role::ZooKeeper | Role::Controller if self.leaving.stop().is_some() && reasons.is_empty() => {
                 let nodes = self.older_nodes(now);
                 reasons.push(match nodes.is_empty() {
-                    true => WaitReason::KafkaFirst { role: service.role },
+                    true => WaitReason::KafkaFirst { role: service.role() },
                     false => WaitReason::OtherBrokers { nodes },
                 });
             }
@@ -122,7 +122,7 @@ impl Supervisor {
                     // If this node has a quorum member, that service already shows the missing members.
                     let has_member = self.out.policy.roles.member();
                     reasons.push(if has_member {
-                        WaitReason::MemberFirst { role: self.member.role }
+                        WaitReason::MemberFirst { role: self.jvms.quorum() }
                     } else {
                         self.missing_quorum()
                     });
@@ -144,7 +144,7 @@ impl Supervisor {
             return Some(reason);
         }
         if live.level != Level::Ready {
-            let quorum = match role == self.other_member.role {
+            let quorum = match role == self.jvms.other_quorum() {
                 true => WaitReason::Quorum { role, silent: Vec::new(), not_serving: Vec::new() },
                 false => self.missing_quorum(),
             };
@@ -168,7 +168,7 @@ impl Supervisor {
             Some(Quorum::GivenUp { expires_session: false }) => Some(WaitReason::StopWithoutQuorum),
             Some(Quorum::GivenUp { expires_session: true }) => Some(WaitReason::SessionExpired),
             // The controllers were asked before the broker got its SIGTERM.
-            Some(Quorum::There | Quorum::Missing(_)) | None if self.member.role == Role::Controller => None,
+            Some(Quorum::There | Quorum::Missing(_)) | None if self.jvms.quorum() == Role::Controller => None,
             Some(Quorum::There | Quorum::Missing(_)) | None => {
                 let has_member = self.out.policy.roles.member();
                 let missing = if has_member { !self.quorum(now) } else { self.no_other_serves(now) };
@@ -189,7 +189,7 @@ impl Supervisor {
                 }
             }
         }
-        WaitReason::Quorum { role: self.member.role, silent, not_serving }
+        WaitReason::Quorum { role: self.jvms.quorum(), silent, not_serving }
     }
 }
 
@@ -197,14 +197,14 @@ impl Service {
     fn view(&self) -> ServiceView {
         let run = self.run();
         ServiceView {
-            role: self.role,
+            role: self.role(),
             state: self.word(),
             since: self.since,
             pid: run.and_then(|run| run.pid),
             run: run.map(|run| run.id),
             restarts: self.starts.saturating_sub(1),
             quorum_role: self.ready().and_then(|live| live.role),
-            readiness: (self.role == Role::Kafka).then(|| self.readiness()),
+            readiness: (self.roles.kafka).then(|| self.readiness()),
             last_exit: self.last_exit.clone(),
         }
     }
@@ -238,24 +238,24 @@ impl Supervisor {
 
     /// Whether both services have reached `level`.
     pub(super) fn reaches(&self, level: ReadinessLevel) -> bool {
-        let (roles, kafka) = (self.out.policy.roles, &self.kafka);
+        let (roles, kafka) = (self.out.policy.roles, self.jvms.broker());
         let broker = match level {
             ReadinessLevel::Started => kafka.live().is_some_and(|live| live.run.pid.is_some()),
             ReadinessLevel::Serving => kafka.ready().is_some(),
             ReadinessLevel::InSync => kafka.ready().is_some_and(LiveRun::is_in_sync),
         };
-        (!roles.member() || self.member.ready().is_some()) && (!roles.kafka || broker)
+        (!roles.member() || self.jvms.member().ready().is_some()) && (!roles.kafka || broker)
     }
 
     /// Whether the node is moving towards readiness: a process is starting, or the checks before a start are in progress.
     fn under_way(&self) -> bool {
-        let member = match &self.member.state {
+        let member = match &self.jvms.member().state {
             State::Waiting(wait) => wait.blockers.is_empty(),
             State::Running(live) => live.level == Level::Starting,
             State::Stopping(_) => true,
             State::Down | State::Backoff { .. } => false,
         };
-        let kafka = match &self.kafka.state {
+        let kafka = match &self.jvms.broker().state {
             State::Waiting(wait) => {
                 self.local_unready.is_none() && wait.blockers.is_empty() && wait.registration_seen.is_none()
             }

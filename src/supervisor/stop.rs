@@ -108,7 +108,7 @@ impl Supervisor {
     /// server that has just started may be the one that the others need for their quorum.
     pub(super) fn serves_nothing(&self, now: Moment) -> bool {
         let lost = self.local_unready.is_some_and(|since| now.since(since) >= QUORUMLESS);
-        self.kafka.live().is_none() && (lost || self.member.live().is_none())
+        self.jvms.broker().live().is_none() && (lost || self.jvms.member().live().is_none())
     }
 
     /// Begins the stop itself, after all checks.
@@ -126,15 +126,15 @@ impl Supervisor {
             return;
         }
         self.stop_kafka(now);
-        if !self.kafka.is_down() {
+        if !self.jvms.broker().is_down() {
             self.stop_without_quorum(now);
             return;
         }
-        self.member.give_up_start(now); // Kafka has stopped and does not need it
-        self.other_member.give_up_start(now);
+        // Kafka has stopped and does not need them.
+        self.jvms.members_mut().for_each(|member| member.give_up_start(now));
         // Without a quorum the session of a dead broker cannot be closed.
         let given_up = self.leaving.stop().is_some_and(|stop| matches!(stop.quorum, Quorum::GivenUp { .. }))
-            || ((self.member.role == Role::Controller || !self.may_elect()) && !self.quorum(now));
+            || ((self.jvms.quorum() == Role::Controller || !self.may_elect()) && !self.quorum(now));
         if !given_up && self.fencing.pending_since().is_some_and(|since| now.since(since) < FENCE_AT_STOP) {
             return; // close the dead broker's session while ZooKeeper is still running
         }
@@ -142,17 +142,18 @@ impl Supervisor {
         if !nodes.is_empty() {
             if let Some(stop) = self.leaving.stop_mut().filter(|stop| !stop.stay_announced) {
                 stop.stay_announced = true;
-                self.out.say(Notice::Waits { role: self.member.role, reason: WaitReason::OtherBrokers { nodes } });
+                self.out.say(Notice::Waits { role: self.jvms.quorum(), reason: WaitReason::OtherBrokers { nodes } });
             }
             return;
         }
         self.stop_member(now);
         let grace = self.out.policy.zookeeper_grace();
-        self.other_member.terminate(now, SignalReason::Stop, grace, &mut self.out);
-        if !self.member.is_down() || !self.other_member.is_down() {
+        let other = self.jvms.other_quorum();
+        self.jvms[other].terminate(now, SignalReason::Stop, grace, &mut self.out);
+        if !self.jvms.iter().all(Service::is_down) {
             return;
         }
-        let clean = self.kafka.clean && self.member.clean && self.other_member.clean;
+        let clean = self.jvms.iter().all(|service| service.clean);
         self.out.say(Notice::Stopped { clean });
         if let Some(stop) = self.leaving.stop_mut() {
             stop.finished = Some(clean);
@@ -166,7 +167,7 @@ impl Supervisor {
     /// Nodes that are stopping too, and whose kafka-node is too old to stop a broker without a quorum. This node's ZooKeeper keeps running for their
     /// brokers.
     pub(super) fn older_nodes(&self, now: Moment) -> Vec<NodeName> {
-        let stays = self.stays_until().is_some_and(|until| now < until) && self.member.ready().is_some();
+        let stays = self.stays_until().is_some_and(|until| now < until) && self.jvms.member().ready().is_some();
         let witnesses = self.cluster.shared.iter().filter(|_| stays).flat_map(|shared| &shared.witnesses);
         witnesses.filter(|witness| witness.needs_quorum).map(|witness| witness.node.clone()).collect()
     }
@@ -174,8 +175,8 @@ impl Supervisor {
     /// Until when ZooKeeper keeps running at most for the brokers of [`Supervisor::older_nodes`]; `None` until this node's own broker has stopped,
     /// and after a second stop request.
     fn stays_until(&self) -> Option<Moment> {
-        self.leaving.stop().filter(|stop| !stop.no_waits && self.kafka.is_down())?;
-        Some(self.end_of_wait(self.kafka.since))
+        self.leaving.stop().filter(|stop| !stop.no_waits && self.jvms.broker().is_down())?;
+        Some(self.end_of_wait(self.jvms.broker().since))
     }
 
     /// When a wait within the stop ends that began at `since`: after one grace period, or when the machine's shutdown
@@ -191,8 +192,8 @@ impl Supervisor {
     fn stop_kafka(&mut self, now: Moment) {
         let waited = self.leaving.stop().is_some_and(|stop| now >= self.end_of_wait(stop.since));
         let Some(stop) = self.leaving.stop_mut() else { return };
-        self.kafka.give_up_start(now);
-        let Some(live) = self.kafka.live() else { return };
+        self.jvms.broker_mut().give_up_start(now);
+        let Some(live) = self.jvms.broker().live() else { return };
         let grace = self.out.policy.grace;
         let reason = if live.served() {
             SignalReason::Stop
@@ -210,28 +211,30 @@ impl Supervisor {
             }
             return;
         };
-        self.kafka.terminate(now, reason, grace, &mut self.out);
+        self.jvms.broker_mut().terminate(now, reason, grace, &mut self.out);
     }
 
     /// Restarts the adopted controller, which was started for an earlier phase of a migration. The previous supervisor has acquired the maintenance lock.
     pub fn restart_controller(&mut self, now: Moment) {
-        if self.member.role == Role::Controller {
+        if self.jvms.quorum() == Role::Controller {
             let grace = self.out.policy.zookeeper_grace();
-            self.member.terminate(now, SignalReason::Migration, grace, &mut self.out);
+            self.jvms.member_mut().terminate(now, SignalReason::Migration, grace, &mut self.out);
         }
     }
 
     /// A quorum member can take a SIGTERM at any time, even during its startup.
     fn stop_member(&mut self, now: Moment) {
-        self.member.give_up_start(now);
+        self.jvms.member_mut().give_up_start(now);
         let grace = self.out.policy.zookeeper_grace();
-        self.member.terminate(now, SignalReason::Stop, grace, &mut self.out);
+        self.jvms.member_mut().terminate(now, SignalReason::Stop, grace, &mut self.out);
     }
 
     /// If a stopping broker has had no quorum for a while, helps it to exit. If the quorum returns first, the normal stop continues.
     fn stop_without_quorum(&mut self, now: Moment) {
         let (missing, patience) = (self.misses_quorum(now), self.quorum_patience());
-        let (Some(stop), Some(run)) = (self.leaving.stop_mut(), self.kafka.run().map(|run| run.id)) else { return };
+        let (Some(stop), Some(run)) = (self.leaving.stop_mut(), self.jvms.broker().run().map(|run| run.id)) else {
+            return;
+        };
         stop.quorum = match stop.quorum {
             Quorum::There | Quorum::Missing(_) if !missing => Quorum::There,
             Quorum::There => Quorum::Missing(now),
@@ -245,7 +248,7 @@ impl Supervisor {
             return;
         }
         self.stop_member(now);
-        if let (Some(stop), true) = (self.leaving.stop_mut(), self.member.is_down()) {
+        if let (Some(stop), true) = (self.leaving.stop_mut(), self.jvms.member().is_down()) {
             stop.quorum = Quorum::GivenUp { expires_session: true };
             self.out.say(Notice::Waits { role: Role::Kafka, reason: WaitReason::SessionExpired });
             self.out.act(Action::AnswerAsZooKeeper { run });
@@ -254,10 +257,13 @@ impl Supervisor {
 
     /// Whether a broker that got SIGTERM for this stop has no quorum: neither this node's ZooKeeper server is serving, nor another one.
     fn misses_quorum(&self, now: Moment) -> bool {
-        let stops =
-            self.kafka.stopping_run().is_some_and(|stopping| stopping.killed.is_none() && stopping.hang.is_none());
-        let service = &self.member; // if the server is stopping, wait for its exit
-        let is_not_serving = service.role == Role::ZooKeeper
+        let stops = self
+            .jvms
+            .broker()
+            .stopping_run()
+            .is_some_and(|stopping| stopping.killed.is_none() && stopping.hang.is_none());
+        let service = self.jvms.member(); // if the server is stopping, wait for its exit
+        let is_not_serving = service.role() == Role::ZooKeeper
             && service.ready().is_none()
             && service.stopping_run().is_none()
             && !service.is_down();
@@ -272,7 +278,7 @@ impl Supervisor {
     /// When [`Supervisor::advance_stop`] next has something to do by time alone.
     pub(super) fn wakeup_stop(&self) -> Option<Moment> {
         let stop = self.leaving.stop()?;
-        let service = &self.kafka;
+        let service = self.jvms.broker();
         if let (Quorum::Missing(since), Some(StoppingRun { killed: None, .. })) = (stop.quorum, service.stopping_run())
         {
             return Some(since + self.quorum_patience());
@@ -318,11 +324,11 @@ impl Service {
     pub(super) fn terminate(&mut self, now: Moment, reason: SignalReason, grace: Duration, out: &mut Context) {
         let hang = if let SignalReason::Health(kind) = reason { Some(kind) } else { None };
         let Some(run) = self.begin_stopping(now, hang, grace) else { return };
-        if (self.role, out.policy.quorum) == (Role::Kafka, Role::Controller) {
-            out.act(Action::RecordFact { role: self.role, run, fact: RunFact::ShutdownAnnounced });
+        if (self.role(), out.policy.quorum) == (Role::Kafka, Role::Controller) {
+            out.act(Action::RecordFact { role: self.role(), run, fact: RunFact::ShutdownAnnounced });
         }
-        out.say(Notice::Terminates { role: self.role, run, reason });
-        out.act(Action::Terminate { role: self.role, run });
+        out.say(Notice::Terminates { role: self.role(), run, reason });
+        out.act(Action::Terminate { role: self.role(), run });
         self.poll_stopping(now, out);
     }
 
@@ -342,7 +348,7 @@ impl Service {
     fn begin_stopping(&mut self, now: Moment, hang: Option<HangKind>, grace: Duration) -> Option<RunId> {
         let live = self.live()?;
         let progress = PollTimer::due(now);
-        let leaders = match self.role {
+        let leaders = match self.role() {
             // The read of the ISRs shows the leaderships too: if one is in flight, do not send another.
             Role::Kafka if live.in_sync.sent_at().is_some() => live.in_sync,
             Role::Kafka => PollTimer::due(now),
@@ -364,8 +370,8 @@ impl Service {
             (stopping.killed, self.since) = (Some(reason), now);
             (stopping.progress, stopping.leaders, stopping.drain) = (PollTimer::default(), PollTimer::default(), None);
         }
-        out.say(Notice::Kills { role: self.role, run, reason });
-        out.act(Action::Kill { role: self.role, run });
+        out.say(Notice::Kills { role: self.role(), run, reason });
+        out.act(Action::Kill { role: self.role(), run });
     }
 
     /// Handles the progress of a stopping run. After SIGKILL progress no longer matters.
@@ -395,7 +401,7 @@ impl Service {
 
     /// Sends the probes of a stopping run that are due.
     fn poll_stopping(&mut self, now: Moment, out: &mut Context) {
-        let role = self.role;
+        let role = self.role();
         let State::Stopping(stopping) = &mut self.state else { return };
         if stopping.progress.poll(now) != Poll::NotDue {
             out.probe(Probe::Progress { role, run: stopping.run.id });
@@ -408,7 +414,7 @@ impl Service {
     /// Polls a stopping run, and kills it if its grace period is over and it makes no progress.
     pub(super) fn tick_stopping(&mut self, now: Moment, quorum: bool, out: &mut Context) {
         self.poll_stopping(now, out);
-        let role = self.role;
+        let role = self.role();
         let State::Stopping(stopping) = &mut self.state else { return };
         let verdict = match stopping.kill_again {
             Some(at) if now < at => KillVerdict::Wait,

@@ -110,7 +110,7 @@ impl Wait {
 impl Service {
     /// Handles the result of a preflight check.
     pub(super) fn handle_preflight(&mut self, now: Moment, outcome: PreflightOutcome, out: &mut Context) {
-        let role = self.role;
+        let role = self.role();
         let State::Waiting(wait) = &mut self.state else { return }; // too late: the service no longer waits
         match outcome {
             PreflightOutcome::Passed if role != Role::Kafka => self.spawn(now, None, out),

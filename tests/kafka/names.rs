@@ -55,7 +55,7 @@ fn each_release_has_every_property_that_is_written_for_it() {
         check_jvm_options(&plan).expect("valid options");
         let known = property_names(&plan).expect("the documentation of the release");
         assert!(known.contains("log.dirs") && known.len() > 150, "{known:?}");
-        let files = plan.services.iter().filter(|it| it.role != kafka_node::model::Role::ZooKeeper);
+        let files = plan.services.iter().filter(|it| it.role() != kafka_node::model::Role::ZooKeeper);
         let files = files.flat_map(|it| it.files.iter().filter(|file| it.properties_path() == file.path.to_str()));
         let written: Vec<String> =
             files.flat_map(|file| properties::parse(file.text.as_bytes())).map(|it| it.0).collect();

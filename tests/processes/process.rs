@@ -16,7 +16,7 @@ use kafka_node::jvm::{
 };
 use kafka_node::logs::Lines;
 use kafka_node::machine::proc::{ProcessId, ProcessTag, boot_id};
-use kafka_node::model::{ExitStatus, Role, RunId, SpawnFailure};
+use kafka_node::model::{ExitStatus, Role, Roles, RunId, SpawnFailure};
 use kafka_node::plan::{Reasoned, RenderedFile, ServiceSpec};
 use tokio::net::unix::pipe;
 
@@ -503,7 +503,7 @@ impl Home {
 
     fn program(&self, program: &str, args: &[&str]) -> ServiceSpec {
         ServiceSpec {
-            role: self.role,
+            roles: Roles::only(self.role),
             program: PathBuf::from(program),
             args: args.iter().map(|arg| Reasoned { text: (*arg).to_owned(), why: String::new() }).collect(),
             environment: Vec::new(),

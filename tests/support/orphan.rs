@@ -14,7 +14,7 @@ use kafka_node::jvm::{
     DRAIN_LIMIT, RunFile, RunProcess, RunStore, Stream, adopt, drain, keep_over_exec, save_unfinished_output, spawn,
 };
 use kafka_node::machine::proc::ProcessTag;
-use kafka_node::model::{Role, RunId};
+use kafka_node::model::{Role, Roles, RunId};
 use kafka_node::plan::{Reasoned, ServiceSpec};
 use tokio::io::AsyncReadExt;
 use tokio::signal::unix::{SignalKind, signal};
@@ -64,7 +64,7 @@ fn make(state_dir: &Path, run: &str, script: &str, recorded: bool) -> RunProcess
     let runs = RunStore::open(state_dir).expect("a record").0;
     let arg = |text: &str| Reasoned { text: text.to_owned(), why: String::new() };
     let spec = ServiceSpec {
-        role: Role::Kafka,
+        roles: Roles::only(Role::Kafka),
         program: PathBuf::from("/bin/sh"),
         args: vec![arg("-c"), arg(script)],
         environment: vec![("PATH".into(), "/usr/bin:/bin".into())],

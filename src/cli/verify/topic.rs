@@ -48,7 +48,7 @@ impl Verifier<'_> {
         let topic =
             NewTopic { name: &name, partitions: partitions as i32, replicas: replicas as i16, configs: &CONFIGS };
         let created = self.retry(PATIENCE, async |this| this.create_once(via, &topic).await).await;
-        let named = created.as_ref().ok().filter(|_| self.config.cluster_id.is_none()); // with KRaft, the metadata names any broker as the controller
+        let named = created.as_ref().ok().filter(|_| self.config.uses_zookeeper()); // with KRaft, the metadata names any broker as the controller
         let controller = named.map(|controller| format!(", controller {controller}")).unwrap_or_default();
         let through = &self.brokers[via].name;
         let text = format!(

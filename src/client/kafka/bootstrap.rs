@@ -74,7 +74,7 @@ async fn connect_at(
             return Some(client);
         }
     }
-    let mut further = if config.quorum() == Role::ZooKeeper && !nodes.is_empty() {
+    let mut further = if config.uses_zookeeper() && !nodes.is_empty() {
         let session = ZooKeeperSession::of(config);
         let registered = session.addresses(&listener.name, patience(deadline)).await;
         let _ = timeout(patience(deadline), session.close()).await;
@@ -123,7 +123,7 @@ pub(crate) const FIRST_REPLY_DIVISOR: u32 = 4;
 /// own copy of the metadata, even if it no longer receives updates. So in that case only brokers are used whose copy is up to date according to the
 /// controllers.
 pub(crate) async fn connect(config: &Config, deadline: Deadline) -> Result<BrokerClient, String> {
-    if config.quorum() != Role::Controller {
+    if config.uses_zookeeper() {
         return connect_to_any(config, deadline, |_| true).await;
     }
     // With TLS, this first connection also decrypts the stores.

@@ -56,7 +56,7 @@ pub async fn read_snapshot(config: &Config, limit: Duration) -> ClusterSnapshot 
         store.registered(limit.min(REGISTERED_LIMIT)),
         read_topics(deciding, deadline, true, &mut view)
     );
-    let has_controllers = deciding.quorum() == Role::Controller;
+    let has_controllers = deciding.uses_controllers();
     if registered.is_ok() && !has_controllers {
         let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));
         let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |partition| (topic, partition)));
@@ -73,7 +73,7 @@ pub async fn read_snapshot(config: &Config, limit: Duration) -> ClusterSnapshot 
             add_registered(&mut view, config, registered);
         }
         Err(error) => {
-            let home = if config.quorum() == Role::Controller { TOPIC } else { "ZooKeeper" };
+            let home = if config.uses_controllers() { TOPIC } else { "ZooKeeper" };
             view.unread.push(format!("cannot list the brokers and nodes registered in {home}: {error}"));
             // It is unknown which brokers are registered. Count all of them as registered; the text above reports the problem.
             view.brokers = brokers(config, |_| true);
@@ -89,7 +89,7 @@ pub async fn check_failover(config: &Config, store: &Store, limit: Duration) -> 
     let broker = config.this_node().broker;
     read_topics(deciding, deadline, false, &mut view).await;
     let mut lagging = Vec::new();
-    if deciding.quorum() == Role::Controller {
+    if deciding.uses_controllers() {
         // A broker whose disk is stalled too stays in its ISRs, but falls behind in the metadata log.
         let leader = quorum::leader(&Controller::all(deciding), deadline.left()).await;
         let brokers = config.nodes_with(Role::Kafka).map(|node| node.broker);
@@ -160,7 +160,7 @@ async fn members(config: &Config, limit: Duration) -> Vec<MemberSeen> {
 
 /// The state of each member of one quorum, as the member reports it.
 async fn members_of(config: &Config, limit: Duration) -> Vec<MemberSeen> {
-    if config.quorum() == Role::Controller {
+    if config.uses_controllers() {
         return controllers(config, limit.min(MEMBER_LIMIT)).await;
     }
     let (servers, connector) = (&config.ensemble.servers, Connector::for_zookeeper(config));
@@ -230,7 +230,7 @@ async fn read_topics(
     };
     let live = cluster.brokers.keys().copied().collect();
     // In a KRaft cluster, brokers report an arbitrary broker as the controller.
-    view.controller = cluster.controller.filter(|_| config.quorum() == Role::ZooKeeper);
+    view.controller = cluster.controller.filter(|_| config.uses_zookeeper());
     let (own_broker, connector) = (config.this_node().broker, client.connector());
     let (mut min_insync, reassigning, hidden) = tokio::join!(
         min_insync(&client, &cluster, deadline),

@@ -32,8 +32,8 @@ use crate::client::zookeeper::session::{StepError, ZooKeeperError, ZooKeeperSess
 use crate::client::zookeeper::znode::{LOCK, ROLL, UPGRADE};
 use crate::config::Config;
 use crate::model::{
-    BrokerId, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, MigrationPhase, NodeName, Presence, RollTask, SharedOutcome,
-    SharedState, StepResult, TOKEN_WITHHELD, TokenOutcome, UpgradeSeen,
+    BrokerId, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeName, Presence, RollTask, SharedOutcome, SharedState,
+    StepResult, TOKEN_WITHHELD, TokenOutcome, UpgradeSeen,
 };
 
 use super::documents::identity::{NodeIdentity, OnlineNode, wall_clock, witness};
@@ -176,11 +176,6 @@ pub trait Procedure: Clone + Default + PartialEq {
     fn abortable_roll(&self) -> Option<String>;
 }
 
-/// The configuration of the ZooKeeper ensemble that has the shared documents; `None` if they are in the topic.
-pub fn with_documents(config: &Config) -> Option<&Config> {
-    config.with_zookeeper().filter(|_| config.phase().is_none_or(|phase| phase < MigrationPhase::Finalized))
-}
-
 /// Where the nodes of a cluster store shared documents. Callers use both variants in the same way.
 #[derive(Debug)]
 pub enum Store {
@@ -194,9 +189,9 @@ pub enum Store {
 impl Store {
     /// The store of the cluster in `config`. It connects at the first request.
     pub fn of(config: &Config) -> Store {
-        let session = with_documents(config).map(|config| Arc::new(ZooKeeperSession::of(config)));
+        let session = config.with_live_zookeeper().map(|config| Arc::new(ZooKeeperSession::of(config)));
         match session {
-            Some(session) if config.cluster_id.is_some() => Store::Moving(session, Topic::of(config)),
+            Some(session) if config.uses_controllers() => Store::Moving(session, Topic::of(config)),
             Some(session) => Store::ZooKeeper(session),
             None => Store::Topic(Topic::of(config)),
         }

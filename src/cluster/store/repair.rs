@@ -15,8 +15,7 @@ use crate::cluster::documents::identity::wall_clock;
 use crate::cluster::documents::json::{self, ParseError};
 use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::documents::roll::{RollDoc, RollState};
-use crate::machine::numbers;
-use crate::model::RollVerb;
+use crate::model::{RollVerb, Version};
 
 use super::stop_order::cluster_stop;
 use super::{CLUSTER_STOP, Document, Procedure, Store, StoreError};
@@ -133,7 +132,7 @@ impl Store {
             return Ok(());
         }
         let mut online = self.presences(limit).await?.into_iter().flatten();
-        match online.find(|it| numbers(&it.seen.version) > numbers(env!("CARGO_PKG_VERSION"))) {
+        match online.find(|it| Version::of(&it.seen.version) > Version::of(env!("CARGO_PKG_VERSION"))) {
             Some(later) => Err(StoreError::Refused(format!(
                 "{} runs the later kafka-node {}, which may have written {which}; run this command on that node",
                 later.node, later.seen.version

@@ -65,7 +65,7 @@ impl Controllers {
     pub(crate) fn of(config: &Config) -> Option<Controllers> {
         let this = config.this_node();
         Some(Controllers {
-            cluster: config.cluster_id.clone()?,
+            cluster: config.cluster_id().map(str::to_owned)?,
             all: Controller::all(config),
             names: config.nodes_with(Role::Controller).map(|node| node.name.clone()).collect(),
             own_id: if this.roles.controller { this.controller } else { NO_CONTROLLER },

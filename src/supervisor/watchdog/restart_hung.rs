@@ -28,7 +28,7 @@ use super::permit::Needs;
 impl Supervisor {
     /// Checks the services, and restarts a hung one as far as permitted.
     pub(in crate::supervisor) fn restart_hung(&mut self, now: Moment) {
-        for role in [Role::Kafka, self.member.role, self.other_member.role] {
+        for role in [Role::Kafka, self.jvms.quorum(), self.jvms.other_quorum()] {
             let (service, out) = self.service_mut(role);
             let Some((kind, hang)) = service.note_verdict(now, out) else { continue };
             let remedy = Remedy::Restart { role, kind };
@@ -53,7 +53,7 @@ impl Supervisor {
 
     /// What the restart of this hung service needs; `None` if it must wait for a quorum.
     fn restart_needs(&self, now: Moment, role: Role, kind: HangKind) -> Option<Needs> {
-        let service = self.service(role);
+        let service = &self.jvms[role];
         let is_useless = service.live()?.health.inert(now, self.out.late) >= self.out.policy.slow_after;
         if role == Role::Kafka {
             let leads_nothing = matches!(kind, HangKind::Unregistered { .. } | HangKind::ShutdownAnnounced);
@@ -63,7 +63,7 @@ impl Supervisor {
                 Needs::Failover
             });
         }
-        match (role == self.member.role, service.ready()) {
+        match (role == self.jvms.quorum(), service.ready()) {
             // Nothing is known about the quorum of the other member. The broker's quorum grants the token.
             (false, None) => self.quorum(now).then_some(Needs::Token),
             (false, Some(_)) => None,
@@ -75,10 +75,10 @@ impl Supervisor {
 
     /// Why a hung or slow service is not restarted yet; `None` if the service is healthy.
     pub(in crate::supervisor) fn hang_reason(&self, now: Moment, role: Role) -> Option<WaitReason> {
-        let service = self.service(role);
+        let service = &self.jvms[role];
         match (service.verdict(now, &self.out), service.hang()) {
             (Verdict::Hung(kind), Some(_)) if self.restart_needs(now, role, kind).is_none() => {
-                Some(WaitReason::HungWithoutQuorum { role: self.member.role, kind })
+                Some(WaitReason::HungWithoutQuorum { role: self.jvms.quorum(), kind })
             }
             (Verdict::Hung(kind), Some(Hang::Announced)) if !self.token.is_fresh(now) => {
                 Some(WaitReason::RestartToken { kind, holder: self.token.holder.clone() })
@@ -93,14 +93,14 @@ impl Supervisor {
             Hang::Announced => None,
             Hang::Dumped(at) => Some(at + DUMP_TIME).filter(|at| *at > self.last_advance),
         };
-        [&self.kafka, &self.member, &self.other_member].into_iter().filter_map(over).min()
+        self.jvms.iter().filter_map(over).min()
     }
 }
 
 impl Service {
     /// Announces the beginning and the end of a hang. Returns the current one.
     fn note_verdict(&mut self, now: Moment, out: &mut Context) -> Option<(HangKind, Hang)> {
-        let (role, verdict) = (self.role, self.verdict(now, out));
+        let (role, verdict) = (self.role(), self.verdict(now, out));
         let State::Running(live) = &mut self.state else { return None };
         let run = live.run.id;
         let Verdict::Hung(kind) = verdict else {
@@ -117,14 +117,14 @@ impl Service {
 
     fn dump(&mut self, now: Moment, out: &mut Context) {
         let State::Running(live) = &mut self.state else { return };
-        let (role, run) = (self.role, live.run.id);
+        let (role, run) = (self.roles.name(), live.run.id);
         live.hang = Some(Hang::Dumped(now));
         out.say(Notice::Dumps { role, run });
         out.act(Action::Dump { role, run });
     }
 
     fn stop_hung(&mut self, now: Moment, kind: HangKind, out: &mut Context) {
-        let grace = if self.role == Role::Kafka { out.policy.grace } else { out.policy.zookeeper_grace() };
+        let grace = if self.roles.kafka { out.policy.grace } else { out.policy.zookeeper_grace() };
         if matches!(kind, HangKind::Frozen { .. }) {
             self.kill_frozen(now, kind, out);
         } else {

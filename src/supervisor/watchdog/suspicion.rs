@@ -32,7 +32,7 @@ impl Supervisor {
     /// Fences the running broker once there is proof and permission.
     pub(in crate::supervisor) fn suspect(&mut self, now: Moment) {
         let (late, is_stalled) = (self.out.late, self.disks.stalled(Role::Kafka).is_some());
-        let live = self.kafka.live().filter(|live| live.served());
+        let live = self.jvms.broker().live().filter(|live| live.served());
         let live = live.filter(|live| is_stalled || live.health.silent(now, late) >= self.out.policy.fence_after);
         let suspect = live.map(|live| (live.run.id, live.health.serves_nothing(now, late)));
         if self.suspicion.as_ref().is_some_and(|it| Some(it.run) != suspect.map(|(run, _)| run)) {
@@ -47,12 +47,13 @@ impl Supervisor {
                 FencedBroker::Stalled(run)
             }
             // KRaft controllers fence a paused broker themselves.
-            None if serves_nothing && self.member.role == Role::ZooKeeper => FencedBroker::Hung(run),
+            None if serves_nothing && self.jvms.quorum() == Role::ZooKeeper => FencedBroker::Hung(run),
             None | Some(_) => return,
         };
         // Closing another session of the broker, such as its authorizer's, would move no leader.
-        let holder = self.kafka.live().and_then(|live| live.holder(now)).map(|(session, _)| session);
-        let session = self.session().filter(|session| self.member.role == Role::Controller || holder == Some(*session));
+        let holder = self.jvms.broker().live().and_then(|live| live.holder(now)).map(|(session, _)| session);
+        let session =
+            self.session().filter(|session| self.jvms.quorum() == Role::Controller || holder == Some(*session));
         // This node's quorum member may wait for the same disk.
         let Some(session) = session.filter(|_| self.quorum(now) || self.others_serve(now)) else { return };
         let remedy = Remedy::Fence(whose.clone());
@@ -66,7 +67,7 @@ impl Supervisor {
     /// A KRaft broker unfences itself with its next heartbeat. Leaders then expect it back in the ISR, and delay all
     /// writes until it has lagged for `replica.lag.time.max.ms` (`Partition.maybeIncrementLeaderHW`, 3.9 and 4).
     fn keep_fenced(&mut self, now: Moment) {
-        let session = self.session().filter(|_| self.member.role == Role::Controller && !self.watchdog.is_off());
+        let session = self.session().filter(|_| self.jvms.quorum() == Role::Controller && !self.watchdog.is_off());
         let (Some(session), Some(Suspicion { fenced: Some(since), renew_at, .. })) = (session, &mut self.suspicion)
         else {
             return;
@@ -81,7 +82,7 @@ impl Supervisor {
     pub(in crate::supervisor) fn end_suspicion(&mut self, now: Moment) {
         let Some(Suspicion { run, fenced, .. }) = self.suspicion.take() else { return };
         self.fencing.cancel_running(Some(run));
-        if let Some(live) = self.kafka.live_run(run).filter(|_| fenced.is_some()) {
+        if let Some(live) = self.jvms.broker_mut().live_run(run).filter(|_| fenced.is_some()) {
             // Other brokers led its partitions in the meantime.
             live.sync = None;
             live.in_sync.bring_forward(now + EAGER_INTERVAL);

@@ -121,7 +121,7 @@ impl Supervisor {
         let Some(remedy) = token.wanted.take().or_else(|| Some(token.kept.first()?.remedy.clone())) else {
             return token.release(&mut self.out);
         };
-        if self.member.role == Role::Controller && token.confirmed.is_some_and(|at| now.since(at) >= TOKEN_RENEW) {
+        if self.jvms.quorum() == Role::Controller && token.confirmed.is_some_and(|at| now.since(at) >= TOKEN_RENEW) {
             token.timer.start(now);
         }
         if let Some(ask) = token.timer.ask(now, &mut self.out) {
@@ -133,7 +133,7 @@ impl Supervisor {
     /// Whether the service is not back yet, but on its way.
     fn is_coming_back(&self, now: Moment, kept: &mut Kept) -> bool {
         let role = kept.remedy.role();
-        let service = self.service(role);
+        let service = &self.jvms[role];
         let is_in_sync = |live: &LiveRun| live.is_in_sync() && self.suspicion.is_none();
         if service.ready().is_some_and(|live| role != Role::Kafka || is_in_sync(live)) {
             return false;

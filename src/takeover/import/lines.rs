@@ -225,7 +225,7 @@ impl<'a> Import<'a> {
     fn old_and_new(&self, plan: &Plan) -> Vec<(Role, &'a Effective, Effective)> {
         let side = |service: &ServiceSpec| {
             let planned = parse(service.files.first()?.text.as_bytes()).into_iter().collect();
-            Some((service.role, self.found.file(service.role)?, planned))
+            Some((service.role(), self.found.file(service.role())?, planned))
         };
         plan.services.iter().filter_map(side).collect()
     }

@@ -190,7 +190,7 @@ pub fn changes(spec: &ServiceSpec, old: &Jvm, mut properties: Vec<u8>, user: &st
         Some(from) if difference.what == OPTION => {
             difference.to.as_ref().is_none_or(|to| !to.eq_ignore_ascii_case(from))
         }
-        Some(from) => !is_same(spec.role, &difference.what, from, difference.to.as_deref()),
+        Some(from) => !is_same(spec.role(), &difference.what, from, difference.to.as_deref()),
         None => difference.what != OPTION,
     };
     lines.extend(found.iter().filter(is_real_change).map(ToString::to_string));

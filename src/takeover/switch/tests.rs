@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use crate::model::{BrokerId, NodeName, QuorumRole, Role};
+use crate::model::{BrokerId, NodeName, QuorumRole, Role, Roles};
 
 use super::*;
 
@@ -233,7 +233,7 @@ fn what_changes_for_a_jvm_is_said_and_nothing_else() {
     let file = |path: &str, text: &str| RenderedFile { path: path.into(), text: text.to_owned() };
     let args = ["-Xmx1G", "-XX:+ExitOnOutOfMemoryError", "-cp", "/opt/kafka/libs/*", "kafka.Kafka", "/run/s"];
     let spec = ServiceSpec {
-        role: Role::Kafka,
+        roles: Roles::only(Role::Kafka),
         program: "/bin/java".into(),
         args: args.map(arg).to_vec(),
         environment: vec![],

@@ -12,9 +12,8 @@ use crate::client::zookeeper::znode::UPGRADE;
 use crate::cluster::documents::json::{self, ParseError, check_length, check_name};
 use crate::cluster::documents::roll::{RollDoc, RollState, StepState, with_age};
 use crate::cluster::store::Procedure;
-use crate::machine::numbers;
 use crate::model::{
-    Migration, MigrationPhase, NodeName, Release, RollVerb, Span, UpgradeSeen, UpgradeTask, UpgradeWork,
+    Migration, MigrationPhase, NodeName, Release, RollVerb, Span, UpgradeSeen, UpgradeTask, UpgradeWork, Version,
 };
 use crate::plan::inter_broker::InterBroker;
 
@@ -149,13 +148,13 @@ impl Upgrade {
         let runs = nodes.iter().map(|(_, runs)| Release { kafka: runs.of_quorum_members().to_owned(), ..runs.clone() });
         let runs: Vec<Release> = runs.collect();
         // After an aborted upgrade the nodes differ. The way back leads to the release that is farthest from the new one.
-        let returns = runs.iter().any(|runs| numbers(&runs.kafka) > numbers(&to.kafka));
+        let returns = runs.iter().any(|runs| Version::of(&runs.kafka) > Version::of(&to.kafka));
         // In the middle of a migration, a broker without ZooKeeper has no protocol, but returns to that of its release.
         let migrates = |runs: &Release| runs.migration.as_ref().is_some_and(|it| it.phase < MigrationPhase::Done);
         let read = |runs: &Release| {
             InterBroker::read(runs.protocol.as_deref().or(migrates(runs).then_some(runs.kafka.as_str()))?)
         };
-        let by_age = |runs: &&Release| numbers(&runs.kafka);
+        let by_age = |runs: &&Release| Version::of(&runs.kafka);
         let (kafka, protocol) = match returns {
             true => (runs.iter().max_by_key(by_age), runs.iter().filter_map(read).max()),
             false => (runs.iter().min_by_key(by_age), runs.iter().filter_map(read).min()),
@@ -404,7 +403,7 @@ impl Upgrade {
         }
         // A migration has a second new release.
         if let Some(Stage::Migration(next)) = self.stages.get(upgrade.done) {
-            let behind = upgrade.nodes.iter_mut().filter(|it| numbers(&it.runs.kafka) < numbers(&next.kafka));
+            let behind = upgrade.nodes.iter_mut().filter(|it| Version::of(&it.runs.kafka) < Version::of(&next.kafka));
             behind.for_each(|progress| progress.prepared = false);
         }
         if upgrade.done >= upgrade.stages.len() {

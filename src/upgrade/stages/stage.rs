@@ -11,8 +11,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::machine::numbers;
-use crate::model::{Migration, MigrationPhase, Release, RollVerb};
+use crate::model::{Migration, MigrationPhase, Release, RollVerb, Version};
 use crate::plan::inter_broker::{ClusterProtocol, InterBroker, has_standstill};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,7 +142,7 @@ impl fmt::Display for Stage {
 pub fn target(kafka: &str, nodes: &[Release]) -> Release {
     let used = nodes.iter().filter_map(|runs| InterBroker::read(runs.protocol.as_deref()?)).min();
     let own = used.as_ref().and_then(|_| ClusterProtocol::default().for_release(kafka));
-    let protocol = if nodes.iter().any(|runs| numbers(&runs.kafka) > numbers(kafka)) {
+    let protocol = if nodes.iter().any(|runs| Version::of(&runs.kafka) > Version::of(kafka)) {
         used.min(own)
     } else if has_standstill(kafka) {
         used // with this release a newer protocol does more harm than good
@@ -238,7 +237,7 @@ pub const UNREADABLE_OFFSETS: &str = "Kafka before 3.5 cannot read the consumer 
 /// The release that the way back from a migration leads to instead of `from`, if a broker among `nodes` is ahead of its quorum members. Kafka 4 writes
 /// version 4 of `OffsetCommitValue`. A coordinator before 3.5 that finds one loads no offsets at all, so consumers skip records or read them again.
 pub fn oldest_return<'a>(from: &Release, mut nodes: impl Iterator<Item = &'a Release>) -> Option<Release> {
-    let bridge = nodes.find_map(Release::bridge).filter(|_| numbers(&from.kafka) < numbers("3.5"))?;
+    let bridge = nodes.find_map(Release::bridge).filter(|_| Version::of(&from.kafka) < Version::of("3.5"))?;
     let protocol = InterBroker::read(bridge).map(|protocol| protocol.to_string());
     Some(Release { kafka: bridge.to_owned(), protocol, migration: None })
 }

@@ -19,8 +19,7 @@ use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::host::{HostRoot, facts, facts_of_release};
 use crate::machine::jvm_options::{check_jvm_options, jvm};
 use crate::machine::programs::{ProgramOutput, run};
-use crate::model::{Release, Role, WaitReason};
-use crate::plan::spec::line_of;
+use crate::model::{Release, Role, Version, WaitReason};
 use crate::plan::{self, Plan, ServiceSpec, inter_broker, properties, removed};
 
 /// Time limit for one Java process. It needs 2 s, but more on a busy node.
@@ -64,7 +63,7 @@ pub fn examine(config: &Config, next: &Config, release: Release) -> ReleaseRepor
         Err(refusal) => report.problems.push(refusal.to_string()),
     }
     let preflights: Vec<_> =
-        next.services.iter().map(|spec| (spec.role, preflight::examine(&next, spec.role))).collect();
+        next.services.iter().map(|spec| (spec.role(), preflight::examine(&next, spec.role()))).collect();
     // The services that run now use the ports.
     let is_port = |finding: &Finding| matches!(finding.wait, Some(WaitReason::PortHeld { .. }));
     let refusals = judge_services(&next, &preflights)
@@ -89,25 +88,25 @@ pub fn examine(config: &Config, next: &Config, release: Release) -> ReleaseRepor
 /// for up to a minute.
 pub fn prepare(config: &Config, version: &str) -> Result<Vec<String>, String> {
     let release = Release { kafka: version.to_owned(), ..Release::default() };
-    let next = match config.with_controllers() {
+    let next = match config.after_migration() {
         // Kafka 4 has no ZooKeeper, even if the node still runs one.
-        Some(kraft) if line_of(version) >= Some((4, 0)) => Config { migration: None, ..kraft.clone() },
+        Some(kraft) if Version::of(version).line() >= Some((4, 0)) => kraft,
         Some(_) | None => config.clone(),
     };
     let (present, next) = plans(config, &next, release)?;
     let mut lines = Vec::new();
     for service in &next.services {
         let Some(archive) = Archive::of(&next, service).filter(|archive| !archive.file.is_file()) else { continue };
-        let before = present.service(service.role).and_then(|service| Archive::of(&present, service));
-        if !before.is_some_and(|before| archive.copy_class_list(&before)) && service.role == Role::Kafka {
+        let before = present.service(service.role()).and_then(|service| Archive::of(&present, service));
+        if !before.is_some_and(|before| archive.copy_class_list(&before)) && service.role() == Role::Kafka {
             // This lists the classes of the first second of a start.
             let _ = rehearse(&next, Some(archive.class_list()));
         }
         // The upgrade waits for this. With a low priority it would take many minutes on a busy node.
         lines.push(match archive.create(service, 0, || false) {
-            Ok(()) => format!("created a class data archive for {} (Kafka {version})", service.role),
+            Ok(()) => format!("created a class data archive for {} (Kafka {version})", service.role()),
             Err(error) => {
-                format!("could not create a class data archive for {} (Kafka {version}): {error}; this is harmless: the archive only speeds up starts", service.role)
+                format!("could not create a class data archive for {} (Kafka {version}): {error}; this is harmless: the archive only speeds up starts", service.role())
             }
         });
     }
@@ -130,7 +129,7 @@ fn jars(plan: &Plan) -> String {
 
 /// Kafka 4 replaced log4j 1 by log4j 2, which has another file format.
 fn old_log4j(present: &Plan, next: &Plan) -> Option<String> {
-    let is_new = |plan: &Plan| plan.facts.kafka.kafka.as_deref().and_then(line_of) >= Some((4, 0));
+    let is_new = |plan: &Plan| plan.facts.kafka.kafka.as_deref().and_then(|it| Version::of(it).line()) >= Some((4, 0));
     let log4j_file = next.config.log4j(Role::Kafka).filter(|_| is_new(next) && !is_new(present))?;
     Some(format!(
         "[kafka] log4j: {} is for log4j 1, but Kafka 4 reads only log4j 2: remove [kafka] log4j; after the upgrade, you can set it to a log4j 2 file",

@@ -9,7 +9,7 @@ use kafka_node::checks::{
     Defect, DirectoryFacts, DirectoryState, Finding, OwnAddress, ServiceFacts, Space, Weight, failed_directories,
     judge, judge_survey, outcome, waits_for_fix,
 };
-use kafka_node::config::{Config, Heap};
+use kafka_node::config::{ClusterKind, Config, Heap};
 use kafka_node::machine::sockets::Listener;
 use kafka_node::model::{NodeName, PreflightOutcome, Role, Roles, WaitReason};
 use kafka_node::plan::make;
@@ -60,7 +60,7 @@ const CONTROLLER: Role = Role::Controller;
 
 /// The same node with a controller instead of ZooKeeper.
 fn kraft(config: &mut Config) {
-    config.cluster_id = Some("MkU3OEVBNTcwNTJENDM2Qg".into());
+    config.kind = ClusterKind::Kraft { id: "MkU3OEVBNTcwNTJENDM2Qg".into() };
     config.nodes.iter_mut().for_each(|node| node.roles = Roles { zookeeper: false, controller: true, kafka: true });
 }
 
@@ -212,7 +212,7 @@ fn a_broker_starts_without_a_failed_log_directory_and_waits_when_all_have_failed
         let (config, mut seen) = changed(KAFKA, *change);
         let plan = make(config, facts("11.0.24"));
         assert_ne!(outcome(&judge(&plan, KAFKA, &seen)), PreflightOutcome::Passed, "{code}: it is the only one");
-        let good = if plan.config.cluster_id.is_some() {
+        let good = if plan.config.uses_controllers() {
             b"version=1\nnode.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\n".as_slice()
         } else {
             b"version=0\nbroker.id=1\ncluster.id=abc\n"

@@ -47,7 +47,7 @@ fn rendered(outcome: &Imported, node: &str) -> BTreeMap<(Role, String), String> 
     let toml = outcome.toml.clone().expect("it was made");
     let config = config::read(&[("kafka-node.toml".into(), toml.clone())], Some(node), &[]);
     let plan = make(config.unwrap_or_else(|errors| panic!("{errors}\n{toml}")), facts());
-    let files = plan.services.iter().map(|service| (service.role, service.files.first().expect("properties")));
+    let files = plan.services.iter().map(|service| (service.role(), service.files.first().expect("properties")));
     files
         .flat_map(|(role, file)| properties::parse(file.text.as_bytes()).into_iter().map(move |(k, v)| ((role, k), v)))
         .collect()

@@ -76,7 +76,7 @@ fn each_node_of_three_gets_its_own_values() {
 #[test]
 fn both_are_started_in_order_and_probed_where_they_listen() {
     let plan = make(three_nodes(), facts("11.0.24"));
-    let services: Vec<_> = plan.services.iter().map(|s| (s.role, s.main_class, s.probe_address.as_str())).collect();
+    let services: Vec<_> = plan.services.iter().map(|s| (s.role(), s.main_class, s.probe_address.as_str())).collect();
     let expected = [
         (Role::ZooKeeper, "org.apache.zookeeper.server.quorum.QuorumPeerMain", "kafkanode1:2181"),
         (Role::Kafka, "kafka.Kafka", "127.0.0.1:9092"),

@@ -10,7 +10,7 @@ use kafka_node::checks::preflight::examine_below;
 use kafka_node::checks::{
     DirectoryState, Finding, OwnAddress, ServiceFacts, Weight, binds, judge, outcome, spec_for_start, survey,
 };
-use kafka_node::config::Config;
+use kafka_node::config::{ClusterKind, Config};
 use kafka_node::machine::host::{self, HostRoot};
 use kafka_node::model::{NodeName, PreflightOutcome, Role, WaitReason};
 use kafka_node::plan::{Plan, ServiceSpec, make};
@@ -328,7 +328,7 @@ fn kafka_starts_without_a_log_directory_that_is_gone_and_creates_nothing_in_its_
     // In KRaft mode, the first log directory also contains the metadata of the cluster.
     fs::remove_dir(&a).expect("removed");
     let id = "MkU3OEVBNTcwNTJENDM2Qg";
-    machine.config.cluster_id = Some(id.into());
+    machine.config.kind = ClusterKind::Kraft { id: id.into() };
     machine.write("data/b/meta.properties", &format!("version=1\nnode.id=1\ncluster.id={id}\n"));
     let spec = start(&machine);
     let state = machine.path("state/kafka");

@@ -35,14 +35,15 @@ fn each_phase_has_the_services_and_properties_that_kafka_expects() {
     for phase in MigrationPhase::ALL {
         let plan = make(in_phase(THREE_NODES, phase), facts_in(phase));
         for service in &plan.services {
-            let _ = writeln!(text, "{phase}: {}", service.role);
+            let _ = writeln!(text, "{phase}: {}", service.role());
             let rendered = service.files.iter().find(|file| file.path.to_str() == service.properties_path());
             // The servers of ZooKeeper do not change.
-            let shown = rendered.filter(|_| service.role != Role::ZooKeeper).map_or("", |file| &file.text);
+            let shown = rendered.filter(|_| service.role() != Role::ZooKeeper).map_or("", |file| &file.text);
             for (key, value) in parse(shown.as_bytes()) {
                 let _ = writeln!(text, "    {key}={value}");
             }
-            for file in service.identity.iter().filter(|file| service.role == Role::Controller && !file.text.is_empty())
+            for file in
+                service.identity.iter().filter(|file| service.role() == Role::Controller && !file.text.is_empty())
             {
                 let _ = writeln!(text, "    {}: {}", file.path.display(), file.text.trim_end().replace('\n', " "));
             }
@@ -67,10 +68,7 @@ fn the_file_of_the_operator_is_changed_only_where_the_migration_changes_it() {
     assert_eq!(config::rewritten("kafka-node.toml", &new, CLUSTER), Some(new.clone()), "once is enough");
     let without = config::read_without_zookeeper(&[("a".to_owned(), old)], None, &["kafkanode1".to_owned()], CLUSTER);
     let read = config::read(&[("a".to_owned(), new)], None, &["kafkanode1".to_owned()]).expect("a configuration");
-    assert_eq!(
-        (read.voters(), read.cluster_id.clone()),
-        without.map(|it| (it.voters(), it.cluster_id)).expect("the same")
-    );
+    assert_eq!((read.voters(), read.kind.clone()), without.map(|it| (it.voters(), it.kind)).expect("the same"));
     let inline = "node = [{ name = \"a\", id = 1, roles = [\"zookeeper\"] }]\n";
     assert_eq!(config::rewritten("kafka-node.toml", inline, CLUSTER), None, "only a person can change it");
 }

@@ -23,7 +23,7 @@ fn plan(keys: &str) -> Plan {
 
 fn started(plan: &Plan) -> Running {
     let jvms = plan.services.iter().map(|spec| StartedWith {
-        role: spec.role,
+        role: spec.role(),
         properties: parse(spec.files[0].text.as_bytes()),
         options: spec.args.iter().map(|arg| arg.text.clone()).filter(|arg| arg.starts_with("-D")).collect(),
     });
@@ -42,7 +42,7 @@ fn listeners(list: &str, between: &str, mechanisms: &str) -> String {
 /// Everything that decides where and how kafka-node connects.
 fn connections(plan: &Plan) -> String {
     let config = &plan.config;
-    let probes: Vec<_> = plan.services.iter().map(|spec| (spec.role, &spec.probe_address)).collect();
+    let probes: Vec<_> = plan.services.iter().map(|spec| (spec.role(), &spec.probe_address)).collect();
     let listeners = config.nodes.iter().map(|node| node.client_listener().map(|it| (&it.protocol, &it.advertised)));
     let listeners: Vec<_> = listeners.collect();
     let quorum = (&config.ensemble, config.voters(), &config.controller.listener, config.zookeeper_tls_port());

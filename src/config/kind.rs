@@ -1,0 +1,94 @@
+//! The kind of cluster: whether ZooKeeper or KRaft controllers keep its metadata, or both during a migration. It is chosen once, when the configuration is read.
+//! Other folders ask the functions here, so a new kind has to be handled only in this file.
+
+use crate::model::{MigrationPhase, Role};
+
+use super::valid::Config;
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum ClusterKind {
+    /// ZooKeeper also stores the id of the cluster.
+    ZooKeeper,
+    /// On the way from ZooKeeper to KRaft. `other` is the configuration for the kind of quorum that the broker does not use in this phase.
+    Migrating { phase: MigrationPhase, id: String, other: Box<Config> },
+    /// `id` is `[cluster] id`, or the id that ZooKeeper had before a migration.
+    Kraft { id: String },
+}
+
+impl Config {
+    /// The role of the quorum members that the brokers use.
+    pub fn quorum(&self) -> Role {
+        match &self.kind {
+            ClusterKind::ZooKeeper => Role::ZooKeeper,
+            ClusterKind::Migrating { phase, .. } if *phase < MigrationPhase::Brokers => Role::ZooKeeper,
+            ClusterKind::Migrating { .. } | ClusterKind::Kraft { .. } => Role::Controller,
+        }
+    }
+
+    /// Whether the brokers use ZooKeeper.
+    pub fn uses_zookeeper(&self) -> bool {
+        self.quorum() == Role::ZooKeeper
+    }
+
+    /// Whether the brokers use KRaft controllers.
+    pub fn uses_controllers(&self) -> bool {
+        self.quorum() == Role::Controller
+    }
+
+    /// The id of the cluster, if its brokers use controllers.
+    pub fn cluster_id(&self) -> Option<&str> {
+        match &self.kind {
+            ClusterKind::ZooKeeper => None,
+            ClusterKind::Migrating { id, .. } | ClusterKind::Kraft { id } => self.uses_controllers().then_some(id),
+        }
+    }
+
+    /// The phase of the migration; `None` if the node takes part in none.
+    pub fn phase(&self) -> Option<MigrationPhase> {
+        match &self.kind {
+            ClusterKind::Migrating { phase, .. } => Some(*phase),
+            ClusterKind::ZooKeeper | ClusterKind::Kraft { .. } => None,
+        }
+    }
+
+    /// During a migration a node runs both a ZooKeeper server and a controller. Returns the configuration of the one that the node's broker does not use.
+    pub fn other_member(&self) -> Option<&Config> {
+        self.other().filter(|other| self.phase() >= Some(MigrationPhase::Copying) && other.this_node().roles.member())
+    }
+
+    /// The configuration with ZooKeeper, if the cluster still has ZooKeeper.
+    pub fn with_zookeeper(&self) -> Option<&Config> {
+        if self.uses_zookeeper() { Some(self) } else { self.other() }
+    }
+
+    /// The configuration with ZooKeeper, as long as controllers or brokers write to it.
+    pub fn with_live_zookeeper(&self) -> Option<&Config> {
+        self.with_zookeeper().filter(|_| self.phase() < Some(MigrationPhase::Finalized))
+    }
+
+    /// The configuration with controllers, if the cluster has them or will have them.
+    pub fn with_controllers(&self) -> Option<&Config> {
+        if self.uses_controllers() { Some(self) } else { self.other() }
+    }
+
+    /// The configuration of the node after the migration, if the cluster has controllers or will have them.
+    pub fn after_migration(&self) -> Option<Config> {
+        let kraft = self.with_controllers()?;
+        Some(Config { kind: ClusterKind::Kraft { id: kraft.cluster_id()?.to_owned() }, ..kraft.clone() })
+    }
+
+    fn other(&self) -> Option<&Config> {
+        match &self.kind {
+            ClusterKind::Migrating { other, .. } => Some(other),
+            ClusterKind::ZooKeeper | ClusterKind::Kraft { .. } => None,
+        }
+    }
+
+    /// The second configuration of a migration.
+    pub fn other_mut(&mut self) -> Option<&mut Config> {
+        match &mut self.kind {
+            ClusterKind::Migrating { other, .. } => Some(other),
+            ClusterKind::ZooKeeper | ClusterKind::Kraft { .. } => None,
+        }
+    }
+}
