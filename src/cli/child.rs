@@ -17,9 +17,10 @@ use crate::config::Config;
 use crate::machine::processes::set_own_name;
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::fulfil;
+use crate::upgrade::work::execute;
 
 use super::common::{block_on, fail, print};
-use super::{Exit, cluster_status, upgrade_work};
+use super::{Exit, cluster_status};
 
 pub(super) fn child() -> Exit {
     // The kernel has named this process after /proc/self/exe.
@@ -57,7 +58,7 @@ async fn answer(config: &Config, request: Request) -> Reply {
         }
         Request::Elect => elect_preferred(config, limit).await.map(Reply::Elected),
         Request::ReadCluster => Ok(Reply::Cluster(cluster_status::json(config, &store, limit).await)),
-        Request::UpgradeWork => upgrade_work::work(config).await.map(Reply::UpgradeWork),
+        Request::UpgradeWork => execute::work(config).await.map(Reply::UpgradeWork),
     };
     store.close().await;
     reply.unwrap_or_else(Reply::Failed)

@@ -13,7 +13,7 @@ use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::{ClusterSnapshot, MemberState, SafetyPolicy, judge};
-use crate::cluster::store::{Store, StoreError};
+use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::{Config, Node};
 use crate::model::{Denial, NodeName, PartitionSeen, Role, SafetyMessage, SafetyRemark, Span, WatchdogOff};
 use crate::report::peers;
@@ -21,7 +21,7 @@ use crate::report::status::StatusReport;
 use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::Exit;
-use super::common::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Row, now, print, print_error, table, with_store};
+use super::common::{Row, now, print, print_error, table, with_store};
 use super::watchdog::ignores_switch;
 
 /// The results of all queries.

@@ -10,12 +10,11 @@ use std::fmt::Write as _;
 use std::future::Future;
 use std::io::{BufRead, IsTerminal, Write};
 use std::process::ExitCode;
-use std::time::{Duration, SystemTime};
 
 use tokio::signal::unix::{SignalKind, signal};
 
 pub(super) use crate::cluster::documents::identity::wall_clock as now;
-use crate::cluster::store::{Store, StoreError};
+use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::logs::{events, oneshot};
 use crate::machine::host::as_root;
@@ -100,14 +99,6 @@ pub(super) fn shortened(text: &str) -> String {
     }
 }
 
-/// Describes the failed change of a shared document. If the reply was lost, the change (`done`) may have happened nevertheless.
-pub(super) fn describe_failure(done: &str, error: &StoreError) -> String {
-    match error.is_refusal() {
-        true => format!("nothing was changed: {error}"),
-        false => format!("it is unknown whether {done}: {error}"),
-    }
-}
-
 /// Prints an error and returns the exit code.
 pub(super) fn fail(exit: Exit, text: &str) -> Exit {
     print_error(text);
@@ -170,11 +161,6 @@ pub(super) fn table(rows: &[Row], indent: &str) -> String {
     text
 }
 
-/// Timeout of one request to the store of shared documents.
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout of a query of the whole cluster; 10,000 partitions take 2 s.
-pub(super) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(20);
-
 /// Runs `work` on a new event loop. Must not be called within an event loop.
 pub(super) fn block_on(work: impl Future<Output = Exit>) -> Exit {
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
@@ -204,12 +190,6 @@ pub(super) fn user_on(node: &str) -> String {
     let name = names.into_iter().find_map(|name| std::env::var(name).ok().filter(|name| !name.is_empty()));
     let unnamed = if as_root() { "root" } else { "unknown user" };
     format!("{} on {node}", name.as_deref().unwrap_or(unnamed).replace(char::is_control, "?"))
-}
-
-/// The id of a new rolling restart or upgrade: the present time.
-pub(super) fn new_id() -> String {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    format!("{:x}", since.as_millis())
 }
 
 /// Waits for SIGINT or SIGTERM and returns its name. After the first call, neither kills this process any more.

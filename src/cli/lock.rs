@@ -6,13 +6,13 @@ use clap::{Args, Subcommand};
 
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::documents::lock::LockDoc;
-use crate::cluster::store::Store;
 use crate::cluster::store::repair::Resettable;
+use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::model::NodeName;
 
 use super::Exit;
-use super::common::{REQUEST_TIMEOUT, describe_failure, fail, log_change, print, user_and_node, with_store};
+use super::common::{fail, log_change, print, user_and_node, with_store};
 use super::reset::{ResetArgs, reset};
 
 /// Arguments of `kafka-node lock`.
@@ -116,9 +116,8 @@ async fn release(config: &Config, store: &Store, holder: &str, because: &str, ye
             print(&text);
             Exit::Yes
         }
-        Err(error) => fail(
-            Exit::No,
-            &format!("{}\n  help: kafka-node lock show", describe_failure("the lock was released", &error)),
-        ),
+        Err(error) => {
+            fail(Exit::No, &format!("{}\n  help: kafka-node lock show", error.describe("the lock was released")))
+        }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::safety::permission::{Permission, check_safety};
-use crate::cluster::store::Store;
+use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::machine::host::{HostRoot, as_root};
 use crate::machine::programs::{Programs, SystemPrograms};
@@ -23,7 +23,7 @@ use crate::supervisor::SAFETY_LIMIT;
 
 use super::Exit;
 use super::can_reboot::denial_lines;
-use super::common::{REQUEST_TIMEOUT, fail, interrupted, print_or_log, print_remark, with_store};
+use super::common::{fail, interrupted, print_or_log, print_remark, with_store};
 
 use clap::Args;
 

@@ -4,13 +4,13 @@
 
 use clap::Args;
 
-use crate::cluster::store::Store;
 use crate::cluster::store::repair::{Replaced, Resettable};
+use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::Exit;
-use super::common::{REQUEST_TIMEOUT, describe_failure, fail, log_change, print, user_and_node};
+use super::common::{fail, log_change, print, user_and_node};
 
 /// The options of each `reset`.
 #[derive(Clone, Debug, Args)]
@@ -28,7 +28,7 @@ pub(super) async fn reset(config: &Config, store: &Store, which: Resettable, arg
     let by = user_and_node(config);
     match store.reset::<UpgradeDoc>(which, &by, because, REQUEST_TIMEOUT).await {
         Ok(replaced) => report(which, &format!("{by}, because: {because}"), &replaced),
-        Err(error) => fail(Exit::No, &describe_failure(&format!("{which} was reset"), &error)),
+        Err(error) => fail(Exit::No, &error.describe(&format!("{which} was reset"))),
     }
 }
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::documents::identity::{OnlineNode, new_id};
 use crate::cluster::documents::roll::{RollDoc, RollState, StepState};
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::order;
 use crate::cluster::store::repair::Resettable;
-use crate::cluster::store::{Procedure, Store};
+use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::machine::deadline::poll_forever;
 use crate::model::{NodeName, RollVerb, Span};
@@ -21,9 +21,7 @@ use crate::supervisor::SAFETY_LIMIT;
 use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::Exit;
-use super::common::{
-    REQUEST_TIMEOUT, describe_failure, fail, interrupted, new_id, now, print, user_and_node, with_store,
-};
+use super::common::{fail, interrupted, now, print, user_and_node, with_store};
 use super::reset::{ResetArgs, reset};
 
 /// Interval of the progress display.
@@ -146,7 +144,7 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
         let failure = match store.read_roll(REQUEST_TIMEOUT).await {
             Ok(Some(roll)) if roll.id == id => None,
             Ok(_) => Some(format!("the rolling restart was not started: {error}")),
-            Err(_) => Some(describe_failure("the rolling restart was started", &error)),
+            Err(_) => Some(error.describe("the rolling restart was started")),
         };
         if let Some(failure) = failure {
             return fail(Exit::No, &format!("{failure}\n  help: kafka-node roll status"));
@@ -218,7 +216,7 @@ async fn change(
         }
         Err(error) => fail(
             Exit::No,
-            &format!("{}\n  help: kafka-node roll status", describe_failure("the rolling restart was changed", &error)),
+            &format!("{}\n  help: kafka-node roll status", error.describe("the rolling restart was changed")),
         ),
     }
 }

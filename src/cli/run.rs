@@ -15,10 +15,10 @@ use crate::model::{Priority, RollVerb, WaitReason};
 use crate::plan::{self, Plan};
 use crate::runtime::{self, Before, NodeEnd, Obstacle, OrphansEnd, SuccessorCheck};
 use crate::security::providers;
+use crate::upgrade::kraft::copies;
 
 use super::check::option_findings;
 use super::common::{fail, print_error, print_remark, shortened};
-use super::migration::delete_old_zookeeper_copies;
 use super::{Exit, SourceArgs, load};
 
 pub(super) fn run(source: &SourceArgs) -> Exit {
@@ -51,7 +51,7 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     config.require_secrets().map_err(|error| fail(Exit::BadConfig, &error))?;
     config.secrets.provided = providers::provided(&config).values;
     let lock = NodeLock::create(&config).map_err(|error| fail_to_start(&error))?;
-    delete_old_zookeeper_copies(&config);
+    copies::delete_old(&config);
     let facts = host::facts(&config, &host::HostRoot::machine());
     let facts = facts.map_err(|error| fail(Exit::BadConfig, &error.to_string()))?;
     let mut plan = plan::make(config, facts);

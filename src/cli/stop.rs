@@ -12,7 +12,7 @@ use clap::Args;
 
 use crate::cluster::documents::identity::OnlineNode;
 use crate::cluster::store::repair::Resettable;
-use crate::cluster::store::{Store, StoreError};
+use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::{Config, Node};
 use crate::jvm;
 use crate::machine::deadline::{Deadline, poll, poll_forever};
@@ -24,10 +24,7 @@ use crate::model::{Presence, Priority, SystemOutcome};
 use crate::report::ask::{self, ControlError};
 use crate::upgrade::stages::document::UpgradeDoc;
 
-use super::common::{
-    REQUEST_TIMEOUT, block_on, confirm, describe_failure, fail, interrupted, log_change, print, print_or_log,
-    user_and_node, with_store,
-};
+use super::common::{block_on, confirm, fail, interrupted, log_change, print, print_or_log, user_and_node, with_store};
 use super::status::describe_control_error;
 use super::{Exit, reset};
 
@@ -154,7 +151,7 @@ async fn request_cluster_stop(config: &Config, store: &Store, because: &str, yes
             Exit::Yes
         }
         Err(error) => {
-            let message = describe_failure("the request to stop all nodes was stored", &error);
+            let message = error.describe("the request to stop all nodes was stored");
             let help = "if kafka-node status --cluster does not show the request, run this command again";
             fail(Exit::No, &format!("{message}\n  help: {help}"))
         }
@@ -202,7 +199,7 @@ async fn withdraw(config: &Config, store: &Store) -> Exit {
         }
         Ok(false) => drop(print("there is no request to stop all nodes")),
         Err(error) => {
-            let message = describe_failure("the request to stop all nodes was withdrawn", &error);
+            let message = error.describe("the request to stop all nodes was withdrawn");
             let help = "run this command again; to see whether the request still exists: kafka-node status --cluster";
             return fail(Exit::No, &format!("{message}\n  help: {help}"));
         }

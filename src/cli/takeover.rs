@@ -16,7 +16,7 @@ use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::safety::permission::{Permission, check_safety};
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::SafetyPolicy;
-use crate::cluster::store::Store;
+use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::machine::deadline::{Deadline, poll, poll_forever};
 use crate::machine::host::{HostRoot, as_root};
@@ -33,9 +33,7 @@ use crate::takeover::switch::{
 use super::Exit;
 use super::can_reboot::help;
 use super::check::{access, examine, jvm_option_findings};
-use super::common::{
-    CLUSTER_TIMEOUT, REQUEST_TIMEOUT, block_on, confirm, fail, print, print_error, signalled, with_store,
-};
+use super::common::{block_on, confirm, fail, print, print_error, signalled, with_store};
 
 /// Interval between two safety checks.
 const CHECK_PAUSE: Duration = Duration::from_secs(3);

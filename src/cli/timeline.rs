@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use crate::cluster::store::REQUEST_TIMEOUT;
 use crate::config::Config;
 use crate::jvm::started;
 use crate::report::history::read;
 use crate::report::timeline::{Timeline, episodes, of_roll};
 
 use super::Exit;
-use super::common::{REQUEST_TIMEOUT, fail, print, with_store};
+use super::common::{fail, print, with_store};
 
 /// Arguments of `kafka-node timeline`.
 #[derive(Clone, Debug, Args)]

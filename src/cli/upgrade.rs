@@ -1,35 +1,29 @@
-//! `kafka-node upgrade`: changes the release of Kafka on all nodes, or returns to the one before. This command asks every node whether it can run the
-//! release, prints the stages, and stores the plan in the cluster. The supervisors carry it out (`upgrade_work`).
+//! `kafka-node upgrade`: its arguments, its questions, and the progress of an upgrade on the terminal. `upgrade::work::command` does the work.
 //!
 //! A stage is usually one rolling restart; the soak time is the wait before the stage that cannot be undone.
 //!
-//! Effects: ZooKeeper, brokers, the clock, signals, the terminal.
+//! Effects: the shared documents, the clock, signals, the terminal.
 
 use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use tokio::time::sleep;
 
-use crate::cluster::documents::roll::{RollDoc, RollState, Step, StepState};
+use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::store::repair::Resettable;
-use crate::cluster::store::{Procedure, Store, StoreError};
+use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Config;
-use crate::machine::deadline::Deadline;
-use crate::machine::host::suits;
-use crate::model::{MigrationPhase, Release, Version, systemd_span};
-use crate::plan::features::{lower_than, newer_than};
-use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
-use crate::upgrade::stages::stage::{Stage, target};
-use crate::upgrade::work::features::of_cluster;
+use crate::machine::deadline::poll_forever;
+use crate::model::systemd_span;
+use crate::upgrade::stages::document::Upgrade;
+use crate::upgrade::stages::order::{Order, Standing};
+use crate::upgrade::stages::refusal::Refusal;
+use crate::upgrade::stages::stage::Stage;
+use crate::upgrade::work::command::{Begun, Command, CommandError, Operator, read};
+use crate::upgrade::work::planning::Request;
 
-use super::common::{
-    CLUSTER_TIMEOUT, REQUEST_TIMEOUT, confirm, describe_failure, fail, interrupted, new_id, now, print, user_and_node,
-    with_store,
-};
-use super::migration::{NO_WAY_BACK, plan_migration, plan_withdrawal};
-use super::release_check::{CHECK_LIMIT, ask_nodes, obstacles, refuse};
+use super::common::{confirm, fail, interrupted, now, print, user_and_node, with_store};
 use super::reset::{ResetArgs, reset};
 use super::roll::{PAUSE, Screen, StatusArgs, lines};
 use super::setup::{SetupArgs, setup, version};
@@ -97,13 +91,6 @@ fn soak(text: &str) -> Result<Duration, String> {
     parsed.ok_or_else(|| "expected a time of at most a year, e.g. 24h or 0".to_owned())
 }
 
-/// The upgrade and the last rolling restart.
-type Documents = (UpgradeDoc, Option<RollDoc>);
-
-async fn read(store: &Store) -> Result<Documents, StoreError> {
-    tokio::try_join!(store.read::<UpgradeDoc>(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT))
-}
-
 pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) -> Exit {
     if let Some(archive) = &args.kafka
         && !args.dry_run
@@ -113,38 +100,89 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             return exit;
         }
     }
-    let (moved, until_soak) = (Cell::new(false), args.verb.is_none());
-    let exit = with_store(config, async |store| match args.verb {
-        Some(UpgradeVerb::Status(args)) if args.watch => follow(store, false, &moved).await,
-        Some(UpgradeVerb::Status(args)) => status(store, args.json).await,
-        Some(UpgradeVerb::Pause) => change(config, store, RollDoc::pause, Upgrade::pause).await,
-        Some(UpgradeVerb::Resume { yes }) => match confirm_final_step(store, yes).await {
-            Ok(agrees) => change(config, store, |roll, _| roll.resume(), |it, _| it.resume(agrees)).await,
-            Err(exit) => exit,
-        },
-        Some(UpgradeVerb::Abort) => change(config, store, RollDoc::abort, Upgrade::abort).await,
-        Some(UpgradeVerb::Reset(ref args)) => reset(config, store, Resettable::Upgrade, args).await,
-        None if args.to.is_none() && !args.back => status(store, false).await,
-        None => {
-            let exit = begin(config, store, args).await;
-            // Remove the question whether the nodes can run the release, because only this command reads the answers.
-            let _ =
-                store.edit::<UpgradeDoc>(REQUEST_TIMEOUT, |doc| Ok(UpgradeDoc { check: None, ..doc.clone() })).await;
-            match exit {
-                Ok(()) if args.detach => {
-                    print("the upgrade has started; to see its progress, run on any node: kafka-node upgrade status");
-                    Exit::Yes
-                }
-                Ok(()) => follow(store, true, &moved).await,
-                Err(exit) => exit,
+    let (mut watch, terminal) = (false, Terminal { yes: args.yes, declined: Cell::new(Exit::No) });
+    let exit = with_store(config, async |store| {
+        let command = Command { config, store, operator: &terminal, by: user_and_node(config) };
+        let order = match args.verb {
+            Some(UpgradeVerb::Status(args)) if args.watch => {
+                watch = true;
+                return Exit::Yes;
             }
+            Some(UpgradeVerb::Status(args)) => return status(store, args.json).await,
+            Some(UpgradeVerb::Reset(ref args)) => return reset(config, store, Resettable::Upgrade, args).await,
+            Some(UpgradeVerb::Pause) => Order::Pause,
+            Some(UpgradeVerb::Abort) => Order::Abort,
+            Some(UpgradeVerb::Resume { yes }) => match confirm_final_step(store, yes).await {
+                Ok(agrees) => Order::Resume { agrees },
+                Err(exit) => return exit,
+            },
+            None if args.to.is_none() && !args.back => return status(store, false).await,
+            None => {
+                let request = Request {
+                    to: args.to.clone(),
+                    soak_seconds: args.soak.as_secs(),
+                    fast: args.fast,
+                    through: args.through,
+                };
+                match command.begin(&request, args.dry_run).await {
+                    Ok(Begun::Started) if args.detach => {
+                        print(
+                            "the upgrade has started; to see its progress, run on any node: kafka-node upgrade status",
+                        );
+                    }
+                    Ok(Begun::Started) => watch = true,
+                    Ok(Begun::DryRun) => drop(print("nothing was changed: --dry-run")),
+                    Ok(Begun::NothingToDo) => {}
+                    Err(error) => return terminal.fail(&error),
+                }
+                return Exit::Yes;
+            }
+        };
+        if let Err(error) = command.order(order).await {
+            return terminal.fail(&error);
         }
+        status(store, false).await;
+        Exit::Yes
     });
-    // A migration has moved the upgrade's plan out of ZooKeeper. Load the configuration of the new phase, and continue to watch there.
-    match moved.get().then(|| load_running(source)) {
-        Some(Ok(config)) => with_store(&config, async |store| follow(store, until_soak, &moved).await),
-        Some(Err(exit)) => exit,
-        None => exit,
+    if !watch {
+        return exit;
+    }
+    // A migration moves the upgrade's plan out of ZooKeeper. Then load the configuration of the new phase, and continue to watch there.
+    let until_soak = args.verb.is_none();
+    let again = || load_running(source).map_or_else(Some, |config| follow(&config, until_soak));
+    follow(config, until_soak).or_else(again).unwrap_or(Exit::Yes)
+}
+
+struct Terminal {
+    /// Do not ask for confirmation.
+    yes: bool,
+    /// The exit code if the operator did not agree.
+    declined: Cell<Exit>,
+}
+
+impl Operator for Terminal {
+    fn tell(&self, text: &str) {
+        print(text);
+    }
+
+    fn agrees(&self) -> bool {
+        self.yes || confirm("start the upgrade?", "nothing was changed").map_err(|exit| self.declined.set(exit)).is_ok()
+    }
+
+    async fn interrupts(&self) {
+        interrupted().await;
+    }
+}
+
+impl Terminal {
+    fn fail(&self, error: &CommandError) -> Exit {
+        let exit = match error {
+            CommandError::Declined => return self.declined.get(),
+            CommandError::Refused(Refusal::StoppingControllers) => Exit::TryLater,
+            CommandError::Refused(_) | CommandError::Failed(_) => Exit::No,
+            CommandError::Unavailable(_) => Exit::Unavailable,
+        };
+        fail(exit, &error.to_string())
     }
 }
 
@@ -161,183 +199,6 @@ async fn confirm_final_step(store: &Store, yes: bool) -> Result<bool, Exit> {
     Ok(waits)
 }
 
-/// Starts the upgrade, if every node can run the release and the operator agrees. `Err(Exit::Yes)` means a dry run, or that there is nothing to do.
-async fn begin(config: &Config, store: &Store, args: &UpgradeArgs) -> Result<(), Exit> {
-    let (doc, roll) = read(store).await.map_err(|error| fail(Exit::Unavailable, &error.to_string()))?;
-    let last = doc.upgrade.as_ref();
-    let to = match (&args.to, last) {
-        (Some(to), _) => to.clone(),
-        (None, Some(last)) => last.from.kafka.clone(),
-        (None, None) => {
-            let reason = "there was no upgrade, so there is no earlier release to return to; to change the release: kafka-node upgrade --to VERSION";
-            return Err(fail(Exit::No, reason));
-        }
-    };
-    if !migrates(config, &to) {
-        // During a migration an old release still uses ZooKeeper.
-        let config = config.with_zookeeper().unwrap_or(config);
-        suits(config, &to).map_err(|reason| fail(Exit::No, &format!("cannot upgrade to Kafka {to}: it {reason}")))?;
-    }
-    let Some(current) = last.filter(|last| !last.is_over(roll.as_ref())) else {
-        return plan_and_start(config, store, args, &to, last).await;
-    };
-    if !args.back {
-        let help = "to see its progress: kafka-node upgrade status; to end it: kafka-node upgrade abort";
-        let text = format!("an upgrade to Kafka {} is in progress\n  help: {help}", current.to.kafka);
-        return Err(fail(Exit::No, &text));
-    }
-    if args.dry_run {
-        return plan_and_start(config, store, args, &to, last).await;
-    }
-    let was_running = *current.current_state(roll.as_ref()) == RollState::Running;
-    if was_running {
-        // The releases of the nodes must not change between their answers and the new plan.
-        change_state(config, store, RollDoc::pause, Upgrade::pause).await?;
-        print(&format!("paused the upgrade to Kafka {}", current.to.kafka));
-    }
-    let started = match await_no_node_stopping(store).await {
-        Ok(()) => plan_and_start(config, store, args, &to, last).await,
-        Err(exit) => Err(exit),
-    };
-    match started {
-        // No node has changed yet, so there is nothing to undo.
-        Err(Exit::Yes) => {
-            change_state(config, store, RollDoc::abort, Upgrade::abort).await?;
-            print(&format!("aborted the upgrade to Kafka {}, which had not changed any node", current.to.kafka));
-        }
-        Err(_) if was_running => {
-            change_state(config, store, |roll, _| roll.resume(), |it, _| it.resume(false)).await?;
-            print(&format!("the upgrade to Kafka {} continues", current.to.kafka));
-        }
-        Ok(()) | Err(_) => {}
-    }
-    started
-}
-
-/// Whether `to` needs a cluster without ZooKeeper, and this one still has it.
-fn migrates(config: &Config, to: &str) -> bool {
-    Version::of(to).major() >= Some(4) && config.with_zookeeper().is_some()
-}
-
-/// Waits until no node is stopping for the rolling restart. A node that is starting again reports its new release, even if it does not become healthy.
-async fn await_no_node_stopping(store: &Store) -> Result<(), Exit> {
-    let deadline = Deadline::after(CHECK_LIMIT);
-    loop {
-        let read = tokio::try_join!(store.read_roll(REQUEST_TIMEOUT), store.presences(REQUEST_TIMEOUT));
-        let blocked = match read {
-            Ok((roll, online)) => {
-                let steps = roll.filter(|roll| !roll.is_over()).map(|roll| roll.steps).unwrap_or_default();
-                let stops = |step: &&Step| {
-                    let StepState::Began { life, .. } = &step.state else { return false };
-                    online.iter().flatten().any(|node| node.node.as_str() == step.node && node.life == *life)
-                };
-                let Some(step) = steps.iter().find(stops) else { return Ok(()) };
-                format!(
-                    "{} must restart for the upgrade, but has not stopped yet; run on that node: kafka-node why",
-                    step.node
-                )
-            }
-            Err(error) => error.to_string(),
-        };
-        if deadline.is_over() {
-            return Err(fail(Exit::No, &blocked));
-        }
-        tokio::select! {
-            () = sleep(PAUSE) => {}
-            _ = interrupted() => return Err(fail(Exit::No, "\ninterrupted")),
-        }
-    }
-}
-
-/// Asks all nodes whether they can run `to`, prints the steps and starts them, if the operator agrees. `last` is the last upgrade, which ends here if it
-/// is paused.
-async fn plan_and_start(
-    config: &Config,
-    store: &Store,
-    args: &UpgradeArgs,
-    to: &str,
-    last: Option<&Upgrade>,
-) -> Result<(), Exit> {
-    if migrates(config, to) {
-        let upgrade = plan_migration(config, store, to, args.soak, args.fast, last).await?;
-        return start(config, store, args, last, Upgrade { through: args.through, ..upgrade }).await;
-    }
-    let answers = ask_nodes(config, store, to, None).await?;
-    if answers.iter().any(|answer| answer.runs.migration.as_ref().is_some_and(|it| it.phase < MigrationPhase::Done)) {
-        // This node has finished its last step already, and others have not.
-        if !args.back && Version::of(to).major() >= Some(4) {
-            let upgrade = plan_migration(config, store, to, args.soak, args.fast, last).await?;
-            return start(config, store, args, last, Upgrade { through: args.through, ..upgrade }).await;
-        }
-        let upgrade = plan_withdrawal(store, to, answers, last.filter(|_| args.back))?;
-        return start(config, store, args, last, upgrade).await;
-    }
-    let features = match config.cluster_id() {
-        Some(_) => of_cluster(config, CLUSTER_TIMEOUT).await.map_err(|error| fail(Exit::No, &error))?,
-        None => Default::default(),
-    };
-    let runs: Vec<Release> = answers.iter().map(|answer| answer.runs.clone()).collect();
-    let is_downgrade = runs.iter().any(|runs| Version::of(&runs.kafka) > Version::of(to));
-    let mut obstacles = obstacles(&answers);
-    let newer = newer_than(&features, to);
-    if is_downgrade && !newer.is_empty() {
-        obstacles.push(format!(
-            "the cluster uses features that Kafka {to} does not support, and Kafka cannot lower feature levels: {}; stay on a release that supports them",
-            newer.join(", ")
-        ));
-    }
-    refuse(to, &obstacles)?;
-    let raises_features = config.uses_controllers() && !is_downgrade && !lower_than(&features, to).is_empty();
-    let nodes = answers.into_iter().map(|answer| (answer.node, answer.runs)).collect();
-    let target = target(to, &runs);
-    let to = match last.filter(|_| args.back).map(|last| &last.from) {
-        Some(from) if from.migration == target.migration => from.clone(),
-        // The cluster has migrated since, and its brokers have no protocol any more.
-        Some(_) | None => target,
-    };
-    start(config, store, args, last, Upgrade::plan(to, nodes, raises_features, args.soak.as_secs())).await
-}
-
-/// Starts the upgrade in place of the `last` one, if the operator agrees.
-async fn start(
-    config: &Config,
-    store: &Store,
-    args: &UpgradeArgs,
-    last: Option<&Upgrade>,
-    upgrade: Upgrade,
-) -> Result<(), Exit> {
-    if upgrade.stages.is_empty() {
-        print(&format!("nothing to do: every node runs {}", upgrade.to));
-        return Err(Exit::Yes);
-    }
-    print(&upgrade.plan_text());
-    if args.dry_run {
-        print("nothing was changed: --dry-run");
-        return Err(Exit::Yes);
-    }
-    if !args.yes {
-        confirm("start the upgrade?", "nothing was changed")?;
-    }
-    let upgrade = Upgrade { id: new_id(), by: user_and_node(config), since: now(), at: now(), ..upgrade };
-    let before = last.map(|upgrade| &upgrade.id);
-    let roll = store.read_roll(REQUEST_TIMEOUT).await.map_err(|error| fail(Exit::Unavailable, &error.to_string()))?;
-    if last.zip(roll).is_some_and(|(last, roll)| roll.id == last.roll_id() && !roll.is_over()) {
-        change_state(config, store, RollDoc::abort, Upgrade::abort).await?;
-    }
-    let begun = store.edit::<UpgradeDoc>(REQUEST_TIMEOUT, |doc| match &doc.upgrade {
-        Some(stored) if stored.id == upgrade.id => Ok(doc.clone()),
-        stored if stored.as_ref().map(|stored| &stored.id) != before => {
-            Err("another upgrade was started meanwhile".to_owned())
-        }
-        // The step that leaves ZooKeeper has begun since the nodes were asked.
-        Some(stored) if stored.leaves_zookeeper && upgrade.returns_to_zookeeper() => Err(NO_WAY_BACK.to_owned()),
-        Some(_) | None => Ok(UpgradeDoc { check: None, upgrade: Some(upgrade.clone()) }),
-    });
-    let help = "help: kafka-node upgrade status";
-    let failed = |error| fail(Exit::No, &format!("{}\n  {help}", describe_failure("the upgrade was started", &error)));
-    begun.await.map(drop).map_err(failed)
-}
-
 async fn status(store: &Store, json: bool) -> Exit {
     let (doc, roll) = match read(store).await {
         Ok(read) => read,
@@ -348,155 +209,94 @@ async fn status(store: &Store, json: bool) -> Exit {
         return Exit::Yes;
     };
     print(&if json { doc.render() } else { text(store, upgrade, roll.as_ref(), &now()).await.join("\n") });
-    exit_of(upgrade, roll.as_ref()).unwrap_or(Exit::Yes)
+    if matches!(upgrade.standing(roll.as_ref()), Standing::Stopped | Standing::Aborted) { Exit::No } else { Exit::Yes }
 }
 
 /// The upgrade, and the rolling restart of its present stage. Without `now` the lines change only if the state does.
 async fn text(store: &Store, upgrade: &Upgrade, roll: Option<&RollDoc>, now: &str) -> Vec<String> {
     let mut text = upgrade.lines(roll, now);
-    if let Some(roll) = roll.filter(|roll| roll.id == upgrade.roll_id() && !roll.is_over()) {
+    if let Some(roll) = upgrade.roll_in_progress(roll) {
         let online = store.presences(REQUEST_TIMEOUT).await.unwrap_or_default();
         text.extend(lines(roll, &online, !now.is_empty()).into_iter().skip(2).map(|line| format!("  {line}")));
     }
     text
 }
 
-/// The exit code for an upgrade that has ended or stopped; `None` while it continues.
-fn exit_of(upgrade: &Upgrade, roll: Option<&RollDoc>) -> Option<Exit> {
-    let roll_state = roll.filter(|roll| roll.id == upgrade.roll_id()).map(|roll| &roll.state);
-    match (&upgrade.state, roll_state) {
-        (RollState::Done, _) => Some(Exit::Yes),
-        (RollState::Aborted { .. } | RollState::Stopped { .. }, _)
-        | (_, Some(RollState::Aborted { .. } | RollState::Stopped { .. })) => Some(Exit::No),
-        (RollState::Running | RollState::Paused { .. }, _) => None,
-    }
-}
-
-/// Shows the progress until the end or an interruption; with `until_soak` only until the soak time begins. Sets `moved` and returns if a migration has
-/// moved the upgrade's plan out of this store.
-async fn follow(store: &Store, until_soak: bool, moved: &Cell<bool>) -> Exit {
-    tokio::select! {
-        exit = show(store, until_soak, moved) => exit,
-        _ = interrupted() => fail(
-            Exit::TryLater,
-            "\nstopped watching; the upgrade continues. Watch again: kafka-node upgrade status --watch; end it: kafka-node upgrade abort",
-        ),
-    }
-}
-
-async fn show(store: &Store, until_soak: bool, moved: &Cell<bool>) -> Exit {
-    let (mut screen, mut id) = (Screen::new(), None);
-    loop {
-        let documents = read(store).await;
-        if documents.as_ref().is_err_and(|error| *error == StoreError::Moved) {
-            moved.set(true);
-            return Exit::Yes;
-        }
-        // Usually a server is just being restarted if this fails.
-        if let Ok((doc, roll)) = documents {
+/// Shows the progress until the end or an interruption; with `until_soak` only until the soak time begins. `None` if a migration has moved the upgrade's plan out of
+/// the store of this configuration.
+fn follow(config: &Config, until_soak: bool) -> Option<Exit> {
+    let (mut screen, mut id, mut has_moved) = (Screen::new(), None, false);
+    let exit = with_store(config, async |store| {
+        let redraw = async || {
+            let (doc, roll) = match read(store).await {
+                Ok(documents) => documents,
+                // Usually a server is just being restarted.
+                Err(error) => {
+                    has_moved = error == StoreError::Moved;
+                    return has_moved.then_some(Exit::Yes);
+                }
+            };
             let Some(upgrade) = doc.upgrade else {
                 print("there was no upgrade yet");
-                return Exit::Yes;
+                return Some(Exit::Yes);
             };
             if *id.get_or_insert_with(|| upgrade.id.clone()) != upgrade.id {
-                return fail(Exit::No, "another upgrade has replaced this one; to see it: kafka-node upgrade status");
+                return Some(fail(
+                    Exit::No,
+                    "another upgrade has replaced this one; to see it: kafka-node upgrade status",
+                ));
             }
             let now = if screen.terminal { now() } else { String::new() };
             screen.show(text(store, &upgrade, roll.as_ref(), &now).await);
-            match exit_of(&upgrade, roll.as_ref()) {
-                Some(Exit::Yes) => {
-                    print(&format!("the upgrade is done: all nodes run {}", upgrade.to));
-                    if upgrade.stages.contains(&Stage::Documents) {
-                        print(
-                            "next, run on each node as root: kafka-node setup; it writes the id of the cluster into kafka-node.toml",
-                        );
-                    }
-                    return Exit::Yes;
-                }
-                Some(exit) if upgrade.is_over(roll.as_ref()) => {
-                    let help = "to continue: kafka-node upgrade --to VERSION; to return to the old release: kafka-node upgrade --back";
-                    return fail(
-                        exit,
-                        &format!("the upgrade was aborted: each node keeps the release that it runs\n  help: {help}"),
-                    );
-                }
-                Some(exit) => {
-                    let help = "fix the node named above, then continue: kafka-node upgrade resume; or return to the old release: kafka-node upgrade --back";
-                    return fail(exit, &format!("the upgrade has stopped; the remaining nodes wait\n  help: {help}"));
-                }
-                None if until_soak && upgrade.waits_for_operator(roll.as_ref()) => {
-                    print(
-                        "all brokers use the KRaft controllers, which still write each change to ZooKeeper. \
-                         From the next step on there is no way back to ZooKeeper.\n\
-                         When you are sure, continue: kafka-node upgrade resume; or return to ZooKeeper and the old release: kafka-node upgrade --back",
-                    );
-                    return Exit::Yes;
-                }
-                None if until_soak && upgrade.soaks(roll.as_ref()) => {
-                    print(
-                        "all nodes run the new release. The upgrade now waits for the time in --soak, then continues automatically with the step that cannot be undone. To see the remaining steps: kafka-node upgrade status",
-                    );
-                    return Exit::Yes;
-                }
-                None => {}
+            conclude(&upgrade, upgrade.standing(roll.as_ref()), until_soak)
+        };
+        tokio::select! {
+            exit = poll_forever(PAUSE, redraw) => exit,
+            _ = interrupted() => fail(
+                Exit::TryLater,
+                "\nstopped watching; the upgrade continues. Watch again: kafka-node upgrade status --watch; end it: kafka-node upgrade abort",
+            ),
+        }
+    });
+    (!has_moved).then_some(exit)
+}
+
+/// Prints the last words and returns the exit code, if there is nothing more to watch.
+fn conclude(upgrade: &Upgrade, standing: Standing, until_soak: bool) -> Option<Exit> {
+    match standing {
+        Standing::Done => {
+            print(&format!("the upgrade is done: all nodes run {}", upgrade.to));
+            if upgrade.stages.contains(&Stage::Documents) {
+                print(
+                    "next, run on each node as root: kafka-node setup; it writes the id of the cluster into kafka-node.toml",
+                );
             }
         }
-        sleep(PAUSE).await;
-    }
-}
-
-async fn change(
-    config: &Config,
-    store: &Store,
-    roll: impl Fn(&RollDoc, &str) -> Result<RollDoc, String>,
-    upgrade: impl Fn(&Upgrade, &str) -> Upgrade,
-) -> Exit {
-    match change_state(config, store, roll, upgrade).await {
-        Ok(()) => {
-            status(store, false).await;
-            Exit::Yes
+        Standing::Aborted => {
+            let help =
+                "to continue: kafka-node upgrade --to VERSION; to return to the old release: kafka-node upgrade --back";
+            return Some(fail(
+                Exit::No,
+                &format!("the upgrade was aborted: each node keeps the release that it runs\n  help: {help}"),
+            ));
         }
-        Err(exit) => exit,
-    }
-}
-
-/// Changes the state of the upgrade, and that of its rolling restart if there is one.
-async fn change_state(
-    config: &Config,
-    store: &Store,
-    roll: impl Fn(&RollDoc, &str) -> Result<RollDoc, String>,
-    upgrade: impl Fn(&Upgrade, &str) -> Upgrade,
-) -> Result<(), Exit> {
-    let by = user_and_node(config);
-    let failed = |error: StoreError| {
-        let error = describe_failure("the upgrade was changed", &error);
-        fail(Exit::No, &format!("{error}\n  help: kafka-node upgrade status"))
-    };
-    let (doc, stored) = read(store).await.map_err(failed)?;
-    let Some(current) = doc.upgrade.filter(|upgrade| !upgrade.is_over(stored.as_ref())) else {
-        return Err(fail(Exit::No, "no upgrade is in progress"));
-    };
-    if current.is_stopping_controllers() {
-        let reason = "nothing was changed: the return to ZooKeeper cannot be interrupted while it stops the KRaft controllers, which takes some seconds";
-        return Err(fail(Exit::TryLater, &format!("{reason}\n  help: try again when this step is done")));
-    }
-    let is_roll_of_upgrade = |doc: &RollDoc| doc.id == current.roll_id() && !doc.is_over();
-    if let Some(Err(reason)) = stored.filter(is_roll_of_upgrade).map(|stored| roll(&stored, &by)) {
-        return Err(fail(Exit::No, &reason));
-    }
-    let changed = store.edit::<UpgradeDoc>(REQUEST_TIMEOUT, |doc| match &doc.upgrade {
-        Some(stored) if stored.id == current.id => {
-            Ok(UpgradeDoc { upgrade: Some(upgrade(stored, &by)), ..doc.clone() })
+        Standing::Stopped => {
+            let help = "fix the node named above, then continue: kafka-node upgrade resume; or return to the old release: kafka-node upgrade --back";
+            return Some(fail(Exit::No, &format!("the upgrade has stopped; the remaining nodes wait\n  help: {help}")));
         }
-        Some(_) | None => Err("another upgrade has replaced this one".to_owned()),
-    });
-    changed.await.map_err(failed)?;
-    // A node that begins a stage writes the rolling restart first and then reads the upgrade. So either it sees the change above, or its rolling restart is
-    // seen here.
-    if store.read_roll(REQUEST_TIMEOUT).await.map_err(failed)?.is_some_and(|stored| is_roll_of_upgrade(&stored)) {
-        // That node may have made the same change already.
-        let change = |doc: &RollDoc| Ok(roll(doc, &by).unwrap_or_else(|_| doc.clone()));
-        store.change_roll(REQUEST_TIMEOUT, change).await.map_err(failed)?;
+        Standing::WaitsForOperator if until_soak => {
+            print(
+                "all brokers use the KRaft controllers, which still write each change to ZooKeeper. \
+                 From the next step on there is no way back to ZooKeeper.\n\
+                 When you are sure, continue: kafka-node upgrade resume; or return to ZooKeeper and the old release: kafka-node upgrade --back",
+            );
+        }
+        Standing::Soaks if until_soak => {
+            print(
+                "all nodes run the new release. The upgrade now waits for the time in --soak, then continues automatically with the step that cannot be undone. To see the remaining steps: kafka-node upgrade status",
+            );
+        }
+        Standing::Continues | Standing::Soaks | Standing::WaitsForOperator => return None,
     }
-    Ok(())
+    Some(Exit::Yes)
 }

@@ -10,13 +10,13 @@ use std::time::{Duration, SystemTime};
 use clap::{Args, Subcommand};
 
 use crate::cluster::documents::identity::OnlineNode;
-use crate::cluster::store::Store;
+use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::model::clock::rfc3339;
 use crate::model::{OffScope, SwitchChange, Version, WatchdogOff, systemd_span};
 use crate::report::watchdog::WatchdogReport;
 
-use super::common::{REQUEST_TIMEOUT, fail, log_change, print, user_on, with_store};
+use super::common::{fail, log_change, print, user_on, with_store};
 use super::watchdog_node::{LocalNode, NodeError};
 use super::{Exit, SourceArgs, load_running};
 

@@ -11,8 +11,9 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use crate::config::{Config, Running, StartedWith, pairs};
 use crate::machine::atomic_write::{Durability, write_whole};

@@ -9,9 +9,10 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use std::fmt;
+use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use std::{fmt, io};
 
 use nix::errno::Errno;
 use nix::sys::signal::kill;

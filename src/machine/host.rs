@@ -18,6 +18,7 @@ use thiserror::Error;
 use crate::config::Config;
 use crate::machine::last_broker::{chosen_release, last_run};
 use crate::model::{Release, Version};
+use crate::plan::features::suits;
 use crate::plan::inter_broker::ClusterProtocol;
 use crate::plan::{HostFacts, Java, KafkaInstall};
 
@@ -211,7 +212,8 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
         )));
     }
     if let Some(version) = &kafka {
-        suits(config, version).map_err(|reason| refuse(format!("contains Kafka {version}, which {reason}")))?;
+        suits(config.uses_controllers(), version)
+            .map_err(|reason| refuse(format!("contains Kafka {version}, which {reason}")))?;
     }
     let zookeeper_home = config.zookeeper.home.as_deref();
     let key = if zookeeper_home.is_some() { "[zookeeper] home" } else { "[kafka] home" };
@@ -233,18 +235,6 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
         installed(config.with_zookeeper().unwrap_or(config), Some(release)).map(Box::new)
     });
     Ok(KafkaInstall { kafka, zookeeper, jars, zookeeper_jars, protocol, home, chosen, bridge: bridge.transpose()? })
-}
-
-/// Checks whether a release can run in the cluster of `config`, which uses ZooKeeper or controllers.
-///
-/// # Errors
-/// The reason, as a verb phrase about the release, such as "needs ZooKeeper".
-pub fn suits(config: &Config, version: &str) -> Result<(), String> {
-    match (Version::of(version).major(), config.uses_controllers()) {
-        (Some(4..), false) => Err("does not support ZooKeeper: use 2.6 to 3.9".to_owned()),
-        (Some(..=2), true) => Err("needs ZooKeeper, but this cluster uses KRaft: use Kafka 3.9 or later".to_owned()),
-        _ => Ok(()),
-    }
 }
 
 /// Returns the directories of a home that contain jars, and the names of all jars. If the home is a symbolic link, the paths contain its target: a

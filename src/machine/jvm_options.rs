@@ -8,12 +8,13 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::hash_map::DefaultHasher;
+use std::fmt;
+use std::fs;
 use std::hash::{Hash, Hasher};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use std::{fmt, fs};
 
 use crate::config::{HIDDEN, masked};
 use crate::model::Role;

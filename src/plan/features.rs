@@ -61,6 +61,18 @@ pub fn newer_than(cluster: &BTreeMap<String, i16>, version: &str) -> Vec<String>
     newer.map(|(name, level)| format!("{name} {level}")).collect()
 }
 
+/// Checks whether a release can run in a cluster that uses ZooKeeper or controllers.
+///
+/// # Errors
+/// The reason, as a verb phrase about the release, such as "needs ZooKeeper".
+pub fn suits(uses_controllers: bool, version: &str) -> Result<(), String> {
+    match (Version::of(version).major(), uses_controllers) {
+        (Some(4..), false) => Err("does not support ZooKeeper: use 2.6 to 3.9".to_owned()),
+        (Some(..=2), true) => Err("needs ZooKeeper, but this cluster uses KRaft: use Kafka 3.9 or later".to_owned()),
+        _ => Ok(()),
+    }
+}
+
 /// The header of a metadata record (`MetadataRecordSerde`): frame version 1, then record type 12 (FeatureLevelRecord) in version 0.
 const FEATURE_LEVEL: [u8; 3] = [1, 12, 0];
 

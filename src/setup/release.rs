@@ -15,11 +15,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::machine::host::suits;
 use crate::machine::kafka_jar;
 use crate::machine::last_broker::{chosen_file, read_release};
 use crate::machine::programs::Programs;
 use crate::model::{MigrationPhase, Release, Version};
+use crate::plan::features::suits;
 
 use super::Machine;
 use super::step::{Action, Outcome, SetupStep, State};
@@ -45,7 +45,7 @@ fn step(what: String, state: State, detail: String) -> SetupStep {
 pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     let (home, request) = (&machine.config.kafka.home, machine.request);
     if let Some(wanted) = &request.release
-        && let Err(detail) = suits(machine.config, wanted)
+        && let Err(detail) = suits(machine.config.uses_controllers(), wanted)
     {
         return vec![step(format!("Kafka {wanted}"), State::Cannot, format!("it {detail}"))];
     }

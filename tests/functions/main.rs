@@ -20,3 +20,4 @@ mod signatures;
 mod states;
 mod tidy;
 mod units;
+mod upgrade;

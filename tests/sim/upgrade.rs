@@ -1,22 +1,32 @@
-//! Simulates upgrades of Kafka: nodes follow the shared documents in random order, machines fail at every step, and operators pause, resume, abort and
-//! return. Some upgrades migrate the cluster from ZooKeeper to KRaft. After each event the invariants must hold. The documents and all decisions are the
-//! real ones (`upgrade::stages::document`, `cluster::documents::roll`); what brokers and controllers report follows from what the nodes run.
+//! Simulates upgrades of Kafka: nodes do their tasks one at a time in random order, machines fail between any two, and operators pause, resume, abort and return. Some
+//! upgrades migrate the cluster from ZooKeeper to KRaft. After each event the invariants must hold.
+//!
+//! The documents and all decisions are the real ones: `upgrade::work::planning`, `upgrade::work::tasks`, `upgrade::stages` and the rules of a rolling restart.
+//! `cluster` models only what a task does and what brokers and controllers report.
+//!
+//! Not simulated: an operator's command is one event.
+
+mod cluster;
+mod invariants;
+
+use std::collections::{BTreeMap, VecDeque};
 
 use kafka_node::cluster::documents::roll::{RollDoc, RollState};
-use kafka_node::cluster::safety::verdict::order;
-use kafka_node::cluster::store::Procedure;
-use kafka_node::model::{MigrationPhase, NodeName, Release, Rng, RollTask, RollVerb, StepResult, UpgradeWork};
-use kafka_node::plan::inter_broker::InterBroker;
+use kafka_node::model::{MigrationPhase, NodeName, Release, Rng};
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
-use kafka_node::upgrade::stages::stage::{MigrationPath, Stage, oldest_return, target};
+use kafka_node::upgrade::stages::order::Order;
+use kafka_node::upgrade::stages::release_check::CheckAnswer;
+use kafka_node::upgrade::stages::stage::Stage;
+use kafka_node::upgrade::stages::step::{Change, Proof, Task};
+use kafka_node::upgrade::work::planning::{Known, Need, Request, Unplanned, Way, plan, start};
+use kafka_node::upgrade::work::tasks::Work;
 
 const SCHEDULES: u64 = 3000;
-const EVENTS: u32 = 400;
+const EVENTS: u32 = 1200;
 const AT: &str = "2026-01-01T02:00:00Z";
+const BY: &str = "root";
 const RELEASES: [&str; 5] = ["2.6.0", "2.8.2", "3.4.1", "3.6.2", "3.9.1"];
-const WITHOUT_ZOOKEEPER: [&str; 2] = ["3.9.1", "4.4.0"];
-const CAREFUL: MigrationPath<'_> =
-    MigrationPath { kafka: "4.4.0", bridge: "3.9.1", cluster: "MkU3OEVBNTcwNTJENDM2Qg", fast: false };
+const KAFKA_4: &str = "4.4.0";
 
 #[derive(Clone, Debug)]
 struct Node {
@@ -28,9 +38,10 @@ struct Node {
     life: u32,
     /// The version of Kafka for which the node has last made class data archives.
     archived: String,
+    /// What its child process is doing, and the tasks that are left.
+    work: Option<(Work, VecDeque<Task>)>,
 }
 
-#[derive(Debug)]
 struct World {
     rng: Rng,
     nodes: Vec<Node>,
@@ -40,48 +51,54 @@ struct World {
     steps: Vec<(u32, u32)>,
     /// The controllers have copied the metadata from ZooKeeper.
     copied: bool,
-    /// The controllers have lost their majority, and no broker has become the controller yet.
-    has_no_controller: bool,
-    /// A broker was restarted while the cluster had no controller.
-    lost_leaders: bool,
+    /// ZooKeeper has every change that the controllers have decided.
+    is_written: bool,
+    /// The znodes of the controllers exist, so no broker can become the controller.
+    has_znodes: bool,
+    /// The stages for which a copy of ZooKeeper's data was made.
+    copies: Vec<String>,
     /// An operator has agreed to the step without a way back.
     agreed: bool,
     /// The shared documents are in the topic.
     moved: bool,
+    /// The tasks that a flawed kafka-node leaves out.
+    forgets: fn(&Task) -> bool,
+    /// The first invariant that a task has broken.
+    broken: Option<String>,
     upgrades: u64,
     migrations: u64,
     withdrawals: u64,
     story: Vec<String>,
 }
 
-fn release(kafka: &str, protocol: &str) -> Release {
-    Release { kafka: kafka.to_owned(), protocol: Some(protocol.to_owned()), migration: None }
-}
-
 impl World {
-    fn new(seed: u64) -> World {
+    fn new(seed: u64, forgets: fn(&Task) -> bool) -> World {
         let mut rng = Rng::new(seed);
         let size = 1 + rng.below(5) as usize;
+        let first = Release { kafka: "2.6.0".to_owned(), protocol: Some("2.5".to_owned()), migration: None };
         let node = |n: usize| Node {
             name: NodeName::new(format!("kafkanode{n}")),
-            runs: release("2.6.0", "2.5"),
-            chosen: release("2.6.0", "2.5"),
+            runs: first.clone(),
+            chosen: first.clone(),
             boot: 0,
             life: 0,
             archived: String::new(),
+            work: None,
         };
-        let nodes = (1..=size).map(node).collect();
         World {
             rng,
-            nodes,
+            nodes: (1..=size).map(node).collect(),
             doc: UpgradeDoc::default(),
             roll: None,
             steps: vec![(0, 1); size],
             copied: false,
-            has_no_controller: false,
-            lost_leaders: false,
+            is_written: true,
+            has_znodes: false,
+            copies: Vec::new(),
             agreed: false,
             moved: false,
+            forgets,
+            broken: None,
             upgrades: 0,
             migrations: 0,
             withdrawals: 0,
@@ -93,277 +110,121 @@ impl World {
         self.doc.upgrade.as_ref().is_none_or(|upgrade| upgrade.is_over(self.roll.as_ref()))
     }
 
+    fn is_idle(&self) -> bool {
+        self.nodes.iter().all(|node| node.work.is_none())
+    }
+
     fn phases(&self) -> impl Iterator<Item = Option<MigrationPhase>> {
         self.nodes.iter().map(|node| node.runs.phase())
     }
 
-    /// An operator starts an upgrade from what the nodes run now, as `kafka-node upgrade` does.
-    fn start(&mut self, soak: u64) {
-        let runs: Vec<Release> = self.nodes.iter().map(|node| node.runs.clone()).collect();
-        let nodes: Vec<_> = self.nodes.iter().map(|node| (node.name.to_string(), node.runs.clone())).collect();
-        let back = self.doc.upgrade.as_ref().map(|upgrade| upgrade.from.clone()).filter(|_| self.rng.chance(50));
-        let is_without = self.phases().all(|phase| phase == Some(MigrationPhase::Done));
-        let migrates = !is_without && self.phases().any(|phase| phase.is_some());
-        let leaves_zookeeper = self.doc.upgrade.as_ref().is_some_and(|last| last.leaves_zookeeper);
-        let returns = migrates && !leaves_zookeeper && !self.moved;
-        let withdrawal = back.clone().filter(|_| returns).and_then(|to| Upgrade::withdraw(to, nodes.clone(), soak));
-        let upgrade = if let Some(upgrade) = withdrawal {
-            self.withdrawals += 1;
-            upgrade
-        } else if migrates || (!is_without && self.rng.chance(30)) {
-            self.migrations += 1;
-            let through = self.rng.chance(30);
-            self.agreed = through || self.moved;
-            let path = MigrationPath { fast: self.rng.chance(50), ..CAREFUL };
-            Upgrade { through, leaves_zookeeper, ..Upgrade::migrate(path, nodes, soak) }
-        } else {
-            let releases = if is_without { &WITHOUT_ZOOKEEPER[..] } else { &RELEASES };
-            let target = target(releases[self.rng.below(releases.len() as u64) as usize], &runs);
-            let back = back.filter(|back| back.migration == target.migration);
-            Upgrade::plan(back.unwrap_or(target), nodes, false, soak)
-        };
-        self.upgrades += 1;
-        let upgrade = Upgrade { id: format!("u{}", self.upgrades), ..upgrade };
-        self.story.push(format!("start {:?}", upgrade.stages));
-        if !upgrade.stages.is_empty() {
-            self.doc.upgrade = Some(upgrade);
+    fn operate(&mut self) {
+        match self.rng.below(10) {
+            _ if self.is_over() => self.request(),
+            0 => self.order(Order::Pause),
+            1 | 2 => self.order(Order::Abort),
+            3 => self.order(Order::Resume { agrees: false }),
+            4 | 5 => self.request(),
+            _ => self.order(Order::Resume { agrees: true }),
         }
     }
 
-    fn operate(&mut self) {
-        let own = |world: &World| {
-            let id = world.doc.upgrade.as_ref()?.roll_id();
-            world.roll.clone().filter(|roll| roll.id == id && !roll.is_over())
-        };
-        let soak = self.rng.below(2) * 3600;
-        let Some(upgrade) = self.doc.upgrade.clone().filter(|_| !self.is_over()) else {
-            return self.start(soak);
-        };
-        let (change, roll): (Upgrade, Option<RollDoc>) = match self.rng.below(8) {
-            0 => (upgrade.pause("ada"), own(self).and_then(|roll| roll.pause("ada").ok())),
-            1 | 2 => {
-                let abort = own(self).and_then(|roll| roll.abort("ada").ok());
-                (upgrade.abort("ada"), abort)
-            }
-            // `--back` resumes the upgrade if it cannot return.
-            3 => (upgrade.resume(false), own(self).and_then(|roll| roll.resume().ok())),
-            _ => {
-                self.agreed |= upgrade.waits_for_operator(self.roll.as_ref());
-                (upgrade.resume(true), own(self).and_then(|roll| roll.resume().ok()))
-            }
-        };
-        self.story.push(format!("operator: {:?}", change.state));
-        self.doc.upgrade = Some(change);
-        self.roll = roll.or(self.roll.take());
+    fn order(&mut self, order: Order) {
+        let Ok(current) = order.check(&self.doc, self.roll.as_ref(), BY).cloned() else { return };
+        self.agreed |= order == Order::Resume { agrees: true } && current.waits_for_operator(self.roll.as_ref());
+        self.doc = order.change_upgrade(&current, &self.doc, BY).expect("the same upgrade");
+        self.roll = self.roll.as_ref().map(|roll| order.change_roll(&current, roll, BY));
+        self.story.push(format!("operator: {order:?}"));
         // A node that failed is tried again.
         self.steps.iter_mut().for_each(|(_, may)| *may += 1);
     }
 
-    /// A supervisor does its task of the upgrade, as `upgrade_work` does.
-    fn work(&mut self, at: usize) {
-        let (name, roll) = (self.nodes[at].name.clone(), self.roll.clone());
-        let Some(task) = self.doc.seen_by(&name, roll.as_ref()).and_then(|seen| seen.task) else { return };
-        let Some(mut upgrade) = self.doc.upgrade.clone() else { return };
-        if task.after_seconds > 0 && !self.rng.chance(10) {
-            return; // the soak time is not over
-        }
-        match task.work {
-            UpgradeWork::Check => unreachable!("no node is asked"),
-            UpgradeWork::Prepare => {
-                self.nodes[at].archived = upgrade.next_release().to_owned();
-                upgrade.nodes.iter_mut().filter(|it| it.node == name.as_str()).for_each(|it| it.prepared = true);
-            }
-            UpgradeWork::Begin if !self.may_begin(&upgrade) => return,
-            UpgradeWork::Begin => {
-                self.has_no_controller &=
-                    self.have_majority() || !self.phases().any(|it| it == Some(MigrationPhase::Withdrawn));
-                let names: Vec<NodeName> = self.nodes.iter().map(|node| node.name.clone()).collect();
-                let order: Vec<_> = order(&Default::default(), &names).into_iter().map(|(node, _)| node).collect();
-                let steps = upgrade.steps(&order);
-                for (node, (_, next)) in self
-                    .nodes
-                    .iter()
-                    .flat_map(|node| steps.iter().find(|step| step.0 == node.name).map(|step| (node, step)))
-                {
-                    assert!(
-                        next.kafka <= node.runs.kafka || next.kafka == node.archived,
-                        "no class data archive for {next}: {:#?}",
-                        self.story
-                    );
-                }
-                if upgrade.stages.get(upgrade.done) == Some(&Stage::Documents) && !upgrade.leaves_zookeeper {
-                    upgrade.leaves_zookeeper = true; // the node may crash before it moves them
-                } else if steps.is_empty() {
-                    self.moved |= upgrade.stages.get(upgrade.done) == Some(&Stage::Documents);
-                    upgrade = upgrade.complete(None, AT);
-                } else if roll.is_none_or(|roll| roll.is_over()) {
-                    let nodes = steps.iter().map(|(node, _)| node.clone()).collect();
-                    let roll = RollDoc::plan(&upgrade.roll_id(), upgrade.verb(&steps), "ada", "", AT, nodes);
-                    self.roll = Some(roll.with_releases(&steps));
-                    self.steps = vec![(0, 1); self.nodes.len()];
-                }
-            }
-            UpgradeWork::Complete => {
-                let stage = upgrade.stages.get(upgrade.done).and_then(Stage::phase);
-                self.has_no_controller &= stage != Some(MigrationPhase::Withdrawn) || self.have_majority();
-                upgrade = upgrade.complete(roll.as_ref(), AT);
-            }
-            UpgradeWork::Withdraw => {
-                upgrade = upgrade.enter(&name);
-                let own = upgrade.nodes.iter().find(|it| it.node == name.as_str()).expect("it is part of the upgrade");
-                (self.nodes[at].runs, self.nodes[at].chosen) = (own.runs.clone(), own.runs.clone());
-            }
-        }
-        self.story.push(format!("{name}: {:?} {}", task.work, task.id));
-        self.doc.upgrade = Some(upgrade);
-    }
-
-    /// Whether the controllers can decide anything.
-    fn have_majority(&self) -> bool {
-        self.phases().filter(|phase| *phase >= Some(MigrationPhase::Copying)).count() * 2 > self.nodes.len()
-    }
-
-    /// What a node checks before the next stage of a migration. Brokers and controllers report it (`upgrade::kraft::proofs`).
-    fn may_begin(&self, upgrade: &Upgrade) -> bool {
-        match upgrade.stages.get(upgrade.done).and_then(Stage::phase) {
-            Some(MigrationPhase::Brokers) => self.copied,
-            Some(MigrationPhase::Finalized) => self.phases().all(|phase| phase >= Some(MigrationPhase::Brokers)),
-            _ => true, // any: nothing is lost if these begin too early
-        }
-    }
-
-    /// A supervisor follows the rolling restart. The machine may fail after each effect.
-    fn follow(&mut self, at: usize) {
-        let Some(roll) = self.roll.clone() else { return };
-        let node = self.nodes[at].clone();
-        let (boot, life) = (node.boot.to_string(), node.life.to_string());
-        let mark = |roll: &RollDoc, result| roll.record(&node.name, &roll.id, &result, &boot, &life, AT);
-        match roll.task_of(&node.name, &boot, &life) {
-            RollTask::Rest | RollTask::Finish { this_life: true, .. } => {}
-            RollTask::Begin { .. } => {
-                self.nodes[at].chosen = roll.release_of(&node.name).cloned().unwrap_or(node.chosen.clone());
-                if self.rng.chance(5) {
-                    return self.fail(at);
-                }
-                self.roll = Some(mark(&roll, StepResult::Began).expect("its turn"));
-                self.steps[at].0 += u32::from(roll.verb == RollVerb::Restart);
-                let keeps_release = self.nodes[at].chosen.kafka == node.runs.kafka;
-                assert!(
-                    keeps_release || roll.verb == RollVerb::Restart,
-                    "a reload cannot change the release of a broker: {:#?}",
-                    self.story
-                );
-                self.lost_leaders |= self.has_no_controller && roll.verb == RollVerb::Restart;
-                self.restart(at);
-            }
-            RollTask::Finish { .. } => self.roll = mark(&roll, StepResult::Done).ok().or(self.roll.take()),
-        }
-    }
-
-    fn restart(&mut self, at: usize) {
-        let node = &mut self.nodes[at];
-        (node.runs, node.life) = (node.chosen.clone(), node.life + 1);
-        self.story.push(format!("{} runs {}", node.name, node.runs));
-    }
-
-    /// The machine loses power and starts again.
-    fn fail(&mut self, at: usize) {
-        self.nodes[at].boot += 1;
-        self.steps[at].1 += 1;
-        self.restart(at);
-    }
-
-    /// The invariants of a migration. Each of them once cost somebody data (docs/upgrades.md).
-    fn check_migration(&mut self) -> Result<(), String> {
-        let phases: Vec<_> = self.phases().collect();
-        let place = |phase: Option<MigrationPhase>| match phase {
-            None => 0,
-            // The controllers are gone, and the broker is as before.
-            Some(MigrationPhase::Withdrawn | MigrationPhase::Enabled) => 1,
-            Some(phase) => phase as usize,
+    /// An operator runs `kafka-node upgrade` on any node, with any release or with `--back`.
+    fn request(&mut self) {
+        let to = if self.rng.chance(45) { KAFKA_4 } else { RELEASES[self.rng.below(RELEASES.len() as u64) as usize] };
+        let request = Request {
+            to: self.rng.chance(60).then(|| to.to_owned()),
+            soak_seconds: self.rng.below(2) * 3600,
+            fast: self.rng.chance(50),
+            through: self.rng.chance(30),
         };
-        let (first, last) = (phases.iter().copied().map(place).min(), phases.iter().copied().map(place).max());
-        let broken = |what: &str| Err(format!("{what}: {phases:?}"));
-        if last > first.map(|first| first + 1) {
-            return broken("two nodes are more than one phase apart");
+        let phase = self.nodes[self.rng.below(self.nodes.len() as u64) as usize].runs.phase();
+        let known = Known {
+            last: self.doc.upgrade.clone(),
+            has_zookeeper: phase != Some(MigrationPhase::Done),
+            uses_controllers: phase >= Some(MigrationPhase::Brokers),
+            documents_moved: self.moved,
+            ..Known::default()
+        };
+        let Ok(replaced) = request.replaces(&known, self.roll.as_ref()) else { return };
+        if replaced.is_some() {
+            self.order(Order::Pause);
         }
-        if phases.iter().all(|phase| *phase >= Some(MigrationPhase::Copying)) {
-            self.copied = true;
-        }
-        self.has_no_controller |= self.copied && !self.have_majority();
-        self.copied &= self.have_majority();
-        if self.lost_leaders {
-            return broken("a broker was restarted while the cluster had no controller");
-        }
-        if phases.iter().any(|phase| *phase >= Some(MigrationPhase::Brokers)) && !self.copied {
-            return broken("a broker left ZooKeeper before the metadata was copied");
-        }
-        let uses_zookeeper = |phase: &Option<MigrationPhase>| *phase < Some(MigrationPhase::Brokers);
-        if phases.contains(&Some(MigrationPhase::Finalized)) && phases.iter().any(uses_zookeeper) {
-            return broken("the migration ended while a broker used ZooKeeper");
-        }
-        if self.moved && phases.iter().any(uses_zookeeper) {
-            return broken("a node returned to ZooKeeper, but the shared documents are in the topic");
-        }
-        let needs_zookeeper = self.nodes.iter().filter(|node| node.runs.phase() < Some(MigrationPhase::Done));
-        if needs_zookeeper.map(|node| node.runs.of_quorum_members()).any(|kafka| kafka == CAREFUL.kafka) {
-            return broken("ZooKeeper would have to run from a release that does not contain it");
-        }
-        if self.moved && !self.agreed {
-            return broken("no operator has agreed to the step without a way back");
-        }
-        Ok(())
-    }
-
-    fn check(&mut self) -> Result<(), String> {
-        self.check_migration()?;
-        let read = |text: &str| InterBroker::read(text).expect("a protocol");
-        for (one, other) in self.nodes.iter().flat_map(|one| self.nodes.iter().map(move |other| (one, other))) {
-            let used = one.runs.protocol.as_deref().map(read);
-            if used.is_some_and(|used| used > read(&other.runs.kafka)) {
-                return Err(format!("{} uses a protocol that {} does not support", one.name, other.name));
+        // A node answers only when it has finished its work.
+        for at in 0..self.nodes.len() {
+            while self.nodes[at].work.is_some() {
+                self.work(at);
             }
         }
-        if let Some(at) = self.steps.iter().position(|(went, may)| went > may) {
-            return Err(format!("{} was restarted twice in one stage", self.nodes[at].name));
+        let Some(upgrade) = self.plan(&request, known.clone()).filter(|upgrade| !upgrade.stages.is_empty()) else {
+            return self.order(Order::Resume { agrees: false });
+        };
+        if known.last.as_ref().is_some_and(|last| last.roll_in_progress(self.roll.as_ref()).is_some()) {
+            self.order(Order::Abort);
         }
-        let Some(upgrade) = self.doc.upgrade.as_ref().filter(|_| !self.is_over()) else { return Ok(()) };
-        if self.phases().any(|phase| phase.is_some()) {
-            return Ok(()); // `Upgrade::withdraw` decides about the way back, and `run` tries it
+        let upgrade = Upgrade { id: format!("u{}", self.upgrades + 1), ..upgrade };
+        let Ok(doc) = start(&self.doc, known.last.as_ref(), &upgrade) else { return };
+        self.story.push(format!("start {:?}", upgrade.stages));
+        self.doc = doc;
+        self.upgrades += 1;
+        self.withdrawals += u64::from(upgrade.returns_to_zookeeper());
+        if upgrade.stages.contains(&Stage::Documents) {
+            self.migrations += 1;
+            self.agreed = upgrade.through || self.moved;
         }
-        let seen = self.doc.seen_by(&self.nodes[0].name, self.roll.as_ref()).expect("it is in progress");
-        let nodes = self.nodes.iter().map(|node| (node.name.to_string(), node.runs.clone())).collect();
-        let stages = Upgrade::plan(upgrade.from.clone(), nodes, false, 0).stages;
-        if seen.reversible && stages.iter().any(|it| matches!(it, Stage::Protocol(_))) && !self.is_older(upgrade) {
-            return Err(format!("the way back is said to be supported, but needs {stages:?}"));
-        }
-        Ok(())
     }
 
-    /// The upgrade itself returns to an older release.
-    fn is_older(&self, upgrade: &Upgrade) -> bool {
-        let place = |kafka: &str| RELEASES.iter().position(|release| *release == kafka);
-        let read = |release: &Release| release.protocol.as_deref().and_then(InterBroker::read);
-        place(&upgrade.to.kafka) < place(&upgrade.from.kafka) || read(&upgrade.to) < read(&upgrade.from)
+    /// Tells the planner what it needs. `None` if it refuses.
+    fn plan(&self, request: &Request, mut known: Known) -> Option<Upgrade> {
+        let answer = |node: &Node| CheckAnswer {
+            node: node.name.to_string(),
+            runs: node.runs.clone(),
+            ..CheckAnswer::default()
+        };
+        loop {
+            match plan(request, &known) {
+                Ok(planned) => return Some(planned.upgrade),
+                Err(Unplanned::Refused(_)) => return None,
+                Err(Unplanned::Needs(Need::Answers(question))) => {
+                    drop(known.answers.insert(question, self.nodes.iter().map(answer).collect()))
+                }
+                Err(Unplanned::Needs(Need::Way)) => {
+                    known.way = Some(Way { bridge: "3.9.1".to_owned(), cluster: "the-cluster".to_owned() })
+                }
+                Err(Unplanned::Needs(Need::Features)) => known.features = Some(BTreeMap::new()),
+            }
+        }
     }
 
     fn run(&mut self) -> Result<(), String> {
         for _ in 0..EVENTS {
             let at = self.rng.below(self.nodes.len() as u64) as usize;
-            match self.rng.below(100) {
-                0..3 => self.operate(),
-                3..5 => self.fail(at),
-                5..50 => self.work(at),
+            match self.rng.below(300) {
+                0..4 => self.operate(),
+                4..7 => self.fail(at),
+                7..25 => self.let_controllers_work(),
+                25..220 => self.work(at),
                 _ => self.follow(at),
             }
             self.check()?;
         }
         // The operator resumes, and nothing fails any more.
         for _ in 0..2000 {
-            let Some(upgrade) = self.doc.upgrade.clone().filter(|_| !self.is_over()) else { break };
-            self.agreed |= upgrade.waits_for_operator(self.roll.as_ref());
-            self.doc.upgrade = Some(upgrade.resume(true));
-            self.roll = self.roll.as_ref().and_then(|roll| roll.resume().ok()).or(self.roll.take());
+            if self.is_over() {
+                break;
+            }
+            self.order(Order::Resume { agrees: true });
+            self.let_controllers_work();
             for at in 0..self.nodes.len() {
                 self.work(at);
                 self.follow(at);
@@ -383,74 +244,49 @@ impl World {
 
 #[test]
 fn upgrades_hold_their_invariants_whatever_fails() {
+    let (schedules, mut failures) =
+        (crate::from_environment("KAFKA_NODE_SIM_UPGRADES").unwrap_or(crate::scaled(SCHEDULES)), BTreeMap::new());
     let (mut upgrades, mut migrations, mut withdrawals, mut migrated) = (0, 0, 0, 0);
-    for seed in 0..SCHEDULES {
-        let mut world = World::new(seed);
+    for seed in 0..schedules {
+        let mut world = World::new(seed, |_| false);
         if let Err(broken) = world.run() {
-            let from = world.story.len().saturating_sub(40);
-            panic!("seed {seed}: {broken}\n{}", world.story[from..].join("\n"));
+            let story = world.story[world.story.len().saturating_sub(40)..].join("\n");
+            failures
+                .entry(broken.chars().take(12).collect::<String>())
+                .or_insert(format!("seed {seed}: {broken}\n{story}\n"));
         }
         upgrades += world.upgrades;
         migrations += world.migrations;
         withdrawals += world.withdrawals;
         migrated += u64::from(world.phases().all(|phase| phase == Some(MigrationPhase::Done)));
     }
+    assert!(failures.is_empty(), "{}", failures.into_values().collect::<String>());
     println!(
         "{upgrades} upgrades, {migrations} migrations, {withdrawals} ways back, {migrated} clusters without ZooKeeper"
     );
-    assert!(migrations > 500 && withdrawals > 200 && migrated > 200, "{migrations} {withdrawals} {migrated}");
-    assert!(upgrades > SCHEDULES, "only {upgrades} upgrades");
+    assert!(migrations > schedules / 6 && withdrawals > schedules / 15 && migrated > schedules / 15);
+    assert!(upgrades > schedules, "only {upgrades} upgrades");
 }
 
 #[test]
-fn the_plan_says_each_step_and_the_way_back() {
-    let nodes: Vec<_> = (1..=3).map(|n| (format!("kafkanode{n}"), release("2.6.0", "2.5"))).collect();
-    let runs: Vec<Release> = nodes.iter().map(|(_, runs)| runs.clone()).collect();
-    insta::assert_snapshot!(Upgrade::plan(target("3.9.1", &runs), nodes.clone(), false, 86_400).plan_text());
-    let quick = Upgrade::plan(target("3.9.1", &runs), nodes, false, 0);
-    assert!(quick.plan_text().contains("inter-broker protocol 3.9: 2 restarts"), "{}", quick.plan_text());
-    let raised = vec![("kafkanode1".to_owned(), release("3.9.1", "3.9"))];
-    let back = Upgrade::plan(target("2.6.0", &[raised[0].1.clone()]), raised, false, 0);
-    assert_eq!(back.stages, [Stage::Protocol("2.5".to_owned()), Stage::Release(release("2.6.0", "2.5"))]);
-    let kraft = Release { kafka: "3.9.1".to_owned(), ..Release::default() };
-    let upgrade = Upgrade::plan(target("4.4.0", std::slice::from_ref(&kraft)), vec![("a".to_owned(), kraft)], true, 0);
-    assert_eq!(upgrade.stages.last(), Some(&Stage::Features("4.4.0".to_owned())));
-}
-
-#[test]
-fn the_plan_of_a_migration_says_where_there_is_no_way_back() {
-    let nodes: Vec<_> = (1..=3).map(|n| (format!("kafkanode{n}"), release("2.6.0", "2.5"))).collect();
-    let upgrade = Upgrade::migrate(CAREFUL, nodes.clone(), 0);
-    insta::assert_snapshot!(upgrade.plan_text());
-    assert_eq!(broker_restarts(&upgrade.plan_text()), 11);
-    let runs = upgrade.stages.iter().rfind(|stage| stage.phase() == Some(MigrationPhase::Brokers));
-    let Some(Stage::Migration(runs)) = runs else { panic!("{:?}", upgrade.stages) };
-    let nodes = nodes.into_iter().map(|(node, _)| (node, runs.clone())).collect();
-    let back = Upgrade::withdraw(release("2.6.0", "2.5"), nodes, 0).expect("a way back");
-    insta::assert_snapshot!(back.plan_text());
-}
-
-#[test]
-fn the_fast_migration_restarts_each_broker_once_less_and_says_what_kafka_does_not_test() {
-    let nodes = (1..=3).map(|n| (format!("kafkanode{n}"), release("2.6.0", "2.5"))).collect();
-    let text = Upgrade::migrate(MigrationPath { fast: true, ..CAREFUL }, nodes, 0).plan_text();
-    assert_eq!(broker_restarts(&text), 8, "{text}");
-    assert_eq!(text.matches("does not test this step").count(), 1, "{text}");
-}
-
-#[test]
-fn no_way_back_leads_to_a_release_that_cannot_read_the_offsets_of_kafka_4() {
-    let back = |from: Release, fast| {
-        let upgrade = Upgrade::migrate(MigrationPath { fast, ..CAREFUL }, vec![("n1".to_owned(), from.clone())], 0);
-        let runs = upgrade.stages.iter().find(|stage| stage.phase() == Some(MigrationPhase::Brokers));
-        let Some(Stage::Migration(runs)) = runs else { panic!("{:?}", upgrade.stages) };
-        (oldest_return(&from, [runs].into_iter()), upgrade.plan_text().contains("returns only to Kafka 3.9.1"))
-    };
-    assert_eq!(back(release("2.6.0", "2.5"), true), (Some(release("3.9.1", "3.9")), true));
-    assert_eq!(back(release("2.6.0", "2.5"), false), (None, false));
-    assert_eq!(back(release("3.5.0", "3.5"), true), (None, false));
-}
-
-fn broker_restarts(plan: &str) -> u32 {
-    plan.lines().filter_map(|line| line.strip_suffix(" restarts")?.rsplit(' ').next()?.parse::<u32>().ok()).sum()
+fn a_task_that_is_left_out_breaks_an_invariant() {
+    type Flaw = (fn(&Task) -> bool, &'static str);
+    let flaws: [Flaw; 8] = [
+        (|task| *task == Task::Prove(Proof::Phase(MigrationPhase::Copying)), "before the metadata was copied"),
+        (|task| *task == Task::Prove(Proof::SameMetadata), "while its metadata differed"),
+        (|task| *task == Task::Prove(Proof::MayWithdraw), "before ZooKeeper had its last changes"),
+        (|task| *task == Task::ClearZnodes, "it never ends"),
+        (
+            |task| matches!(task, Task::ClearZnodes | Task::Prove(Proof::Phase(MigrationPhase::Withdrawn))),
+            "had no controller",
+        ),
+        (|task| *task == Task::KeepCopy, "without a copy"),
+        (|task| *task == Task::Record(Change::LeavesZooKeeper), "still offered the way back"),
+        (|task| matches!(task, Task::MakeArchives(_)), "without class data archives"),
+    ];
+    for (forgets, invariant) in flaws {
+        let is_caught =
+            (0..SCHEDULES).any(|seed| World::new(seed, forgets).run().is_err_and(|it| it.contains(invariant)));
+        assert!(is_caught, "no schedule broke: {invariant}");
+    }
 }

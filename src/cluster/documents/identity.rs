@@ -189,6 +189,12 @@ pub struct PresenceSeen {
     pub config: String,
 }
 
+/// The id of a new rolling restart or upgrade: the present time.
+pub fn new_id() -> String {
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    format!("{:x}", since.as_millis())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

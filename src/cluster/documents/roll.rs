@@ -147,6 +147,18 @@ impl RollDoc {
         self
     }
 
+    /// The document with which this roll begins, unless the `last` one is still in progress.
+    pub fn begin_after(&self, last: Option<&RollDoc>) -> Result<RollDoc, String> {
+        match last {
+            // The roll has already started, and a node may have recorded a result since.
+            Some(last) if last.id == self.id => Ok(last.clone()),
+            Some(last) if !last.is_over() => {
+                Err(format!("a rolling {} is in progress, started by {} at {}", last.verb, last.by, last.since))
+            }
+            Some(_) | None => Ok(self.clone()),
+        }
+    }
+
     /// What `node` runs from its step on; `None` if the roll does not change its release.
     pub fn release_of(&self, node: &NodeName) -> Option<&Release> {
         self.step(node)?.1.release.as_ref()

@@ -8,15 +8,12 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use crate::cluster::documents::identity::NodeIdentity;
-use crate::cluster::store::{Store, StoreError};
+use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Config;
 use crate::model::{Denial, SafetyRemark, TokenOutcome};
 
 use super::snapshot::read_snapshot;
 use super::verdict::{SafetyPolicy, Verdict, judge};
-
-/// The time limit of one request for the lock.
-const LOCK_LIMIT: Duration = Duration::from_secs(10);
 
 /// Runs the safety check within `limit`: whether this node can go down, or power off with `powers_off`. A maintenance lock of another node is a denial.
 /// The lock of `me` is not; without `me`, a lock with this node's name counts as its own.
@@ -27,7 +24,7 @@ pub async fn check_safety(
     powers_off: bool,
     limit: Duration,
 ) -> Verdict {
-    let (view, lock) = tokio::join!(read_snapshot(config, limit), store.read_lock(limit.min(LOCK_LIMIT)));
+    let (view, lock) = tokio::join!(read_snapshot(config, limit), store.read_lock(limit.min(REQUEST_TIMEOUT)));
     let mut verdict = judge(&view, &SafetyPolicy::of(config, powers_off));
     // If all nodes power off, no node waits for another.
     let is_cluster_stop = |remark: &SafetyRemark| matches!(remark, SafetyRemark::ClusterStop { .. });
@@ -66,7 +63,7 @@ impl<'a> Permission<'a> {
     ) -> Result<(), E> {
         check().await?;
         self.may_have_lock.set(true);
-        match self.store.take_lock(self.me, reason, "", LOCK_LIMIT).await {
+        match self.store.take_lock(self.me, reason, "", REQUEST_TIMEOUT).await {
             TokenOutcome::Held => check().await,
             TokenOutcome::Taken(holder) => denied(Denial::LockTaken { holder }),
             TokenOutcome::Unreadable(error) => denied(lock_unread(&error)),
@@ -76,7 +73,7 @@ impl<'a> Permission<'a> {
     /// Releases the lock if [`Permission::acquire`] may have acquired it.
     pub async fn release(&self) -> Result<(), StoreError> {
         if self.may_have_lock.get() {
-            self.store.release_lock(self.me, LOCK_LIMIT).await?;
+            self.store.release_lock(self.me, REQUEST_TIMEOUT).await?;
             self.may_have_lock.set(false);
         }
         Ok(())

@@ -1,5 +1,5 @@
 //! Moves the shared documents (maintenance lock, rolling restart, upgrade and watchdog, see `store`) from ZooKeeper to a Kafka topic during a migration to KRaft. No
-//! document is lost, and no lock is held in both places. `cli::upgrade_work` begins the move, and `store` completes an interrupted one.
+//! document is lost, and no lock is held in both places. `upgrade::work` begins the move, and `store` completes an interrupted one.
 //!
 //! # How
 //! 1. A node creates the znode [`MOVED`]. From now on the documents in ZooKeeper may only be deleted.

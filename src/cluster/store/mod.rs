@@ -49,6 +49,10 @@ use topic::Topic;
 pub(crate) const CLUSTER_STOP: &str = "/kafka-node/power-down";
 /// The restart token: a node acquires it before it restarts an unhealthy service, so that only one node at a time does so.
 pub(crate) const TOKEN: &str = "/kafka-node/restart";
+/// Timeout of one request to the store of shared documents.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout of a query of the whole cluster; 10,000 partitions take 2 s.
+pub const CLUSTER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Shown instead of the holder's name if the token has no name, because another program wrote it.
 const UNNAMED: &str = "an unnamed node";
 /// The value of `by` in the lock if the node itself acquired it, and not a person.
@@ -119,6 +123,14 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// Describes the failed change of a shared document. If the reply was lost, the change (`done`) may have happened nevertheless.
+    pub fn describe(&self, done: &str) -> String {
+        match self.is_refusal() {
+            true => format!("nothing was changed: {self}"),
+            false => format!("it is unknown whether {done}: {self}"),
+        }
+    }
+
     /// True if nothing was written. After every other error the change may have been made.
     pub fn is_refusal(&self) -> bool {
         matches!(
@@ -295,15 +307,7 @@ impl Store {
     /// Starts a roll, within `limit`, unless another one is in progress. After any error except a refusal, the roll may have started: compare its id
     /// with the result of [`Store::read_roll`].
     pub async fn begin_roll(&self, roll: RollDoc, limit: Duration) -> Result<(), StoreError> {
-        let begun = self.with_roll(limit, |doc| match doc {
-            Some(doc) if !doc.is_over() && doc.id != roll.id => {
-                Err(format!("a rolling {} is in progress, started by {} at {}", doc.verb, doc.by, doc.since))
-            }
-            // The roll has already started, and a node may have recorded a result since.
-            Some(doc) if doc.id == roll.id => Ok(doc.clone()),
-            Some(_) | None => Ok(roll.clone()),
-        });
-        begun.await.map(drop)
+        self.with_roll(limit, |last| roll.begin_after(last)).await.map(drop)
     }
 
     /// Replaces the roll by the result of `change`, within `limit`, and returns it. If another node writes at the same time, `change` is called again

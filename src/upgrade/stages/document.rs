@@ -17,7 +17,7 @@ use crate::model::{
 };
 use crate::plan::inter_broker::InterBroker;
 
-use super::release_check::ReleaseCheck;
+use super::release_check::{CheckAnswer, ReleaseCheck};
 use super::stage::{self, MigrationPath, Stage};
 
 /// The highest number of nodes in a cluster: ids go up to 255.
@@ -122,6 +122,18 @@ impl Procedure for UpgradeDoc {
             reversible: !upgrade.has_raised(roll),
             task: upgrade.task(node, roll),
         })
+    }
+}
+
+impl UpgradeDoc {
+    /// The document with this answer, if the question `id` is still open.
+    pub fn with_answer(&self, id: &str, answer: &CheckAnswer) -> UpgradeDoc {
+        let mut doc = self.clone();
+        if let Some(check) = doc.check.as_mut().filter(|check| check.id == id) {
+            check.answers.retain(|other| other.node != answer.node);
+            check.answers.push(answer.clone());
+        }
+        doc
     }
 }
 

@@ -1,5 +1,8 @@
 //! The stages of an upgrade, and the shared document that says how far they are.
 
 pub mod document;
+pub mod order;
+pub mod refusal;
 pub mod release_check;
 pub mod stage;
+pub mod step;

@@ -1,5 +1,4 @@
 //! The request to all nodes to check whether they can run a release of Kafka, and their answers. Both are stored with the plan of an upgrade (`document`).
-//! `cli::release_check` and `cli::upgrade_work` use them.
 
 use serde::{Deserialize, Serialize};
 
@@ -27,4 +26,29 @@ pub struct CheckAnswer {
     pub remarks: Vec<String>,
     /// Number and size of the release's jars. They are the same on every node, unless a copy is incomplete.
     pub files: String,
+}
+
+impl CheckAnswer {
+    /// The answer for an operator, without the problems. `kafka` is the version in the question.
+    pub fn text(&self, kafka: &str) -> String {
+        let able = if self.problems.is_empty() { "can run" } else { "cannot run" };
+        let remarks: String = self.remarks.iter().map(|remark| format!("\n    note: {remark}")).collect();
+        format!("  {}: {able} Kafka {kafka}; now runs {}{remarks}", self.node, self.runs)
+    }
+}
+
+/// Why the nodes cannot run the release.
+pub fn obstacles(answers: &[CheckAnswer]) -> Vec<String> {
+    let problems = answers.iter().flat_map(|answer| answer.problems.iter().map(|it| format!("{}: {it}", answer.node)));
+    let mut obstacles: Vec<String> = problems.collect();
+    let unpacked: Vec<&CheckAnswer> = answers.iter().filter(|answer| !answer.files.is_empty()).collect();
+    if unpacked.windows(2).any(|pair| pair[0].files != pair[1].files) {
+        let files = unpacked.iter().map(|answer| format!("{} has {}", answer.node, answer.files));
+        obstacles.push(format!(
+            "the jars of this Kafka version differ between the nodes ({}); \
+             on the node with the incomplete copy, move the directory of this version away, and run as root: kafka-node setup --kafka FILE",
+            files.collect::<Vec<_>>().join(", ")
+        ));
+    }
+    obstacles
 }

@@ -4,7 +4,8 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::{fs, io};
+use std::fs;
+use std::io;
 
 use tokio::task::spawn_blocking;
 

@@ -1,4 +1,4 @@
-//! Checks before an upgrade whether this node can run another release of Kafka, and creates the class data archives for it. `cli::upgrade_work` calls it.
+//! Checks before an upgrade whether this node can run another release of Kafka, and creates the class data archives for it. `upgrade::work` calls it.
 //!
 //! The new release itself checks the configuration. It lists the names of its properties. Then its broker is started without ZooKeeper and without a
 //! data directory, so that it checks all values and exits.

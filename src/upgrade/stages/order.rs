@@ -1,0 +1,100 @@
+//! What an operator can order while an upgrade is in progress, and what an order changes in the shared documents.
+
+use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::documents::roll::{RollDoc, RollState, Step, StepState};
+
+use super::document::{Upgrade, UpgradeDoc};
+use super::refusal::Refusal;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    Pause,
+    /// `agrees`: the operator agrees to the step without a way back, if the upgrade waits for that.
+    Resume {
+        agrees: bool,
+    },
+    Abort,
+}
+
+impl Order {
+    /// The upgrade that the order applies to. Afterwards the caller changes the upgrade first, and then its rolling restart.
+    pub fn check<'a>(self, doc: &'a UpgradeDoc, roll: Option<&RollDoc>, by: &str) -> Result<&'a Upgrade, Refusal> {
+        let current = doc.upgrade.as_ref().filter(|upgrade| !upgrade.is_over(roll)).ok_or(Refusal::NotInProgress)?;
+        if current.is_stopping_controllers() {
+            return Err(Refusal::StoppingControllers);
+        }
+        current.roll_in_progress(roll).map(|roll| self.on_roll(roll, by)).transpose().map_err(Refusal::Roll)?;
+        Ok(current)
+    }
+
+    /// The document after the order, unless `current` was replaced meanwhile.
+    pub fn change_upgrade(self, current: &Upgrade, doc: &UpgradeDoc, by: &str) -> Result<UpgradeDoc, Refusal> {
+        let stored = doc.upgrade.as_ref().filter(|stored| stored.id == current.id).ok_or(Refusal::Replaced)?;
+        let upgrade = match self {
+            Order::Pause => stored.pause(by),
+            Order::Resume { agrees } => stored.resume(agrees),
+            Order::Abort => stored.abort(by),
+        };
+        Ok(UpgradeDoc { upgrade: Some(upgrade), ..doc.clone() })
+    }
+
+    /// The rolling restart after the order. The node that has begun it may have made the same change already.
+    pub fn change_roll(self, current: &Upgrade, roll: &RollDoc, by: &str) -> RollDoc {
+        current
+            .roll_in_progress(Some(roll))
+            .and_then(|roll| self.on_roll(roll, by).ok())
+            .unwrap_or_else(|| roll.clone())
+    }
+
+    fn on_roll(self, roll: &RollDoc, by: &str) -> Result<RollDoc, String> {
+        match self {
+            Order::Pause => roll.pause(by),
+            Order::Resume { .. } => roll.resume(),
+            Order::Abort => roll.abort(by),
+        }
+    }
+}
+
+/// Where an upgrade stands, for an operator who watches it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// It runs, or is paused.
+    Continues,
+    /// It continues when the soak time is over.
+    Soaks,
+    /// It continues when an operator agrees to the step without a way back.
+    WaitsForOperator,
+    /// A node has failed.
+    Stopped,
+    Aborted,
+    Done,
+}
+
+impl Upgrade {
+    pub fn standing(&self, roll: Option<&RollDoc>) -> Standing {
+        let roll_state = roll.filter(|roll| roll.id == self.roll_id()).map(|roll| &roll.state);
+        match (&self.state, roll_state) {
+            (RollState::Done, _) => Standing::Done,
+            _ if self.is_over(roll) => Standing::Aborted,
+            (RollState::Stopped { .. }, _) | (_, Some(RollState::Stopped { .. })) => Standing::Stopped,
+            _ if self.waits_for_operator(roll) => Standing::WaitsForOperator,
+            _ if self.soaks(roll) => Standing::Soaks,
+            _ => Standing::Continues,
+        }
+    }
+
+    /// `roll`, if it carries out the next stage and is not over.
+    pub fn roll_in_progress<'a>(&self, roll: Option<&'a RollDoc>) -> Option<&'a RollDoc> {
+        roll.filter(|roll| roll.id == self.roll_id() && !roll.is_over())
+    }
+}
+
+/// The node that has begun its step of the rolling restart, but has not stopped yet. A node that is starting again reports its new release, even if it does not
+/// become healthy.
+pub fn stopping_node<'a>(roll: &'a RollDoc, online: &[OnlineNode]) -> Option<&'a str> {
+    let stops = |step: &&Step| {
+        let StepState::Began { life, .. } = &step.state else { return false };
+        online.iter().any(|node| node.node.as_str() == step.node && node.life == *life)
+    };
+    roll.steps.iter().find(stops).filter(|_| !roll.is_over()).map(|step| step.node.as_str())
+}

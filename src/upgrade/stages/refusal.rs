@@ -1,0 +1,51 @@
+//! Why `kafka-node upgrade` does not do what an operator has asked for.
+
+use thiserror::Error;
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Refusal {
+    #[error(
+        "there was no upgrade, so there is no earlier release to return to; to change the release: kafka-node upgrade --to VERSION"
+    )]
+    NoEarlierRelease,
+    /// The cluster as a whole cannot get to this version of Kafka.
+    #[error("cannot upgrade to Kafka {to}: {reason}")]
+    Unsuitable { to: String, reason: String },
+    /// What nodes or the cluster have to fix first.
+    #[error("cannot change to Kafka {to}:\n  {}", obstacles.join("\n  "))]
+    Obstacles { to: String, obstacles: Vec<String> },
+    #[error(
+        "an upgrade to Kafka {to} is in progress\n  help: to see its progress: kafka-node upgrade status; to end it: kafka-node upgrade abort"
+    )]
+    InProgress { to: String },
+    #[error("no upgrade is in progress")]
+    NotInProgress,
+    #[error(
+        "nothing was changed: the return to ZooKeeper cannot be interrupted while it stops the KRaft controllers, which takes some seconds\n  \
+         help: try again when this step is done"
+    )]
+    StoppingControllers,
+    /// The rolling restart of the present stage does not allow it; the text says why.
+    #[error("{0}")]
+    Roll(String),
+    #[error(
+        "the cluster is in the middle of its migration from ZooKeeper to KRaft\n  \
+         help: continue the migration: kafka-node upgrade --to VERSION (Kafka 4.0 or later); or return to ZooKeeper: kafka-node upgrade --back"
+    )]
+    Migrating,
+    #[error(
+        "there is no way back to ZooKeeper any more, because the migration has begun a step that cannot be undone\n  \
+         help: continue the migration: kafka-node upgrade --to VERSION (Kafka 4.0 or later)"
+    )]
+    NoWayBack,
+    #[error(
+        "{node} does not know that the cluster is migrating from ZooKeeper; was its machine replaced?\n  \
+         help: copy the file \"release\", which records the phase of the migration, from [paths] state_dir of another node to {node}; \
+         then run on {node}: systemctl restart kafka-node"
+    )]
+    LostPhase { node: String },
+    #[error("another upgrade was started meanwhile")]
+    Overtaken,
+    #[error("another upgrade has replaced this one")]
+    Replaced,
+}

@@ -1,0 +1,123 @@
+//! What each stage needs before it begins, what it does, and what proves that it is complete. `work::tasks` turns that into the work of a node, and knows no
+//! kind of stage.
+
+use crate::model::{MigrationPhase, Release};
+
+use super::document::Upgrade;
+use super::stage::Stage;
+
+/// One stage as work.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Step {
+    /// Done in this order before the stage begins.
+    pub before: Vec<Task>,
+    /// The stage itself, if it restarts no node. Otherwise a rolling restart carries it out.
+    pub at_once: Vec<Task>,
+    /// Done in this order after the last node has changed, and before the stage counts as complete.
+    pub proof: Vec<Task>,
+}
+
+/// One effect. It can be repeated, and two nodes may do it at the same time. If it fails, the tasks after it are not done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Task {
+    /// Fails unless the cluster confirms this.
+    Prove(Proof),
+    /// Changes the document of the upgrade.
+    Record(Change),
+    /// Fails if an operator has paused, ended or replaced the upgrade.
+    ConfirmRunning,
+    /// Writes the rolling restart of the stage.
+    BeginRoll,
+    /// Pauses or aborts that rolling restart, if an operator has done so with the upgrade before the restart existed.
+    FollowOperator,
+    /// Makes the class data archives for this version of Kafka.
+    MakeArchives(String),
+    /// Saves what this node runs next.
+    Choose(Release),
+    /// Raises the features of the cluster to those of this version of Kafka.
+    RaiseFeatures(String),
+    /// Deletes what controllers have left in ZooKeeper, so that a broker becomes the controller again. Fails while they may have a quorum.
+    ClearZnodes,
+    /// Saves a copy of ZooKeeper's data, if there is a ZooKeeper.
+    KeepCopy,
+    /// Moves the shared documents from ZooKeeper to the topic.
+    MoveDocuments,
+}
+
+/// A fact that brokers, controllers or ZooKeeper confirm.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Proof {
+    /// The whole cluster has completed this phase of the migration.
+    Phase(MigrationPhase),
+    /// No controller runs. One of an earlier attempt would bring its old metadata into the new quorum.
+    NoController,
+    /// ZooKeeper and the controllers have the same topics and settings.
+    SameMetadata,
+    /// ZooKeeper has every change that the controllers have decided.
+    Written,
+    /// This node's controller may stop permanently.
+    MayWithdraw,
+    /// The state of the cluster can be read completely.
+    Readable,
+    /// Each broker runs what the stage gave it. If one does not, the upgrade stops.
+    Releases,
+}
+
+/// A change of the upgrade's document by a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// The node has made its class data archives.
+    Prepared,
+    /// The node has entered the stage without a rolling restart.
+    Entered,
+    /// There is no way back to ZooKeeper from now on. Fails unless the upgrade is running.
+    LeavesZooKeeper,
+    /// The stage is complete.
+    Complete,
+}
+
+impl Upgrade {
+    /// The next stage as work.
+    pub fn step(&self) -> Step {
+        use Task::{ClearZnodes, Prove};
+        let Some(stage) = self.stages.get(self.done) else { return Step::default() };
+        let proof = match stage.phase() {
+            Some(phase @ MigrationPhase::Withdrawn) => {
+                vec![Prove(Proof::Written), ClearZnodes, Prove(Proof::Phase(phase))]
+            }
+            Some(phase) => vec![Prove(Proof::Phase(phase))],
+            None => Vec::new(),
+        };
+        let (before, at_once) = match stage {
+            Stage::Release(_) | Stage::Protocol(_) => (Vec::new(), Vec::new()),
+            Stage::Features(kafka) => (Vec::new(), vec![Task::ConfirmRunning, Task::RaiseFeatures(kafka.clone())]),
+            Stage::Documents => (
+                vec![Prove(Proof::Phase(MigrationPhase::Brokers)), Prove(Proof::SameMetadata), Task::KeepCopy],
+                vec![Task::Record(Change::LeavesZooKeeper), Task::MoveDocuments],
+            ),
+            Stage::Migration(_) => ([self.before_phase(stage.phase()), vec![Task::KeepCopy]].concat(), Vec::new()),
+        };
+        Step { before, at_once, proof }
+    }
+
+    /// What must be true before the nodes enter a phase. Later it would be too late: a broker that starts without ZooKeeper before the metadata was copied renames all
+    /// its replicas, and a broker that still uses ZooKeeper after the end of the migration receives no change any more.
+    fn before_phase(&self, phase: Option<MigrationPhase>) -> Vec<Task> {
+        let prove = |phase| Task::Prove(Proof::Phase(phase));
+        let mut phases = self.nodes.iter().map(|node| node.runs.phase());
+        match phase {
+            // No controller of this attempt runs yet, and the new ones must find nothing of an earlier attempt.
+            Some(MigrationPhase::Copying) if phases.clone().all(|phase| phase == Some(MigrationPhase::Enabled)) => {
+                vec![prove(MigrationPhase::Enabled), Task::Prove(Proof::NoController), Task::ClearZnodes]
+            }
+            // An operator may have ended the way back before a broker became the controller again. A broker that restarts needs one.
+            Some(MigrationPhase::Enabled) | None if phases.any(|phase| phase == Some(MigrationPhase::Withdrawn)) => {
+                vec![Task::ClearZnodes]
+            }
+            Some(MigrationPhase::Brokers) => vec![prove(MigrationPhase::Copying)],
+            Some(MigrationPhase::Finalized) => vec![prove(MigrationPhase::Brokers)],
+            Some(MigrationPhase::Done) => vec![prove(MigrationPhase::Finalized)],
+            Some(MigrationPhase::Withdrawn | MigrationPhase::Enabled | MigrationPhase::Copying) | None => Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! This node's answer to the question whether it can run a release of Kafka.
+//!
+//! Effects: runs Java, asks this node's supervisor, connects to other nodes.
+
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::client::connection::dial::{self, NoConnection};
+use crate::config::Config;
+use crate::machine::host::{HostRoot, facts};
+use crate::machine::last_broker::{chosen_release, last_run, load_in_phase, release_of};
+use crate::model::{Migration, MigrationPhase, Release, Role};
+use crate::plan::inter_broker::InterBroker;
+use crate::report::ask;
+use crate::report::status::jvms;
+use crate::upgrade::stages::release_check::{CheckAnswer, ReleaseCheck};
+
+use super::next_release::{ReleaseReport, examine};
+
+/// The JVM options with which a broker can log in to ZooKeeper.
+const LOGINS: [&str; 2] = ["-Djava.security.auth.login.config=", "-Dzookeeper."];
+/// Time limit for a port on another node.
+const PORT: Duration = Duration::from_secs(3);
+
+/// `config` is what runs, and `planned` the configuration of the next start.
+pub async fn answer(config: &Config, planned: &Config, check: &ReleaseCheck) -> Result<CheckAnswer, String> {
+    let (own, asked) = (planned.clone(), check.clone());
+    let mut answer = spawn_blocking(move || answer_by_files(&own, &asked)).await.map_err(|error| error.to_string())?;
+    if check.cluster.is_some() {
+        answer.problems.extend(unreachable_controllers(config).await);
+    }
+    Ok(answer)
+}
+
+/// As [`answer_for`], for the configuration files as they are now: each restart of the upgrade reads them.
+fn answer_by_files(planned: &Config, check: &ReleaseCheck) -> CheckAnswer {
+    match load_in_phase(&planned.origin.source()) {
+        Ok(config) => answer_for(&config, check),
+        Err(error) => {
+            let mut answer = answer_for(planned, check);
+            answer
+                .problems
+                .push(format!("this node would not start again; fix its configuration: {}", error.one_line()));
+            answer
+        }
+    }
+}
+
+/// This node's answer to the question whether it can run a release.
+fn answer_for(config: &Config, check: &ReleaseCheck) -> CheckAnswer {
+    let release = |migration| Release { kafka: check.kafka.clone(), protocol: None, migration };
+    let report = match &check.cluster {
+        // On the way back from a migration, an old release still uses ZooKeeper.
+        None => examine(config, config.with_zookeeper().unwrap_or(config), release(None)),
+        Some(cluster) => match config.origin.in_phase(Some((MigrationPhase::Done, cluster.clone()))).config() {
+            Ok(next) => {
+                let migration = Migration { phase: MigrationPhase::Done, cluster: cluster.clone(), bridge: None };
+                let mut report = examine(config, &next, release(Some(migration)));
+                report.problems.extend(untested(&next));
+                report
+            }
+            Err(error) => {
+                let problem = format!(
+                    "the configuration of this node would be invalid with KRaft (the migration sets [cluster] id); fix this first: {}",
+                    error.one_line()
+                );
+                ReleaseReport { problems: vec![problem], ..ReleaseReport::default() }
+            }
+        },
+    };
+    CheckAnswer {
+        node: config.this_node().name.to_string(),
+        runs: running(config),
+        problems: report.problems,
+        remarks: report.remarks,
+        files: report.files,
+    }
+}
+
+/// What this node runs now: the release of the JVMs, not that of the next start.
+fn running(config: &Config) -> Release {
+    let migration = chosen_release(config).and_then(|chosen| chosen.migration);
+    let mut pids = ask::status(&config.paths.runtime_dir).map(|report| jvms(&report)).unwrap_or_default();
+    if migration.as_ref().is_some_and(|migration| migration.bridge.is_some()) {
+        pids.retain(|(role, _)| *role == Role::Kafka);
+    }
+    let installed = || facts(config, &HostRoot::machine()).ok().and_then(|facts| facts.kafka.kafka);
+    let kafka = pids.iter().find_map(|(_, pid)| release_of(*pid)).or_else(installed).unwrap_or_default();
+    let has_protocol = config.uses_zookeeper() && config.this_node().roles.kafka;
+    let protocol = has_protocol.then(|| last_run(config).map(|run| run.protocol).or_else(|| InterBroker::read(&kafka)));
+    Release { kafka, protocol: protocol.flatten().map(|protocol| protocol.to_string()), migration }
+}
+
+/// Settings with which the migration has not been tested. `after` is the configuration after the migration, which has no ZooKeeper any more.
+fn untested(after: &Config) -> Vec<String> {
+    let node = after.this_node();
+    // The controllers have neither the broker's login for ZooKeeper nor its certificates. `[kafka.properties]` for ZooKeeper are refused before.
+    let login = after.kafka.jvm_options.iter().find(|option| LOGINS.iter().any(|of| option.text.starts_with(of)));
+    let login = login.map(|it| {
+        format!("{}: the JVM option on this line can make the broker authenticate to ZooKeeper, and kafka-node cannot migrate such a cluster to KRaft yet; remove the option if the broker does not need it, or stay on Kafka 3.9 or older", it.place)
+    });
+    let authorizer = node.properties.iter().find(|property| property.key == "authorizer.class.name");
+    let authorizer = authorizer.map(|property| {
+        format!("{}: the brokers have an authorizer, and kafka-node cannot migrate such a cluster to KRaft yet; stay on Kafka 3.9 or older", property.place)
+    });
+    let secure = node.listeners.iter().find(|listener| listener.between_brokers && listener.protocol != "PLAINTEXT");
+    let secure = secure.map(|listener| {
+        let (name, protocol) = (&listener.name, &listener.protocol);
+        format!(
+            "listener {name}: the brokers use {protocol} between each other, and kafka-node cannot migrate such a cluster to KRaft yet; stay on Kafka 3.9 or older"
+        )
+    });
+    authorizer.into_iter().chain(secure).chain(login).collect()
+}
+
+/// The other nodes whose port for controllers cannot be reached from here. No process listens there yet, so a refused connection is a good answer.
+async fn unreachable_controllers(config: &Config) -> Vec<String> {
+    let (this, port) = (config.this_node(), config.controller.port);
+    let mut problems = Vec::new();
+    for node in config.nodes.iter().filter(|node| node.roles.member() && node.name != this.name) {
+        let address = format!("{}:{port}", node.address);
+        let answer = timeout(PORT, dial::connect(&address)).await;
+        if !matches!(answer, Ok(Ok(_) | Err(NoConnection::Refused))) {
+            let name = &node.name;
+            problems.push(format!(
+                "cannot reach {address}, where the KRaft controller of {name} will listen; \
+                 open this port in the firewall. For firewalld, run on {name} as root: kafka-node setup"
+            ));
+        }
+    }
+    problems
+}

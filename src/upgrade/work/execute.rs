@@ -1,0 +1,196 @@
+//! Carries out what `tasks` has decided for this node. The supervisor runs it in a child process.
+//!
+//! Effects: ZooKeeper, brokers, controllers, Java processes, files in `state_dir` and `cache_dir`.
+
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+
+use crate::client::kafka::inter_broker::ask_all;
+use crate::cluster::documents::identity::wall_clock;
+use crate::cluster::safety::snapshot::read_snapshot;
+use crate::cluster::safety::verdict::order;
+use crate::cluster::store::{CLUSTER_TIMEOUT, Procedure, REQUEST_TIMEOUT, Store, StoreError};
+use crate::config::Config;
+use crate::machine::last_broker::in_phase;
+use crate::model::{NodeName, UpgradeWork};
+use crate::upgrade::kraft::{copies, inventory, proofs};
+use crate::upgrade::stages::document::UpgradeDoc;
+use crate::upgrade::stages::step::{Change, Proof, Task};
+
+use super::answer::answer;
+use super::choose::choose;
+use super::features::raise;
+use super::next_release::prepare;
+use super::tasks::{Obsolete, Work};
+
+/// Timeout of one broker.
+const BROKER: Duration = Duration::from_secs(3);
+
+/// Why a task was not done.
+enum TaskError {
+    /// There is nothing more to do.
+    Ended,
+    /// The supervisor logs the text, and repeats the work.
+    Failed(String),
+}
+
+impl From<Obsolete> for TaskError {
+    fn from(Obsolete: Obsolete) -> TaskError {
+        TaskError::Ended
+    }
+}
+
+impl From<String> for TaskError {
+    fn from(error: String) -> TaskError {
+        TaskError::Failed(error)
+    }
+}
+
+impl From<StoreError> for TaskError {
+    fn from(error: StoreError) -> TaskError {
+        TaskError::Failed(error.to_string())
+    }
+}
+
+/// Does this node's next work. Returns what happened as lines for the journal, or why the work must be repeated.
+pub async fn work(config: &Config) -> Result<Vec<String>, String> {
+    // An earlier task may have chosen another phase for this node, which its supervisor enters only at its restart.
+    let planned =
+        config.origin.in_phase(None).config().and_then(in_phase).map_err(|error| error.one_line().to_owned())?;
+    let config = planned.as_running(&config.origin.running);
+    let store = Store::of(&config);
+    let mut worker = Worker { config: &config, planned: &planned, store: &store, order: Vec::new(), lines: Vec::new() };
+    let done = worker.next().await;
+    store.close().await;
+    match done {
+        Ok(()) | Err(TaskError::Ended) => Ok(worker.lines),
+        Err(TaskError::Failed(error)) => Err(error),
+    }
+}
+
+struct Worker<'a> {
+    config: &'a Config,
+    /// The configuration of the next start.
+    planned: &'a Config,
+    store: &'a Store,
+    /// The nodes in the order of a rolling restart, once [`Proof::Readable`] has read the cluster.
+    order: Vec<NodeName>,
+    lines: Vec<String>,
+}
+
+impl Worker<'_> {
+    async fn next(&mut self) -> Result<(), TaskError> {
+        let (store, node) = (self.store, self.config.this_node().name.clone());
+        let (doc, roll) =
+            tokio::try_join!(store.read::<UpgradeDoc>(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT))?;
+        let kind = doc.seen_by(&node, roll.as_ref()).and_then(|seen| seen.task).map(|task| task.work);
+        match (kind, doc.check, doc.upgrade) {
+            (Some(UpgradeWork::Check), Some(check), _) => {
+                let answer = answer(self.config, self.planned, &check).await?;
+                store.edit(REQUEST_TIMEOUT, |doc: &UpgradeDoc| Ok(doc.with_answer(&check.id, &answer))).await?;
+            }
+            (Some(kind), _, Some(upgrade)) => {
+                let work = Work { kind, node, upgrade, roll };
+                self.order = self.config.nodes.iter().map(|node| node.name.clone()).collect();
+                for task in work.tasks(&self.order) {
+                    self.execute(&work, &task).await.map_err(|error| match error {
+                        TaskError::Failed(missing) if kind == UpgradeWork::Begin => {
+                            TaskError::Failed(format!("cannot start the step \"{}\": {missing}", work.stage()))
+                        }
+                        error => error,
+                    })?;
+                }
+            }
+            // Another node was faster.
+            (None, ..) | (_, _, None) => {}
+        }
+        Ok(())
+    }
+
+    async fn execute(&mut self, work: &Work, task: &Task) -> Result<(), TaskError> {
+        let (config, store) = (self.config, self.store);
+        match task {
+            Task::Prove(proof) => self.prove(work, proof).await?,
+            Task::Record(change) => self.record(work, *change).await?,
+            Task::ConfirmRunning => work.confirm_running(&store.read(REQUEST_TIMEOUT).await?)?,
+            Task::BeginRoll => store.begin_roll(work.new_roll(&self.order, &wall_clock()), REQUEST_TIMEOUT).await?,
+            Task::FollowOperator => {
+                let doc = store.read(REQUEST_TIMEOUT).await?;
+                match work.confirm_running(&doc) {
+                    Ok(()) => self.say(work, format!("started the step \"{}\"", work.stage())),
+                    Err(Obsolete) => {
+                        drop(store.change_roll(REQUEST_TIMEOUT, |roll| work.follow_operator(&doc, roll)).await?)
+                    }
+                }
+            }
+            Task::MakeArchives(kafka) => {
+                let (own, kafka) = (self.planned.clone(), kafka.clone());
+                let made = spawn_blocking(move || prepare(&own, &kafka)).await.map_err(|error| error.to_string())?;
+                // Without an archive the node starts more slowly, but it starts.
+                self.lines.extend(made.unwrap_or_else(|error| {
+                    vec![format!("kafka-node could not create the class data archives for the new Kafka version; the upgrade continues, but the services will start more slowly: {error}")]
+                }));
+            }
+            Task::Choose(release) => {
+                let chosen = choose(config, Some(release.clone())).await;
+                chosen.map_err(|error| format!("cannot save which Kafka release this node will run: {error}"))?;
+            }
+            Task::RaiseFeatures(kafka) => raise(config, kafka, CLUSTER_TIMEOUT).await?,
+            Task::ClearZnodes => proofs::clear(config, REQUEST_TIMEOUT).await?,
+            Task::KeepCopy => copies::keep(config, &work.upgrade.roll_id()).await?,
+            Task::MoveDocuments => store.move_to_topic(CLUSTER_TIMEOUT).await?,
+        }
+        Ok(())
+    }
+
+    async fn prove(&mut self, work: &Work, proof: &Proof) -> Result<(), TaskError> {
+        let config = self.config;
+        match proof {
+            Proof::Phase(phase) => proofs::check(config, *phase, CLUSTER_TIMEOUT).await?,
+            Proof::NoController => proofs::none_runs(config).await?,
+            Proof::SameMetadata => inventory::compare(config, CLUSTER_TIMEOUT).await?,
+            Proof::Written => proofs::await_written(config, CLUSTER_TIMEOUT).await?,
+            Proof::MayWithdraw => proofs::may_withdraw(config, CLUSTER_TIMEOUT).await?,
+            Proof::Readable => {
+                let snapshot = read_snapshot(config, CLUSTER_TIMEOUT).await;
+                if let Some(unread) = snapshot.unread.first() {
+                    return Err(format!("the state of the cluster cannot be read completely: {unread}").into());
+                }
+                self.order = order(&snapshot, &self.order).into_iter().map(|(node, _)| node).collect();
+            }
+            Proof::Releases => {
+                // Without ZooKeeper brokers do not tell their release. They are in sync, which the rolling restart has checked.
+                let brokers = if config.uses_zookeeper() { ask_all(config, BROKER).await } else { Vec::new() };
+                if let Some(stopped) = work.judge_releases(&brokers)? {
+                    self.store.edit(REQUEST_TIMEOUT, |doc| Ok(work.stop(doc, &stopped))).await?;
+                    self.say(work, stopped.to_string());
+                    return Err(TaskError::Ended);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn record(&mut self, work: &Work, change: Change) -> Result<(), TaskError> {
+        let edit = |doc: &UpgradeDoc| {
+            work.record(change, doc, &wall_clock()).map_err(|Obsolete| "the upgrade does not run any more".to_owned())
+        };
+        match self.store.edit(REQUEST_TIMEOUT, edit).await {
+            Err(StoreError::Refused(_)) => return Err(TaskError::Ended),
+            edited => drop(edited?),
+        }
+        match change {
+            Change::Complete => self.say(work, format!("completed the step \"{}\"", work.stage())),
+            Change::Entered => self.lines.push(
+                "stopping the KRaft controller of this node, because kafka-node upgrade --back has cancelled the migration from ZooKeeper".to_owned(),
+            ),
+            Change::Prepared | Change::LeavesZooKeeper => {}
+        }
+        Ok(())
+    }
+
+    fn say(&mut self, work: &Work, text: String) {
+        self.lines.push(format!("upgrade to Kafka {}: {text}", work.upgrade.to.kafka));
+    }
+}

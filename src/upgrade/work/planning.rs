@@ -1,0 +1,226 @@
+//! Decides whether an upgrade that an operator asks for can begin, and with which stages. [`plan`] names one fact after the other that it needs; `command` finds
+//! them out in a cluster, and `tests/sim/upgrade.rs` in a model of one.
+
+use std::collections::BTreeMap;
+
+use crate::cluster::documents::roll::RollDoc;
+use crate::model::{MigrationPhase, Release, Version};
+use crate::plan::features::{lower_than, newer_than, suits};
+use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
+use crate::upgrade::stages::refusal::Refusal;
+use crate::upgrade::stages::release_check::{CheckAnswer, obstacles};
+use crate::upgrade::stages::stage::{MigrationPath, UNREADABLE_OFFSETS, oldest_return, target};
+
+/// What an operator asks for.
+#[derive(Clone, Debug, Default)]
+pub struct Request {
+    /// The version of Kafka; `None` to return to the release before the last upgrade.
+    pub to: Option<String>,
+    pub soak_seconds: u64,
+    pub fast: bool,
+    pub through: bool,
+}
+
+/// What is known about the cluster. The first four fields are known from the beginning.
+#[derive(Clone, Debug, Default)]
+pub struct Known {
+    /// The last upgrade, finished or not.
+    pub last: Option<Upgrade>,
+    /// This node still has ZooKeeper in its configuration.
+    pub has_zookeeper: bool,
+    /// This node's broker uses controllers.
+    pub uses_controllers: bool,
+    /// The shared documents are in the topic.
+    pub documents_moved: bool,
+    pub answers: BTreeMap<Question, Vec<CheckAnswer>>,
+    pub way: Option<Way>,
+    pub features: Option<BTreeMap<String, i16>>,
+}
+
+/// Whether a node can run this version of Kafka. `cluster` is the id of the cluster, if the question is about the time after a migration.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Question {
+    pub kafka: String,
+    pub cluster: Option<String>,
+}
+
+/// What a migration from ZooKeeper needs.
+#[derive(Clone, Debug)]
+pub struct Way {
+    /// The version of Kafka that supports both ZooKeeper and KRaft.
+    pub bridge: String,
+    /// The id of the cluster.
+    pub cluster: String,
+}
+
+/// A fact that [`Known`] lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// The answers of all nodes.
+    Answers(Question),
+    Way,
+    /// The feature levels of the cluster.
+    Features,
+}
+
+/// Why there is no plan yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unplanned {
+    Needs(Need),
+    Refused(Refusal),
+}
+
+impl From<Refusal> for Unplanned {
+    fn from(refusal: Refusal) -> Unplanned {
+        Unplanned::Refused(refusal)
+    }
+}
+
+/// An upgrade without id and times, and what the operator should know about it. Without stages there is nothing to do.
+#[derive(Clone, Debug)]
+pub struct Planned {
+    pub upgrade: Upgrade,
+    pub notes: Vec<String>,
+}
+
+impl Request {
+    /// The version of Kafka that the nodes will run, if this kind of cluster can get there.
+    pub fn version<'a>(&'a self, known: &'a Known) -> Result<&'a str, Refusal> {
+        let earlier = || known.last.as_ref().map(|last| &last.from.kafka);
+        let to = self.to.as_ref().or_else(earlier).ok_or(Refusal::NoEarlierRelease)?;
+        if !known.migrates_for(to) {
+            // During a migration an old release still uses ZooKeeper.
+            suits(!known.has_zookeeper, to)
+                .map_err(|reason| Refusal::Unsuitable { to: to.clone(), reason: format!("it {reason}") })?;
+        }
+        Ok(to)
+    }
+
+    /// The upgrade in progress that this request replaces. Only the way back may do that.
+    pub fn replaces<'a>(&self, known: &'a Known, roll: Option<&RollDoc>) -> Result<Option<&'a Upgrade>, Refusal> {
+        match known.last.as_ref().filter(|last| !last.is_over(roll)) {
+            Some(current) if self.to.is_some() => Err(Refusal::InProgress { to: current.to.kafka.clone() }),
+            current => Ok(current),
+        }
+    }
+}
+
+impl Known {
+    /// Whether `to` needs a cluster without ZooKeeper, and this one still has it.
+    fn migrates_for(&self, to: &str) -> bool {
+        self.has_zookeeper && Version::of(to).major() >= Some(4)
+    }
+
+    fn answers(&self, kafka: &str, cluster: Option<&str>) -> Result<&[CheckAnswer], Unplanned> {
+        let question = Question { kafka: kafka.to_owned(), cluster: cluster.map(str::to_owned) };
+        self.answers.get(&question).map(Vec::as_slice).ok_or(Unplanned::Needs(Need::Answers(question)))
+    }
+}
+
+/// The upgrade for `request`.
+pub fn plan(request: &Request, known: &Known) -> Result<Planned, Unplanned> {
+    let to = request.version(known)?;
+    if known.migrates_for(to) {
+        return migration(request, known, to);
+    }
+    let answers = known.answers(to, None)?;
+    let is_migrating =
+        answers.iter().any(|answer| answer.runs.phase().is_some_and(|phase| phase < MigrationPhase::Done));
+    match (is_migrating, &request.to, &known.last) {
+        (false, ..) => change_of_release(request, known, to, answers),
+        // This node has finished its last step already, and others have not.
+        (true, Some(_), _) if Version::of(to).major() >= Some(4) => migration(request, known, to),
+        (true, None, Some(undone)) => Ok(withdrawal(known, to, answers, undone)?),
+        (true, ..) => Err(Refusal::Migrating.into()),
+    }
+}
+
+/// The document with which `upgrade` begins in place of `last`, the upgrade that was stored when it was planned.
+pub fn start(doc: &UpgradeDoc, last: Option<&Upgrade>, upgrade: &Upgrade) -> Result<UpgradeDoc, Refusal> {
+    match &doc.upgrade {
+        // The reply to an earlier try was lost.
+        Some(stored) if stored.id == upgrade.id => Ok(doc.clone()),
+        stored if stored.as_ref().map(|stored| &stored.id) != last.map(|last| &last.id) => Err(Refusal::Overtaken),
+        // The step that leaves ZooKeeper has begun since the nodes were asked.
+        Some(stored) if stored.leaves_zookeeper && upgrade.returns_to_zookeeper() => Err(Refusal::NoWayBack),
+        Some(_) | None => Ok(UpgradeDoc { check: None, upgrade: Some(upgrade.clone()) }),
+    }
+}
+
+/// An upgrade in which the cluster keeps its kind of quorum.
+fn change_of_release(
+    request: &Request,
+    known: &Known,
+    to: &str,
+    answers: &[CheckAnswer],
+) -> Result<Planned, Unplanned> {
+    let none = BTreeMap::new();
+    let features =
+        if known.uses_controllers { known.features.as_ref().ok_or(Unplanned::Needs(Need::Features))? } else { &none };
+    let runs: Vec<Release> = answers.iter().map(|answer| answer.runs.clone()).collect();
+    let is_downgrade = runs.iter().any(|runs| Version::of(&runs.kafka) > Version::of(to));
+    let (mut obstacles, newer) = (obstacles(answers), newer_than(features, to));
+    if is_downgrade && !newer.is_empty() {
+        obstacles.push(format!(
+            "the cluster uses features that Kafka {to} does not support, and Kafka cannot lower feature levels: {}; stay on a release that supports them",
+            newer.join(", ")
+        ));
+    }
+    refuse(to, obstacles)?;
+    let raises_features = known.uses_controllers && !is_downgrade && !lower_than(features, to).is_empty();
+    let target = target(to, &runs);
+    let to = match known.last.as_ref().filter(|_| request.to.is_none()).map(|last| &last.from) {
+        Some(from) if from.migration == target.migration => from.clone(),
+        // The cluster has migrated since, and its brokers have no protocol any more.
+        Some(_) | None => target,
+    };
+    Ok(Planned { upgrade: Upgrade::plan(to, nodes(answers), raises_features, request.soak_seconds), notes: Vec::new() })
+}
+
+/// The upgrade from ZooKeeper to a release without it, if every node can run that release and the one in between.
+fn migration(request: &Request, known: &Known, to: &str) -> Result<Planned, Unplanned> {
+    let Way { bridge, cluster } = known.way.as_ref().ok_or(Unplanned::Needs(Need::Way))?;
+    let answers = known.answers(bridge, None)?;
+    same_way(answers)?;
+    // A node that has stopped ZooKeeper does not need the release in between any more.
+    let need_bridge = answers.iter().filter(|answer| answer.runs.phase() < Some(MigrationPhase::Done));
+    refuse(bridge, obstacles(&need_bridge.cloned().collect::<Vec<_>>()))?;
+    refuse(to, obstacles(known.answers(to, Some(cluster))?))?;
+    let path = MigrationPath { kafka: to, bridge, cluster, fast: request.fast };
+    let upgrade = Upgrade::migrate(path, nodes(answers), request.soak_seconds);
+    let leaves_zookeeper = known.last.as_ref().is_some_and(|last| last.leaves_zookeeper);
+    Ok(Planned { upgrade: Upgrade { leaves_zookeeper, through: request.through, ..upgrade }, notes: Vec::new() })
+}
+
+/// The way back to ZooKeeper from the middle of the migration `undone`, if there is one.
+fn withdrawal(known: &Known, to: &str, answers: &[CheckAnswer], undone: &Upgrade) -> Result<Planned, Refusal> {
+    // Nodes that use ZooKeeper again could not read documents that are in the topic.
+    if undone.leaves_zookeeper || known.documents_moved {
+        return Err(Refusal::NoWayBack);
+    }
+    same_way(answers)?;
+    let oldest = oldest_return(&undone.from, answers.iter().map(|answer| &answer.runs));
+    let note =
+        |oldest: &Release| format!("the way back ends at Kafka {}, not {to}: {UNREADABLE_OFFSETS}", oldest.kafka);
+    let notes = oldest.iter().map(note).collect();
+    let upgrade = Upgrade::withdraw(oldest.unwrap_or_else(|| undone.from.clone()), nodes(answers), 0);
+    let upgrade = upgrade.ok_or(Refusal::NoWayBack)?;
+    refuse(to, obstacles(answers)).map(|()| Planned { upgrade, notes })
+}
+
+/// Fails if a node has lost its place in the migration: two nodes are never more than one phase apart.
+fn same_way(answers: &[CheckAnswer]) -> Result<(), Refusal> {
+    let most = answers.iter().map(|answer| answer.runs.phase()).max().flatten();
+    match answers.iter().find(|answer| answer.runs.phase().is_none()) {
+        Some(lost) if most >= Some(MigrationPhase::Copying) => Err(Refusal::LostPhase { node: lost.node.clone() }),
+        Some(_) | None => Ok(()),
+    }
+}
+
+fn refuse(to: &str, obstacles: Vec<String>) -> Result<(), Refusal> {
+    if obstacles.is_empty() { Ok(()) } else { Err(Refusal::Obstacles { to: to.to_owned(), obstacles }) }
+}
+
+fn nodes(answers: &[CheckAnswer]) -> Vec<(String, Release)> {
+    answers.iter().map(|answer| (answer.node.clone(), answer.runs.clone())).collect()
+}

@@ -1,0 +1,139 @@
+//! What a node does next for an upgrade, as a list of tasks, and what each task writes into the shared documents. `execute` carries the list out in a cluster, and
+//! `tests/sim/upgrade.rs` in a model of one.
+//!
+//! Two nodes may work on the same stage at the same time: the shared documents decide which result counts.
+
+use crate::cluster::documents::roll::{RollDoc, RollState};
+use crate::model::{NodeName, Release, UpgradeWork};
+use crate::plan::inter_broker::BrokerProtocol;
+use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
+use crate::upgrade::stages::step::{Change, Proof, Task};
+
+/// The work of one node on one stage, decided from the documents as the node has read them.
+#[derive(Clone, Debug)]
+pub struct Work {
+    pub kind: UpgradeWork,
+    pub node: NodeName,
+    pub upgrade: Upgrade,
+    /// The last rolling restart.
+    pub roll: Option<RollDoc>,
+}
+
+/// Another node has done the work, or an operator has paused or ended the upgrade.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Obsolete;
+
+impl Work {
+    /// The tasks in their order. `nodes` are the nodes of the cluster.
+    pub fn tasks(&self, nodes: &[NodeName]) -> Vec<Task> {
+        let step = self.upgrade.step();
+        let (readable, complete) = (Task::Prove(Proof::Readable), Task::Record(Change::Complete));
+        match self.kind {
+            UpgradeWork::Check => Vec::new(),
+            UpgradeWork::Prepare => {
+                vec![Task::MakeArchives(self.upgrade.next_release().to_owned()), Task::Record(Change::Prepared)]
+            }
+            UpgradeWork::Begin if self.upgrade.steps(nodes).is_empty() => {
+                [step.before, vec![readable], step.at_once, vec![complete]].concat()
+            }
+            // An operator changes the upgrade first and then the rolling restart; a node writes the rolling restart first and then reads the upgrade. So one of them
+            // sees what the other has written.
+            UpgradeWork::Begin => {
+                [step.before, vec![readable, Task::ConfirmRunning, Task::BeginRoll, Task::FollowOperator]].concat()
+            }
+            UpgradeWork::Complete => [step.proof, vec![Task::Prove(Proof::Releases), complete]].concat(),
+            UpgradeWork::Withdraw => {
+                let entered = self.upgrade.enter(&self.node).nodes.into_iter().find(|it| it.node == self.node.as_str());
+                // The phase is on disk before the others count this node as changed.
+                let tasks = |own: Release| {
+                    vec![Task::Prove(Proof::MayWithdraw), Task::Choose(own), Task::Record(Change::Entered)]
+                };
+                entered.map(|progress| tasks(progress.runs)).unwrap_or_default()
+            }
+        }
+    }
+
+    /// The document after `change`. It stays as it is if another node has completed the stage. `at` is the present time.
+    pub fn record(&self, change: Change, doc: &UpgradeDoc, at: &str) -> Result<UpgradeDoc, Obsolete> {
+        if change == Change::LeavesZooKeeper {
+            self.confirm_running(doc)?;
+        }
+        Ok(self.change(doc, |upgrade| match change {
+            Change::Prepared => {
+                let mut upgrade = upgrade.clone();
+                upgrade.nodes.iter_mut().filter(|it| it.node == self.node.as_str()).for_each(|it| it.prepared = true);
+                upgrade
+            }
+            Change::Entered => upgrade.enter(&self.node),
+            Change::LeavesZooKeeper => Upgrade { leaves_zookeeper: true, ..upgrade.clone() },
+            Change::Complete => upgrade.complete(self.roll.as_ref(), at),
+        }))
+    }
+
+    /// The document after the upgrade has `stopped`.
+    pub fn stop(&self, doc: &UpgradeDoc, stopped: &RollState) -> UpgradeDoc {
+        self.change(doc, |upgrade| Upgrade { state: stopped.clone(), ..upgrade.clone() })
+    }
+
+    pub fn confirm_running(&self, doc: &UpgradeDoc) -> Result<(), Obsolete> {
+        self.stored(doc).filter(|upgrade| upgrade.state == RollState::Running).map(drop).ok_or(Obsolete)
+    }
+
+    /// The rolling restart of the stage, in which the nodes take their turns in this order.
+    pub fn new_roll(&self, order: &[NodeName], at: &str) -> RollDoc {
+        let (upgrade, steps) = (&self.upgrade, self.upgrade.steps(order));
+        let because =
+            format!("upgrade to Kafka {}, step {} of {}", upgrade.to.kafka, upgrade.done + 1, upgrade.stages.len());
+        let nodes = steps.iter().map(|(node, _)| node.clone()).collect();
+        RollDoc::plan(&upgrade.roll_id(), upgrade.verb(&steps), &upgrade.by, &because, at, nodes).with_releases(&steps)
+    }
+
+    /// The rolling restart, in the state that an operator has given to the upgrade in `doc`.
+    pub fn follow_operator(&self, doc: &UpgradeDoc, roll: &RollDoc) -> Result<RollDoc, String> {
+        match self.stored(doc).map(|upgrade| &upgrade.state) {
+            _ if roll.id != self.upgrade.roll_id() || roll.state != RollState::Running => Ok(roll.clone()),
+            Some(RollState::Running) => Ok(roll.clone()),
+            Some(RollState::Paused { by }) => roll.pause(by),
+            Some(_) | None => roll.abort(&self.upgrade.by),
+        }
+    }
+
+    /// Compares what the brokers report with what they should run after the stage. Returns the state in which the upgrade stops if one of them differs.
+    ///
+    /// # Errors
+    /// Why that is not known yet.
+    pub fn judge_releases(&self, brokers: &[(NodeName, Option<BrokerProtocol>)]) -> Result<Option<RollState>, String> {
+        let after = self.upgrade.complete(self.roll.as_ref(), "");
+        if after.done == self.upgrade.done {
+            let stage = self.stage();
+            return Err(format!(
+                "the step \"{stage}\" is not complete yet, because not all nodes have stopped their controllers"
+            ));
+        }
+        for (node, seen) in brokers {
+            let Some(own) = after.nodes.iter().find(|progress| progress.node == node.as_str()) else { continue };
+            if !seen.as_ref().ok_or_else(|| format!("the broker on {node} does not respond"))?.fits(&own.runs) {
+                let reason = format!(
+                    "its broker should run {} by now, but does not; find the cause with kafka-node why on {node}, then continue: kafka-node upgrade resume",
+                    own.runs
+                );
+                return Ok(Some(RollState::Stopped { node: node.to_string(), reason }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The stage as text.
+    pub fn stage(&self) -> String {
+        self.upgrade.stages.get(self.upgrade.done).map(ToString::to_string).unwrap_or_default()
+    }
+
+    /// The upgrade in `doc`, unless it was replaced or its stage was completed.
+    fn stored<'a>(&self, doc: &'a UpgradeDoc) -> Option<&'a Upgrade> {
+        doc.upgrade.as_ref().filter(|upgrade| upgrade.roll_id() == self.upgrade.roll_id())
+    }
+
+    fn change(&self, doc: &UpgradeDoc, to: impl Fn(&Upgrade) -> Upgrade) -> UpgradeDoc {
+        self.stored(doc).map_or_else(|| doc.clone(), |upgrade| UpgradeDoc { upgrade: Some(to(upgrade)), ..doc.clone() })
+    }
+}

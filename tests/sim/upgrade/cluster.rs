@@ -1,0 +1,186 @@
+//! The model of the cluster: what each task of an upgrade does to it, and what its brokers and controllers confirm.
+
+use kafka_node::cluster::documents::roll::RollDoc;
+use kafka_node::cluster::store::Procedure;
+use kafka_node::model::{MigrationPhase, NodeName, RollTask, RollVerb, StepResult};
+use kafka_node::upgrade::stages::step::{Proof, Task};
+use kafka_node::upgrade::work::tasks::Work;
+
+use super::{AT, World};
+
+impl World {
+    /// A supervisor reads the documents, or does one task of the work that it found in them.
+    pub(super) fn work(&mut self, at: usize) {
+        let Some((work, mut tasks)) = self.nodes[at].work.take() else { return self.read_documents(at) };
+        let Some(task) = tasks.pop_front() else { return };
+        let is_done = self.execute(at, &work, &task).is_some();
+        self.story.push(format!("{}: {task:?} for {}: {is_done}", work.node, work.upgrade.roll_id()));
+        self.nodes[at].work = Some((work, tasks)).filter(|(_, tasks)| is_done && !tasks.is_empty());
+    }
+
+    fn read_documents(&mut self, at: usize) {
+        let (node, roll) = (self.nodes[at].name.clone(), self.roll.clone());
+        let Some(task) = self.doc.seen_by(&node, roll.as_ref()).and_then(|seen| seen.task) else { return };
+        // The soak time takes some events.
+        let Some(upgrade) = self.doc.upgrade.clone().filter(|_| task.after_seconds == 0 || self.rng.chance(10)) else {
+            return;
+        };
+        let work = Work { kind: task.work, node, upgrade, roll };
+        let tasks = work.tasks(&self.names()).into_iter().filter(|task| !(self.forgets)(task)).collect();
+        self.nodes[at].work = Some((work, tasks));
+    }
+
+    fn names(&self) -> Vec<NodeName> {
+        self.nodes.iter().map(|node| node.name.clone()).collect()
+    }
+
+    /// `None` if the task fails.
+    fn execute(&mut self, at: usize, work: &Work, task: &Task) -> Option<()> {
+        match task {
+            Task::Prove(proof) => self.confirms(work, proof).then_some(())?,
+            Task::Record(change) => self.doc = work.record(*change, &self.doc, AT).ok()?,
+            Task::ConfirmRunning => work.confirm_running(&self.doc).ok()?,
+            Task::BeginRoll => self.begin_roll(work)?,
+            Task::FollowOperator => self.roll = Some(work.follow_operator(&self.doc, self.roll.as_ref()?).ok()?),
+            Task::MakeArchives(kafka) => self.nodes[at].archived.clone_from(kafka),
+            Task::Choose(release) => {
+                self.require(
+                    self.is_written || !self.has_majority(),
+                    "a controller stopped before ZooKeeper had its last changes",
+                );
+                (self.nodes[at].runs, self.nodes[at].chosen) = (release.clone(), release.clone());
+                self.note_controllers();
+            }
+            Task::RaiseFeatures(kafka) => {
+                self.require(
+                    self.nodes.iter().all(|node| node.runs.kafka >= *kafka),
+                    "the features were raised above a node's release",
+                );
+            }
+            Task::ClearZnodes => {
+                (!self.has_majority()).then_some(())?;
+                self.has_znodes = false;
+            }
+            Task::KeepCopy => self.copies.push(work.upgrade.roll_id()),
+            Task::MoveDocuments => {
+                self.require(self.moved || self.is_written, "the migration left ZooKeeper while its metadata differed");
+                let is_recorded = self.doc.upgrade.as_ref().is_some_and(|upgrade| upgrade.leaves_zookeeper);
+                self.require(
+                    self.moved || is_recorded,
+                    "the documents moved while the plan still offered the way back",
+                );
+                self.moved = true;
+            }
+        }
+        Some(())
+    }
+
+    fn confirms(&self, work: &Work, proof: &Proof) -> bool {
+        let all = |least| self.phases().all(|phase| phase >= Some(least));
+        match proof {
+            Proof::Phase(MigrationPhase::Withdrawn) => !self.has_majority() && !self.has_znodes,
+            Proof::Phase(MigrationPhase::Enabled) => all(MigrationPhase::Withdrawn),
+            Proof::Phase(MigrationPhase::Copying) => self.copied && self.is_written,
+            Proof::Phase(phase) => all(*phase),
+            Proof::NoController => self.phases().all(|phase| phase < Some(MigrationPhase::Copying)),
+            Proof::SameMetadata => self.is_written,
+            Proof::Written | Proof::MayWithdraw => self.is_written || !self.has_majority(),
+            Proof::Readable => true,
+            Proof::Releases => work.judge_releases(&[]) == Ok(None),
+        }
+    }
+
+    fn begin_roll(&mut self, work: &Work) -> Option<()> {
+        let new = work.new_roll(&self.names(), AT);
+        let roll = new.begin_after(self.roll.as_ref()).ok()?;
+        if self.roll.as_ref().is_none_or(|last| last.id != roll.id) {
+            self.steps = vec![(0, 1); self.nodes.len()];
+            for node in self.nodes.clone() {
+                let Some(next) = new.release_of(&node.name) else { continue };
+                self.require(
+                    next.kafka <= node.runs.kafka || next.kafka == node.archived,
+                    "a release starts without class data archives",
+                );
+                let leaves = next.phase() == Some(MigrationPhase::Brokers);
+                self.require(!leaves || self.is_written, "a broker left ZooKeeper while the metadata differed");
+                let is_of_migration = work.upgrade.stages[work.upgrade.done].phase().is_some();
+                self.require(
+                    !is_of_migration || self.copies.contains(&roll.id),
+                    "a phase began without a copy of ZooKeeper's data",
+                );
+            }
+        }
+        self.roll = Some(roll);
+        Some(())
+    }
+
+    /// The controllers copy the metadata, write their changes to ZooKeeper, or fall behind with that. Nothing can be proved about a change that comes after the
+    /// proof, so they fall behind only while no node works.
+    pub(super) fn let_controllers_work(&mut self) {
+        if self.phases().all(|phase| phase >= Some(MigrationPhase::Copying)) {
+            (self.copied, self.has_znodes) = (true, true);
+        }
+        self.is_written = !(self.copied && self.is_idle() && self.rng.chance(30));
+    }
+
+    /// Whether the controllers can decide anything.
+    fn has_majority(&self) -> bool {
+        self.phases().filter(|phase| *phase >= Some(MigrationPhase::Copying)).count() * 2 > self.nodes.len()
+    }
+
+    fn note_controllers(&mut self) {
+        self.copied &= self.has_majority();
+    }
+
+    fn require(&mut self, is_true: bool, broken: &str) {
+        if !is_true {
+            self.broken.get_or_insert_with(|| broken.to_owned());
+        }
+    }
+
+    /// A supervisor follows the rolling restart. The machine may fail after each effect.
+    pub(super) fn follow(&mut self, at: usize) {
+        let Some(roll) = self.roll.clone() else { return };
+        let node = self.nodes[at].clone();
+        let (boot, life) = (node.boot.to_string(), node.life.to_string());
+        let mark = |roll: &RollDoc, result| roll.record(&node.name, &roll.id, &result, &boot, &life, AT);
+        match roll.task_of(&node.name, &boot, &life) {
+            RollTask::Rest | RollTask::Finish { this_life: true, .. } => {}
+            RollTask::Begin { .. } => {
+                self.nodes[at].chosen = roll.release_of(&node.name).cloned().unwrap_or(node.chosen.clone());
+                if self.rng.chance(5) {
+                    return self.fail(at);
+                }
+                self.roll = Some(mark(&roll, StepResult::Began).expect("its turn"));
+                self.steps[at].0 += u32::from(roll.verb == RollVerb::Restart);
+                let keeps_release = self.nodes[at].chosen.kafka == node.runs.kafka;
+                self.require(
+                    keeps_release || roll.verb == RollVerb::Restart,
+                    "a reload cannot change the release of a broker",
+                );
+                let has_controller = self.has_majority() || !self.has_znodes;
+                self.require(
+                    has_controller || roll.verb != RollVerb::Restart,
+                    "a broker was restarted while the cluster had no controller",
+                );
+                self.restart(at);
+            }
+            RollTask::Finish { .. } => self.roll = mark(&roll, StepResult::Done).ok().or(self.roll.take()),
+        }
+    }
+
+    fn restart(&mut self, at: usize) {
+        let node = &mut self.nodes[at];
+        node.work = None;
+        (node.runs, node.life) = (node.chosen.clone(), node.life + 1);
+        self.story.push(format!("{} runs {}", node.name, node.runs));
+        self.note_controllers();
+    }
+
+    /// The machine loses power and starts again.
+    pub(super) fn fail(&mut self, at: usize) {
+        self.nodes[at].boot += 1;
+        self.steps[at].1 += 1;
+        self.restart(at);
+    }
+}

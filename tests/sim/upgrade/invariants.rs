@@ -1,0 +1,77 @@
+//! What must hold after every event of a simulated upgrade. Each invariant of a migration once cost a cluster data (docs/upgrades.md).
+
+use kafka_node::cluster::store::Procedure;
+use kafka_node::model::{MigrationPhase, Release};
+use kafka_node::plan::inter_broker::InterBroker;
+use kafka_node::upgrade::stages::document::Upgrade;
+use kafka_node::upgrade::stages::stage::Stage;
+
+use super::{KAFKA_4, RELEASES, World};
+
+impl World {
+    pub(super) fn check(&self) -> Result<(), String> {
+        self.broken.clone().map_or(Ok(()), Err)?;
+        self.check_migration()?;
+        let read = |text: &str| InterBroker::read(text).expect("a protocol");
+        for (one, other) in self.nodes.iter().flat_map(|one| self.nodes.iter().map(move |other| (one, other))) {
+            let used = one.runs.protocol.as_deref().map(read);
+            if used.is_some_and(|used| used > read(&other.runs.kafka)) {
+                return Err(format!("{} uses a protocol that {} does not support", one.name, other.name));
+            }
+        }
+        if let Some(at) = self.steps.iter().position(|(went, may)| went > may) {
+            return Err(format!("{} was restarted twice in one stage", self.nodes[at].name));
+        }
+        let Some(upgrade) = self.doc.upgrade.as_ref().filter(|_| !self.is_over()) else { return Ok(()) };
+        if self.phases().any(|phase| phase.is_some()) {
+            return Ok(()); // `Upgrade::withdraw` decides about the way back, and `run` tries it
+        }
+        let seen = self.doc.seen_by(&self.nodes[0].name, self.roll.as_ref()).expect("it is in progress");
+        let nodes = self.nodes.iter().map(|node| (node.name.to_string(), node.runs.clone())).collect();
+        let stages = Upgrade::plan(upgrade.from.clone(), nodes, false, 0).stages;
+        if seen.reversible && stages.iter().any(|it| matches!(it, Stage::Protocol(_))) && !self.is_older(upgrade) {
+            return Err(format!("the way back is said to be supported, but needs {stages:?}"));
+        }
+        Ok(())
+    }
+
+    fn check_migration(&self) -> Result<(), String> {
+        let phases: Vec<_> = self.phases().collect();
+        let place = |phase: Option<MigrationPhase>| match phase {
+            None => 0,
+            // The controllers are gone, and the broker is as before.
+            Some(MigrationPhase::Withdrawn | MigrationPhase::Enabled) => 1,
+            Some(phase) => phase as usize,
+        };
+        let (first, last) = (phases.iter().copied().map(place).min(), phases.iter().copied().map(place).max());
+        let broken = |what: &str| Err(format!("{what}: {phases:?}"));
+        if last > first.map(|first| first + 1) {
+            return broken("two nodes are more than one phase apart");
+        }
+        if phases.iter().any(|phase| *phase >= Some(MigrationPhase::Brokers)) && !self.copied {
+            return broken("a broker left ZooKeeper before the metadata was copied");
+        }
+        let uses_zookeeper = |phase: &Option<MigrationPhase>| *phase < Some(MigrationPhase::Brokers);
+        if phases.contains(&Some(MigrationPhase::Finalized)) && phases.iter().any(uses_zookeeper) {
+            return broken("the migration ended while a broker used ZooKeeper");
+        }
+        if self.moved && phases.iter().any(uses_zookeeper) {
+            return broken("a node returned to ZooKeeper, but the shared documents are in the topic");
+        }
+        let needs_zookeeper = self.nodes.iter().filter(|node| node.runs.phase() < Some(MigrationPhase::Done));
+        if needs_zookeeper.map(|node| node.runs.of_quorum_members()).any(|kafka| kafka == KAFKA_4) {
+            return broken("ZooKeeper would have to run from a release that does not contain it");
+        }
+        if self.moved && !self.agreed {
+            return broken("no operator has agreed to the step without a way back");
+        }
+        Ok(())
+    }
+
+    /// The upgrade itself returns to an older release.
+    fn is_older(&self, upgrade: &Upgrade) -> bool {
+        let place = |kafka: &str| RELEASES.iter().position(|release| *release == kafka);
+        let read = |release: &Release| release.protocol.as_deref().and_then(InterBroker::read);
+        place(&upgrade.to.kafka) < place(&upgrade.from.kafka) || read(&upgrade.to) < read(&upgrade.from)
+    }
+}
