@@ -1,5 +1,7 @@
 //! kafka-node: one binary per node that runs ZooKeeper and Kafka under systemd.
 //!
+//! This library exists only for `main` and for the tests. It is not published and has no stable interface. A module is `pub(crate)` unless one of them needs it, so that the compiler finds dead code.
+//!
 //! Each folder of `src/` owns one subject. Folders import in one direction, which `tests/functions/tidy.rs` checks; `docs/ARCHITECTURE.md` is the map.
 
 // No file may have effects, unless its head says which (`//! Effects: ..`) and allows them.
@@ -22,7 +24,7 @@ pub mod plan;
 pub mod report;
 #[cfg(feature = "program")]
 pub mod runtime;
-pub mod security;
+pub(crate) mod security;
 #[cfg(feature = "program")]
 pub mod setup;
 pub mod supervisor;

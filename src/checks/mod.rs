@@ -8,7 +8,7 @@ mod data;
 mod data_files;
 mod directory_check;
 mod facts;
-pub mod firewall;
+pub(crate) mod firewall;
 mod identity;
 mod machine;
 mod network;
@@ -31,16 +31,18 @@ use crate::machine::Fact;
 use crate::model::{PreflightOutcome, Role, WaitReason};
 use crate::plan::Plan;
 
-pub use data::{DATA_LOG_DIR, MOUNTS, data_directories, data_log_dir, failed_directories, offline_directories};
+pub use data::{DATA_LOG_DIR, failed_directories};
+pub(crate) use data::{MOUNTS, data_directories, data_log_dir, offline_directories};
 pub use facts::*;
-pub use identity::{identity_file, is_blank};
+pub(crate) use identity::{identity_file, is_blank};
 pub use network::binds;
-pub use release::{judge_features, judge_release, protocol_unknown};
+pub(crate) use release::protocol_unknown;
+pub use release::{judge_features, judge_release};
 pub use sandbox::{UnitFacts, forbidden_paths, to_resolve};
 pub use start::spec_for_start;
-pub use unit::{service_user, unit_lines};
-pub use used_paths::{UsedPath, used_paths};
-pub use voters::{TOO_MANY_VOTERS, VOTERS, is_safe_change, voters};
+pub(crate) use unit::{service_user, unit_lines};
+pub use used_paths::UsedPath;
+pub(crate) use voters::{TOO_MANY_VOTERS, VOTERS, is_safe_change, voters};
 
 use unit::UnitSettings;
 

@@ -32,7 +32,7 @@ use super::{
     data_log_dir, identity_file, is_blank, is_safe_change, voters,
 };
 
-pub use crate::machine::mounts::unmounted;
+pub(crate) use crate::machine::mounts::unmounted;
 
 /// Time limit for all checks together.
 const LIMIT: Duration = Duration::from_secs(2);

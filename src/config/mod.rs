@@ -28,24 +28,32 @@ mod secret_files;
 mod valid;
 mod zookeeper_ports;
 
-pub use controller_listeners::{CONTROLLER_MECHANISM, ControllerListener};
-pub use defaults::{DEFAULT_FILE, Key, keys, reference};
-pub use endpoints::{DEFAULT_PROTOCOLS, Endpoint, Ensemble, Listener, MECHANISMS, Server};
+pub(crate) use controller_listeners::CONTROLLER_MECHANISM;
+pub use controller_listeners::ControllerListener;
+pub(crate) use defaults::keys;
+pub use defaults::{DEFAULT_FILE, Key, reference};
+pub(crate) use endpoints::{DEFAULT_PROTOCOLS, MECHANISMS};
+pub use endpoints::{Endpoint, Ensemble, Listener, Server};
 pub use file::ConfigError;
 pub use kind::ClusterKind;
-pub use loader::{Source, load, load_as};
-pub use loopback::{LOGIN_KEY, PLANNED_LOGIN, PLANNED_USER};
+pub(crate) use loader::load_as;
+pub use loader::{Source, load};
+pub(crate) use loopback::{LOGIN_KEY, PLANNED_LOGIN, PLANNED_USER};
 pub use migration::rewritten;
-pub use notation::{WindowTimes, window_times};
+pub use notation::WindowTimes;
+pub(crate) use notation::window_times;
 pub use origin::Origin;
 pub use rules::SHUTDOWN_LIMIT;
-pub use running::{OFFLINE, Running, StartedWith};
-pub use secret::{HIDDEN, is_secret, masked, masked_command, secret_values};
-pub use secret_files::{FROM_FILE, SecretFile, Secrets, unread, why_unread};
+pub(crate) use running::OFFLINE;
+pub use running::{Running, StartedWith};
+pub use secret::{HIDDEN, masked, masked_command};
+pub(crate) use secret::{is_secret, secret_values};
+pub(crate) use secret_files::{FROM_FILE, unread, why_unread};
+pub use secret_files::{SecretFile, Secrets};
+pub(crate) use valid::{CONTROLLERS, pairs};
 pub use valid::{
-    CONTROLLERS, Config, ConfigWarning, ControllerConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice, JvmOption,
-    KafkaClient, KafkaConfig, LogConfig, Node, Paths, Property, RebootConfig, StopConfig, WatchdogConfig,
-    ZooKeeperConfig, pairs,
+    Config, ConfigWarning, ControllerConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice, JvmOption, KafkaClient,
+    KafkaConfig, LogConfig, Node, Paths, Property, RebootConfig, StopConfig, WatchdogConfig, ZooKeeperConfig,
 };
 
 use file::{File, Files};

@@ -6,7 +6,7 @@
 //! log lines (`logs`).
 
 pub mod archive;
-pub mod children;
+pub(crate) mod children;
 mod exit_evidence;
 mod files;
 pub mod hsperf;
@@ -16,12 +16,12 @@ mod reader;
 mod run_file;
 mod run_process;
 mod run_task;
-pub mod started;
+pub(crate) mod started;
 mod sweep;
 
 pub use pipes::{
-    ByteHandler, DRAIN_LIMIT, Drained, Stream, UNFINISHED_CAP, drain, keep_over_exec, remove_stale_pipes,
-    save_unfinished_output, take_unfinished_output,
+    ByteHandler, DRAIN_LIMIT, Drained, Stream, drain, keep_over_exec, remove_stale_pipes, save_unfinished_output,
+    take_unfinished_output,
 };
 pub use run_file::{RunFile, RunFileError, RunRecord, RunStore, alive, find_process};
 pub use run_process::{RunProcess, adopt, spawn};

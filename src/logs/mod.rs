@@ -8,7 +8,7 @@
 //! problem from `signatures.toml`.
 
 pub mod entries;
-pub mod events;
+pub(crate) mod events;
 mod evidence;
 mod flow;
 mod framing;
@@ -16,7 +16,7 @@ mod java;
 mod journal;
 mod lines;
 pub mod log;
-pub mod oneshot;
+pub(crate) mod oneshot;
 mod partial_record;
 mod record;
 mod startup;

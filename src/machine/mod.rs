@@ -2,28 +2,29 @@
 //!
 //! Absent on purpose: whether the facts allow a start (`checks`), and whether the cluster can do without this node (`cluster::safety`).
 
-pub mod atomic_write;
-pub mod background;
-pub mod cgroup;
-pub mod deadline;
-pub mod disks;
+pub(crate) mod atomic_write;
+pub(crate) mod background;
+pub(crate) mod cgroup;
+pub(crate) mod deadline;
+pub(crate) mod disks;
 pub mod host;
 pub mod java;
 pub mod jvm_options;
-pub mod last_broker;
+pub(crate) mod last_broker;
 pub mod mounts;
-pub mod node_lock;
+pub(crate) mod node_lock;
 pub mod proc;
-pub mod processes;
+pub(crate) mod processes;
 pub mod programs;
-pub mod progress;
-pub mod reboot;
-pub mod reboot_needed;
+pub(crate) mod progress;
+pub(crate) mod reboot;
+pub(crate) mod reboot_needed;
 pub mod sockets;
-pub mod window;
+pub(crate) mod window;
 
-pub use host::kafka_jar;
-pub use node_lock::{NodeLock, StartError, stop_was_intended};
+pub(crate) use host::kafka_jar;
+pub(crate) use node_lock::stop_was_intended;
+pub use node_lock::{NodeLock, StartError};
 
 /// A fact, or the reason why it is not known.
 pub type Fact<T> = Result<T, String>;

@@ -22,7 +22,7 @@ macro_rules! words {
     )*};
 }
 
-pub mod clock;
+pub(crate) mod clock;
 mod cluster_state;
 mod denial;
 mod exit;
@@ -40,26 +40,31 @@ mod upgrade;
 mod version;
 mod watchdog;
 
+pub(crate) use cluster_state::LOCK_FOR_POWER_OFF;
 pub use cluster_state::{
-    ClusterStop, DownKind, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, Presence, RollTask, RollVerb, SafetyOutcome,
-    SharedOutcome, SharedState, StepResult, SystemOutcome, Witness,
+    ClusterStop, DownKind, LockSeen, MarkOutcome, Presence, RollTask, RollVerb, SafetyOutcome, SharedOutcome,
+    SharedState, StepResult, SystemOutcome, Witness,
 };
-pub use denial::{CLUSTER_STOP, Counted, Denial, MOST_NAMED, SafetyMessage, SafetyRemark};
+pub(crate) use denial::{CLUSTER_STOP, MOST_NAMED};
+pub use denial::{Counted, Denial, SafetyMessage, SafetyRemark};
 pub use exit::{Cure, Evidence, ExitCause, ExitStatus, HangKind, SignalReason, Signature, StopCause};
 pub use fields::Fields;
 pub use id::{BrokerId, MyId, NodeName, Role, Roles, RunFact, RunId, SessionId};
 pub use machine::{ChallengeOutcome, MachineAnswer, NotFencedReason};
 pub use notice::{EventId, Notice, Priority};
+pub(crate) use outcome::RIGHTS;
 pub use outcome::{
     BrokerOutcome, BrokerReadiness, EnsembleView, FenceOutcome, FencedBroker, Hidden, InSyncOutcome, JvmCounters,
-    NodeState, Partitions, PeerView, PreflightOutcome, ProcessState, Progress, QuorumAnswer, QuorumRole, RIGHTS,
+    NodeState, Partitions, PeerView, PreflightOutcome, ProcessState, Progress, QuorumAnswer, QuorumRole,
     ReadinessLevel, RegistrationOutcome, ServiceState, SpawnFailure, TokenOutcome,
 };
 pub use partition::PartitionSeen;
 pub use reason::{Drain, WaitReason};
-pub use size::{GIB, HeapOption, MIB, jvm_size, parse_size, size};
+pub use size::HeapOption;
+pub(crate) use size::{GIB, MIB, jvm_size, parse_size, size};
 pub use switches::{SwitchChange, Switches, TOKEN_WITHHELD};
-pub use time::{Moment, Rng, Span, since_1970, systemd_span};
+pub use time::{Moment, Rng, Span};
+pub(crate) use time::{since_1970, systemd_span};
 pub use upgrade::{Migration, MigrationPhase, Release, UpgradeSeen, UpgradeTask, UpgradeWork};
 pub use version::Version;
 pub use watchdog::{FailoverOutcome, Intervention, OffScope, Remedy, Restraint, StalledDirectory, WatchdogOff};

@@ -5,24 +5,25 @@
 
 mod controller;
 mod describe;
-pub mod diff;
-pub mod dynamic;
-pub mod features;
+pub(crate) mod diff;
+pub(crate) mod dynamic;
+pub(crate) mod features;
 pub mod firewall;
 pub mod inter_broker;
-pub mod java_flags;
+pub(crate) mod java_flags;
 mod kafka;
-pub mod log4j;
-pub mod login;
+pub(crate) mod log4j;
+pub(crate) mod login;
 mod make;
-pub mod memory;
+pub(crate) mod memory;
 pub mod properties;
-pub mod removed;
-pub mod spec;
+pub(crate) mod removed;
+pub(crate) mod spec;
 mod zookeeper;
 
-pub use crate::config::OFFLINE;
+pub(crate) use crate::config::OFFLINE;
 pub use describe::describe;
-pub use make::{ARGV_LIMIT, MIGRATION_KEY, as_running, make, without_directories};
+pub use make::{ARGV_LIMIT, as_running, make};
+pub(crate) use make::{MIGRATION_KEY, without_directories};
 pub use spec::{HostFacts, Java, KafkaInstall};
 pub use spec::{MemoryBudget, MemoryShare, Plan, Reasoned, RenderedFile, ServiceSpec};

@@ -2,15 +2,15 @@
 //!
 //! Absent on purpose: decisions, and the log (`logs`).
 
-pub mod ask;
-pub mod cluster;
-pub mod figures;
+pub(crate) mod ask;
+pub(crate) mod cluster;
+pub(crate) mod figures;
 pub mod history;
-pub mod http;
+pub(crate) mod http;
 pub mod metrics;
-pub mod page;
-pub mod peers;
-pub mod status;
-pub mod timeline;
-pub mod watchdog;
-pub mod watchdog_files;
+pub(crate) mod page;
+pub(crate) mod peers;
+pub(crate) mod status;
+pub(crate) mod timeline;
+pub(crate) mod watchdog;
+pub(crate) mod watchdog_files;

@@ -5,7 +5,7 @@
 mod adoption;
 mod begin;
 mod certificates;
-pub mod child;
+pub(crate) mod child;
 mod damaged;
 mod directories;
 mod disks;
@@ -22,8 +22,9 @@ mod turns;
 mod upgrade;
 mod watchdog;
 
-pub use begin::{exec_successor, run, successor_runs};
+pub(crate) use begin::{exec_successor, run, successor_runs};
 pub use node::{Before, NodeEnd, SuccessorCheck};
-pub use orphans::{Obstacle, OrphansEnd, keep_orphans_running};
-pub use share::fulfil;
-pub use signal::hold as hold_signals;
+pub(crate) use orphans::keep_orphans_running;
+pub use orphans::{Obstacle, OrphansEnd};
+pub(crate) use share::fulfil;
+pub(crate) use signal::hold as hold_signals;

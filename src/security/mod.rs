@@ -1,12 +1,12 @@
 //! What kafka-node needs to connect to a secured cluster: key stores, the rules of TLS as Java applies them, and logins. `client::connection` uses it.
 
-pub mod access;
-pub mod file;
-pub mod jaas;
-pub mod keystore;
-pub mod keystore_cache;
-pub mod providers;
-pub mod tls;
+pub(crate) mod access;
+pub(crate) mod file;
+pub(crate) mod jaas;
+pub(crate) mod keystore;
+pub(crate) mod keystore_cache;
+pub(crate) mod providers;
+pub(crate) mod tls;
 
 #[cfg(test)]
 mod mutation_tests;

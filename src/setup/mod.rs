@@ -26,7 +26,7 @@ use crate::machine::node_lock::TAKEOVER_RECORD;
 use crate::machine::programs::Programs;
 use crate::plan::firewall;
 
-pub use release::checksum;
+pub(crate) use release::checksum;
 pub use step::{Outcome, SetupStep, State};
 
 use step::Action;

@@ -1,8 +1,8 @@
 //! One connection to a server: name lookup, TCP, the TLS handshake, the login, and the frames of Kafka's protocol. Start reading at `connector`.
 
 pub mod connector;
-pub mod dial;
-pub mod parallel;
-pub mod resolver;
-pub mod sasl;
-pub mod wire;
+pub(crate) mod dial;
+pub(crate) mod parallel;
+pub(crate) mod resolver;
+pub(crate) mod sasl;
+pub(crate) mod wire;

@@ -2,12 +2,12 @@
 //!
 //! There are two clients. Commands and child processes use `broker` and `requests`, which are built on the crate kafka-protocol. That crate allocates memory by lengths from the network, so the supervisor itself uses `prober`, `quorum` and `hidden`, which read replies field by field.
 
-pub mod bootstrap;
+pub(crate) mod bootstrap;
 pub mod broker;
-pub mod controller;
-pub mod entities;
+pub(crate) mod controller;
+pub(crate) mod entities;
 pub mod hidden;
-pub mod inter_broker;
+pub(crate) mod inter_broker;
 pub mod prober;
 pub mod quorum;
 pub mod requests;

@@ -3,5 +3,5 @@
 pub mod fence;
 pub mod session;
 pub mod srvr;
-pub mod tunnels;
-pub mod znode;
+pub(crate) mod tunnels;
+pub(crate) mod znode;

@@ -1,7 +1,7 @@
 //! What the nodes agree on, and the rules for changing it: the maintenance lock, the rolling restart, and the state that each node publishes.
 
-pub mod fingerprint;
+pub(crate) mod fingerprint;
 pub mod identity;
-pub mod json;
+pub(crate) mod json;
 pub mod lock;
 pub mod roll;

@@ -1,8 +1,8 @@
 //! Whether a node may stop: `snapshot` reads the cluster, `verdict` decides, and `permission` adds the maintenance lock. `election` gives the leaders back afterwards.
 
 pub mod election;
-pub mod failover;
-pub mod permission;
+pub(crate) mod failover;
+pub(crate) mod permission;
 pub mod snapshot;
 pub mod verdict;
-pub mod zookeeper_topics;
+pub(crate) mod zookeeper_topics;

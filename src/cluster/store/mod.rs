@@ -13,14 +13,14 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-pub mod challenge;
-pub mod claims;
-pub mod handover;
+pub(crate) mod challenge;
+pub(crate) mod claims;
+pub(crate) mod handover;
 pub mod repair;
-pub mod stop_order;
-pub mod topic;
-pub mod watchdog;
-pub mod znodes;
+pub(crate) mod stop_order;
+pub(crate) mod topic;
+pub(crate) mod watchdog;
+pub(crate) mod znodes;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

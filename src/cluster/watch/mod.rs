@@ -1,8 +1,8 @@
 //! What a supervisor asks regularly: whether its JVMs respond and are in sync, whether other machines are alive, and when certificates expire.
 
 pub mod certificates;
-pub mod controllers;
-pub mod isr;
+pub(crate) mod controllers;
+pub(crate) mod isr;
 pub mod liveness;
 pub mod next_start;
-pub mod peer_machine;
+pub(crate) mod peer_machine;

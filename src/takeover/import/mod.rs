@@ -32,7 +32,7 @@ use super::command::Jvm;
 
 use draft::Draft;
 
-pub use files::write;
+pub(crate) use files::write;
 pub(super) use files::{as_property, data, effective};
 pub(super) use installed::started_by;
 pub(super) use lines::{is_same, known};

@@ -28,7 +28,8 @@ use crate::plan::diff::{Difference, OPTION, Started, differences};
 use super::command::{Jvm, ServiceManager};
 use super::import::{as_property, is_same, known};
 
-pub use act::{Machine, delete_record, old_services, read_record, write_record};
+pub use act::{Machine, old_services};
+pub(crate) use act::{delete_record, read_record, write_record};
 
 /// The unit that runs kafka-node.
 pub const UNIT: &str = "kafka-node.service";

@@ -1,6 +1,6 @@
 //! What is special about the migration from ZooKeeper to KRaft.
 
-pub mod copies;
-pub mod former_attempt;
+pub(crate) mod copies;
+pub(crate) mod former_attempt;
 pub mod inventory;
 pub mod proofs;
