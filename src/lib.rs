@@ -1,8 +1,10 @@
 //! kafka-node: one binary per node that runs ZooKeeper and Kafka under systemd.
 //!
-//! This library exists only for `main` and for the tests. It is not published and has no stable interface. A module is `pub(crate)` unless one of them needs it, so that the compiler finds dead code.
+//! This library exists only for `main` and for the tests. It is not published and has no stable interface. A module is
+//! `pub(crate)` unless one of them needs it, so that the compiler finds dead code.
 //!
-//! Each folder of `src/` owns one subject. Folders import in one direction, which `tests/functions/tidy.rs` checks; `docs/ARCHITECTURE.md` is the map.
+//! Each folder of `src/` owns one subject. Folders import in one direction, which `tests/functions/tidy.rs` checks;
+//! `docs/ARCHITECTURE.md` is the map.
 
 // No file may have effects, unless its head says which (`//! Effects: ..`) and allows them.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]

@@ -44,7 +44,8 @@ fn quoted(text: &str) -> String {
     format!("\"{}\"", escaped(&text.replace(['`', '"'], "")))
 }
 
-/// Converts backquotes to bold text. A dot or quote at the beginning of a line is escaped, because it would begin a command.
+/// Converts backquotes to bold text. A dot or quote at the beginning of a line is escaped, because it would begin a
+/// command.
 fn inline(text: &str) -> String {
     let mut out = String::new();
     for (index, part) in text.split('`').enumerate() {

@@ -1,5 +1,5 @@
-//! Generates the manual pages and shell completions of the package: `pages DIR` writes `man/` and `completions/` from the definitions of the command
-//! line and of the configuration keys. `rpm/kafka-node.spec` installs them.
+//! Generates the manual pages and shell completions of the package: `pages DIR` writes `man/` and `completions/` from
+//! the definitions of the command line and of the configuration keys. `rpm/kafka-node.spec` installs them.
 //!
 //! Effects: writes files below DIR.
 

@@ -1,5 +1,6 @@
-//! Findings about the data directories: whether they exist, are accessible, belong to this node and cluster, and have free space, and whether their disks are
-//! suitable. kafka-node never changes the data in them. `checks::judge` and `judge_survey` call it.
+//! Findings about the data directories: whether they exist, are accessible, belong to this node and cluster, and have
+//! free space, and whether their disks are suitable. kafka-node never changes the data in them. `checks::judge` and
+//! `judge_survey` call it.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -30,7 +31,8 @@ pub const DATA_LOG_DIR: &str = "[zookeeper.properties] dataLogDir";
 
 /// File systems on which Kafka and ZooKeeper usually run.
 const GOOD: [&str; 2] = ["xfs", "ext4"];
-/// Network file systems: `fsync` may return before the data is on disk, locks may hang, and a broker needs the network to write its log.
+/// Network file systems: `fsync` may return before the data is on disk, locks may hang, and a broker needs the network
+/// to write its log.
 const REMOTE: &[&str] =
     &["nfs", "nfs4", "cifs", "smb3", "smbfs", "9p", "ceph", "glusterfs", "fuse.glusterfs", "fuse.sshfs"];
 const VOLATILE: &[&str] = &["tmpfs", "ramfs"];
@@ -61,8 +63,8 @@ pub fn failed_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<(PathBuf
     facts.iter().filter_map(|facts| Some((facts.path.clone(), failure(facts)?))).collect()
 }
 
-/// The reasons to report for log directories that are offline in the running broker; `facts` is their current state. A directory that has recovered stays
-/// offline until the broker restarts.
+/// The reasons to report for log directories that are offline in the running broker; `facts` is their current state. A
+/// directory that has recovered stays offline until the broker restarts.
 pub fn offline_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<WaitReason> {
     let failed = failed_directories(plan, facts);
     let reason = |DirectoryFacts { key, path, state, .. }: &DirectoryFacts| {
@@ -88,21 +90,21 @@ pub fn offline_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<WaitRea
 /// Kafka brings a log directory back online only when the broker starts.
 const RESTART: &str = "systemctl restart kafka-node";
 
-/// Whether the finding makes this directory unusable, but not the others. An error in the configuration does not count as a failed directory,
-/// nor does a slow disk.
+/// Whether the finding makes this directory unusable, but not the others. An error in the configuration does not count
+/// as a failed directory, nor does a slow disk.
 fn is_directory_failure(finding: &Finding) -> bool {
     finding.weight >= Wait && ![TEMPORARY_CODE, SLOW_CODE].contains(&finding.code)
 }
 
-/// After a boot, a disk may be mounted late. systemd waits 90 s for its device (`DefaultTimeoutStartSec`), and Kafka brings a log directory back
-/// online only when the broker starts. Therefore a start waits that long for a mount.
+/// After a boot, a disk may be mounted late. systemd waits 90 s for its device (`DefaultTimeoutStartSec`), and Kafka
+/// brings a log directory back online only when the broker starts. Therefore a start waits that long for a mount.
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(90);
 /// A healthy disk can be silent for many seconds, for example while it writes back its cache after a crash. A start
 /// waits for it as long as for a mount, and for the same reason.
 const SLOW_DISK_TIMEOUT: Duration = MOUNT_TIMEOUT;
 
-/// All findings about the directories that a start of `role` needs. Kafka runs without a failed log directory as long as it has another one
-/// (KIP-112, since 1.0), so such a failure does not delay the start.
+/// All findings about the directories that a start of `role` needs. Kafka runs without a failed log directory as long
+/// as it has another one (KIP-112, since 1.0), so such a failure does not delay the start.
 pub(super) fn directories(plan: &Plan, role: Role, service: &ServiceFacts, found: &mut Findings) {
     let (examined, is_booting) = (&service.directories, service.uptime.is_some_and(|uptime| uptime < MOUNT_TIMEOUT));
     let mut each: Vec<(&DirectoryFacts, Findings)> =
@@ -127,7 +129,8 @@ pub(super) fn directories(plan: &Plan, role: Role, service: &ServiceFacts, found
 fn directory(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
     let mut found = Findings::default();
     let (key, path, user) = (facts.key, facts.path.display(), &plan.facts.user);
-    // A directory below an unmounted mount point does not contain the data: a service that started there would begin with empty data.
+    // A directory below an unmounted mount point does not contain the data: a service that started there would begin
+    // with empty data.
     if let Some(mount) = &facts.unmounted {
         let text = format!("{key} {path} is on {mount}, which is not mounted");
         let remembered = plan.config.paths.state_dir.join(role.as_str()).join(MOUNTS);
@@ -283,7 +286,8 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
 fn free_space(role: Role, facts: &DirectoryFacts, found: &mut Findings) {
     let Some(space) = facts.space else { return };
     let needs = match role {
-        // ZooKeeper allocates 64 MB for each new transaction log (`preAllocSize`), and exits if a write finds no free space.
+        // ZooKeeper allocates 64 MB for each new transaction log (`preAllocSize`), and exits if a write finds no free
+        // space.
         Role::ZooKeeper => 80 * MIB,
         // Kafka 3.9 and later allocate the same for each segment of the controller's log.
         Role::Controller => 80 * MIB,
@@ -307,7 +311,8 @@ fn free_space(role: Role, facts: &DirectoryFacts, found: &mut Findings) {
     }
 }
 
-/// Findings about the file systems and owners of the data directories, and about other paths in directories that are emptied automatically.
+/// Findings about the file systems and owners of the data directories, and about other paths in directories that are
+/// emptied automatically.
 pub(super) fn disks(plan: &Plan, survey: &Survey, found: &mut Findings) {
     let user = service_user(&survey.unit).filter(|_| survey.as_root);
     for disk in &survey.disks {
@@ -392,7 +397,8 @@ fn file_system(plan: &Plan, disk: &DiskFacts, mount: &Mount, if_read_only: super
 /// ZooKeeper waits until each write is on the disk. If a broker flushes to the same disk, ZooKeeper waits longer.
 fn shared_disk(disks: &[DiskFacts], found: &mut Findings) {
     let (mut zookeeper, kafka): (Vec<_>, Vec<_>) = disks.iter().partition(|disk| disk.key.starts_with("[zookeeper"));
-    // ZooKeeper waits only for writes to its transaction log. If that has a directory of its own, only this directory counts.
+    // ZooKeeper waits only for writes to its transaction log. If that has a directory of its own, only this directory
+    // counts.
     if zookeeper.iter().any(|disk| disk.key == DATA_LOG_DIR) {
         zookeeper.retain(|disk| disk.key == DATA_LOG_DIR);
     }

@@ -1,5 +1,5 @@
-//! Files in a data directory that prevent the service from starting: damage by a full disk or a power failure, and files of another user. `preflight` and
-//! `survey` call it.
+//! Files in a data directory that prevent the service from starting: damage by a full disk or a power failure, and
+//! files of another user. `preflight` and `survey` call it.
 //!
 //! Effects: reads names, permissions and the content of small files.
 
@@ -29,7 +29,8 @@ const LOG_HEADER: usize = 16;
 /// A file or directory that the service opens.
 pub(crate) struct DataFile {
     pub path: PathBuf,
-    /// Whether the service writes to it. Kafka and ZooKeeper never write to the other files: they replace them with a new file.
+    /// Whether the service writes to it. Kafka and ZooKeeper never write to the other files: they replace them with a
+    /// new file.
     pub is_written: bool,
 }
 
@@ -54,7 +55,8 @@ pub(crate) fn file_defects(path: &Path, role: Role) -> Vec<(Defect, Vec<PathBuf>
     vec![(Defect::Denied, denied), (Defect::DamagedCheckpoint, damaged)]
 }
 
-/// The files of the service in its data directory, as many as the limits allow. Other files, such as an operator's notes, do not matter.
+/// The files of the service in its data directory, as many as the limits allow. Other files, such as an operator's
+/// notes, do not matter.
 pub(crate) fn opened_files(path: &Path, role: Role) -> impl Iterator<Item = DataFile> {
     let files = entries(path).unwrap_or_default().into_iter().flat_map(move |path| {
         let is_directory = match role {
@@ -78,8 +80,9 @@ fn is_written(name: &str) -> Option<bool> {
     (is_written || is_read).then_some(is_written)
 }
 
-/// The same for a file in the directory of a partition, or in ZooKeeper's `version-2`. Kafka opens every segment for writing, and fails at the first
-/// one that it cannot open. ZooKeeper truncates a transaction log if the leader does not have its last transactions.
+/// The same for a file in the directory of a partition, or in ZooKeeper's `version-2`. Kafka opens every segment for
+/// writing, and fails at the first one that it cannot open. ZooKeeper truncates a transaction log if the leader does
+/// not have its last transactions.
 fn is_written_within(name: &str) -> Option<bool> {
     let is_written = name.ends_with(".log") || name.ends_with("index") || name.starts_with("log.");
     let is_read = name == "leader-epoch-checkpoint" || name.starts_with("snapshot.") || name.ends_with("Epoch");
@@ -109,8 +112,8 @@ pub(crate) fn is_partition(name: &str) -> bool {
     name.rsplit_once('-').is_some_and(|(_, number)| number.parse::<u32>().is_ok())
 }
 
-/// Files with the epoch of a ZooKeeper server that do not begin with a number. A server of a quorum exits when it reads one, but creates a missing
-/// one (`QuorumPeer.loadDataBase`, 3.5.8 to 3.9).
+/// Files with the epoch of a ZooKeeper server that do not begin with a number. A server of a quorum exits when it reads
+/// one, but creates a missing one (`QuorumPeer.loadDataBase`, 3.5.8 to 3.9).
 pub(crate) fn damaged_epochs(path: &Path) -> Vec<PathBuf> {
     let files = ["acceptedEpoch", "currentEpoch"].map(|name| path.join("version-2").join(name));
     let is_damaged = |path: &PathBuf| {
@@ -120,8 +123,8 @@ pub(crate) fn damaged_epochs(path: &Path) -> Vec<PathBuf> {
     files.into_iter().filter(is_damaged).collect()
 }
 
-/// Directories in a log directory that are not partitions, such as `lost+found`. The broker exits if it finds one, even if it has other log
-/// directories (`Log.parseTopicPartitionName`, Kafka 2.6 to 4.4).
+/// Directories in a log directory that are not partitions, such as `lost+found`. The broker exits if it finds one, even
+/// if it has other log directories (`Log.parseTopicPartitionName`, Kafka 2.6 to 4.4).
 pub(crate) fn not_partitions(path: &Path) -> Vec<PathBuf> {
     let mut found = entries(path).unwrap_or_default();
     found.retain(|path| !kafka_accepts(name(path)) && path.is_dir());
@@ -165,8 +168,9 @@ impl ZooKeeperFiles {
         ZooKeeperFiles { snapshots: numbered(data_dir, "snapshot"), logs: numbered(data_log_dir, "log") }
     }
 
-    /// An incomplete snapshot that all transaction logs build on. ZooKeeper skips it, loads the snapshot before it, and does not notice that the
-    /// transactions in between are missing. The very first snapshot, `snapshot.0`, does not count, because it is empty.
+    /// An incomplete snapshot that all transaction logs build on. ZooKeeper skips it, loads the snapshot before it, and
+    /// does not notice that the transactions in between are missing. The very first snapshot, `snapshot.0`, does not
+    /// count, because it is empty.
     pub(crate) fn lost_snapshot(&self) -> Option<PathBuf> {
         let (first_log, _) = self.logs.first()?;
         let (last, path) = self.snapshots.iter().rfind(|(last, _)| last < first_log && *last > 0)?;
@@ -174,8 +178,9 @@ impl ZooKeeperFiles {
         (!covered).then(|| path.clone())
     }
 
-    /// Transaction logs without a header that ZooKeeper would open. ZooKeeper exits when it opens one (`FileTxnIterator`; 3.9.3 deletes the last
-    /// one itself). It opens the last log that begins before the end of its snapshot, and all later logs.
+    /// Transaction logs without a header that ZooKeeper would open. ZooKeeper exits when it opens one
+    /// (`FileTxnIterator`; 3.9.3 deletes the last one itself). It opens the last log that begins before the end of its
+    /// snapshot, and all later logs.
     pub(crate) fn unreadable_logs(&self) -> Vec<PathBuf> {
         let snapshot = self.snapshots.iter().rfind(|(_, path)| is_complete(path)).map_or(0, |(last, _)| *last);
         let first = self.logs.iter().rfind(|(first, _)| *first <= snapshot).map_or(0, |(first, _)| *first);
@@ -184,14 +189,15 @@ impl ZooKeeperFiles {
     }
 }
 
-/// The zxid in a file name: `snapshot.1f`, and since 3.6 also `snapshot.1f.gz` and `snapshot.1f.snappy` (`Util.getZxidFromName`).
+/// The zxid in a file name: `snapshot.1f`, and since 3.6 also `snapshot.1f.gz` and `snapshot.1f.snappy`
+/// (`Util.getZxidFromName`).
 fn zxid(name: &str, kind: &str) -> Option<u64> {
     let mut parts = name.split('.');
     (parts.next() == Some(kind)).then(|| u64::from_str_radix(parts.next()?, 16).ok())?
 }
 
-/// Whether ZooKeeper would load this snapshot (`SnapStream.isValidSnapshot`). An unreadable snapshot counts as complete, because no defect is
-/// known.
+/// Whether ZooKeeper would load this snapshot (`SnapStream.isValidSnapshot`). An unreadable snapshot counts as
+/// complete, because no defect is known.
 fn is_complete(path: &Path) -> bool {
     let read = |from: SeekFrom, length: usize| {
         let mut file = File::open(path)?;
@@ -287,8 +293,9 @@ mod tests {
         assert_eq!(server.files().unreadable_logs(), [empty, zeros]);
     }
 
-    /// Kafka 2.6 and ZooKeeper 3.5.8 write a new file and rename it (`CheckpointFile.write`, `BrokerMetadataCheckpoint.write`,
-    /// `AtomicFileOutputStream.close`). So the old file may belong to another user, as long as the service can read it.
+    /// Kafka 2.6 and ZooKeeper 3.5.8 write a new file and rename it (`CheckpointFile.write`,
+    /// `BrokerMetadataCheckpoint.write`, `AtomicFileOutputStream.close`). So the old file may belong to another user,
+    /// as long as the service can read it.
     #[test]
     fn files_that_the_service_replaces_need_no_write_permission() {
         let directory = tempfile::tempdir().expect("a directory");

@@ -37,7 +37,8 @@ pub struct DirectoryFacts {
     pub key: &'static str,
     /// The path with links resolved; `None` if they cannot be resolved.
     pub real: Option<PathBuf>,
-    /// A mount point at or above the directory that is not mounted, although `/etc/fstab` lists it, or the data was on it at an earlier start.
+    /// A mount point at or above the directory that is not mounted, although `/etc/fstab` lists it, or the data was on
+    /// it at an earlier start.
     pub unmounted: Option<String>,
     /// The mount point of the file system that contains the directory.
     pub mount: Option<PathBuf>,
@@ -66,7 +67,8 @@ impl DirectoryFacts {
     }
 }
 
-/// A problem with files in a data directory that prevents the service from starting, or lets it start with missing data.
+/// A problem with files in a data directory that prevents the service from starting, or lets it start with missing
+/// data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
     /// The current user cannot open the files as the service does.
@@ -81,9 +83,11 @@ pub enum Defect {
     DamagedCheckpoint,
     /// Directories in a log directory of Kafka that are not partitions.
     NotAPartition,
-    /// The directory of a controller is empty, but contained data before. The file is the one in `state_dir` that shows this.
+    /// The directory of a controller is empty, but contained data before. The file is the one in `state_dir` that shows
+    /// this.
     LostMetadata,
-    /// The configuration changes too many voters of the quorum in one step. The file is the one that records the voters of the last start.
+    /// The configuration changes too many voters of the quorum in one step. The file is the one that records the voters
+    /// of the last start.
     ChangedVoters,
 }
 
@@ -97,7 +101,8 @@ pub enum DirectoryState {
     NotADirectory,
     /// A directory that the current user cannot read and write; with the system's error message.
     Denied(String),
-    /// A directory that no user can read and write, because it is read-only or its disk has failed; with the system's error message.
+    /// A directory that no user can read and write, because it is read-only or its disk has failed; with the system's
+    /// error message.
     Failed(String),
     /// The disk has not responded for this long.
     Silent(Duration),
@@ -146,13 +151,15 @@ pub struct Survey {
     pub clock_synchronized: Fact<bool>,
     /// Bytes that the current user can still write to the file system of `state_dir`.
     pub state_space: Option<u64>,
-    /// Services whose log4j file cannot be read, or whose log directory cannot be written; with the system's error message.
+    /// Services whose log4j file cannot be read, or whose log directory cannot be written; with the system's error
+    /// message.
     pub logging: Vec<(Role, String)>,
     /// One for each data directory.
     pub disks: Vec<DiskFacts>,
     /// Number of log segments in all log directories.
     pub segments: Fact<u64>,
-    /// Host names of this node: the key (e.g. `advertised`), the name as configured, and the addresses to which it resolves.
+    /// Host names of this node: the key (e.g. `advertised`), the name as configured, and the addresses to which it
+    /// resolves.
     pub names: Vec<(&'static str, String, Fact<Vec<IpAddr>>)>,
     /// Ports of the other nodes, in the order of the configuration.
     pub peers: Vec<PeerPort>,

@@ -1,5 +1,5 @@
-//! What firewalld allows to reach this node: in the zone of the interface with the node's address, and from the other nodes' addresses. `survey` and `setup`
-//! call it.
+//! What firewalld allows to reach this node: in the zone of the interface with the node's address, and from the other
+//! nodes' addresses. `survey` and `setup` call it.
 //!
 //! Absent on purpose: judging whether that is enough (`plan::firewall`), and changing it (`setup`).
 
@@ -15,8 +15,8 @@ use super::preflight::{first, resolve};
 /// Services that are enabled on most machines. None of them contains a port of Kafka or ZooKeeper.
 const USUAL: [&str; 7] = ["ssh", "dhcpv6-client", "cockpit", "mdns", "samba-client", "http", "https"];
 
-/// Reads what firewalld allows in the zone `chosen`, or in this node's zone. Returns `None` if firewalld is not installed or not running. firewalld
-/// responds only to root without asking for a password.
+/// Reads what firewalld allows in the zone `chosen`, or in this node's zone. Returns `None` if firewalld is not
+/// installed or not running. firewalld responds only to root without asking for a password.
 ///
 /// # Errors
 /// Why firewalld could not be queried.
@@ -62,7 +62,8 @@ fn of_this_node(programs: &mut dyn Programs, config: &Config) -> Option<String> 
     Some(zone.trim().to_owned()).filter(|zone| !zone.is_empty())
 }
 
-/// The zones that have the address of another node among their sources, with those sources. firewalld matches sources before interfaces.
+/// The zones that have the address of another node among their sources, with those sources. firewalld matches sources
+/// before interfaces.
 fn of_other_nodes(programs: &mut dyn Programs, config: &Config) -> Vec<(String, String)> {
     let output = programs.stdout_of(&["firewall-cmd", "--get-active-zones"]).unwrap_or_default();
     let zones = sources(&output);
@@ -84,8 +85,8 @@ fn of_other_nodes(programs: &mut dyn Programs, config: &Config) -> Vec<(String, 
     zones.into_iter().filter(|zone| has_node(zone)).collect()
 }
 
-/// Zones with their sources, if they have any. The input has the name of each zone, then indented lines: `interfaces: eth0` and
-/// `sources: 10.0.2.0/24`.
+/// Zones with their sources, if they have any. The input has the name of each zone, then indented lines:
+/// `interfaces: eth0` and `sources: 10.0.2.0/24`.
 fn sources(active_zones: &str) -> Vec<(String, String)> {
     let (mut zones, mut name) = (Vec::new(), "");
     for line in active_zones.lines() {
@@ -135,8 +136,8 @@ fn ports(programs: &mut dyn Programs, service: &str) -> Option<Vec<String>> {
     Some(output.split_whitespace().map(str::to_owned).collect())
 }
 
-/// Parses what a zone allows: the lines `services: ssh kafka`, `ports: 9092/tcp 9000-9100/tcp`, `protocols: tcp` and `target: ACCEPT`, and the rich
-/// rules.
+/// Parses what a zone allows: the lines `services: ssh kafka`, `ports: 9092/tcp 9000-9100/tcp`, `protocols: tcp` and
+/// `target: ACCEPT`, and the rich rules.
 fn rules(output: &str) -> Vec<String> {
     let mut rules = Vec::new();
     for line in output.lines().map(str::trim) {

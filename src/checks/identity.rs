@@ -1,4 +1,5 @@
-//! Findings about the node and the cluster to which a data directory belongs, according to `myid` and `meta.properties`. `data` calls it for each directory.
+//! Findings about the node and the cluster to which a data directory belongs, according to `myid` and
+//! `meta.properties`. `data` calls it for each directory.
 
 use crate::config::Node;
 use crate::model::{MigrationPhase, Role};
@@ -122,8 +123,8 @@ fn value<'a>(properties: &'a [(String, String)], key: &str) -> Option<&'a str> {
     properties.iter().rev().find(|(k, _)| k == key).map(|(_, value)| value.as_str())
 }
 
-/// Finds log directories that belong to different clusters. The broker would refuse them with a stack trace, even if only one of them has no
-/// `cluster.id` (`KafkaServer.getBrokerMetadataAndOfflineDirs`, 2.6).
+/// Finds log directories that belong to different clusters. The broker would refuse them with a stack trace, even if
+/// only one of them has no `cluster.id` (`KafkaServer.getBrokerMetadataAndOfflineDirs`, 2.6).
 pub(super) fn clusters<'a>(directories: impl Iterator<Item = &'a DirectoryFacts>, found: &mut Findings) {
     let cluster = |facts: &'a DirectoryFacts| {
         let meta = properties::parse(facts.identity.as_ref().ok()?.as_ref().filter(|bytes| !is_blank(bytes))?);

@@ -1,4 +1,5 @@
-//! Findings about memory, the kernel, limits, the clock, heap dumps and logs, the versions in `libs/`, and topics. `checks::judge` and `judge_survey` call it.
+//! Findings about memory, the kernel, limits, the clock, heap dumps and logs, the versions in `libs/`, and topics.
+//! `checks::judge` and `judge_survey` call it.
 
 use crate::model::{MIB, Version, size};
 use crate::plan::memory::jvm_memory;
@@ -14,17 +15,20 @@ const SWAPPINESS: u64 = 10;
 const SWAP_USED: u64 = 64 * MIB;
 /// Free space that `state_dir` should have in addition to the space for a heap dump.
 const STATE_SPARE: u64 = 512 * MIB;
-/// Lowest sufficient limit of threads. Each JVM has some 200, and more with more partitions, clients and collectors; CentOS 7 allows 4096 per user.
+/// Lowest sufficient limit of threads. Each JVM has some 200, and more with more partitions, clients and collectors;
+/// CentOS 7 allows 4096 per user.
 const THREADS: u64 = 4096;
 /// Lowest sufficient kernel.pid_max, which applies to the whole machine. The default is 32768.
 const PIDS: u64 = 16_384;
 /// JVM options with which a JVM writes no performance counters, or keeps them in its own memory.
 const NO_COUNTERS: [&str; 2] = ["-XX:-UsePerfData", "-XX:+PerfDisableSharedMem"];
-/// A vm.max_map_count that is enough for most brokers. The kernel's default is 65530, and the package's sysctl file sets more than this.
+/// A vm.max_map_count that is enough for most brokers. The kernel's default is 65530, and the package's sysctl file
+/// sets more than this.
 const MAPS: u64 = 262_144;
 /// Memory maps of a JVM in addition to those of log segments: jars, libraries, stacks, heap.
 const OTHER_MAPS: u64 = 10_000;
-/// Descriptors of a broker in addition to those of log segments, and the lowest sufficient limit: Kafka's guide recommends 100,000.
+/// Descriptors of a broker in addition to those of log segments, and the lowest sufficient limit: Kafka's guide
+/// recommends 100,000.
 const OTHER_FILES: u64 = 10_000;
 const OPEN_FILES: u64 = 65_536;
 /// Maximum number of topic names in a message.
@@ -56,7 +60,8 @@ pub(super) fn heaps_and_paths(plan: &Plan, found: &mut Findings) {
     }
 }
 
-/// Warnings about a service that can still run: a broker that serves clients but writes no log is better than no broker.
+/// Warnings about a service that can still run: a broker that serves clients but writes no log is better than no
+/// broker.
 pub(super) fn service_warnings(plan: &Plan, survey: &Survey, found: &mut Findings) {
     let mut warn = |role, code, text, remedy: String| {
         found.0.push(Finding { role: Some(role), ..Finding::new(Warn, code, text, remedy) });
@@ -130,8 +135,8 @@ pub(super) fn judge(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, f
     }
 }
 
-/// A JVM writes its performance counters to a mapped file in `/tmp`, at safepoints too. While the kernel writes that file to a busy disk, all
-/// threads of the JVM wait.
+/// A JVM writes its performance counters to a mapped file in `/tmp`, at safepoints too. While the kernel writes that
+/// file to a busy disk, all threads of the JVM wait.
 fn temporary_files(plan: &Plan, survey: &Survey, found: &mut Findings) {
     let writes = |service: &ServiceSpec| !service.args.iter().any(|arg| NO_COUNTERS.contains(&arg.text.as_str()));
     let Some(kind) = survey.tmp_kind.as_ref().filter(|kind| *kind != "tmpfs" && plan.services.iter().any(writes))
@@ -263,7 +268,8 @@ pub(super) fn versions(plan: &Plan, found: &mut Findings) {
     }
 }
 
-/// Topics that lose data if one broker is lost. There are no findings if no broker responds, or if the cluster has only one broker.
+/// Topics that lose data if one broker is lost. There are no findings if no broker responds, or if the cluster has only
+/// one broker.
 pub(super) fn topics(survey: &Survey, found: &mut Findings) {
     let Some((topics, brokers)) = survey.topics.as_ref().filter(|(_, brokers)| *brokers > 1) else { return };
     let (internal, others): (Vec<_>, Vec<_>) =

@@ -1,8 +1,11 @@
-//! Compares the state of the machine with the plan, and returns findings: what blocks a start, and what could be better.
+//! Compares the state of the machine with the plan, and returns findings: what blocks a start, and what could be
+//! better.
 //!
-//! A setting that can never work is refused. If a condition may still be met, the service waits for it (ADR 1). An unwise setting causes a warning, a possible
-//! improvement is advised, and an unknown fact is noted. The supervisor also repeats the check after a refusal, because an operator can fix its cause.
-//! [`judge`] can hold back the start of a service; [`judge_survey`] is for `kafka-node check`. `preflight` and `survey` read the machine for them; the files that judge have no effects.
+//! A setting that can never work is refused. If a condition may still be met, the service waits for it (ADR 1). An
+//! unwise setting causes a warning, a possible improvement is advised, and an unknown fact is noted. The supervisor
+//! also repeats the check after a refusal, because an operator can fix its cause. [`judge`] can hold back the start of
+//! a service; [`judge_survey`] is for `kafka-node check`. `preflight` and `survey` read the machine for them; the files
+//! that judge have no effects.
 
 mod data;
 mod data_files;
@@ -122,7 +125,8 @@ impl Findings {
     }
 }
 
-/// Each finding once, even if it concerns several services; the most severe first. Findings of the same severity keep their order.
+/// Each finding once, even if it concerns several services; the most severe first. Findings of the same severity keep
+/// their order.
 pub fn sorted(found: Vec<Finding>) -> Vec<Finding> {
     let mut findings: Vec<Finding> = Vec::new();
     for finding in found {
@@ -170,8 +174,9 @@ pub fn outcome(findings: &[Finding]) -> PreflightOutcome {
     if reasons.is_empty() { PreflightOutcome::Passed } else { PreflightOutcome::Blocked(reasons) }
 }
 
-/// Whether the node waits until the cause of a refusal is fixed, instead of exiting. ZooKeeper starts whatever the state of Kafka's data is,
-/// because the other nodes need its vote. A full disk has free space again after an operator has deleted files.
+/// Whether the node waits until the cause of a refusal is fixed, instead of exiting. ZooKeeper starts whatever the
+/// state of Kafka's data is, because the other nodes need its vote. A full disk has free space again after an operator
+/// has deleted files.
 pub fn waits_for_fix(finding: &Finding) -> bool {
     match finding.code {
         "directory-temporary" => false,
@@ -197,7 +202,8 @@ pub fn judge_survey(plan: &Plan, survey: &Survey) -> Vec<Finding> {
     sorted(found.0)
 }
 
-/// If neither root nor the service's user runs the check, missing permissions say nothing about the service: such refusals become notes.
+/// If neither root nor the service's user runs the check, missing permissions say nothing about the service: such
+/// refusals become notes.
 fn note_missing_permissions(plan: &Plan, survey: &Survey, findings: &mut [Finding]) {
     const PERMISSION_CODES: [&str; 5] =
         ["directory-denied", "directory-foreign", "identity-unreadable", "log4j-unreadable", "log-dir-unwritable"];

@@ -1,5 +1,5 @@
-//! Findings about addresses, ports, host names, the other nodes and the firewall. If another node is down, this node is not at fault. `checks::judge` and
-//! `judge_survey` call it.
+//! Findings about addresses, ports, host names, the other nodes and the firewall. If another node is down, this node is
+//! not at fault. `checks::judge` and `judge_survey` call it.
 
 use std::net::IpAddr;
 
@@ -103,8 +103,8 @@ fn shown(command: &[String]) -> String {
     if shown.is_empty() { "name unknown".into() } else { shown }
 }
 
-/// Whether a listener on `one` prevents another process from binding the same port on `other`. A listener on `::` also occupies IPv4, unless its
-/// process has disabled that, which is not visible from outside. Java's own wildcard is `::`.
+/// Whether a listener on `one` prevents another process from binding the same port on `other`. A listener on `::` also
+/// occupies IPv4, unless its process has disabled that, which is not visible from outside. Java's own wildcard is `::`.
 fn conflicts(one: IpAddr, other: IpAddr) -> bool {
     let (one, other) = (one.to_canonical(), other.to_canonical());
     let covers = |wide: IpAddr, narrow: IpAddr| match wide {
@@ -114,8 +114,8 @@ fn conflicts(one: IpAddr, other: IpAddr) -> bool {
     one == other || covers(one, other) || covers(other, one)
 }
 
-/// Host names of other quorum members that do not resolve. Only a quorum member waits for them: it resolves them when it starts, whereas a broker
-/// resolves them whenever it connects.
+/// Host names of other quorum members that do not resolve. Only a quorum member waits for them: it resolves them when
+/// it starts, whereas a broker resolves them whenever it connects.
 pub(super) fn ensemble(unresolved: &[NodeName], found: &mut Findings) {
     if unresolved.is_empty() {
         return;

@@ -1,9 +1,11 @@
-//! Examines the machine before a start, for `kafka-node run`; `checks` judges the facts. This module only reads: it creates, changes and removes nothing.
+//! Examines the machine before a start, for `kafka-node run`; `checks` judges the facts. This module only reads: it
+//! creates, changes and removes nothing.
 //!
-//! The functions block for about two seconds at most: an operation that can hang (a name server, a file server) runs on its own thread, which is
-//! abandoned if it does not return.
+//! The functions block for about two seconds at most: an operation that can hang (a name server, a file server) runs on
+//! its own thread, which is abandoned if it does not return.
 //!
-//! Effects: reads `/proc` and the data directories, binds ports for a moment, and resolves names; on separate threads if this may hang.
+//! Effects: reads `/proc` and the data directories, binds ports for a moment, and resolves names; on separate threads
+//! if this may hang.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -54,7 +56,8 @@ pub fn directories(config: &Config, role: Role, wanted: impl Fn(&Path) -> bool) 
     begin_directories(&HostRoot::machine(), config, role, wanted)(Deadline::after(LIMIT))
 }
 
-/// The file that records the voters at the last start of `role`, if the configuration changes too many of them in one step.
+/// The file that records the voters at the last start of `role`, if the configuration changes too many of them in one
+/// step.
 pub fn changed_voters(config: &Config, role: Role) -> Option<PathBuf> {
     let record = config.paths.state_dir.join(role.as_str()).join(VOTERS);
     let before = fs::read_to_string(&record).unwrap_or_default();
@@ -88,7 +91,8 @@ pub(crate) fn begin(root: &HostRoot, config: &Config, role: Role) -> impl FnOnce
 
     move |deadline| {
         let silent = || OwnAddress::Unresolved("the name service did not respond in time".into());
-        // If a lookup does not finish in time, the name counts as unresolved: ZooKeeper would wait for it during its start.
+        // If a lookup does not finish in time, the name counts as unresolved: ZooKeeper would wait for it during its
+        // start.
         let unresolved = peers.into_iter().filter(|(_, answer)| !answer.wait(deadline).unwrap_or(false));
         let ports: Vec<u16> = binds.into_iter().map(|(_, at)| at.port).collect();
         ServiceFacts {
@@ -128,7 +132,8 @@ fn begin_directories(
     }
 }
 
-/// Whether this machine has the address of `host`, which a service binds: resolves the name, then binds a port that the kernel chooses.
+/// Whether this machine has the address of `host`, which a service binds: resolves the name, then binds a port that the
+/// kernel chooses.
 fn own_address(host: &str) -> OwnAddress {
     let address = match resolve(host) {
         Ok(addresses) => match first(&addresses) {

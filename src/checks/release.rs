@@ -1,5 +1,6 @@
-//! Findings about the Kafka release: the inter-broker protocol of a cluster with ZooKeeper, a bug that blocks writes during a rolling restart, and the features
-//! of a cluster without ZooKeeper. Each finding names the next step of an upgrade. `kafka-node check` and `plan` call it.
+//! Findings about the Kafka release: the inter-broker protocol of a cluster with ZooKeeper, a bug that blocks writes
+//! during a rolling restart, and the features of a cluster without ZooKeeper. Each finding names the next step of an
+//! upgrade. `kafka-node check` and `plan` call it.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +11,8 @@ use crate::plan::{Plan, features};
 use super::Finding;
 use super::Weight::{Advise, Warn};
 
-/// Findings about the release and the inter-broker protocol. `others` has the responses of the other nodes' brokers; `None` for a broker that did
-/// not respond.
+/// Findings about the release and the inter-broker protocol. `others` has the responses of the other nodes' brokers;
+/// `None` for a broker that did not respond.
 pub fn judge_release(plan: &Plan, others: &[(NodeName, Option<BrokerProtocol>)]) -> Vec<Finding> {
     let Some(mut run) = planned(plan) else { return Vec::new() };
     let Some(newest) = InterBroker::read(&run.release) else { return Vec::new() };

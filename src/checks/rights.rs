@@ -1,4 +1,5 @@
-//! Findings about settings with which Kafka or ZooKeeper deny requests of kafka-node, if it connects without a login. `judge_survey` calls it.
+//! Findings about settings with which Kafka or ZooKeeper deny requests of kafka-node, if it connects without a login.
+//! `judge_survey` calls it.
 
 use crate::config::Config;
 use crate::model::{RIGHTS, Role};

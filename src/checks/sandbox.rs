@@ -1,8 +1,9 @@
-//! Paths that `kafka-node.service` with its drop-ins makes unusable for the node, and the drop-in that makes each usable. `judge_survey` and
-//! `survey::forbidden` call it.
+//! Paths that `kafka-node.service` with its drop-ins makes unusable for the node, and the drop-in that makes each
+//! usable. `judge_survey` and `survey::forbidden` call it.
 //!
-//! The rules are those of systemd (`core/namespace.c`): the setting for the longest directory above a path decides. If two settings name the same
-//! directory, the stricter one decides. Nothing below an inaccessible directory can be made accessible again.
+//! The rules are those of systemd (`core/namespace.c`): the setting for the longest directory above a path decides. If
+//! two settings name the same directory, the stricter one decides. Nothing below an inaccessible directory can be made
+//! accessible again.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,8 @@ use super::used_paths::{UsedPath, used_paths};
 
 /// The unit of the package, for a machine that does not have the unit yet.
 const PACKAGED: &str = include_str!("../../units/kafka-node.service");
-/// The systemd version that introduced `ReadWritePaths=`. The oldest systemd that the unit supports calls it `ReadWriteDirectories=`.
+/// The systemd version that introduced `ReadWritePaths=`. The oldest systemd that the unit supports calls it
+/// `ReadWriteDirectories=`.
 const READ_WRITE_PATHS: u32 = 231;
 
 /// Facts of the machine that change the effect of the unit's settings.
@@ -64,9 +66,9 @@ pub fn to_resolve(config: &Config, files: &[(String, Fact<String>)]) -> Vec<Path
     used_paths(config).into_iter().map(|used| used.path).chain(rules).collect()
 }
 
-/// Paths that this node writes but the unit makes read-only, or that the node reads but the unit hides: one finding for each setting at fault.
-/// `files` are the unit and its drop-ins in systemd's order. If there are none, the package's own unit is checked, and the findings are only
-/// warnings.
+/// Paths that this node writes but the unit makes read-only, or that the node reads but the unit hides: one finding for
+/// each setting at fault. `files` are the unit and its drop-ins in systemd's order. If there are none, the package's
+/// own unit is checked, and the findings are only warnings.
 pub fn forbidden_paths(config: &Config, files: &[(String, Fact<String>)], facts: &UnitFacts) -> Vec<Finding> {
     let unit = UnitSettings::read(files);
     let max_weight = if unit.is_some() { Refuse } else { Warn };

@@ -1,5 +1,5 @@
-//! The specification with which a service is started: that of the plan, adapted to the current state of its data directories. `jvm::run_task` calls it before
-//! each start.
+//! The specification with which a service is started: that of the plan, adapted to the current state of its data
+//! directories. `jvm::run_task` calls it before each start.
 
 use std::path::{Path, PathBuf};
 
@@ -8,8 +8,9 @@ use crate::plan::{Plan, RenderedFile, ServiceSpec, without_directories};
 
 use super::{DirectoryFacts, DirectoryState, MOUNTS, VOTERS, failed_directories, voters};
 
-/// Returns `spec` of `plan` without Kafka's unusable log directories, and with files that record the mount points and the voters of the quorum. A
-/// later start uses them to detect that a mount is missing, or that too many voters have changed.
+/// Returns `spec` of `plan` without Kafka's unusable log directories, and with files that record the mount points and
+/// the voters of the quorum. A later start uses them to detect that a mount is missing, or that too many voters have
+/// changed.
 pub fn spec_for_start(plan: &Plan, mut spec: ServiceSpec, directories: &[DirectoryFacts]) -> ServiceSpec {
     let root = Path::new("/");
     let points = directories

@@ -1,7 +1,9 @@
-//! Collects what `kafka-node check` examines in addition to the checks before a start. All queries run in parallel, within one time limit.
+//! Collects what `kafka-node check` examines in addition to the checks before a start. All queries run in parallel,
+//! within one time limit.
 //!
-//! It only reads, with the rights of the caller, and reports what the caller may not read. It opens and closes connections to other nodes, but
-//! sends them nothing. Absent on purpose: queries to a broker (`cluster`), and judging the results (`checks`).
+//! It only reads, with the rights of the caller, and reports what the caller may not read. It opens and closes
+//! connections to other nodes, but sends them nothing. Absent on purpose: queries to a broker (`cluster`), and judging
+//! the results (`checks`).
 //!
 //! Effects: reads files, runs programs, and connects to the ports of other nodes.
 
@@ -34,8 +36,8 @@ use super::{
     forbidden_paths, to_resolve,
 };
 
-/// Time limit for one connection; a machine in the same network responds faster. Four connections in sequence stay below the limit of the whole
-/// check.
+/// Time limit for one connection; a machine in the same network responds faster. Four connections in sequence stay
+/// below the limit of the whole check.
 const CONNECT_LIMIT: Duration = Duration::from_millis(600);
 
 /// The permission bit with which all users can read a file.
@@ -57,8 +59,8 @@ pub struct HostAccess {
     pub programs: fn() -> Box<dyn Programs>,
 }
 
-/// Collects everything that is known by `deadline`. The caller fills in `topics`, which needs a broker, and `running`, whether a supervisor runs
-/// this node.
+/// Collects everything that is known by `deadline`. The caller fills in `topics`, which needs a broker, and `running`,
+/// whether a supervisor runs this node.
 pub fn examine(access: &HostAccess, config: &Config, deadline: Deadline) -> Survey {
     let (root, node) = (&access.root, config.this_node());
     let roles = Role::ALL.into_iter().filter(|role| node.roles.has(*role));
@@ -211,8 +213,8 @@ fn resolved(root: &HostRoot, path: &Path) -> PathBuf {
     Path::new("/").join(real).join(missing).components().collect()
 }
 
-/// Why the logging of `role` cannot work as configured: the operator's log4j file is not readable, or the directory of the default log files is not
-/// writable. log4j creates that directory if it has the permission.
+/// Why the logging of `role` cannot work as configured: the operator's log4j file is not readable, or the directory of
+/// the default log files is not writable. log4j creates that directory if it has the permission.
 pub fn logging(config: &Config, role: Role) -> Option<String> {
     if let Some(path) = config.log4j(role) {
         return fs::File::open(path).err().map(|error| error.to_string());
@@ -248,7 +250,8 @@ fn disks(root: &HostRoot, config: &Config) -> Vec<DiskFacts> {
     places.chain(log).map(disk_facts).collect()
 }
 
-/// Counts the log segments in all log directories. If a directory cannot be opened, the result is an error, not a smaller number.
+/// Counts the log segments in all log directories. If a directory cannot be opened, the result is an error, not a
+/// smaller number.
 fn segments(config: &Config) -> Fact<u64> {
     let mut count = 0;
     for directory in config.kafka.log_dirs.iter().filter(|_| config.this_node().roles.kafka) {

@@ -1,5 +1,5 @@
-//! Findings about the systemd unit with its drop-ins: each setting that breaks a guarantee of kafka-node, and which guarantee. `judge_survey` calls it;
-//! `sandbox` uses its parser.
+//! Findings about the systemd unit with its drop-ins: each setting that breaks a guarantee of kafka-node, and which
+//! guarantee. `judge_survey` calls it; `sandbox` uses its parser.
 
 use std::time::Duration;
 
@@ -185,7 +185,8 @@ pub fn service_user(unit: &[(String, Fact<String>)]) -> Option<String> {
     UnitSettings::read(unit)?.last(&["User"]).map(|setting| setting.value.clone()).filter(|user| !user.is_empty())
 }
 
-/// The lines of a unit with their numbers: trimmed and without comments. A line that ends in a backslash is joined with the next one.
+/// The lines of a unit with their numbers: trimmed and without comments. A line that ends in a backslash is joined with
+/// the next one.
 pub fn unit_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines: Vec<(usize, String)> = Vec::new();
     let mut continues = false;
@@ -213,8 +214,8 @@ fn is_no(value: &str) -> bool {
     ["no", "false", "off", "0", "n", "f"].contains(&value.to_ascii_lowercase().as_str())
 }
 
-/// Whether systemd accepts the value. It ignores any other one ("Failed to parse .., ignoring"), and an earlier setting stays in force: an empty
-/// `ProtectHome=` switches nothing off.
+/// Whether systemd accepts the value. It ignores any other one ("Failed to parse .., ignoring"), and an earlier setting
+/// stays in force: an empty `ProtectHome=` switches nothing off.
 fn is_accepted(key: &str, value: &str) -> bool {
     let special_values: &[&str] = match key {
         "ProtectHome" => &["read-only", "tmpfs"],

@@ -1,5 +1,5 @@
-//! Every path that a node uses according to its configuration: which key names it, and whether the node writes to it. `sandbox` compares them with the unit's
-//! restrictions.
+//! Every path that a node uses according to its configuration: which key names it, and whether the node writes to it.
+//! `sandbox` compares them with the unit's restrictions.
 
 use std::path::{Path, PathBuf};
 
@@ -23,7 +23,8 @@ pub struct UsedPath {
 
 /// Properties with directories that ZooKeeper and Kafka need to start.
 const DATA: [&str; 4] = ["dataLogDir", "log.dir", "log.dirs", "metadata.log.dir"];
-/// The prefix of a remote storage plugin's settings, unless the next property sets another one (Kafka 3.6, `RemoteLogManagerConfig`).
+/// The prefix of a remote storage plugin's settings, unless the next property sets another one (Kafka 3.6,
+/// `RemoteLogManagerConfig`).
 const STORAGE_PLUGIN: &str = "rsm.config.";
 const STORAGE_PLUGIN_PREFIX: &str = "remote.log.storage.manager.impl.prefix";
 /// Suffixes of keys whose directories are written: `dir` for Kafka's LocalTieredStorage, the others for Aiven's plugin.
@@ -81,7 +82,8 @@ pub fn used_paths(config: &Config) -> Vec<UsedPath> {
             let written = written || (config.log4j(role).is_some() && option.text.starts_with("-Dkafka.logs.dir="));
             let key = format!("[{role}] jvm_options");
             for path in in_text(&option.shown()) {
-                // The path of a log or a dump, such as gc.log. The file need not exist yet, but its directory must be writable.
+                // The path of a log or a dump, such as gc.log. The file need not exist yet, but its directory must be
+                // writable.
                 let directory = path.parent().filter(|_| written && path.extension().is_some());
                 add(&key, directory.unwrap_or(path), written, required);
             }
@@ -96,7 +98,8 @@ pub fn used_paths(config: &Config) -> Vec<UsedPath> {
     used
 }
 
-/// Whether the property's path is written, and whether it is required. For example, `ssl.keystore.location` is read and required.
+/// Whether the property's path is written, and whether it is required. For example, `ssl.keystore.location` is read and
+/// required.
 fn of_property(property: &Property, storage_plugin: &str) -> (bool, bool) {
     let key = property.key.as_str();
     let written = DATA.contains(&key) || WRITTEN.iter().any(|end| key.to_ascii_lowercase().ends_with(end));

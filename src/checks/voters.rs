@@ -1,5 +1,6 @@
-//! Compares the voters of the quorum in the configuration with those of the last start. If too many change while other members still run with the old
-//! configuration, the old voters and the new ones can each elect a leader. `preflight` calls it.
+//! Compares the voters of the quorum in the configuration with those of the last start. If too many change while other
+//! members still run with the old configuration, the old voters and the new ones can each elect a leader. `preflight`
+//! calls it.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +19,9 @@ pub fn voters(config: &Config, role: Role) -> String {
     config.nodes_with(role).filter(|node| node.votes).map(|node| format!("{}\n", node.id)).collect()
 }
 
-/// Whether members with the voters `before` and members with the voters `now` can run at the same time: each majority of the old voters must share a
-/// member with each majority of the new ones. If there is no record of earlier voters, every change is allowed.
+/// Whether members with the voters `before` and members with the voters `now` can run at the same time: each majority
+/// of the old voters must share a member with each majority of the new ones. If there is no record of earlier voters,
+/// every change is allowed.
 pub fn is_safe_change(before: &str, now: &str) -> bool {
     let (before, now): (BTreeSet<&str>, BTreeSet<&str>) = (before.lines().collect(), now.lines().collect());
     let majority = |voters: &BTreeSet<&str>| voters.len() / 2 + 1;

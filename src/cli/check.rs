@@ -1,6 +1,8 @@
-//! `kafka-node check`: whether this node can start. Reports all findings at once, each with what to do, and changes nothing.
+//! `kafka-node check`: whether this node can start. Reports all findings at once, each with what to do, and changes
+//! nothing.
 //!
-//! All queries run at the same time and have a timeout, so that an unreachable node, name server or disk delays the report only by a few seconds.
+//! All queries run at the same time and have a timeout, so that an unreachable node, name server or disk delays the
+//! report only by a few seconds.
 //!
 //! Effects: a temporary directory for the JVM's check of its options.
 
@@ -183,7 +185,8 @@ struct ClusterFacts {
 /// A certificate is reported if it expires within this time.
 const EXPIRES_SOON: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// A finding for each certificate of this node that is invalid, not loaded, or expires soon. `now` is in seconds since 1970.
+/// A finding for each certificate of this node that is invalid, not loaded, or expires soon. `now` is in seconds since
+/// 1970.
 fn certificate_finding(certificate: &ListenerCertificate, now: i64) -> Option<Finding> {
     let ListenerCertificate { listener, file, expires, problem, .. } = certificate;
     let place = format!("certificate of the listener {listener} in {file}");
@@ -286,8 +289,8 @@ fn is_about_our_jvm(finding: &Finding, running: Option<&StatusReport>) -> bool {
     jvms(report).iter().any(|(_, ours)| ours == pid)
 }
 
-/// Lets the JVMs check their options. A start stores the result in `cache_dir`. This command must not change that directory, and its user may not be
-/// able to, so it uses a temporary one.
+/// Lets the JVMs check their options. A start stores the result in `cache_dir`. This command must not change that
+/// directory, and its user may not be able to, so it uses a temporary one.
 pub(super) fn jvm_option_findings(mut plan: Plan) -> Vec<Finding> {
     let scratch = std::env::temp_dir().join(format!("kafka-node-check-{}", std::process::id()));
     // Fails if the directory exists, so that no other directory is ever used or deleted.

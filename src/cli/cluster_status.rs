@@ -1,5 +1,5 @@
-//! `kafka-node status --cluster`: the state of all configured nodes, the maintenance lock and the rolling restart. The web page reads the JSON
-//! (`report::cluster`).
+//! `kafka-node status --cluster`: the state of all configured nodes, the maintenance lock and the rolling restart. The
+//! web page reads the JSON (`report::cluster`).
 //!
 //! Effects: queries ZooKeeper, its servers and a broker.
 
@@ -262,7 +262,8 @@ impl ClusterStatus<'_> {
         serde_json::to_string_pretty(&value).unwrap_or_default()
     }
 
-    /// Why the cluster is not healthy. The safety check needs a node to stop, so it gets a placeholder without a broker and a vote.
+    /// Why the cluster is not healthy. The safety check needs a node to stop, so it gets a placeholder without a broker
+    /// and a vote.
     fn problems(&self) -> Vec<SafetyMessage> {
         let policy = SafetyPolicy {
             node: NodeName::new(""),

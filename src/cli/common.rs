@@ -1,8 +1,8 @@
-//! What all commands share: exit codes, output, questions, and access to the shared documents (maintenance lock, rolling restart, upgrade). Their `Store`
-//! is ZooKeeper, or a topic in a cluster without it.
+//! What all commands share: exit codes, output, questions, and access to the shared documents (maintenance lock,
+//! rolling restart, upgrade). Their `Store` is ZooKeeper, or a topic in a cluster without it.
 //!
-//! If stderr is connected to the journal, as in a systemd unit, messages go to the journal with their priority. Commands that only people run
-//! (`status`, `why`, `history`, `plan`) always print to stdout.
+//! If stderr is connected to the journal, as in a systemd unit, messages go to the journal with their priority.
+//! Commands that only people run (`status`, `why`, `history`, `plan`) always print to stdout.
 //!
 //! Effects: stdout, stderr and the terminal, the journal; a runtime, a ZooKeeper session, signals and the environment.
 
@@ -21,8 +21,8 @@ use crate::machine::host::as_root;
 use crate::model::Priority;
 use crate::runtime::systemd::last_status;
 
-/// The exit code of a command. The codes are stable and have the same meaning for all commands, from sysexits.h where possible. The help of each
-/// command lists its own.
+/// The exit code of a command. The codes are stable and have the same meaning for all commands, from sysexits.h where
+/// possible. The help of each command lists its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
     /// Success, or yes.
@@ -37,7 +37,8 @@ pub enum Exit {
     Unavailable = 69,
     /// EX_TEMPFAIL: not possible now. For `run`: another supervisor runs this node.
     TryLater = 75,
-    /// EX_CONFIG: the configuration is invalid, or this machine cannot run the node. The unit does not restart it (RestartPreventExitStatus=).
+    /// EX_CONFIG: the configuration is invalid, or this machine cannot run the node. The unit does not restart it
+    /// (RestartPreventExitStatus=).
     BadConfig = 78,
 }
 
@@ -80,7 +81,8 @@ pub(super) fn print_remark(priority: Priority, text: &str) {
     }
 }
 
-/// Prints an error to stderr or to the journal. If this process is the service, systemd gets a short form as its last status.
+/// Prints an error to stderr or to the journal. If this process is the service, systemd gets a short form as its last
+/// status.
 pub(super) fn print_error(text: &str) {
     print_remark(Priority::Error, text);
     last_status(&shortened(text));
@@ -123,7 +125,8 @@ pub(super) fn forward_log_events() {
     });
 }
 
-/// Asks for confirmation. If the operator does not agree, prints `unchanged`, which says that nothing was changed, and returns the exit code.
+/// Asks for confirmation. If the operator does not agree, prints `unchanged`, which says that nothing was changed, and
+/// returns the exit code.
 pub(super) fn confirm(question: &str, unchanged: &str) -> Result<(), Exit> {
     let mut input = std::io::stdin().lock();
     if !input.is_terminal() {

@@ -11,13 +11,16 @@ use super::{Exit, print, print_error};
 /// Arguments of `kafka-node import`.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct ImportArgs {
-    /// Properties file of the broker, or of a KRaft controller [default: the file that the running broker or its unit uses; else, if no service runs, /opt/kafka/config/server.properties]
+    /// Properties file of the broker, or of a KRaft controller [default: the file that the running broker or its unit
+    /// uses; else, if no service runs, /opt/kafka/config/server.properties]
     #[arg(long, value_name = "FILE")]
     server: Option<PathBuf>,
-    /// Properties file of ZooKeeper [default: the file that the running ZooKeeper or its unit uses; else, if no service runs, /opt/kafka/config/zookeeper.properties]
+    /// Properties file of ZooKeeper [default: the file that the running ZooKeeper or its unit uses; else, if no service
+    /// runs, /opt/kafka/config/zookeeper.properties]
     #[arg(long, value_name = "FILE")]
     zookeeper: Option<PathBuf>,
-    /// Import what this unit would start, even if another service runs; can be repeated [default: the running JVMs, else the installed units]
+    /// Import what this unit would start, even if another service runs; can be repeated [default: the running JVMs,
+    /// else the installed units]
     #[arg(long, value_name = "FILE", conflicts_with = "pid")]
     unit: Vec<PathBuf>,
     /// Import only this JVM; repeat the option for each service of the node

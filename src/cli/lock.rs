@@ -1,4 +1,5 @@
-//! `kafka-node lock`: shows the maintenance lock, which lets only one node at a time go down, and releases it for a machine that will not return.
+//! `kafka-node lock`: shows the maintenance lock, which lets only one node at a time go down, and releases it for a
+//! machine that will not return.
 //!
 //! Effects: writes to ZooKeeper and to the journal.
 
@@ -32,7 +33,8 @@ enum LockCommand {
     },
     /// Release the lock of a node whose machine is dead
     ///
-    /// A node that starts again releases its lock automatically when it is healthy. The command fails if NAME does not have the lock; or, without --yes, if kafka-node runs on NAME.
+    /// A node that starts again releases its lock automatically when it is healthy. The command fails if NAME does not
+    /// have the lock; or, without --yes, if kafka-node runs on NAME.
     Release {
         /// Node that has the lock, as printed by lock show
         #[arg(long, value_name = "NAME")]
@@ -96,7 +98,8 @@ async fn release(config: &Config, store: &Store, holder: &str, because: &str, ye
     if because.trim().is_empty() {
         return fail(Exit::Usage, "nothing was changed: kafka-node lock release needs a reason: --because TEXT");
     }
-    // A running node releases its lock itself. Ignore an error here: the next request goes to the same servers, and reports it.
+    // A running node releases its lock itself. Ignore an error here: the next request goes to the same servers, and
+    // reports it.
     let running = store.presences(REQUEST_TIMEOUT).await.unwrap_or_default().into_iter().flatten();
     if let Some(alive) = running.into_iter().find(|online| online.node.as_str() == holder)
         && !yes

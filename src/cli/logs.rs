@@ -1,7 +1,9 @@
-//! `kafka-node logs`: replaces this process by journalctl with the right filter, so its pager, errors and exit code are journalctl's.
+//! `kafka-node logs`: replaces this process by journalctl with the right filter, so its pager, errors and exit code are
+//! journalctl's.
 //!
-//! The filter uses SYSLOG_IDENTIFIER instead of the unit, because systemd 219 can lose the `_SYSTEMD_UNIT` of a record that was sent just before its
-//! sender exited. For `kafka-node`, systemd's own records about the unit are added. All options are in the long form that systemd 219 knows.
+//! The filter uses SYSLOG_IDENTIFIER instead of the unit, because systemd 219 can lose the `_SYSTEMD_UNIT` of a record
+//! that was sent just before its sender exited. For `kafka-node`, systemd's own records about the unit are added. All
+//! options are in the long form that systemd 219 knows.
 //!
 //! Works without a running kafka-node and with an invalid configuration, because that is when logs are read.
 //!
@@ -32,13 +34,15 @@ const UNIT: &str = "kafka-node.service";
 /// Arguments of `kafka-node logs`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct LogsArgs {
-    /// Show only these services: kafka, zookeeper, controller, kafka-node (with systemd's messages about the unit) [default: all]
+    /// Show only these services: kafka, zookeeper, controller, kafka-node (with systemd's messages about the unit)
+    /// [default: all]
     #[arg(value_name = "SERVICE", value_parser = origin)]
     services: Vec<Origin>,
     /// Keep showing new records
     #[arg(short, long)]
     follow: bool,
-    /// Show only records of this priority or more severe: fatal, error, warning, info, debug, 0 to 7, or a range such as error..warning
+    /// Show only records of this priority or more severe: fatal, error, warning, info, debug, 0 to 7, or a range such
+    /// as error..warning
     #[arg(short, long, value_name = "PRIORITY", value_parser = priorities)]
     priority: Option<String>,
     /// Show only records since this time, such as "2026-01-31 22:00", "yesterday" or "-15min"
@@ -151,10 +155,12 @@ fn matches(args: &LogsArgs) -> Vec<String> {
     }
     let mut alternatives: Vec<String> =
         origins.iter().map(|origin| format!("SYSLOG_IDENTIFIER={}", origin.as_str())).collect();
-    // Systemd's records about the unit, as `journalctl -u` adds them. Only from pid 1, since any process can send a field named UNIT.
+    // Systemd's records about the unit, as `journalctl -u` adds them. Only from pid 1, since any process can send a
+    // field named UNIT.
     alternatives.push(format!("_PID=1 UNIT={UNIT}"));
     if origins.len() == Origin::ALL.len() {
-        // Also the records that the unit's processes send under another identifier. If services are chosen, this would add the others.
+        // Also the records that the unit's processes send under another identifier. If services are chosen, this would
+        // add the others.
         alternatives.push(format!("_SYSTEMD_UNIT={UNIT}"));
     }
     // journalctl combines terms with AND, and `+` means OR.
@@ -210,8 +216,8 @@ enum Access {
     Absent,
 }
 
-/// Tries to open the files, because access depends on groups and access control lists. The files are directly in one of `places` if that is a copy,
-/// otherwise in a subdirectory for each machine id.
+/// Tries to open the files, because access depends on groups and access control lists. The files are directly in one of
+/// `places` if that is a copy, otherwise in a subdirectory for each machine id.
 fn access(places: &[PathBuf]) -> Access {
     let mut found = Access::Absent;
     let mut pending: Vec<(PathBuf, u8)> = places.iter().map(|place| (place.clone(), 0)).collect();

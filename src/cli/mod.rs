@@ -1,7 +1,8 @@
-//! The command line: one file for each command, or for a few similar ones. A command reads its arguments, calls other folders, prints, and
-//! returns an [`Exit`].
+//! The command line: one file for each command, or for a few similar ones. A command reads its arguments, calls other
+//! folders, prints, and returns an [`Exit`].
 //!
-//! `main.rs` calls [`main`]. Decisions belong in the other folders. The doc comments of commands and options are the text of `--help`.
+//! `main.rs` calls [`main`]. Decisions belong in the other folders. The doc comments of commands and options are the
+//! text of `--help`.
 //!
 //! Effects: the command line, the environment, this host's name, stdout and stderr.
 
@@ -76,10 +77,12 @@ struct CommandLine {
 /// Selects the configuration file, and the node in it.
 #[derive(Clone, Debug, Args)]
 struct SourceArgs {
-    /// Configuration file; conf.d/*.toml next to it are read after it [env: KAFKA_NODE_CONFIG=] [default: /etc/kafka-node/kafka-node.toml]
+    /// Configuration file; conf.d/*.toml next to it are read after it [env: KAFKA_NODE_CONFIG=] [default:
+    /// /etc/kafka-node/kafka-node.toml]
     #[arg(long, global = true, value_name = "PATH")]
     config: Option<PathBuf>,
-    /// Name of this machine in the configuration ([[node]] name), if it differs from the host name [env: KAFKA_NODE_NAME=]
+    /// Name of this machine in the configuration ([[node]] name), if it differs from the host name [env:
+    /// KAFKA_NODE_NAME=]
     #[arg(long, global = true, value_name = "NAME")]
     node: Option<String>,
 }
@@ -88,7 +91,9 @@ struct SourceArgs {
 enum Command {
     /// Run this node in the foreground; the systemd unit does this
     ///
-    /// Starts ZooKeeper or the controller, waits for its quorum, starts Kafka, and restarts a service that crashes or hangs. SIGTERM and SIGINT stop Kafka first; after a second signal, the stop waits neither for [stop] gate nor for a broker that is still starting.
+    /// Starts ZooKeeper or the controller, waits for its quorum, starts Kafka, and restarts a service that crashes or
+    /// hangs. SIGTERM and SIGINT stop Kafka first; after a second signal, the stop waits neither for [stop] gate nor
+    /// for a broker that is still starting.
     #[command(after_help = "\
 Exit codes:
   0   stopped; both services shut down cleanly
@@ -109,7 +114,8 @@ Exit codes:
         /// Print the findings as JSON
         #[arg(long)]
         json: bool,
-        /// Check only whether systemctl reload kafka-node would succeed, as systemd does before each reload; exits with 0 or 78
+        /// Check only whether systemctl reload kafka-node would succeed, as systemd does before each reload; exits with
+        /// 0 or 78
         #[arg(long, conflicts_with = "json")]
         reload: bool,
     },
@@ -120,14 +126,15 @@ Exit codes:
   1   Java or Kafka is missing or unsuitable; with --diff: a restart would change something
   69  with --diff: the running JVMs could not be compared")]
     Plan {
-        /// Print only what a restart would change: command lines and properties of the running JVMs (not their environment), and what Kafka accepts without a restart
+        /// Print only what a restart would change: command lines and properties of the running JVMs (not their
+        /// environment), and what Kafka accepts without a restart
         #[arg(long)]
         diff: bool,
     },
     /// Create the class data archives that shorten the start of the JVMs
     ///
-    /// Each JVM must have started once without an archive, because it then lists its classes. A running node creates the archives automatically after it
-    /// was healthy for 30 s.
+    /// Each JVM must have started once without an archive, because it then lists its classes. A running node creates
+    /// the archives automatically after it was healthy for 30 s.
     #[command(after_help = "\
 Exit codes:
   0   all possible archives exist
@@ -185,7 +192,8 @@ Any other exit code is that of journalctl.")]
     Logs(logs::LogsArgs),
     /// Test the cluster: write records through each broker and read them through the other replicas
     ///
-    /// Uses a topic of its own, which it deletes at the end. It writes no topic if kafka-node can log in only to its own broker (GSSAPI, OAUTHBEARER).
+    /// Uses a topic of its own, which it deletes at the end. It writes no topic if kafka-node can log in only to its
+    /// own broker (GSSAPI, OAUTHBEARER).
     #[command(after_help = "\
 Exit codes:
   0   all checks passed
@@ -194,7 +202,9 @@ Exit codes:
     Verify(verify::VerifyArgs),
     /// Prepare this machine, as root: data directories, Kafka release, firewall
     ///
-    /// Prints each step with its reason and commands, and asks before it changes anything. Steps that are already done are skipped, so it can be run again, also after a failure. It does not start the service; to start it: systemctl enable --now kafka-node.
+    /// Prints each step with its reason and commands, and asks before it changes anything. Steps that are already done
+    /// are skipped, so it can be run again, also after a failure. It does not start the service; to start it: systemctl
+    /// enable --now kafka-node.
     #[command(after_help = "\
 Exit codes:
   0   no step failed or is impossible; a step marked \"not changed\" may still need work by hand
@@ -202,18 +212,26 @@ Exit codes:
   2   no terminal to ask for confirmation, and no --yes
   75  another kafka-node setup is running")]
     Setup(setup::SetupArgs),
-    /// Create the configuration from the Kafka and ZooKeeper that are already set up on this node; writes only the --out file
+    /// Create the configuration from the Kafka and ZooKeeper that are already set up on this node; writes only the
+    /// --out file
     ///
-    /// Reads the running JVMs and their properties files; for a service that does not run, the systemd unit that would start it. Prints the configuration to stdout and a report to stderr, or with --out the report to stdout. The new configuration gives both services the same settings as before, except for the differences in the report.
+    /// Reads the running JVMs and their properties files; for a service that does not run, the systemd unit that would
+    /// start it. Prints the configuration to stdout and a report to stderr, or with --out the report to stdout. The new
+    /// configuration gives both services the same settings as before, except for the differences in the report.
     #[command(after_help = "\
 Exit codes:
   0   the configuration was created
   1   a setting cannot be imported, or the --out file exists
   78  a file cannot be read or has unexpected content, or it is unclear what to import")]
     Import(import::ImportArgs),
-    /// Replace the existing Kafka and ZooKeeper services with kafka-node, on the same data, as root; --back returns to them
+    /// Replace the existing Kafka and ZooKeeper services with kafka-node, on the same data, as root; --back returns to
+    /// them
     ///
-    /// Needs a configuration, which kafka-node import creates. Prints what changes and every step, and asks for confirmation. Then it waits until the node is safe to stop, stops the old services, starts kafka-node, and waits until the node is in sync. If kafka-node.service fails during that wait, the old services are started again. After an interruption, run the same command again. The old units are disabled, but their files and the properties files stay unchanged.
+    /// Needs a configuration, which kafka-node import creates. Prints what changes and every step, and asks for
+    /// confirmation. Then it waits until the node is safe to stop, stops the old services, starts kafka-node, and waits
+    /// until the node is in sync. If kafka-node.service fails during that wait, the old services are started again.
+    /// After an interruption, run the same command again. The old units are disabled, but their files and the
+    /// properties files stay unchanged.
     #[command(after_help = "\
 Exit codes:
   0   the node is in sync; with --dry-run: the takeover would start now
@@ -223,7 +241,10 @@ Exit codes:
     Takeover(takeover::TakeoverArgs),
     /// Run the safety check: can this node stop or reboot now without harm to the cluster? Changes nothing
     ///
-    /// Checks the quorum if this node has a vote in it, all partitions, the other nodes and the maintenance lock. Prints every reason why the node is not safe to stop. A topic or quorum that is too small to lose a node is only a note, unless [reboot] strict is set. If something cannot be read, the answer is no; during kafka-node stop --cluster it is always yes.
+    /// Checks the quorum if this node has a vote in it, all partitions, the other nodes and the maintenance lock.
+    /// Prints every reason why the node is not safe to stop. A topic or quorum that is too small to lose a node is only
+    /// a note, unless [reboot] strict is set. If something cannot be read, the answer is no; during kafka-node stop
+    /// --cluster it is always yes.
     #[command(after_help = "\
 Exit codes:
   0   yes, the node is safe to stop
@@ -238,9 +259,10 @@ Exit codes:
     },
     /// Reboot this machine, as root, if that is safe for the cluster
     ///
-    /// Checks the reboot window and whether the node is safe to stop; with --if-needed also whether a reboot is needed. Then takes the maintenance lock, so
-    /// that other nodes wait, and lets systemd reboot the machine, which stops Kafka and ZooKeeper cleanly. The node releases the lock when it is in
-    /// sync again and has been healthy for the time in [reboot] settle.
+    /// Checks the reboot window and whether the node is safe to stop; with --if-needed also whether a reboot is needed.
+    /// Then takes the maintenance lock, so that other nodes wait, and lets systemd reboot the machine, which stops
+    /// Kafka and ZooKeeper cleanly. The node releases the lock when it is in sync again and has been healthy for the
+    /// time in [reboot] settle.
     #[command(after_help = "\
 Exit codes:
   0   the machine reboots; with --if-needed also: no reboot is needed
@@ -257,9 +279,10 @@ Exit codes:
     Lock(lock::LockArgs),
     /// Restart, reboot or reload all nodes, one after the other; or show, pause, resume or abort such a rolling restart
     ///
-    /// Works on any node. The plan is stored in the cluster, and each node restarts, reboots or reloads when the safety check allows it. So Ctrl-C only
-    /// ends the display; to show it again: kafka-node roll status --watch. The rolling restart stops at the first node that reports that it cannot
-    /// restart, or is not healthy after 30 minutes without progress. For a node that does not come back, it waits without a time limit.
+    /// Works on any node. The plan is stored in the cluster, and each node restarts, reboots or reloads when the safety
+    /// check allows it. So Ctrl-C only ends the display; to show it again: kafka-node roll status --watch. The rolling
+    /// restart stops at the first node that reports that it cannot restart, or is not healthy after 30 minutes without
+    /// progress. For a node that does not come back, it waits without a time limit.
     #[command(after_help = "\
 Exit codes:
   0   done; with --detach: started
@@ -269,9 +292,10 @@ Exit codes:
     Roll(roll::RollArgs),
     /// Upgrade Kafka on all nodes, one after the other, or return to the previous release
     ///
-    /// Works on any node. First, every node checks whether it can run the new release. Then the command prints all steps and asks for confirmation. The
-    /// nodes do the rest: they restart with the new release, run it for the soak time (--soak), and then raise the inter-broker protocol or, with KRaft,
-    /// the features. So Ctrl-C only ends the display; to show it again: kafka-node upgrade status --watch. Without options, the command shows the last
+    /// Works on any node. First, every node checks whether it can run the new release. Then the command prints all
+    /// steps and asks for confirmation. The nodes do the rest: they restart with the new release, run it for the soak
+    /// time (--soak), and then raise the inter-broker protocol or, with KRaft, the features. So Ctrl-C only ends the
+    /// display; to show it again: kafka-node upgrade status --watch. Without options, the command shows the last
     /// upgrade.
     #[command(after_help = "\
 Exit codes:
@@ -286,7 +310,8 @@ Exit codes:
     UpgradeWork,
     /// Stop this node, or with --cluster all nodes, until the next start or boot
     ///
-    /// Like systemctl stop kafka-node, but the user that runs kafka-node can do it too, not only root. Waits for the safety check only if [stop] gate is "always".
+    /// Like systemctl stop kafka-node, but the user that runs kafka-node can do it too, not only root. Waits for the
+    /// safety check only if [stop] gate is "always".
     #[command(after_help = "\
 Exit codes:
   0   stopped; with --cluster: the request to stop all nodes was stored
@@ -300,7 +325,9 @@ Exit codes:
     Child,
     /// Switch off, switch on or show the watchdog, which fences and restarts services that run but do not respond
     ///
-    /// While the watchdog is off, kafka-node closes no session of a running broker and restarts no running JVM; it logs what it would have done. A crashed JVM is still restarted. On this node the command needs neither a quorum nor a running kafka-node. Only root and the user that runs kafka-node can switch it.
+    /// While the watchdog is off, kafka-node closes no session of a running broker and restarts no running JVM; it logs
+    /// what it would have done. A crashed JVM is still restarted. On this node the command needs neither a quorum nor a
+    /// running kafka-node. Only root and the user that runs kafka-node can switch it.
     #[command(after_help = "\
 Exit codes:
   0   switched or shown
@@ -311,12 +338,14 @@ Exit codes:
     /// Move leadership back to the preferred replicas
     #[command(hide = true)]
     ElectLeaders,
-    /// Read or write the documents that the nodes share in a cluster without ZooKeeper; only kafka-node itself runs this command
+    /// Read or write the documents that the nodes share in a cluster without ZooKeeper; only kafka-node itself runs
+    /// this command
     #[command(hide = true)]
     Share { request: String },
     /// Stop ZooKeeper and Kafka processes that kafka-node left running
     ///
-    /// Does nothing while kafka-node runs. Without --now, it stops these processes only if a stop of kafka-node was requested: after a crash of kafka-node they keep running, and its next start takes them over.
+    /// Does nothing while kafka-node runs. Without --now, it stops these processes only if a stop of kafka-node was
+    /// requested: after a crash of kafka-node they keep running, and its next start takes them over.
     #[command(after_help = "\
 Exit codes:
   0   no process is left, or no stop was requested
@@ -421,7 +450,8 @@ struct NodePaths {
     config: Option<Config>,
 }
 
-/// Runs a command that also works with an invalid configuration while kafka-node runs: the directories are then those of the running kafka-node.
+/// Runs a command that also works with an invalid configuration while kafka-node runs: the directories are then those
+/// of the running kafka-node.
 fn with_paths(source: &SourceArgs, command: impl FnOnce(NodePaths) -> Exit) -> Exit {
     let errors = match last_broker::load_in_phase(&source.resolve()) {
         Ok(config) => {
@@ -451,7 +481,8 @@ fn load_running(source: &SourceArgs) -> Result<Config, Exit> {
     load(source).map(|config| config.as_running(&started::running(&config)))
 }
 
-/// The definition of the command line, from which the manual pages, the completions and `docs/commands.md` are generated.
+/// The definition of the command line, from which the manual pages, the completions and `docs/commands.md` are
+/// generated.
 pub fn command() -> clap::Command {
     use clap::CommandFactory;
     CommandLine::command()

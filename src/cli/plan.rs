@@ -1,4 +1,5 @@
-//! `kafka-node plan`: prints what would run, with reasons. `--diff` compares the configuration file with the running JVMs.
+//! `kafka-node plan`: prints what would run, with reasons. `--diff` compares the configuration file with the running
+//! JVMs.
 //!
 //! Effects: reads `/proc`, and the files that were rendered for the JVMs, which only their owner can read.
 
@@ -117,7 +118,8 @@ fn compare(config: Config) -> Result<(Vec<Difference>, Vec<Role>), String> {
         let (what, from) = ("role".to_owned(), Some(removed.role.to_string()));
         found.push(Difference { role: removed.role, what, from, to: None, mode: UpdateMode::Restart });
     }
-    // An upgrade writes the protocol even if it is the default of the release. Without that line the broker uses the same one.
+    // An upgrade writes the protocol even if it is the default of the release. Without that line the broker uses the
+    // same one.
     let planned = inter_broker::planned(&plan).map(|run| run.protocol.to_string());
     found.retain(|it| !(it.what == inter_broker::KEY && it.to.is_none() && it.from == planned));
     Ok((found, running_roles))
@@ -130,7 +132,8 @@ pub(super) fn supervisor_plan(config: Config) -> Result<Plan, String> {
     Ok(plan::make(config, facts))
 }
 
-/// The environment variables of the running kafka-node, because it may find another Java than this shell. If they cannot be read: those of this shell.
+/// The environment variables of the running kafka-node, because it may find another Java than this shell. If they
+/// cannot be read: those of this shell.
 fn supervisor_environment(config: &Config) -> Vec<(String, String)> {
     let pid = ask::status(&config.paths.runtime_dir).map(|report| report.node.supervisor_pid);
     let bytes = pid.ok().and_then(|pid| fs::read(format!("/proc/{pid}/environ")).ok()).unwrap_or_default();
@@ -141,8 +144,8 @@ fn supervisor_environment(config: &Config) -> Vec<(String, String)> {
     variables.filter_map(|it| it.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()))).collect()
 }
 
-/// The arguments and files with which the service was started; `None` if it does not run. kafka-node writes the files only before a start, so they
-/// are what the JVM has read.
+/// The arguments and files with which the service was started; `None` if it does not run. kafka-node writes the files
+/// only before a start, so they are what the JVM has read.
 fn started(spec: &ServiceSpec) -> Result<Option<Started>, String> {
     let properties = Path::new(spec.properties_path().unwrap_or_default());
     let found = running(Path::new("/proc"), spec.main_class, properties);
@@ -166,8 +169,8 @@ fn started(spec: &ServiceSpec) -> Result<Option<Started>, String> {
     Ok(Some(Started { argv, cut, files }))
 }
 
-/// Resolves the `[kafka] home` link in a class path; kafka-node 0.1 wrote class paths with that link. The link may have changed since the start, so this
-/// uses the directory of the jars that the JVM has open.
+/// Resolves the `[kafka] home` link in a class path; kafka-node 0.1 wrote class paths with that link. The link may have
+/// changed since the start, so this uses the directory of the jars that the JVM has open.
 fn as_opened(argument: &str, pid: i32) -> String {
     let resolved = |entry: &str| {
         let directory = Path::new(entry.strip_suffix("/*")?);

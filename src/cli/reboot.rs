@@ -1,7 +1,9 @@
-//! `kafka-node reboot`: checks the reboot window and whether a reboot is needed. Then the supervisor runs the safety check and takes the maintenance lock,
-//! and systemd reboots the machine. Stopping the unit stops Kafka and ZooKeeper cleanly; after the boot, the supervisor releases the lock.
+//! `kafka-node reboot`: checks the reboot window and whether a reboot is needed. Then the supervisor runs the safety
+//! check and takes the maintenance lock, and systemd reboots the machine. Stopping the unit stops Kafka and ZooKeeper
+//! cleanly; after the boot, the supervisor releases the lock.
 //!
-//! If the supervisor does not respond, or is version 0.1.0 or earlier, this command runs the safety check and takes the lock itself.
+//! If the supervisor does not respond, or is version 0.1.0 or earlier, this command runs the safety check and takes the
+//! lock itself.
 //!
 //! Effects: runs system programs, queries the supervisor, or ZooKeeper and brokers; reboots the machine.
 
@@ -34,7 +36,8 @@ const UNIT: &str = "kafka-node.service";
 /// Arguments of `kafka-node reboot`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct RebootArgs {
-    /// Reboot only if needed: after an update (needs-restarting -r, /run/reboot-required, a newer kernel), or if kafka-node roll reboot has requested it
+    /// Reboot only if needed: after an update (needs-restarting -r, /run/reboot-required, a newer kernel), or if
+    /// kafka-node roll reboot has requested it
     #[arg(long)]
     if_needed: bool,
     /// Print what prevents a reboot now and what would happen, but change nothing; the user kafka can run it too
@@ -99,8 +102,8 @@ async fn dry_run_report(config: &Config, args: &RebootArgs, window: &Window, sto
     obstacles.first().map_or(Exit::Yes, |(_, exit)| *exit)
 }
 
-/// Everything that prevents a reboot now, in the order in which `reboot` checks it, with its exit code. `permanent` are obstacles that do not disappear
-/// without an operator.
+/// Everything that prevents a reboot now, in the order in which `reboot` checks it, with its exit code. `permanent` are
+/// obstacles that do not disappear without an operator.
 fn obstacles(open: bool, needed: bool, permanent: &[String], is_safe: bool) -> Vec<(&str, Exit)> {
     let closed = (!open).then_some(("outside the reboot window", Exit::TryLater));
     let unneeded = (!needed).then_some(("no reboot is needed", Exit::Yes));
@@ -174,8 +177,8 @@ fn request_reboot(config: &Config) -> Result<(), RebootError> {
     reboot_machine(&config.paths.state_dir, &mut SystemPrograms(PROGRAM_LIMIT))
 }
 
-/// Runs the safety check, takes the maintenance lock and runs the check again, as a supervisor does. If the machine certainly stays up, the lock
-/// is released, unless this node had it before.
+/// Runs the safety check, takes the maintenance lock and runs the check again, as a supervisor does. If the machine
+/// certainly stays up, the lock is released, unless this node had it before.
 async fn reboot_without_supervisor(config: &Config, store: &Store) -> Exit {
     let identity = match NodeIdentity::here(config, String::new()) {
         Ok(identity) => identity,

@@ -1,5 +1,6 @@
-//! `kafka-node roll`: restarts, reboots or reloads one node after the other. This command only writes the plan (`RollDoc`, with one step for each node) to
-//! ZooKeeper or, with KRaft, to the shared topic, and shows the progress. The supervisor of each node follows the plan.
+//! `kafka-node roll`: restarts, reboots or reloads one node after the other. This command only writes the plan
+//! (`RollDoc`, with one step for each node) to ZooKeeper or, with KRaft, to the shared topic, and shows the progress.
+//! The supervisor of each node follows the plan.
 //!
 //! Effects: ZooKeeper, brokers, the clock, signals, the terminal.
 
@@ -38,7 +39,8 @@ pub(super) struct RollArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Roll {
-    /// Restart Kafka and ZooKeeper or the controller on each node, with the current configuration and kafka-node version
+    /// Restart Kafka and ZooKeeper or the controller on each node, with the current configuration and kafka-node
+    /// version
     Restart(BeginArgs),
     /// Reboot each machine
     Reboot(BeginArgs),
@@ -54,13 +56,15 @@ Exit codes:
     Status(StatusArgs),
     /// Pause the rolling restart: the current node finishes, and no other node restarts until roll resume
     Pause,
-    /// Continue a rolling restart that was paused or has stopped at a node; a node whose restart failed is restarted again
+    /// Continue a rolling restart that was paused or has stopped at a node; a node whose restart failed is restarted
+    /// again
     Resume,
     /// End the rolling restart: the current node finishes, and no other node restarts
     Abort,
     /// Replace a damaged plan by an aborted one
     ///
-    /// Prints what it replaces, and also aborts an upgrade of Kafka that is in progress. The command fails if the plan is intact, or if a later kafka-node has written it.
+    /// Prints what it replaces, and also aborts an upgrade of Kafka that is in progress. The command fails if the plan
+    /// is intact, or if a later kafka-node has written it.
     Reset(ResetArgs),
 }
 
@@ -114,7 +118,8 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
         places.collect::<String>(),
         describe_verb(verb)
     ));
-    // If something could not be read, the order of the nodes may be wrong. A node without a supervisor would block all others.
+    // If something could not be read, the order of the nodes may be wrong. A node without a supervisor would block all
+    // others.
     let mut obstacles: Vec<String> = view.unread.clone();
     match online {
         Ok(online) => {
@@ -221,7 +226,8 @@ async fn change(
     }
 }
 
-/// Shows the progress until the end or an interruption. `id` is that of the rolling restart which this command has started.
+/// Shows the progress until the end or an interruption. `id` is that of the rolling restart which this command has
+/// started.
 async fn follow(store: &Store, id: Option<&str>) -> Exit {
     tokio::select! {
         exit = show(store, id) => exit,
@@ -288,7 +294,8 @@ async fn redraw(store: &Store, id: Option<&str>, screen: &mut Screen) -> Option<
     }
 }
 
-/// The progress of all nodes, and the state of the current one. Without `with_ages` the lines have no ages, so that they only change if the state does.
+/// The progress of all nodes, and the state of the current one. Without `with_ages` the lines have no ages, so that
+/// they only change if the state does.
 pub(super) fn lines(roll: &RollDoc, online: &[Result<OnlineNode, String>], with_ages: bool) -> Vec<String> {
     let mut lines = roll.lines(&if with_ages { now() } else { String::new() });
     let next = roll.steps.iter().find(|step| !matches!(step.state, StepState::Done { .. }) && !roll.is_over());

@@ -1,5 +1,6 @@
-//! `kafka-node run`: loads the configuration, checks the machine, and runs the supervisor. It exits with 78 if the node can never work like this. If
-//! something may still become available, the supervisor waits for it and reports that in the status.
+//! `kafka-node run`: loads the configuration, checks the machine, and runs the supervisor. It exits with 78 if the node
+//! can never work like this. If something may still become available, the supervisor waits for it and reports that in
+//! the status.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -58,7 +59,8 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     for service in &mut plan.services {
         service.environment.push((NODE_TAG.to_owned(), source.tag()));
     }
-    // If a JVM of the previous supervisor still runs, take it over without these checks: it is running already, so their findings do not matter.
+    // If a JVM of the previous supervisor still runs, take it over without these checks: it is running already, so
+    // their findings do not matter.
     if !has_running_jvm(&plan) {
         let preflights: Vec<_> =
             plan.services.iter().map(|it| (it.role(), preflight::examine(&plan, it.role()))).collect();
@@ -77,7 +79,8 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     Ok((plan, lock))
 }
 
-/// No service can be started. If JVMs of the previous supervisor still run, keeps them running until a start may succeed.
+/// No service can be started. If JVMs of the previous supervisor still run, keeps them running until a start may
+/// succeed.
 fn keep_jvms(source: &SourceArgs, obstacle: Obstacle) -> Exit {
     match runtime::keep_orphans_running(&source.tag(), obstacle, &successor_check(source, None)) {
         OrphansEnd::NoOrphans => Exit::BadConfig,
@@ -105,9 +108,9 @@ fn has_running_jvm(plan: &Plan) -> bool {
     RunFile::read(state_dir).is_ok_and(|records| records.runs.iter().any(|record| alive(state_dir, record)))
 }
 
-/// Checks whether a reload would succeed: the installed program runs, and its configuration is valid. A rolling restart checks the same before a node
-/// goes down, so a change of the quorum that the next start would refuse is refused here too. `state_dir` is that of the running
-/// supervisor; other callers take it from the running JVMs.
+/// Checks whether a reload would succeed: the installed program runs, and its configuration is valid. A rolling restart
+/// checks the same before a node goes down, so a change of the quorum that the next start would refuse is refused here
+/// too. `state_dir` is that of the running supervisor; other callers take it from the running JVMs.
 fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> SuccessorCheck {
     let source = source.clone();
     Arc::new(move |before| {
@@ -135,7 +138,8 @@ fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> Successor
     })
 }
 
-/// `check --reload`, which systemd runs before a reload. Systemd only reports "Job failed", so the reason is also sent to all terminals.
+/// `check --reload`, which systemd runs before a reload. Systemd only reports "Job failed", so the reason is also sent
+/// to all terminals.
 pub(super) fn check_reload(source: &SourceArgs) -> Exit {
     let Err(error) = successor_check(source, None)(Before::Reload) else { return Exit::Yes };
     print_error(&error);
@@ -147,8 +151,8 @@ pub(super) fn check_reload(source: &SourceArgs) -> Exit {
     Exit::BadConfig
 }
 
-/// Whether to exit with 78, so that systemd does not restart the unit. The supervisor waits for a port that is in use, because its owner may be
-/// stopping, and for everything that an operator can fix meanwhile.
+/// Whether to exit with 78, so that systemd does not restart the unit. The supervisor waits for a port that is in use,
+/// because its owner may be stopping, and for everything that an operator can fix meanwhile.
 fn is_permanent(finding: &Finding) -> bool {
     let waits = matches!(finding.wait, Some(WaitReason::PortHeld { .. })) || waits_for_fix(finding);
     finding.weight == Weight::Refuse && !waits

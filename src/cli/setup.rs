@@ -33,7 +33,8 @@ pub(super) struct SetupArgs {
     /// Change the owner of existing files in the data directories and those of [paths] to kafka
     #[arg(long)]
     chown: bool,
-    /// Zone of firewalld in which to open the ports [default: the zone of the interface with this node's address, else firewalld's default zone]
+    /// Zone of firewalld in which to open the ports [default: the zone of the interface with this node's address, else
+    /// firewalld's default zone]
     #[arg(long, value_name = "ZONE", value_parser = zone)]
     zone: Option<String>,
     /// Print the steps, but change nothing
@@ -61,7 +62,8 @@ struct Report {
 }
 
 impl SetupArgs {
-    /// Adds the id of the cluster, if the cluster has migrated from ZooKeeper and the configuration in `source` does not say so yet.
+    /// Adds the id of the cluster, if the cluster has migrated from ZooKeeper and the configuration in `source` does
+    /// not say so yet.
     pub(super) fn with_migration(self, source: &Source) -> SetupArgs {
         let migration = config::load(source).ok().filter(|config| config.uses_zookeeper());
         let migration = migration.and_then(|config| chosen_release(&config)?.migration);

@@ -1,4 +1,5 @@
-//! `kafka-node status` and `why`: print the supervisor's report as text or JSON. Times are printed as ages, and in UTC like `journalctl --utc`.
+//! `kafka-node status` and `why`: print the supervisor's report as text or JSON. Times are printed as ages, and in UTC
+//! like `journalctl --utc`.
 //!
 //! Effects: queries the supervisor; reads the clock.
 

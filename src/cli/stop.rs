@@ -1,10 +1,11 @@
-//! `kafka-node stop`: stops this node, or with `--cluster` all nodes, until an operator starts them again. `kafka-node sweep`, which the unit runs as
-//! ExecStopPost=, stops the JVMs that a supervisor has left.
+//! `kafka-node stop`: stops this node, or with `--cluster` all nodes, until an operator starts them again.
+//! `kafka-node sweep`, which the unit runs as ExecStopPost=, stops the JVMs that a supervisor has left.
 //!
-//! `stop` sends a request to the supervisor instead of a signal, so that the journal names who requested it. `sweep` stops only processes that a
-//! supervisor of this node has recorded.
+//! `stop` sends a request to the supervisor instead of a signal, so that the journal names who requested it. `sweep`
+//! stops only processes that a supervisor of this node has recorded.
 //!
-//! Effects: queries the supervisor, or writes to ZooKeeper; the terminal and the clock; stops processes through `jvm::sweep`.
+//! Effects: queries the supervisor, or writes to ZooKeeper; the terminal and the clock; stops processes through
+//! `jvm::sweep`.
 
 use std::time::Duration;
 
@@ -40,7 +41,8 @@ const FIRST_READ: Duration = Duration::from_secs(15);
 /// Arguments of `kafka-node stop`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct StopArgs {
-    /// Skip the safety check, like a second SIGTERM; a broker that is still starting is stopped at once, and not cleanly
+    /// Skip the safety check, like a second SIGTERM; a broker that is still starting is stopped at once, and not
+    /// cleanly
     #[arg(long, conflicts_with = "cluster")]
     now: bool,
     /// Stop all nodes of the cluster, without the safety check
@@ -49,7 +51,8 @@ pub(super) struct StopArgs {
     /// Reason, for the journal; --cluster requires it, except with --withdraw
     #[arg(long, value_name = "TEXT", requires = "cluster")]
     because: Option<String>,
-    /// With --cluster: withdraw the request to stop all nodes, also a damaged one; nodes that have already stopped stay down
+    /// With --cluster: withdraw the request to stop all nodes, also a damaged one; nodes that have already stopped stay
+    /// down
     #[arg(long, requires = "cluster", conflicts_with_all = ["because", "yes"])]
     withdraw: bool,
     /// Do not ask for confirmation
@@ -158,8 +161,8 @@ async fn request_cluster_stop(config: &Config, store: &Store, because: &str, yes
     }
 }
 
-/// Returns the running supervisors. Waits for a supervisor that has just started, because it would ignore a request to stop all nodes that is older than
-/// itself. It announces itself when it has read the stored requests.
+/// Returns the running supervisors. Waits for a supervisor that has just started, because it would ignore a request to
+/// stop all nodes that is older than itself. It announces itself when it has read the stored requests.
 async fn await_supervisors(config: &Config, store: &Store) -> Result<Vec<OnlineNode>, String> {
     let mut is_printed = false;
     let attempt = async || {

@@ -1,7 +1,8 @@
-//! `kafka-node takeover`: prints the changes and steps, asks, waits until the node is safe to stop, replaces the old services by kafka-node, and waits
-//! until the node is in sync. `--back` does the reverse.
+//! `kafka-node takeover`: prints the changes and steps, asks, waits until the node is safe to stop, replaces the old
+//! services by kafka-node, and waits until the node is in sync. `--back` does the reverse.
 //!
-//! All checks run while the old services are still up. If kafka-node fails to start nevertheless, the old services are started again.
+//! All checks run while the old services are still up. If kafka-node fails to start nevertheless, the old services are
+//! started again.
 //!
 //! Effects: those of `takeover::switch`; the maintenance lock; the terminal and the clock.
 
@@ -62,7 +63,8 @@ pub(super) fn takeover(config: &Config, args: TakeoverArgs) -> Exit {
         Ok(found) => found,
         Err(error) => return fail(Exit::No, &error),
     };
-    // If an interrupted takeover has already stopped a service, continue without checks: they were done, and the node is down.
+    // If an interrupted takeover has already stopped a service, continue without checks: they were done, and the node
+    // is down.
     let all_run = running.len() == old.len();
     if !args.back && all_run && !can_start(config, &running, &user) {
         return fail(
@@ -161,7 +163,8 @@ fn services(config: &Config, back: bool) -> Result<(Vec<OldService>, Vec<OldServ
     Ok((old, running, user))
 }
 
-/// Prints what changes for each service, and the findings of `check`. Returns whether kafka-node can start when the old services have stopped.
+/// Prints what changes for each service, and the findings of `check`. Returns whether kafka-node can start when the old
+/// services have stopped.
 fn can_start(config: &Config, running: &[OldService], user: &str) -> bool {
     let (mut findings, plan) = examine(config.clone(), &access(), None);
     if let Some(plan) = plan {
@@ -202,8 +205,8 @@ fn describe_denials(denials: &[Denial]) -> String {
     denials.iter().map(|it| format!("\n  {}: {it}\n    help: {}", it.code(), help(it))).collect()
 }
 
-/// Waits until the node is safe to stop, and takes the maintenance lock. The check is repeated under the lock, as for every stop. A node that is down
-/// already does not wait. kafka-node releases the lock when the node is healthy.
+/// Waits until the node is safe to stop, and takes the maintenance lock. The check is repeated under the lock, as for
+/// every stop. A node that is down already does not wait. kafka-node releases the lock when the node is healthy.
 async fn take_lock(config: &Config, store: &Store, is_up: bool) -> Exit {
     let identity = match NodeIdentity::here(config, String::new()) {
         Ok(identity) => identity,
@@ -241,7 +244,8 @@ async fn release_lock(config: &Config, store: &Store) -> Result<(), String> {
     store.release_lock(&identity, REQUEST_TIMEOUT).await.map_err(|error| error.to_string())
 }
 
-/// After the first call, Ctrl-C and a closed terminal no longer kill this process, so that they do not interrupt the steps.
+/// After the first call, Ctrl-C and a closed terminal no longer kill this process, so that they do not interrupt the
+/// steps.
 async fn unless_interrupted(message: &str, work: impl Future<Output = Exit>) -> Exit {
     tokio::select! {
         exit = work => exit,

@@ -1,4 +1,5 @@
-//! `kafka-node timeline`: prints the steps of the last start, stop or rolling restart, from the history of this node or from ZooKeeper.
+//! `kafka-node timeline`: prints the steps of the last start, stop or rolling restart, from the history of this node or
+//! from ZooKeeper.
 //!
 //! Effects: reads the history files; queries ZooKeeper; writes the picture.
 
@@ -25,7 +26,8 @@ pub(super) struct TimelineArgs {
     /// Show the last stop instead of the last start
     #[arg(long)]
     stop: bool,
-    /// Show the last rolling restart: when each node went down, and when it had been healthy for the time in [reboot] settle
+    /// Show the last rolling restart: when each node went down, and when it had been healthy for the time in [reboot]
+    /// settle
     #[arg(long, conflicts_with_all = ["stop", "back"])]
     roll: bool,
     /// Also write the timeline to this file, as an SVG picture

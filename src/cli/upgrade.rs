@@ -1,4 +1,5 @@
-//! `kafka-node upgrade`: its arguments, its questions, and the progress of an upgrade on the terminal. `upgrade::work::command` does the work.
+//! `kafka-node upgrade`: its arguments, its questions, and the progress of an upgrade on the terminal.
+//! `upgrade::work::command` does the work.
 //!
 //! A stage is usually one rolling restart; the soak time is the wait before the stage that cannot be undone.
 //!
@@ -38,20 +39,23 @@ pub(super) struct UpgradeArgs {
     /// Version of Kafka that all nodes will run, e.g. 3.9.1
     #[arg(long, value_name = "VERSION", value_parser = version)]
     to: Option<String>,
-    /// Return to the release before the last upgrade, also while that is in progress, if upgrade status shows a way back
+    /// Return to the release before the last upgrade, also while that is in progress, if upgrade status shows a way
+    /// back
     #[arg(long, conflicts_with = "to")]
     back: bool,
     /// First run all steps of setup --kafka FILE, as root and only on this node; ignored with --dry-run
     #[arg(long, value_name = "FILE", requires = "to")]
     kafka: Option<PathBuf>,
-    /// How long all nodes run the new release before the inter-broker protocol or the features are raised; Kafka supports no way back after that
+    /// How long all nodes run the new release before the inter-broker protocol or the features are raised; Kafka
+    /// supports no way back after that
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = soak)]
     soak: Duration,
-    /// In a migration from ZooKeeper to Kafka 4, do not pause before the first step that cannot be undone [default: wait there for kafka-node upgrade resume]
+    /// In a migration from ZooKeeper to Kafka 4, do not pause before the first step that cannot be undone [default:
+    /// wait there for kafka-node upgrade resume]
     #[arg(long, requires = "to")]
     through: bool,
-    /// In a migration from ZooKeeper to Kafka 4, restart each broker once less: it leaves ZooKeeper and changes to Kafka 4 in the same restart. The Kafka
-    /// project does not test this
+    /// In a migration from ZooKeeper to Kafka 4, restart each broker once less: it leaves ZooKeeper and changes to
+    /// Kafka 4 in the same restart. The Kafka project does not test this
     #[arg(long, requires = "to")]
     fast: bool,
     /// Check all nodes and print the steps, but change nothing
@@ -71,8 +75,8 @@ enum UpgradeVerb {
     Status(StatusArgs),
     /// Pause the upgrade: the current node finishes, and no other node restarts until upgrade resume
     Pause,
-    /// Continue an upgrade that was paused or has stopped at a node; a node whose restart failed is restarted again. If a migration from ZooKeeper to Kafka 4
-    /// waits before its first step that cannot be undone, begin that step
+    /// Continue an upgrade that was paused or has stopped at a node; a node whose restart failed is restarted again. If
+    /// a migration from ZooKeeper to Kafka 4 waits before its first step that cannot be undone, begin that step
     Resume {
         /// Do not ask for confirmation before the first step that cannot be undone
         #[arg(long, short = 'y')]
@@ -82,7 +86,9 @@ enum UpgradeVerb {
     Abort,
     /// Remove a damaged plan; every node keeps the release that it runs
     ///
-    /// Prints what it removes. Afterwards upgrade --to continues an upgrade, but --back is not possible. The command fails if the plan is intact, if a later kafka-node has written it, or while a rolling restart of the upgrade is in progress.
+    /// Prints what it removes. Afterwards upgrade --to continues an upgrade, but --back is not possible. The command
+    /// fails if the plan is intact, if a later kafka-node has written it, or while a rolling restart of the upgrade is
+    /// in progress.
     Reset(ResetArgs),
 }
 
@@ -147,7 +153,8 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
     if !watch {
         return exit;
     }
-    // A migration moves the upgrade's plan out of ZooKeeper. Then load the configuration of the new phase, and continue to watch there.
+    // A migration moves the upgrade's plan out of ZooKeeper. Then load the configuration of the new phase, and continue
+    // to watch there.
     let until_soak = args.verb.is_none();
     let again = || load_running(source).map_or_else(Some, |config| follow(&config, until_soak));
     follow(config, until_soak).or_else(again).unwrap_or(Exit::Yes)
@@ -222,8 +229,8 @@ async fn text(store: &Store, upgrade: &Upgrade, roll: Option<&RollDoc>, now: &st
     text
 }
 
-/// Shows the progress until the end or an interruption; with `until_soak` only until the soak time begins. `None` if a migration has moved the upgrade's plan out of
-/// the store of this configuration.
+/// Shows the progress until the end or an interruption; with `until_soak` only until the soak time begins. `None` if a
+/// migration has moved the upgrade's plan out of the store of this configuration.
 fn follow(config: &Config, until_soak: bool) -> Option<Exit> {
     let (mut screen, mut id, mut has_moved) = (Screen::new(), None, false);
     let exit = with_store(config, async |store| {

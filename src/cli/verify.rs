@@ -1,5 +1,5 @@
-//! `kafka-node verify`: tests the cluster from one node: the local JVMs, the registrations, each broker, and a test topic (`topic`), which is always
-//! deleted at the end. No other topic is written to.
+//! `kafka-node verify`: tests the cluster from one node: the local JVMs, the registrations, each broker, and a test
+//! topic (`topic`), which is always deleted at the end. No other topic is written to.
 //!
 //! Effects: reads `/proc`, queries ZooKeeper and the brokers; signals and the clock.
 
@@ -340,7 +340,8 @@ impl Verifier<'_> {
         REQUEST_LIMIT.min(self.deadline.left())
     }
 
-    /// Retries an attempt until it succeeds, fails permanently, or `patience` or the time limit of all checks has passed. Returns the last error.
+    /// Retries an attempt until it succeeds, fails permanently, or `patience` or the time limit of all checks has
+    /// passed. Returns the last error.
     async fn retry<T>(
         &mut self,
         patience: Duration,

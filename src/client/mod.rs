@@ -1,4 +1,5 @@
-//! Requests to brokers, controllers and ZooKeeper. Absent on purpose: decisions, and what the nodes agree on (`cluster`).
+//! Requests to brokers, controllers and ZooKeeper. Absent on purpose: decisions, and what the nodes agree on
+//! (`cluster`).
 
 pub mod connection;
 pub mod kafka;

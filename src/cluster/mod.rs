@@ -1,4 +1,5 @@
-//! What concerns the other nodes: what they agree on (`documents`), where that is kept (`store`), what a supervisor asks regularly (`watch`), and whether a node may stop (`safety`).
+//! What concerns the other nodes: what they agree on (`documents`), where that is kept (`store`), what a supervisor
+//! asks regularly (`watch`), and whether a node may stop (`safety`).
 //!
 //! Absent on purpose: the requests themselves (`client`), and what this node does with a result (`supervisor`).
 

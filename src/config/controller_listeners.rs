@@ -1,8 +1,8 @@
-//! The listeners of KRaft controllers: which settings for TLS and SASL a controller takes from the broker, and which combinations cannot work. `rules` and
-//! `properties` call it.
+//! The listeners of KRaft controllers: which settings for TLS and SASL a controller takes from the broker, and which
+//! combinations cannot work. `rules` and `properties` call it.
 //!
-//! Nodes connect to the first listener. The second one exists so that rolling restarts can change the security protocol: all controllers open it, then the two
-//! listeners swap places, then the old one is closed.
+//! Nodes connect to the first listener. The second one exists so that rolling restarts can change the security
+//! protocol: all controllers open it, then the two listeners swap places, then the old one is closed.
 
 use std::fmt;
 
@@ -95,8 +95,9 @@ fn has_jaas_file(config: &Config, role: Role) -> bool {
     config.jvm(role).1.iter().any(|option| option.text.starts_with("-Djava.security.auth.login.config="))
 }
 
-/// Whether a controller gets the broker's property `key` for its listeners. A controller with its own key store inherits no TLS setting, and a controller with
-/// its own login inherits no SASL setting: a type or password of the broker's store would not fit the controller's.
+/// Whether a controller gets the broker's property `key` for its listeners. A controller with its own key store
+/// inherits no TLS setting, and a controller with its own login inherits no SASL setting: a type or password of the
+/// broker's store would not fit the controller's.
 pub(super) fn is_inherited(config: &Config, key: &str) -> bool {
     let controller_sets = |part: &str| config.controller.properties.iter().any(|property| property.key.contains(part));
     let takes_tls = !controller_sets("ssl.keystore.location") && !controller_sets("ssl.keystore.key");

@@ -1,5 +1,6 @@
-//! Which of `[kafka.properties]` the controllers get too. In a cluster without ZooKeeper the brokers forward requests about topics, permissions and quotas to
-//! the controllers, and each controller decides by its own properties. `properties` calls it.
+//! Which of `[kafka.properties]` the controllers get too. In a cluster without ZooKeeper the brokers forward requests
+//! about topics, permissions and quotas to the controllers, and each controller decides by its own properties.
+//! `properties` calls it.
 //!
 //! The lists are from Kafka 3.9.1 to 4.4.0.
 
@@ -29,7 +30,8 @@ const DECIDED: [&str; 20] = [
     "unstable.feature.versions.enable",
 ];
 
-/// Prefixes of further such properties. Kafka compares the settings of a topic or group with these defaults (`ControllerConfigurationValidator`).
+/// Prefixes of further such properties. Kafka compares the settings of a topic or group with these defaults
+/// (`ControllerConfigurationValidator`).
 const DECIDED_PREFIXES: [&str; 7] = [
     "controller.quota.",
     "delegation.token.",

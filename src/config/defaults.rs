@@ -1,4 +1,5 @@
-//! The default configuration file documents every key. The defaults, the meaning of each key and the reference page are all read from it.
+//! The default configuration file documents every key. The defaults, the meaning of each key and the reference page are
+//! all read from it.
 
 /// The default configuration file as the package installs it: every key with its default, commented out.
 pub const DEFAULT_FILE: &str = include_str!("../../config/kafka-node.toml");
@@ -21,8 +22,8 @@ impl Key {
     }
 }
 
-/// Every key, in the order of the default file. A `#` followed by a blank begins a comment, a `#` without a blank begins a key. A key without a
-/// comment above it is only another example of the key before it, and is skipped.
+/// Every key, in the order of the default file. A `#` followed by a blank begins a comment, a `#` without a blank
+/// begins a key. A key without a comment above it is only another example of the key before it, and is skipped.
 pub fn keys() -> Vec<Key> {
     let mut keys = Vec::new();
     let (mut table, mut meaning) = ("", String::new());

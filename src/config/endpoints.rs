@@ -1,5 +1,5 @@
-//! Where servers listen and how clients reach them: the listeners of a broker, from Kafka's own properties, and the ZooKeeper ensemble. `properties` and
-//! `rules` build both.
+//! Where servers listen and how clients reach them: the listeners of a broker, from Kafka's own properties, and the
+//! ZooKeeper ensemble. `properties` and `rules` build both.
 
 use std::fmt;
 use std::net::Ipv6Addr;
@@ -78,7 +78,8 @@ impl Node {
         }
     }
 
-    /// The listeners that other nodes connect to. Listeners for clients only are left out, because this network may not reach them.
+    /// The listeners that other nodes connect to. Listeners for clients only are left out, because this network may not
+    /// reach them.
     pub fn listeners_for_nodes(&self) -> impl Iterator<Item = &Listener> {
         self.listeners.iter().filter(|it| it.between_brokers || (it.for_kafka_node && !it.is_loopback))
     }
@@ -95,8 +96,9 @@ pub const DEFAULT_PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:
 /// The key of a property, and what is wrong with its value.
 pub(super) type InvalidProperty = (&'static str, String);
 
-/// The listeners of a broker with these properties, and the values that Kafka would refuse. If the properties do not set the listeners, the broker listens on
-/// `default`, and `advertised` is the host that others connect to. `loopback` is added if kafka-node can log in to no other listener.
+/// The listeners of a broker with these properties, and the values that Kafka would refuse. If the properties do not
+/// set the listeners, the broker listens on `default`, and `advertised` is the host that others connect to. `loopback`
+/// is added if kafka-node can log in to no other listener.
 pub(super) fn listeners(
     properties: &[Property],
     default: &Endpoint,
@@ -176,8 +178,9 @@ pub const MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
 /// The key that chooses the listener for kafka-node, below `[kafka]`.
 pub(super) const CLIENT_LISTENER: &str = "client.listener";
 
-/// The index of the listener that kafka-node itself connects to: the one that the operator has chosen; otherwise one without TLS and SASL, if possible
-/// the one between brokers; otherwise the one between brokers, with the login of the broker.
+/// The index of the listener that kafka-node itself connects to: the one that the operator has chosen; otherwise one
+/// without TLS and SASL, if possible the one between brokers; otherwise the one between brokers, with the login of the
+/// broker.
 fn for_kafka_node(listeners: &[Listener], client: &KafkaClient, mechanism: &str) -> Result<usize, InvalidProperty> {
     let each = || listeners.iter().enumerate();
     let chosen = match &client.listener {
@@ -206,8 +209,8 @@ fn for_kafka_node(listeners: &[Listener], client: &KafkaClient, mechanism: &str)
     Ok(index)
 }
 
-/// Whether each list of listeners has PLAINTEXT at `port`. The first release of kafka-node checked nothing else, so later releases must accept such a
-/// configuration too.
+/// Whether each list of listeners has PLAINTEXT at `port`. The first release of kafka-node checked nothing else, so
+/// later releases must accept such a configuration too.
 pub(super) fn has_plaintext_at(port: u16, properties: &[Property]) -> bool {
     let plain = |listener: &str| {
         let place = listener.trim().strip_prefix("PLAINTEXT://").and_then(|place| place.rsplit_once(':'));
@@ -221,7 +224,8 @@ pub(super) fn has_plaintext_at(port: u16, properties: &[Property]) -> bool {
 /// All addresses of the machine.
 const ANY: &str = "0.0.0.0";
 
-/// `NAME://host:port`. Only Kafka knows a host that a config provider supplies, such as `${env:HOST}`: it is read like an empty one.
+/// `NAME://host:port`. Only Kafka knows a host that a config provider supplies, such as `${env:HOST}`: it is read like
+/// an empty one.
 pub(super) fn parse_listener(listener: &str) -> Option<(String, Endpoint)> {
     let (name, place) = listener.split_once("://")?;
     let place = place.strip_prefix("${").and_then(|rest| Some(rest.split_once('}')?.1)).unwrap_or(place);
@@ -254,7 +258,8 @@ pub struct Server {
 }
 
 impl Ensemble {
-    /// Parses a connect string: empty, `/chroot`, or `host:port,host:port/chroot`. Without servers it stands for the ensemble of the `[[node]]`s.
+    /// Parses a connect string: empty, `/chroot`, or `host:port,host:port/chroot`. Without servers it stands for the
+    /// ensemble of the `[[node]]`s.
     pub(super) fn parse(text: &str) -> Option<Ensemble> {
         let (hosts, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));
         let is_valid = |part: &str| {
@@ -273,14 +278,16 @@ impl Ensemble {
     }
 }
 
-/// How many times `zookeeper.connect` lists this node's own ZooKeeper server. Clients connect to a random entry. If the machine of that server
-/// vanishes, a client notices only after 12 s (2/3 of a broker's session timeout) and then connects to another server. If Kafka's controller is among
-/// these clients, no partition gets a new leader meanwhile. Clients also try each entry for the session timeout divided by the number of entries: 2 s
-/// with this list, 6 s without the repetition.
+/// How many times `zookeeper.connect` lists this node's own ZooKeeper server. Clients connect to a random entry. If the
+/// machine of that server vanishes, a client notices only after 12 s (2/3 of a broker's session timeout) and then
+/// connects to another server. If Kafka's controller is among these clients, no partition gets a new leader meanwhile.
+/// Clients also try each entry for the session timeout divided by the number of entries: 2 s with this list, 6 s
+/// without the repetition.
 const OWN_SERVER: usize = 6;
 
 impl Config {
-    /// The node whose properties kafka-node uses to connect to brokers: this one, or without a broker the first with one.
+    /// The node whose properties kafka-node uses to connect to brokers: this one, or without a broker the first with
+    /// one.
     pub fn own_or_first_broker(&self) -> Option<&Node> {
         Some(self.this_node()).filter(|node| node.roles.kafka).or_else(|| self.nodes_with(Role::Kafka).next())
     }

@@ -1,4 +1,5 @@
-//! One file of the configuration: its tables with their positions, merging it with other files, and error messages that show the line. `config::read` calls it.
+//! One file of the configuration: its tables with their positions, merging it with other files, and error messages that
+//! show the line. `config::read` calls it.
 //!
 //! Error messages never show a line that may contain a secret.
 
@@ -32,12 +33,14 @@ impl ConfigError {
         ConfigError { text: format!("error: {what}\n"), summary }
     }
 
-    /// The error as `file:line:column: reason`, without the quoted line. The place comes first, because a shared document truncates long texts.
+    /// The error as `file:line:column: reason`, without the quoted line. The place comes first, because a shared
+    /// document truncates long texts.
     pub fn one_line(&self) -> &str {
         &self.summary
     }
 
-    /// An error with the line at `span` and carets below it. `shown` is the text of the file with NUL in place of secrets.
+    /// An error with the line at `span` and carets below it. `shown` is the text of the file with NUL in place of
+    /// secrets.
     fn at(name: &str, shown: &str, span: Range<usize>, what: &str) -> ConfigError {
         let boundary = |at: usize| (0..=at.min(shown.len())).rev().find(|at| shown.is_char_boundary(*at)).unwrap_or(0);
         let (before, rest) = shown.split_at(boundary(span.start));
@@ -85,7 +88,8 @@ impl fmt::Debug for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// Replaces characters that would move the cursor or reorder the line. The number of characters stays the same, so that the carets still fit.
+/// Replaces characters that would move the cursor or reorder the line. The number of characters stays the same, so that
+/// the carets still fit.
 fn printable(text: &str) -> String {
     let visible = |c| match c {
         '\t' => ' ',
@@ -134,7 +138,8 @@ impl<'a> File<'a> {
         read.map_err(|error| self.refuse(error.span().unwrap_or_default(), error.to_string().trim_end()))
     }
 
-    /// An error about the value at `span`. If the value is a secret, the message contains only what was expected, not what was found.
+    /// An error about the value at `span`. If the value is a secret, the message contains only what was expected, not
+    /// what was found.
     fn refuse(&self, span: Range<usize>, what: &str) -> ConfigError {
         let mut shown = self.text.as_bytes().to_vec();
         hide_secrets(&mut shown, "", &self.root);
@@ -161,7 +166,8 @@ impl<'a> File<'a> {
 /// The position of an error, and the message.
 type InvalidValue = (Range<usize>, String);
 
-/// Checks and normalizes what serde's derive does not: it would accept a list of values as a table, and a dotted property as a table of tables.
+/// Checks and normalizes what serde's derive does not: it would accept a list of values as a table, and a dotted
+/// property as a table of tables.
 fn prepare(source: &str, tables: &mut DeTable<'_>) -> Result<(), InvalidValue> {
     for (key, value) in tables.iter() {
         match (key.get_ref().as_ref(), value.get_ref()) {
@@ -212,8 +218,8 @@ fn flatten_within(source: &str, keys: &mut DeTable<'_>) -> Result<(), InvalidVal
     Ok(())
 }
 
-/// Merges files; each overrides the ones before it. An error is reported in the last file. To get the right file and line, first call this with the
-/// defaults and one file.
+/// Merges files; each overrides the ones before it. An error is reported in the last file. To get the right file and
+/// line, first call this with the defaults and one file.
 pub(super) fn tables<'f, 'a: 'f>(files: impl IntoIterator<Item = &'f File<'a>>) -> Result<Tables, ConfigError> {
     let mut tables = DeTable::new();
     let mut last = None;
@@ -243,8 +249,9 @@ fn merge<'a>(under: &mut DeTable<'a>, over: &DeTable<'a>) {
     }
 }
 
-/// Turns properties into texts under their full names. TOML reads `num.partitions = 3` without quotes as a table `num`, but the operator means the
-/// property. `source` is the text of the file, if values may refer to files: only the braces distinguish `a = { file = ..}` from the property `a.file`.
+/// Turns properties into texts under their full names. TOML reads `num.partitions = 3` without quotes as a table `num`,
+/// but the operator means the property. `source` is the text of the file, if values may refer to files: only the braces
+/// distinguish `a = { file = ..}` from the property `a.file`.
 fn flatten<'a>(
     source: Option<&str>,
     path: &str,
@@ -315,8 +322,8 @@ fn hide_secrets(shown: &mut [u8], path: &str, value: &Spanned<DeValue<'_>>) {
     }
 }
 
-/// The text of a file that is not valid TOML, without secrets. A syntax error can make a secret part of any later line. So everything after a word
-/// that indicates a secret is hidden, up to the next table that kafka-node knows.
+/// The text of a file that is not valid TOML, without secrets. A syntax error can make a secret part of any later line.
+/// So everything after a word that indicates a secret is hidden, up to the next table that kafka-node knows.
 fn hidden_by_words(text: &str) -> String {
     let mut hides = false;
     let line = |line: &str| {

@@ -1,11 +1,14 @@
-//! A short hash of the configuration files, by which nodes notice that their configurations differ. `config::read` computes it.
+//! A short hash of the configuration files, by which nodes notice that their configurations differ. `config::read`
+//! computes it.
 //!
-//! The same files have the same fingerprint on every node and in every version of kafka-node. So the hash covers the keys as they are written in the
-//! files, not the values that a version derives from them: a key that a new version adds does not change the fingerprint of files without it. The
-//! hash ignores the order, comments, keys that are set to their default, and the node's own name in paths. It also ignores secrets, since anyone who
-//! can read ZooKeeper could test guesses against the hash.
+//! The same files have the same fingerprint on every node and in every version of kafka-node. So the hash covers the
+//! keys as they are written in the files, not the values that a version derives from them: a key that a new version
+//! adds does not change the fingerprint of files without it. The hash ignores the order, comments, keys that are set to
+//! their default, and the node's own name in paths. It also ignores secrets, since anyone who can read ZooKeeper could
+//! test guesses against the hash.
 //!
-//! Neither the rules here nor the default of a key may change without a new [`SCHEME`]: nodes only compare fingerprints of the same scheme.
+//! Neither the rules here nor the default of a key may change without a new [`SCHEME`]: nodes only compare fingerprints
+//! of the same scheme.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +19,8 @@ use super::secret::{HIDDEN, contains_secret, is_secret, masked};
 
 /// Prefix of the hash. The first release had no prefix, and hashed its own data structures.
 const SCHEME: &str = "2-";
-/// Offset basis and prime of 64-bit FNV-1a (Fowler, Noll, Vo). The hash only has to differ for different files; it does not protect anything.
+/// Offset basis and prime of 64-bit FNV-1a (Fowler, Noll, Vo). The hash only has to differ for different files; it does
+/// not protect anything.
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
 /// Replaces the name of a node. No path and no name can contain this character.
@@ -25,7 +29,8 @@ const NODE: &str = "\0";
 /// Values by table and key.
 type Written = BTreeMap<String, String>;
 
-/// [`SCHEME`] and sixteen hexadecimal digits. Each of `files` overrides the ones before it, and all of them override the `defaults`.
+/// [`SCHEME`] and sixteen hexadecimal digits. Each of `files` overrides the ones before it, and all of them override
+/// the `defaults`.
 pub(super) fn fingerprint(defaults: &File<'_>, files: &[File<'_>]) -> Result<String, ConfigError> {
     let mut written = Written::new();
     for file in files {
@@ -97,8 +102,9 @@ fn scalar(value: &Value) -> String {
     }
 }
 
-/// Replaces the name of every node with the same mark. All nodes replace all names, so two cases make no difference: a name that was `{node}` in the
-/// file, and a name that is part of another word, such as `kafka` in `/opt/kafka` if a node is called `kafka`.
+/// Replaces the name of every node with the same mark. All nodes replace all names, so two cases make no difference: a
+/// name that was `{node}` in the file, and a name that is part of another word, such as `kafka` in `/opt/kafka` if a
+/// node is called `kafka`.
 fn without_node_names(text: &str, names: &[String]) -> String {
     names.iter().fold(text.to_owned(), |text, name| text.replace(name, NODE))
 }
@@ -119,8 +125,8 @@ mod tests {
         of_files(&[&format!("{NODES}{text}")], node)
     }
 
-    /// These values must never change, because nodes of different versions compare them. If a value changed, the nodes of a cluster would report
-    /// different configurations during an upgrade.
+    /// These values must never change, because nodes of different versions compare them. If a value changed, the nodes
+    /// of a cluster would report different configurations during an upgrade.
     #[test]
     fn a_file_has_the_same_fingerprint_in_every_version() {
         let some = include_str!("../../tests/functions/config/fingerprint.toml");

@@ -1,5 +1,6 @@
-//! The kind of cluster: whether ZooKeeper or KRaft controllers keep its metadata, or both during a migration. It is chosen once, when the configuration is read.
-//! Other folders ask the functions here, so a new kind has to be handled only in this file.
+//! The kind of cluster: whether ZooKeeper or KRaft controllers keep its metadata, or both during a migration. It is
+//! chosen once, when the configuration is read. Other folders ask the functions here, so a new kind has to be handled
+//! only in this file.
 
 use crate::model::{MigrationPhase, Role};
 
@@ -9,7 +10,8 @@ use super::valid::Config;
 pub enum ClusterKind {
     /// ZooKeeper also stores the id of the cluster.
     ZooKeeper,
-    /// On the way from ZooKeeper to KRaft. `other` is the configuration for the kind of quorum that the broker does not use in this phase.
+    /// On the way from ZooKeeper to KRaft. `other` is the configuration for the kind of quorum that the broker does not
+    /// use in this phase.
     Migrating { phase: MigrationPhase, id: String, other: Box<Config> },
     /// `id` is `[cluster] id`, or the id that ZooKeeper had before a migration.
     Kraft { id: String },
@@ -51,7 +53,8 @@ impl Config {
         }
     }
 
-    /// During a migration a node runs both a ZooKeeper server and a controller. Returns the configuration of the one that the node's broker does not use.
+    /// During a migration a node runs both a ZooKeeper server and a controller. Returns the configuration of the one
+    /// that the node's broker does not use.
     pub fn other_member(&self) -> Option<&Config> {
         self.other().filter(|other| self.phase() >= Some(MigrationPhase::Copying) && other.this_node().roles.member())
     }

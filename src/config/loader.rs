@@ -1,6 +1,8 @@
-//! Finds and reads the configuration files. Commands call [`load`], which passes the texts to `config::read` for validation.
+//! Finds and reads the configuration files. Commands call [`load`], which passes the texts to `config::read` for
+//! validation.
 //!
-//! Effects: reads the configuration's files, the secrets that they name, and the environment; no other file of `config` uses `std::fs`.
+//! Effects: reads the configuration's files, the secrets that they name, and the environment; no other file of `config`
+//! uses `std::fs`.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -43,7 +45,8 @@ fn with_secrets(mut config: Config) -> Config {
     config
 }
 
-/// Where commands outside the unit find a credential: among those of the running unit, or where `LoadCredential=NAME` takes it from.
+/// Where commands outside the unit find a credential: among those of the running unit, or where `LoadCredential=NAME`
+/// takes it from.
 const CREDENTIALS: [&str; 2] = ["/run/credentials/kafka-node.service", "/etc/credstore"];
 
 /// Reads the file with this absolute path, or the credential with this name.
@@ -72,7 +75,8 @@ fn files(source: &Source) -> Result<Vec<(String, Vec<u8>)>, ConfigError> {
     Ok(files)
 }
 
-/// `conf.d/*.toml` in the directory of the main file, sorted by name. Hidden files are ignored, because editors keep backup copies in them.
+/// `conf.d/*.toml` in the directory of the main file, sorted by name. Hidden files are ignored, because editors keep
+/// backup copies in them.
 fn drop_ins(main: &Path) -> Result<Vec<PathBuf>, ConfigError> {
     let directory = main.parent().unwrap_or(Path::new("")).join("conf.d");
     let names = fs::read_dir(&directory).and_then(|entries| {

@@ -1,8 +1,9 @@
-//! The listener that kafka-node adds for itself if the brokers use GSSAPI or OAUTHBEARER: on a loopback address, with SASL/PLAIN. `properties` adds it to the
-//! broker's listeners.
+//! The listener that kafka-node adds for itself if the brokers use GSSAPI or OAUTHBEARER: on a loopback address, with
+//! SASL/PLAIN. `properties` adds it to the broker's listeners.
 //!
-//! Through it kafka-node reaches only the broker of its own node, and reads the rest from ZooKeeper. So every node needs a broker. KRaft clusters cannot use
-//! it, because their shared documents (maintenance lock, state of a rolling restart) are written to the leader of a partition, which may be on any node.
+//! Through it kafka-node reaches only the broker of its own node, and reads the rest from ZooKeeper. So every node
+//! needs a broker. KRaft clusters cannot use it, because their shared documents (maintenance lock, state of a rolling
+//! restart) are written to the leader of a partition, which may be on any node.
 //!
 //! Absent on purpose: the login, which changes with each start (`plan::login`).
 
@@ -41,7 +42,8 @@ pub(super) fn offered(config: &Config, node: &Node) -> Option<Listener> {
         name: NAME.to_owned(),
         protocol: "SASL_PLAINTEXT".to_owned(),
         bind: Endpoint { host: host.to_string(), port },
-        // A broker lists itself in its metadata only on advertised listeners, and Kafka refuses an address that another broker advertises.
+        // A broker lists itself in its metadata only on advertised listeners, and Kafka refuses an address that another
+        // broker advertises.
         advertised: Endpoint { host: node.address.clone(), port },
         between_brokers: false,
         for_kafka_node: true,
@@ -79,7 +81,8 @@ pub(super) fn add_properties(node: &mut Node) {
 }
 
 impl Node {
-    /// The listener that kafka-node has added for itself. With it, kafka-node cannot log in to the brokers of other nodes.
+    /// The listener that kafka-node has added for itself. With it, kafka-node cannot log in to the brokers of other
+    /// nodes.
     pub fn loopback_listener(&self) -> Option<&Listener> {
         self.listeners.iter().find(|listener| listener.is_loopback)
     }

@@ -1,6 +1,7 @@
-//! A cluster on its way from ZooKeeper to KRaft has two configurations at the same time. Both are read from the same files: one as the files say, with
-//! ZooKeeper, and one as if they already had a `[cluster] id`. So every rule of a KRaft cluster also applies to the controllers of a migration.
-//! `machine::last_broker` combines the two for the present phase; `setup` rewrites the file afterwards.
+//! A cluster on its way from ZooKeeper to KRaft has two configurations at the same time. Both are read from the same
+//! files: one as the files say, with ZooKeeper, and one as if they already had a `[cluster] id`. So every rule of a
+//! KRaft cluster also applies to the controllers of a migration. `machine::last_broker` combines the two for the
+//! present phase; `setup` rewrites the file afterwards.
 
 use crate::model::{MigrationPhase, Role};
 
@@ -9,8 +10,8 @@ use super::file::File;
 use super::kind::ClusterKind;
 use super::valid::{Config, Tables};
 
-/// The broker's properties that tune its connection to ZooKeeper. They apply until the broker uses the controllers. Other `zookeeper.*` properties are
-/// about logins and TLS, with which the migration is refused.
+/// The broker's properties that tune its connection to ZooKeeper. They apply until the broker uses the controllers.
+/// Other `zookeeper.*` properties are about logins and TLS, with which the migration is refused.
 const ZOOKEEPER_TUNING: [&str; 4] = [
     "zookeeper.connection.timeout.ms",
     "zookeeper.max.in.flight.requests",
@@ -18,7 +19,8 @@ const ZOOKEEPER_TUNING: [&str; 4] = [
     "zookeeper.sync.time.ms",
 ];
 
-/// Changes the tables to their state after the migration: sets the id of the cluster, and replaces ZooKeeper servers with controllers.
+/// Changes the tables to their state after the migration: sets the id of the cluster, and replaces ZooKeeper servers
+/// with controllers.
 pub(super) fn without_zookeeper(tables: &mut Tables, cluster: &str) {
     tables.cluster.id = Some(cluster.to_owned());
     // The chroot in ZooKeeper has no meaning any more. An external ensemble stays, and is refused.
@@ -32,8 +34,9 @@ pub(super) fn without_zookeeper(tables: &mut Tables, cluster: &str) {
     roles.filter(|role| **role == Role::ZooKeeper).for_each(|role| *role = Role::Controller);
 }
 
-/// The text of a configuration file for the time after the migration: with the id of the cluster, and controllers in place of ZooKeeper servers. Comments
-/// and everything else stay. `None` if the text is written in a way that only a person can change.
+/// The text of a configuration file for the time after the migration: with the id of the cluster, and controllers in
+/// place of ZooKeeper servers. Comments and everything else stay. `None` if the text is written in a way that only a
+/// person can change.
 pub fn rewritten(name: &str, text: &str, cluster: &str) -> Option<String> {
     let (mut table, mut lines, mut has_id) = (String::new(), Vec::new(), false);
     let id = format!("id = \"{cluster}\"");
@@ -83,7 +86,8 @@ impl Config {
         Config { kind: ClusterKind::Migrating { phase, id, other: Box::new(other) }, ..main }
     }
 
-    /// The configuration for `kafka-node setup` before a migration: each node with a ZooKeeper server also gets the directory and port of a controller.
+    /// The configuration for `kafka-node setup` before a migration: each node with a ZooKeeper server also gets the
+    /// directory and port of a controller.
     pub fn with_room_for_controllers(mut self) -> Config {
         let nodes = self.nodes.iter_mut().filter(|node| node.roles.zookeeper);
         nodes.for_each(|node| node.roles.controller = true);

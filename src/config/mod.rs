@@ -1,8 +1,9 @@
-//! Reads configuration files, merges them with their drop-ins, and returns a validated [`Config`], or an error for the person who wrote the file.
+//! Reads configuration files, merges them with their drop-ins, and returns a validated [`Config`], or an error for the
+//! person who wrote the file.
 //!
-//! The steps: `file` parses the text and knows its lines; `valid` has the structs that serde fills, and `notation` parses their values; the result
-//! overrides the `defaults` and the files before it; `rules` checks keys against each other; `properties` determines the properties that each node's
-//! services get. Everything except `loader` is pure.
+//! The steps: `file` parses the text and knows its lines; `valid` has the structs that serde fills, and `notation`
+//! parses their values; the result overrides the `defaults` and the files before it; `rules` checks keys against each
+//! other; `properties` determines the properties that each node's services get. Everything except `loader` is pure.
 //!
 //! Absent on purpose: anything measured on the machine (`plan`, `machine`), and the exit code (`cli`).
 
@@ -58,7 +59,8 @@ pub use valid::{
 
 use file::{File, Files};
 
-/// The names by which the configuration may refer to a host: its full name as the system reports it, then the part before the first dot.
+/// The names by which the configuration may refer to a host: its full name as the system reports it, then the part
+/// before the first dot.
 pub fn full_then_short(name: &str) -> Vec<String> {
     let full = name.trim();
     let mut names = vec![full.to_owned(), full.split('.').next().unwrap_or_default().to_owned()];
@@ -74,7 +76,8 @@ pub fn written<T: serde::de::DeserializeOwned>(name: &str, bytes: &[u8]) -> Resu
 
 /// Validates files, given as names and texts. The first is the main file; each later file overrides the ones before it.
 ///
-/// `node` is the value of `--node` or `KAFKA_NODE_NAME`. Without it, the node is found by `host_names`: full, then short.
+/// `node` is the value of `--node` or `KAFKA_NODE_NAME`. Without it, the node is found by `host_names`: full, then
+/// short.
 pub fn read<T: AsRef<[u8]>>(
     files: &[(String, T)],
     node: Option<&str>,

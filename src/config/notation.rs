@@ -1,5 +1,5 @@
-//! Parses the values of the configuration file: ports, durations, sizes, hosts, paths and time windows. Every error message contains an example of a valid
-//! value. The serde attributes in `valid` name these parsers.
+//! Parses the values of the configuration file: ports, durations, sizes, hosts, paths and time windows. Every error
+//! message contains an example of a valid value. The serde attributes in `valid` name these parsers.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
@@ -23,7 +23,8 @@ pub(super) const MINUTE: u64 = 60_000;
 /// In milliseconds.
 pub(super) const HOUR: u64 = 60 * MINUTE;
 
-/// Parses a value with `parse`. The error message contains the value that was found, and an example of what was `expected`.
+/// Parses a value with `parse`. The error message contains the value that was found, and an example of what was
+/// `expected`.
 fn read<'de, D: Deserializer<'de>, T>(
     from: D,
     expected: &str,
@@ -120,7 +121,8 @@ pub(super) fn bind<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>,
     read(from, "\"0.0.0.0\", \"address\" (the address of the node), or an address such as \"10.0.2.4\"", bind)
 }
 
-/// The host that other machines connect to. The special values "name" and "address" are returned unchanged, like host names.
+/// The host that other machines connect to. The special values "name" and "address" are returned unchanged, like host
+/// names.
 pub(super) fn remote_host<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
     // Clients cannot connect to a wildcard address.
     let host = |value: &Value| host(value.as_str()?).filter(|host| host != "0.0.0.0" && host != "[::]").map(Some);
@@ -139,8 +141,8 @@ pub(super) fn paths<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<PathBuf>, 
     Ok(paths.into_iter().map(PathBuf::from).collect())
 }
 
-/// Class path entries as Java accepts them: a jar, a directory, or all jars of a directory. A colon is refused, because it would split the entry in
-/// two.
+/// Class path entries as Java accepts them: a jar, a directory, or all jars of a directory. A colon is refused, because
+/// it would split the entry in two.
 pub(super) fn class_path<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<PathBuf>, D::Error> {
     let is_valid = |text: &String| is_path(text) && !text.contains(':');
     read(
@@ -299,8 +301,8 @@ fn is_path(text: &str) -> bool {
 
 const DAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 
-/// A weekly time window: the days on which it begins, its first minute of the day, and the minute after its last. If `to` is less than `from`, the
-/// window ends after midnight.
+/// A weekly time window: the days on which it begins, its first minute of the day, and the minute after its last. If
+/// `to` is less than `from`, the window ends after midnight.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WindowTimes {
     days: Vec<&'static str>,
@@ -317,8 +319,8 @@ impl WindowTimes {
     }
 }
 
-/// Parses `any`, which is `None`, or `[Day,Day ]HH:MM-HH:MM`. A window may extend past midnight. The error is the end of a sentence that begins with
-/// the value.
+/// Parses `any`, which is `None`, or `[Day,Day ]HH:MM-HH:MM`. A window may extend past midnight. The error is the end
+/// of a sentence that begins with the value.
 pub fn window_times(text: &str) -> Result<Option<WindowTimes>, &'static str> {
     if text == "any" {
         return Ok(None);

@@ -10,8 +10,8 @@ struct Port {
     name: String,
     path: Vec<String>,
     number: u16,
-    /// Two firm ports with the same number are an error, not a warning. A port is not firm if it is a default for the status page, or if the first release of
-    /// kafka-node did not check it.
+    /// Two firm ports with the same number are an error, not a warning. A port is not firm if it is a default for the
+    /// status page, or if the first release of kafka-node did not check it.
     firm: bool,
 }
 
@@ -21,7 +21,8 @@ impl Port {
     }
 }
 
-/// Checks that no port of a node is used twice. If the status page uses the port of another service, the page is turned off.
+/// Checks that no port of a node is used twice. If the status page uses the port of another service, the page is turned
+/// off.
 pub(super) fn validate(files: &Files<'_>, config: &mut Config) -> Result<(), ConfigError> {
     let mut warnings = Vec::new();
     let mut keeps_page = true;

@@ -1,8 +1,10 @@
-//! Determines the properties that the services of each node get: the operator's properties with `{name}`, `{address}` and `{id}` replaced, without those that
-//! kafka-node decides; and the listeners that result from them. `rules` calls it.
+//! Determines the properties that the services of each node get: the operator's properties with `{name}`, `{address}`
+//! and `{id}` replaced, without those that kafka-node decides; and the listeners that result from them. `rules` calls
+//! it.
 //!
-//! The file may exist on one machine only. So properties for all nodes are compared only with the settings of this node. A property that one release of
-//! kafka-node accepted must never be refused by a later release: a warning tells which value is used.
+//! The file may exist on one machine only. So properties for all nodes are compared only with the settings of this
+//! node. A property that one release of kafka-node accepted must never be refused by a later release: a warning tells
+//! which value is used.
 
 use std::collections::BTreeMap;
 
@@ -37,9 +39,10 @@ pub(super) fn each_node(files: &Files<'_>, config: &mut Config, written: &[NodeT
     Ok(())
 }
 
-/// Corrects the advertised addresses of the other brokers. Two brokers cannot advertise the same address (`KafkaServer.createBrokerInfo` refuses it).
-/// So if another broker seems to advertise this broker's address, `advertised.listeners` in this file applies to this machine only, and the other
-/// machine has a file of its own. The best guess is then the host in the other node's `advertised` key.
+/// Corrects the advertised addresses of the other brokers. Two brokers cannot advertise the same address
+/// (`KafkaServer.createBrokerInfo` refuses it). So if another broker seems to advertise this broker's address,
+/// `advertised.listeners` in this file applies to this machine only, and the other machine has a file of its own. The
+/// best guess is then the host in the other node's `advertised` key.
 pub(super) fn correct_other_brokers(config: &mut Config, written: &[NodeTable]) {
     let local_listeners = config.this_node().listeners.clone();
     for (index, table) in written.iter().enumerate().filter(|(index, _)| *index != config.this) {
@@ -74,7 +77,8 @@ impl KeyListener {
     }
 }
 
-/// The properties for one service of a node: those of the node's broker (`of_node`) override the common ones. Properties that kafka-node decides are left out.
+/// The properties for one service of a node: those of the node's broker (`of_node`) override the common ones.
+/// Properties that kafka-node decides are left out.
 fn service_properties(
     files: &Files<'_>,
     config: &mut Config,
@@ -203,8 +207,8 @@ fn broker_listeners(
     Ok(listeners)
 }
 
-/// The value with `{name}`, `{address}` and `{id}` replaced by those of the node. Passwords stay unchanged, and so does `${name}`, which is a
-/// variable of another program.
+/// The value with `{name}`, `{address}` and `{id}` replaced by those of the node. Passwords stay unchanged, and so does
+/// `${name}`, which is a variable of another program.
 fn with_node_values(property: &Property, node: &Node, id: &str) -> String {
     let mut text = property.value.clone();
     if is_secret(&property.key) && !property.key.ends_with("jaas.config") && super::why_unread(&text).is_none() {
@@ -337,7 +341,8 @@ fn on_zookeeper(config: &Config, node: &Node, key: &str, text: &str) -> Option<R
         "clientPortAddress" => {
             reserved([node.address.clone(), node.name.to_string()], "set the address of the [[node]] instead")
         }
-        // If `peerType` contradicts the server.N lines, ZooKeeper uses the lines (QuorumPeerConfig of 3.5 to 3.9: "Defaulting to servers list").
+        // If `peerType` contradicts the server.N lines, ZooKeeper uses the lines (QuorumPeerConfig of 3.5 to 3.9:
+        // "Defaulting to servers list").
         "peerType" if node.votes => ignored(
             Some("participant"),
             "this ZooKeeper server has a vote; remove the property, and if you want an observer, set observer = true in the server's [[node]]",
@@ -346,8 +351,9 @@ fn on_zookeeper(config: &Config, node: &Node, key: &str, text: &str) -> Option<R
             Some("observer"),
             "remove it, because observer = true in the [[node]] makes this ZooKeeper server an observer",
         ),
-        // ZooKeeper writes a reconfigured membership to a separate file (QuorumPeer.setQuorumVerifier of 3.5 to 3.9), but kafka-node renders the
-        // original one again at each start. The old and the new members could then each elect a leader.
+        // ZooKeeper writes a reconfigured membership to a separate file (QuorumPeer.setQuorumVerifier of 3.5 to 3.9),
+        // but kafka-node renders the original one again at each start. The old and the new members could then each
+        // elect a leader.
         "reconfigEnabled" if text.eq_ignore_ascii_case("true") => ignored(
             None,
             "the value stays false, because kafka-node takes the ZooKeeper servers from the [[node]]s at each start; remove the property, and if you have changed the servers with ZooKeeper's command reconfig, make the same changes to the [[node]]s before the next start",

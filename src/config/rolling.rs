@@ -1,5 +1,6 @@
 //! Which changes a rolling restart can make. Halfway through, some nodes run with the old settings and some with the
-//! new ones, and each side must still reach the other. `cli::roll` asks before it begins, and each node before its step.
+//! new ones, and each side must still reach the other. `cli::roll` asks before it begins, and each node before its
+//! step.
 
 use crate::model::Role;
 

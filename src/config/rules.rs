@@ -1,5 +1,5 @@
-//! Validates all files together: which node this machine is, which keys contradict each other, and which settings work but are not advisable. `config::read`
-//! calls it.
+//! Validates all files together: which node this machine is, which keys contradict each other, and which settings work
+//! but are not advisable. `config::read` calls it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,17 +13,19 @@ use super::kind::ClusterKind;
 use super::valid::{CONTROLLERS, Config, Gate, Heap, JavaHome, JvmOption, Node, NodeTable, Property, Tables};
 use super::{controller_listeners, ports, properties};
 
-/// The time that the safety check and the broker's stop have in a shutdown of the machine. systemd forces the shutdown after
-/// 30 minutes, and the quorum member must stop before that.
+/// The time that the safety check and the broker's stop have in a shutdown of the machine. systemd forces the shutdown
+/// after 30 minutes, and the quorum member must stop before that.
 pub const SHUTDOWN_LIMIT: Duration = Duration::from_secs(27 * 60);
 /// The part of [`SHUTDOWN_LIMIT`] that the safety check must leave to the broker, unless `grace` is shorter.
 const BROKER_SHARE: Duration = Duration::from_secs(10 * 60);
-/// The longest `runtime_dir` in bytes. It contains the control socket, and the path of a Unix socket has at most 107 bytes.
+/// The longest `runtime_dir` in bytes. It contains the control socket, and the path of a Unix socket has at most 107
+/// bytes.
 const LONGEST_RUNTIME_DIR: usize = 90;
 
 type Checked = Result<(), ConfigError>;
 
-/// Validates the merged configuration and returns it for one node: the node called `requested`, else the node with one of `host_names`.
+/// Validates the merged configuration and returns it for one node: the node called `requested`, else the node with one
+/// of `host_names`.
 pub(super) fn validate(
     files: &Files<'_>,
     mut tables: Tables,
@@ -74,7 +76,8 @@ pub(super) fn validate(
     Ok(config)
 }
 
-/// Checks the `[[node]]`s: each must be complete, and no two may have the same name, address, or id of a quorum member or broker.
+/// Checks the `[[node]]`s: each must be complete, and no two may have the same name, address, or id of a quorum member
+/// or broker.
 fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
     let (connect, kraft) = (&tables.zookeeper.connect, tables.cluster.id.is_some());
     let is_external = connect.is_external;
@@ -150,8 +153,8 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
     Ok(nodes)
 }
 
-/// The roles of a node, if its keys agree; else the key that is wrong, and why. `is_external` means an external ZooKeeper ensemble; `kraft` means
-/// controllers instead of ZooKeeper.
+/// The roles of a node, if its keys agree; else the key that is wrong, and why. `is_external` means an external
+/// ZooKeeper ensemble; `kraft` means controllers instead of ZooKeeper.
 fn roles(node: &NodeTable, id: i32, is_external: bool, kraft: bool) -> Result<Roles, (&'static str, String)> {
     let refuse = |key, what: &str| Err((key, what.to_owned()));
     let has = |role| node.roles.contains(&role);
@@ -203,7 +206,8 @@ fn member_id(id: i32) -> Option<u8> {
     u8::try_from(id).ok().filter(|id| *id > 0)
 }
 
-/// Sets the servers of the ensemble to the ZooKeeper servers or controllers among the nodes, except for an external ensemble.
+/// Sets the servers of the ensemble to the ZooKeeper servers or controllers among the nodes, except for an external
+/// ensemble.
 fn ensemble(files: &Files<'_>, config: &mut Config) -> Checked {
     if config.ensemble.is_external {
         return Ok(());
@@ -232,7 +236,8 @@ fn ensemble(files: &Files<'_>, config: &mut Config) -> Checked {
     Err(files.refuse(&[&["node", "0", "roles"], &["node", "0"]], what))
 }
 
-/// The index of this machine's node: the node called `requested`, else the node with this machine's host name (full, then short).
+/// The index of this machine's node: the node called `requested`, else the node with this machine's host name (full,
+/// then short).
 fn this_node(
     files: &Files<'_>,
     nodes: &[Node],
@@ -314,8 +319,8 @@ const REFUSED: &str = "-cp -classpath --class-path -jar -m --module -p --module-
                        -help --help -X --help-extra --list-modules --dry-run --validate-modules -d --describe-module -Xrs \
                        -XX:+ReduceSignalUsage";
 
-/// Checks that each text is one option, and that no option takes control of the JVM away from kafka-node. Whether this Java accepts the option is
-/// tested before the first start, by running it.
+/// Checks that each text is one option, and that no option takes control of the JVM away from kafka-node. Whether this
+/// Java accepts the option is tested before the first start, by running it.
 fn jvm_options(files: &Files<'_>, service: &str, heap: Heap, options: &mut [JvmOption]) -> Checked {
     for (index, option) in options.iter_mut().enumerate() {
         let path = [service, "jvm_options", &index.to_string()];

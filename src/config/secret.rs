@@ -1,10 +1,11 @@
-//! Which keys and texts contain secrets, how they are printed, and the list of secret values that no log may show. Code that prints a property or a command
-//! line calls it.
+//! Which keys and texts contain secrets, how they are printed, and the list of secret values that no log may show. Code
+//! that prints a property or a command line calls it.
 //!
-//! For text that kafka-node prints itself, the key tells whether the value is a secret. The output of a JVM can only be searched for the secret
-//! values.
+//! For text that kafka-node prints itself, the key tells whether the value is a secret. The output of a JVM can only be
+//! searched for the secret values.
 //!
-//! Absent on purpose: masking the output (`logs`), and secrets in files that the configuration refers to, such as key stores and JAAS files.
+//! Absent on purpose: masking the output (`logs`), and secrets in files that the configuration refers to, such as key
+//! stores and JAAS files.
 
 use std::fmt;
 
@@ -101,8 +102,8 @@ fn split_pair(text: &str) -> Option<(&str, &str)> {
     Some((text.get(..end)?, text.get(end + 1..)?))
 }
 
-/// Whether a value contains a secret although its key does not say so: `a password=x`, `{"secret": "x"}`, or a URL with a password. A path that only
-/// contains such a word is not a secret.
+/// Whether a value contains a secret although its key does not say so: `a password=x`, `{"secret": "x"}`, or a URL with
+/// a password. A path that only contains such a word is not a secret.
 pub(super) fn contains_secret(value: &str) -> bool {
     secret_word_end(value).is_some_and(|end| value.get(end..).unwrap_or("").contains(['=', ':']))
         || url_passwords(value).next().is_some()
@@ -122,11 +123,11 @@ pub(super) fn secret_word_end(text: &str) -> Option<usize> {
     WORDS.iter().filter_map(|word| lower.find(word).map(|at| at + word.len())).min()
 }
 
-/// Minimum length in bytes of a secret that is hidden in logs. Shorter values occur in many ordinary words: hiding them would make the log unreadable
-/// and protect little.
+/// Minimum length in bytes of a secret that is hidden in logs. Shorter values occur in many ordinary words: hiding them
+/// would make the log unreadable and protect little.
 const SHORTEST: usize = 4;
-/// Keys with this prefix contain the word `password`, but their values are numbers and names of algorithms. Only those that end with `secret` are
-/// secrets.
+/// Keys with this prefix contain the word `password`, but their values are numbers and names of algorithms. Only those
+/// that end with `secret` are secrets.
 const ENCODER: &str = "password.encoder.";
 /// Values that are never secrets, but occur often in logs.
 const COMMON: [&str; 5] = ["true", "false", "null", "none", "required"];
@@ -134,9 +135,9 @@ const COMMON: [&str; 5] = ["true", "false", "null", "none", "required"];
 const USER: &str = "user_";
 
 impl Config {
-    /// Values that no log may show: those of secret properties, variables and JVM options of all services, and the passwords inside them
-    /// (`password="..."` in a `sasl.jaas.config`). Each occurs once, as written in the file and also without its backslashes. The longest is first,
-    /// so that a value that contains another one is hidden first.
+    /// Values that no log may show: those of secret properties, variables and JVM options of all services, and the
+    /// passwords inside them (`password="..."` in a `sasl.jaas.config`). Each occurs once, as written in the file and
+    /// also without its backslashes. The longest is first, so that a value that contains another one is hidden first.
     pub fn secret_values(&self) -> Vec<String> {
         let mut found = FoundSecrets::default();
         let node = self.this_node();
@@ -154,7 +155,8 @@ impl Config {
     }
 }
 
-/// Like [`Config::secret_values`], for a JVM whose configuration cannot be read: from its properties, and from its arguments and variables.
+/// Like [`Config::secret_values`], for a JVM whose configuration cannot be read: from its properties, and from its
+/// arguments and variables.
 pub fn secret_values<'a>(properties: &[(String, String)], options: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut found = FoundSecrets::default();
     properties.iter().for_each(|(key, value)| found.pair(key, value));

@@ -1,8 +1,9 @@
-//! Properties whose value is in a file: `{ file = "/path" }`, or `{ credential = "name" }` for a credential of systemd. `file` parses the reference, and
-//! `loader` fills in the value.
+//! Properties whose value is in a file: `{ file = "/path" }`, or `{ credential = "name" }` for a credential of systemd.
+//! `file` parses the reference, and `loader` fills in the value.
 //!
-//! A file that cannot be read is no error of the configuration: `status` must work for users who may not read secrets, and `setup` runs before the files exist.
-//! Such a property gets a marker as its value ([`unread`]), and no service starts with it ([`Config::require_secrets`]).
+//! A file that cannot be read is no error of the configuration: `status` must work for users who may not read secrets,
+//! and `setup` runs before the files exist. Such a property gets a marker as its value ([`unread`]), and no service
+//! starts with it ([`Config::require_secrets`]).
 //!
 //! Absent on purpose: reading the files (`loader`), and Kafka's config providers (`security::providers`).
 
@@ -15,8 +16,8 @@ use super::valid::{Config, Property};
 
 /// Begins a value that has not been read. No value of an operator can contain this character.
 const UNREAD: char = '\0';
-/// Marks the `place` (`file:line`) of a property whose value is from a file. Places become comments in the rendered files, so a value is still hidden after its
-/// property was removed.
+/// Marks the `place` (`file:line`) of a property whose value is from a file. Places become comments in the rendered
+/// files, so a value is still hidden after its property was removed.
 pub const FROM_FILE: &str = "; secret from ";
 /// kafka-node needs these properties of every node to validate the configuration, and prints them in messages.
 const PUBLIC: [&str; 10] = [
@@ -58,7 +59,8 @@ pub fn why_unread(value: &str) -> Option<&str> {
     value.strip_prefix(UNREAD)
 }
 
-/// The unread value of the property `name`, if its inline table refers to a file or a credential. Only the path of a file begins with a slash.
+/// The unread value of the property `name`, if its inline table refers to a file or a credential. Only the path of a
+/// file begins with a slash.
 pub(super) fn reference(name: &str, table: &DeTable<'_>) -> Result<Option<String>, String> {
     let Some((key, value)) = table.iter().next().filter(|_| table.len() == 1) else { return Ok(None) };
     let text = value.get_ref().as_str().filter(|text| !text.contains(char::is_control)).unwrap_or_default();
@@ -79,8 +81,8 @@ pub(super) fn reference(name: &str, table: &DeTable<'_>) -> Result<Option<String
 /// The path at which a file or a credential was looked for, and its content or the reason why it cannot be read.
 pub(super) type Content = (PathBuf, Result<Vec<u8>, String>);
 
-/// Replaces each reference by the content of its file. The files of other nodes are tried too, because a node without a broker uses the properties
-/// of another node for its connections.
+/// Replaces each reference by the content of its file. The files of other nodes are tried too, because a node without a
+/// broker uses the properties of another node for its connections.
 pub(super) fn fill(config: &mut Config, read: impl Fn(&str) -> Content) {
     let mut contents = BTreeMap::new();
     for (index, node) in config.nodes.iter_mut().enumerate() {

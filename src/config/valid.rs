@@ -1,6 +1,8 @@
-//! The structs of the configuration: what a file may contain, and the validated result. Later folders rely on it and do not validate it again.
+//! The structs of the configuration: what a file may contain, and the validated result. Later folders rely on it and do
+//! not validate it again.
 //!
-//! Defaults are only in the default file (`defaults`), the parsers of values in `notation`, and the rules between keys in `rules`.
+//! Defaults are only in the default file (`defaults`), the parsers of values in `notation`, and the rules between keys
+//! in `rules`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -127,11 +129,13 @@ pub struct Node {
     /// The host that other nodes connect to; the node's name by default. An IPv6 address is in brackets.
     pub address: String,
     pub roles: Roles,
-    /// The number that people use for the node: `id`, or the broker's id if the node has no quorum member (ZooKeeper server or controller).
+    /// The number that people use for the node: `id`, or the broker's id if the node has no quorum member (ZooKeeper
+    /// server or controller).
     pub id: i32,
     /// `id` if the node has a ZooKeeper server; else 0.
     pub my_id: MyId,
-    /// The `node.id` of its controller: `controller_id`, else `id` plus [`CONTROLLERS`], because controllers and brokers must have different ids.
+    /// The `node.id` of its controller: `controller_id`, else `id` plus [`CONTROLLERS`], because controllers and
+    /// brokers must have different ids.
     pub controller: i32,
     /// The node has a quorum member with a vote, so not an observer.
     pub votes: bool,

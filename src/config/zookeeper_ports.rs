@@ -1,7 +1,8 @@
-//! The client ports of the nodes' ZooKeeper servers: the plain one, and the one with TLS (`secureClientPort`). The checks of ports, the plan and the probes use
-//! them.
+//! The client ports of the nodes' ZooKeeper servers: the plain one, and the one with TLS (`secureClientPort`). The
+//! checks of ports, the plan and the probes use them.
 //!
-//! They follow from the properties of ZooKeeper and Kafka, so that each step from plain connections to TLS is one change and one rolling restart.
+//! They follow from the properties of ZooKeeper and Kafka, so that each step from plain connections to TLS is one
+//! change and one rolling restart.
 
 use std::net::Ipv4Addr;
 
@@ -13,7 +14,8 @@ pub(super) fn is_loopback(address: &str) -> bool {
 }
 
 impl Config {
-    /// The secure client port, if the brokers and kafka-node connect to it. With `client.portUnification` the brokers use TLS on the plain port.
+    /// The secure client port, if the brokers and kafka-node connect to it. With `client.portUnification` the brokers
+    /// use TLS on the plain port.
     pub fn zookeeper_tls_port(&self) -> Option<u16> {
         let zookeeper = &self.zookeeper;
         let is_on = |properties, key| value(properties, key).is_some_and(|text| text.eq_ignore_ascii_case("true"));

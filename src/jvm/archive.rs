@@ -1,10 +1,10 @@
-//! Class data archives of the JVMs (class data sharing). Java reads and verifies the classes once and writes them to an archive. Every later start
-//! maps the archive into memory, which saves a third of the work of a start (ADR 9).
+//! Class data archives of the JVMs (class data sharing). Java reads and verifies the classes once and writes them to an
+//! archive. Every later start maps the archive into memory, which saves a third of the work of a start (ADR 9).
 //!
-//! A start without an archive writes a list of its classes to `cache_dir`. [`Archive::create`] creates the archive beside that list, and the next
-//! start uses it. The file name contains a hash of everything that the archive depends on, so an archive that does not fit is not found. The JVM
-//! checks the archive again, and starts without it if it does not fit. `run_task` adds the option to a start; `children`, `next_release` and
-//! `kafka-node warm` create archives.
+//! A start without an archive writes a list of its classes to `cache_dir`. [`Archive::create`] creates the archive
+//! beside that list, and the next start uses it. The file name contains a hash of everything that the archive depends
+//! on, so an archive that does not fit is not found. The JVM checks the archive again, and starts without it if it does
+//! not fit. `run_task` adds the option to a start; `children`, `next_release` and `kafka-node warm` create archives.
 //!
 //! Effects: runs Java, until it is cancelled; writes only to `cache_dir`.
 
@@ -26,7 +26,8 @@ use crate::machine::jvm_options;
 
 /// The first Java release that can archive the classes of an application.
 pub const OLDEST_JAVA: u32 = 11;
-/// Options with which an operator selects another archive. Java rejects each of them in combination with `ARCHIVE_OPTION` or `CLASS_LIST_OPTION`.
+/// Options with which an operator selects another archive. Java rejects each of them in combination with
+/// `ARCHIVE_OPTION` or `CLASS_LIST_OPTION`.
 const OTHER_ARCHIVE_OPTIONS: [&str; 5] =
     ["-Xshare", "-XX:SharedArchive", "-XX:AOT", "-XX:+AutoCreateSharedArchive", "-XX:ArchiveClassesAtExit"];
 /// The `nice` value for work that nothing waits for.
@@ -44,7 +45,8 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// The archive of `service`. `None` if its Java release has no archives, or if the operator selected another archive.
+    /// The archive of `service`. `None` if its Java release has no archives, or if the operator selected another
+    /// archive.
     pub fn of(plan: &Plan, service: &ServiceSpec) -> Option<Archive> {
         let selects_other = |arg: &Reasoned| OTHER_ARCHIVE_OPTIONS.iter().any(|option| arg.text.starts_with(option));
         if plan.facts.java.major < OLDEST_JAVA || service.args.iter().any(selects_other) {
@@ -62,7 +64,8 @@ impl Archive {
         })
     }
 
-    /// The option to put before the other options of the JVM: use the archive, or list the classes if there is no archive yet.
+    /// The option to put before the other options of the JVM: use the archive, or list the classes if there is no
+    /// archive yet.
     pub fn option(&self) -> Reasoned {
         if self.file.is_file() {
             let why = "class data archive, with which the JVM needs a third less CPU time to start".to_owned();
@@ -85,12 +88,14 @@ impl Archive {
         &self.class_list
     }
 
-    /// Uses the classes of another release. Java leaves out those that do not exist in this one. Returns `false` if the other archive has no list.
+    /// Uses the classes of another release. Java leaves out those that do not exist in this one. Returns `false` if the
+    /// other archive has no list.
     pub fn copy_class_list(&self, other: &Archive) -> bool {
         fs::copy(&other.class_list, &self.class_list).is_ok()
     }
 
-    /// Creates the archive and removes those that it replaces. Gives up when `is_cancelled` returns `true`. Blocks for some seconds.
+    /// Creates the archive and removes those that it replaces. Gives up when `is_cancelled` returns `true`. Blocks for
+    /// some seconds.
     ///
     /// # Errors
     /// The reason why there is no archive, as text.
@@ -106,7 +111,8 @@ impl Archive {
         Ok(())
     }
 
-    /// As [`Archive::create_and_remove_outdated`], but keeps the archives of other releases, and runs Java with this `nice` value.
+    /// As [`Archive::create_and_remove_outdated`], but keeps the archives of other releases, and runs Java with this
+    /// `nice` value.
     pub fn create(&self, service: &ServiceSpec, nice: u8, is_cancelled: impl Fn() -> bool) -> Result<(), String> {
         let failed = |what: &Path, error: &dyn ToString| format!("{}: {}", what.display(), error.to_string());
         if !self.class_list.is_file() {
@@ -135,7 +141,8 @@ impl Archive {
             .and_then(|()| fs::rename(&temporary, &self.file).map_err(|error| failed(&self.file, &error)));
         let _ = fs::remove_file(&temporary);
         if created.is_err() && !is_cancelled() {
-            // Remove a list from which no archive can be made. The next start writes a new one. A good list is kept for the next release.
+            // Remove a list from which no archive can be made. The next start writes a new one. A good list is kept for
+            // the next release.
             let _ = fs::remove_file(&self.class_list);
         }
         created
@@ -158,7 +165,8 @@ const ARCHIVE_OPTION: &str = "-XX:SharedArchiveFile=";
 /// Java option to write the class list.
 const CLASS_LIST_OPTION: &str = "-XX:DumpLoadedClassList=";
 
-/// The jars in the order in which the JVM finds them (that of their directory), each with its size and modification time.
+/// The jars in the order in which the JVM finds them (that of their directory), each with its size and modification
+/// time.
 fn jars(class_path: &str) -> String {
     let stamp = |path: PathBuf| match fs::metadata(&path) {
         Ok(meta) => format!("{} {} {}.{}\n", path.display(), meta.size(), meta.mtime(), meta.mtime_nsec()),

@@ -1,6 +1,7 @@
-//! The JVMs of this node. The event loop (`runtime::node`) uses [`Children`] to start and signal them, to adopt those of an earlier supervisor, and
-//! to hand them over at a reload. Each run (one JVM process) has a task of its own (`run_task`). [`find_runs`] checks which recorded runs are still
-//! alive. That can block on a process that hangs in the kernel, so it must not run on the loop.
+//! The JVMs of this node. The event loop (`runtime::node`) uses [`Children`] to start and signal them, to adopt those
+//! of an earlier supervisor, and to hand them over at a reload. Each run (one JVM process) has a task of its own
+//! (`run_task`). [`find_runs`] checks which recorded runs are still alive. That can block on a process that hangs in
+//! the kernel, so it must not run on the loop.
 //!
 //! Effects: a task per run; reads `/proc`, and syncs ZooKeeper's snapshots.
 
@@ -36,20 +37,23 @@ use super::run_task::RunTask;
 use super::sweep::{SweepResult, SweptRun, end};
 use super::{Order, RunRecord, RunStore, find_process};
 
-/// Delay before a process is checked again if its state could not be determined. Waiting is better than starting a second JVM beside a running one.
+/// Delay before a process is checked again if its state could not be determined. Waiting is better than starting a
+/// second JVM beside a running one.
 const CHECK_AGAIN: Duration = Duration::from_millis(500);
 /// Maximum number of checks. After that the run counts as running, and the task that adopts it notices its exit.
 const CHECKS: u32 = 20;
-/// When a node has been healthy for this long, it creates missing class data archives. Most classes are loaded by then, and the other nodes have
-/// finished their start. A broker that is killed earlier has no archive, and needs twice as long to start.
+/// When a node has been healthy for this long, it creates missing class data archives. Most classes are loaded by then,
+/// and the other nodes have finished their start. A broker that is killed earlier has no archive, and needs twice as
+/// long to start.
 const HEALTHY_FOR: Duration = Duration::from_secs(30);
 /// Maximum wait for an entry in the run file when another step depends on it: the disk may hang.
 const RECORD_LIMIT: Duration = Duration::from_secs(2);
 /// Clock ticks per second of the start times in `/proc/PID/stat`: USER_HZ.
 const TICKS: f64 = 100.0;
 
-/// ZooKeeper 3.5.8 does not sync its snapshots. A power cut within the first half minute then leaves an empty file. A server that had received
-/// all its data from the leader then starts without that data, or not at all (both seen in the test bed).
+/// ZooKeeper 3.5.8 does not sync its snapshots. A power cut within the first half minute then leaves an empty file. A
+/// server that had received all its data from the leader then starts without that data, or not at all (both seen in the
+/// test bed).
 fn sync_snapshots(data: &Path) -> io::Result<()> {
     for entry in fs::read_dir(data)? {
         let entry = entry?;
@@ -69,8 +73,8 @@ pub struct Children {
     events: mpsc::Sender<Event>,
     runs: BTreeMap<Role, RunHandle>,
     secrets: Arc<[Vec<u8>]>,
-    /// `archived_for` is the value of `healthy_since` when missing class data archives were last checked. `archiving` is the task that
-    /// creates them until `unhealthy` is set.
+    /// `archived_for` is the value of `healthy_since` when missing class data archives were last checked. `archiving`
+    /// is the task that creates them until `unhealthy` is set.
     archived_for: Option<Moment>,
     archiving: Option<JoinHandle<()>>,
     unhealthy: Arc<AtomicBool>,
@@ -111,7 +115,8 @@ impl Children {
         self.start_task(spec, run, Watches::new(role), |task, orders| tokio::spawn(task.start(orders)));
     }
 
-    /// Adopts the process of `record`, which an earlier supervisor started. `running` is the plan as the JVMs run with it.
+    /// Adopts the process of `record`, which an earlier supervisor started. `running` is the plan as the JVMs run with
+    /// it.
     pub fn adopt(&mut self, record: RunRecord, running: &Plan) {
         let (role, run) = (record.role, record.run);
         // If nothing is known about the JVM, its output must still be read.
@@ -130,10 +135,12 @@ impl Children {
     pub fn retire(&self, mut record: RunRecord) {
         let (writer, journal, plan) = (self.writer.clone(), self.journal.clone(), Arc::clone(&self.plan));
         tokio::spawn(async move {
-            // Nothing needs the data of a controller whose migration was given up. Without a quorum it would take seconds to exit, and refuse requests.
+            // Nothing needs the data of a controller whose migration was given up. Without a quorum it would take
+            // seconds to exit, and refuse requests.
             let grace = if record.role == Role::Controller { Duration::ZERO } else { plan.config.stop.grace };
             let result = end(&plan.config.paths.state_dir, &mut record, grace).await;
-            // After a reload the process is a child of this one, and stays a zombie until it is reaped. For another parent's child this fails at once.
+            // After a reload the process is a child of this one, and stays a zombie until it is reaped. For another
+            // parent's child this fails at once.
             if let (SweepResult::Terminated(_) | SweepResult::Killed(_), Some(process)) = (&result, record.process) {
                 spawn_blocking(move || waitpid(Pid::from_raw(process.pid), None));
             }
@@ -205,8 +212,8 @@ impl Children {
         self.writer.write(move |runs| runs.add(role, run, fact));
     }
 
-    /// Creates missing class data archives once the node has been healthy for a while. When the node becomes unhealthy, an archive in progress is
-    /// abandoned.
+    /// Creates missing class data archives once the node has been healthy for a while. When the node becomes unhealthy,
+    /// an archive in progress is abandoned.
     pub fn archive(&mut self, healthy_since: Option<Moment>, now: Moment) {
         self.unhealthy.store(healthy_since.is_none(), Ordering::Relaxed);
         if healthy_since == self.archived_for || healthy_since.is_none_or(|since| now.since(since) < HEALTHY_FOR) {
@@ -248,7 +255,8 @@ impl Children {
         self.writer.write(move |runs| runs.remove(role, run));
     }
 
-    /// The pid of `run`, if its process is running, and the progress that its output reports. The probe adds the kernel's counters.
+    /// The pid of `run`, if its process is running, and the progress that its output reports. The probe adds the
+    /// kernel's counters.
     pub fn progress(&self, role: Role, run: RunId) -> (Option<i32>, Progress) {
         self.handle(role, run).map_or_else(Default::default, |handle| (*handle.pid.borrow(), handle.watches.progress()))
     }
@@ -269,8 +277,9 @@ impl Children {
         self.runs.get(&role).and_then(|handle| *handle.pid.borrow())
     }
 
-    /// Releases all processes and writes the run file, so that the program version that replaces this one can adopt them. Reading of their
-    /// output stops at a byte boundary, so nothing is lost. If a process is being started at this moment, waits for it.
+    /// Releases all processes and writes the run file, so that the program version that replaces this one can adopt
+    /// them. Reading of their output stops at a byte boundary, so nothing is lost. If a process is being started at
+    /// this moment, waits for it.
     pub async fn hand_over(&mut self) {
         self.unhealthy.store(true, Ordering::Relaxed);
         if let Some(archiving) = self.archiving.take() {
@@ -284,7 +293,8 @@ impl Children {
     }
 }
 
-/// Checks the process of every recorded run. Returns all runs for the supervisor, and the records of those that are running, to be adopted.
+/// Checks the process of every recorded run. Returns all runs for the supervisor, and the records of those that are
+/// running, to be adopted.
 pub fn find_runs(runs: &RunStore) -> (FoundRuns, Vec<RunRecord>) {
     let (mut found, mut running) = (FoundRuns::default(), Vec::new());
     for record in runs.all() {
@@ -397,7 +407,8 @@ mod tests {
         on_a_loop(async {
             let line =
                 "[2020-08-06 10:11:12,345] INFO [Log partition=t-1, dir=/d] Loading producer state till offset 7";
-            // As much as a pipe holds, written at once. The last line has no line feed: the JVM exited while writing it.
+            // As much as a pipe holds, written at once. The last line has no line feed: the JVM exited while writing
+            // it.
             let lines = 60_000 / (line.len() + 1);
             let words = dir.path().join("words");
             std::fs::write(&words, vec![line; lines].join("\n")).expect("written");

@@ -1,14 +1,18 @@
-//! Finds out for `run_task` why a JVM exited, from what the kernel and the JVM left behind: an out-of-memory kill, and the crash report (`hs_err_pidN.log`).
+//! Finds out for `run_task` why a JVM exited, from what the kernel and the JVM left behind: an out-of-memory kill, and
+//! the crash report (`hs_err_pidN.log`).
 //!
-//! A baseline is taken right after the process has started, because only changes of the counters and files are meaningful. There are three
-//! sources for an out-of-memory kill: the kernel log, which names the pid; the counter of the process's memory cgroup; and the counter of the
-//! machine. Each source alone distinguished a Java 17 that the kernel killed in a cgroup of 150 MB (version 1, kernel 6.18) from one that
-//! `kill -9` killed. Both counters exist since kernel 4.13 (version 1: `oom_kill` of `memory.oom_control`, version 2: of `memory.events`; the
-//! machine: of `/proc/vmstat`). Kernel 3.10 has neither, and reports kills only in its log. The kernel counts a kill in the cgroup of the
-//! victim, whatever the reason for the memory shortage, and before it sends the signal: when the victim is reaped, the kill has been counted.
+//! A baseline is taken right after the process has started, because only changes of the counters and files are
+//! meaningful. There are three sources for an out-of-memory kill: the kernel log, which names the pid; the counter of
+//! the process's memory cgroup; and the counter of the machine. Each source alone distinguished a Java 17 that the
+//! kernel killed in a cgroup of 150 MB (version 1, kernel 6.18) from one that `kill -9` killed. Both counters exist
+//! since kernel 4.13 (version 1: `oom_kill` of `memory.oom_control`, version 2: of `memory.events`; the machine: of
+//! `/proc/vmstat`). Kernel 3.10 has neither, and reports kills only in its log. The kernel counts a kill in the cgroup
+//! of the victim, whatever the reason for the memory shortage, and before it sends the signal: when the victim is
+//! reaped, the kill has been counted.
 //!
-//! All users can read `/dev/kmsg` if `kernel.dmesg_restrict` is 0, as on CentOS 7. Otherwise that requires CAP_SYSLOG, but later kernels have
-//! the counters. The log contains pids of the host; in a container they do not match the pids there.
+//! All users can read `/dev/kmsg` if `kernel.dmesg_restrict` is 0, as on CentOS 7. Otherwise that requires CAP_SYSLOG,
+//! but later kernels have the counters. The log contains pids of the host; in a container they do not match the pids
+//! there.
 //!
 //! Effects: reads `/proc`, cgroups, the kernel's log and crash reports.
 
@@ -45,7 +49,8 @@ pub struct Baseline {
 const SIGKILL: i32 = 9;
 
 impl Baseline {
-    /// Records the current state for the run of `spec` that was just started or adopted as `pid`. Keeps one descriptor open, for the kernel log.
+    /// Records the current state for the run of `spec` that was just started or adopted as `pid`. Keeps one descriptor
+    /// open, for the kernel log.
     ///
     /// Blocks as long as the disk of the service's directory does; otherwise it takes 0.5 ms.
     pub fn take(root: &HostRoot, spec: &ServiceSpec, pid: i32) -> Baseline {
@@ -56,16 +61,18 @@ impl Baseline {
         Baseline { pid, counters, before: kills, latest: kills, log: kernel_log(root), reports }
     }
 
-    /// Reads the counters again, so that an old kill in the same cgroup is not attributed to this run. Call it about once a minute; it takes 0.1 ms.
+    /// Reads the counters again, so that an old kill in the same cgroup is not attributed to this run. Call it about
+    /// once a minute; it takes 0.1 ms.
     ///
-    /// The previous reading remains the baseline: a process exits some time after the kernel has counted its kill, and a refresh in
-    /// between must not hide that kill.
+    /// The previous reading remains the baseline: a process exits some time after the kernel has counted its kill, and
+    /// a refresh in between must not hide that kill.
     pub fn refresh(&mut self) {
         self.before = std::mem::replace(&mut self.latest, self.counters.read());
     }
 
-    /// Returns whether the kernel's OOM killer killed the run, which exited with `status`, and the JVM's own crash report, if this run wrote one.
-    /// Takes 0.4 ms (30 ms if the kernel log is full of new records), plus the time of the disk of the service's directory.
+    /// Returns whether the kernel's OOM killer killed the run, which exited with `status`, and the JVM's own crash
+    /// report, if this run wrote one. Takes 0.4 ms (30 ms if the kernel log is full of new records), plus the time of
+    /// the disk of the service's directory.
     pub fn compare(mut self, status: ExitStatus) -> (bool, Option<PathBuf>) {
         (self.oom_killed(status), self.reports.written())
     }
@@ -73,7 +80,8 @@ impl Baseline {
     fn oom_killed(&mut self, status: ExitStatus) -> bool {
         let counted = match status {
             ExitStatus::Signal(SIGKILL) => true,
-            // An adopted JVM was only seen to disappear from /proc, so its status is unknown. Then only the log counts, since it names the pid.
+            // An adopted JVM was only seen to disappear from /proc, so its status is unknown. Then only the log counts,
+            // since it names the pid.
             ExitStatus::Unseen => false,
             ExitStatus::Signal(_) | ExitStatus::Code(_) => return false,
         };
@@ -91,7 +99,8 @@ struct MemoryKills {
 }
 
 impl MemoryKills {
-    /// Whether the process may have been killed since `before`. The counter of its cgroup takes precedence over that of the machine.
+    /// Whether the process may have been killed since `before`. The counter of its cgroup takes precedence over that of
+    /// the machine.
     fn grown_since(self, before: MemoryKills) -> bool {
         let grown = |now: Option<u64>, then: Option<u64>| Some(now? > then?);
         grown(self.group, before.group).or(grown(self.machine, before.machine)).unwrap_or(false)
@@ -124,10 +133,11 @@ fn kills(path: &Path) -> Option<u64> {
     String::from_utf8_lossy(&text).lines().find_map(|line| line.strip_prefix("oom_kill ")?.trim().parse().ok())
 }
 
-/// Maximum length of a record of the kernel log. The kernel rejects a read into a buffer that is too small for the record.
+/// Maximum length of a record of the kernel log. The kernel rejects a read into a buffer that is too small for the
+/// record.
 const RECORD: usize = 8192;
-/// Maximum number of records to read: a ring buffer of the usual 256 KB holds about 3,000. A time limit could miss the victim's record,
-/// because the supervisor itself hardly gets CPU time when memory is short.
+/// Maximum number of records to read: a ring buffer of the usual 256 KB holds about 3,000. A time limit could miss the
+/// victim's record, because the supervisor itself hardly gets CPU time when memory is short.
 const MOST_RECORDS: u32 = 20_000;
 
 fn kernel_log(root: &HostRoot) -> Option<File> {
@@ -150,7 +160,8 @@ fn log_names_victim(log: &mut impl Read, pid: i32) -> Option<bool> {
                     named = Some(named == Some(true) || victim == pid);
                 }
             }
-            // The record was overwritten before it was read. The next read continues with the oldest record that exists.
+            // The record was overwritten before it was read. The next read continues with the oldest record that
+            // exists.
             Err(error) if error.raw_os_error() == Some(Errno::EPIPE as i32) => {}
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             // Usually the end of the log.
@@ -160,17 +171,18 @@ fn log_names_victim(log: &mut impl Read, pid: i32) -> Option<bool> {
     named
 }
 
-/// Returns the text of a record `PRIORITY,SEQUENCE,MICROSECONDS,FLAGS;TEXT` if the kernel itself wrote it. Records of other programs have a
-/// facility, so their priority is 8 or more.
+/// Returns the text of a record `PRIORITY,SEQUENCE,MICROSECONDS,FLAGS;TEXT` if the kernel itself wrote it. Records of
+/// other programs have a facility, so their priority is 8 or more.
 fn from_kernel(line: &str) -> Option<&str> {
     let (head, text) = line.split_once(';')?;
     let priority: u32 = head.split(',').next()?.parse().ok()?;
     (priority < 8).then_some(text)
 }
 
-/// Extracts the pid from a log line about an out-of-memory kill. Kernel 3.10: `Killed process 812 (java) total-vm:...` (RHEL: `(java), UID 985, `).
-/// Since 5.0 the line starts with `Out of memory: ` or `Memory cgroup out of memory: `, and there is a line `oom-kill:...,task=java,pid=812,uid=985`.
-/// `Kill process 812 (java) score 900 or sacrifice child` only announces a kill: the victim may be a child.
+/// Extracts the pid from a log line about an out-of-memory kill. Kernel 3.10: `Killed process 812 (java) total-vm:...`
+/// (RHEL: `(java), UID 985, `). Since 5.0 the line starts with `Out of memory: ` or `Memory cgroup out of memory: `,
+/// and there is a line `oom-kill:...,task=java,pid=812,uid=985`. `Kill process 812 (java) score 900 or sacrifice child`
+/// only announces a kill: the victim may be a child.
 fn victim(text: &str) -> Option<i32> {
     let after = match text.split_once("Killed process ") {
         Some((_, after)) => after,
@@ -182,8 +194,9 @@ fn victim(text: &str) -> Option<i32> {
 
 const ERROR_FILE: &str = "-XX:ErrorFile=";
 
-/// The paths where a JVM may write its crash report, and the files that were there when the run began. A report is new if the file did not
-/// exist or has changed. Its name and time are not enough: pids are reused, and a clock may be set back.
+/// The paths where a JVM may write its crash report, and the files that were there when the run began. A report is new
+/// if the file did not exist or has changed. Its name and time are not enough: pids are reused, and a clock may be set
+/// back.
 #[derive(Debug)]
 struct CrashReports(Vec<(PathBuf, Option<FileId>)>);
 
@@ -208,7 +221,8 @@ impl CrashReports {
     }
 }
 
-/// Possible paths of the crash report. The JVM uses the last `-XX:ErrorFile`; if it cannot write there, the working directory, and then `/tmp`.
+/// Possible paths of the crash report. The JVM uses the last `-XX:ErrorFile`; if it cannot write there, the working
+/// directory, and then `/tmp`.
 fn places<'a>(
     mut args: impl DoubleEndedIterator<Item = &'a str>,
     directory: &Path,
@@ -310,8 +324,8 @@ mod tests {
     #[test]
     fn signal_counters_and_kernel_log_together_prove_an_oom_kill() {
         let counted = Some((4, 11));
-        // Columns: description; kill counters of the cgroup and the machine after the exit (3 and 10 before it); pids in the kernel
-        // log; exit status; expected result.
+        // Columns: description; kill counters of the cgroup and the machine after the exit (3 and 10 before it); pids
+        // in the kernel log; exit status; expected result.
         for (what, kills, victims, status, expected) in [
             ("its cgroup counted a kill", counted, None, KILLED, true),
             ("another signal killed it", counted, None, ExitStatus::Signal(11), false),
@@ -394,7 +408,8 @@ mod tests {
             (kills(None, Some(7)), kills(None, Some(8)), true),
             (kills(None, Some(7)), kills(None, Some(7)), false),
             (kills(None, None), kills(None, None), false),
-            // A counter that exists only before or only after proves nothing; one that decreased belongs to another cgroup.
+            // A counter that exists only before or only after proves nothing; one that decreased belongs to another
+            // cgroup.
             (kills(Some(3), None), kills(None, None), false),
             (kills(None, None), kills(Some(3), Some(3)), false),
             (kills(Some(3), Some(7)), kills(Some(0), Some(0)), false),

@@ -1,8 +1,9 @@
-//! Writes the files that a JVM needs, before `run_process` starts it. Files that the plan generates ("rendered") are replaced atomically. Files that
-//! identify the owner of a data directory (`myid`, `meta.properties`) are written once and never changed.
+//! Writes the files that a JVM needs, before `run_process` starts it. Files that the plan generates ("rendered") are
+//! replaced atomically. Files that identify the owner of a data directory (`myid`, `meta.properties`) are written once
+//! and never changed.
 //!
-//! This module never creates data directories. If one is missing, its disk is not mounted. A new `myid` on the disk below the mount point
-//! would start this node with the id of a server but without that server's data.
+//! This module never creates data directories. If one is missing, its disk is not mounted. A new `myid` on the disk
+//! below the mount point would start this node with the id of a server but without that server's data.
 //!
 //! Effects: writes and removes files and directories; reads random bytes.
 
@@ -18,7 +19,8 @@ use crate::machine::atomic_write::{Durability, create_whole, write_whole};
 use crate::model::SpawnFailure;
 use crate::plan::{RenderedFile, ServiceSpec, features, login, properties};
 
-/// Rendered properties may contain passwords that an operator configured, so only their owner, the JVM's user, can read them.
+/// Rendered properties may contain passwords that an operator configured, so only their owner, the JVM's user, can read
+/// them.
 const RENDERED_MODE: u32 = 0o600;
 /// Records and `myid` contain no secrets, so the group can read them.
 pub(super) const PLAIN_MODE: u32 = 0o640;
@@ -59,7 +61,8 @@ fn write_identity(files: &[RenderedFile]) -> Result<(), SpawnFailure> {
     Ok(())
 }
 
-/// Removes an empty file, which prevents the service from starting. A full disk leaves such files, and they contain nothing to lose.
+/// Removes an empty file, which prevents the service from starting. A full disk leaves such files, and they contain
+/// nothing to lose.
 fn remove_blank(path: &Path) -> io::Result<()> {
     match fs::read(path) {
         Ok(present) if is_blank(&present) => fs::remove_file(path),
@@ -75,8 +78,8 @@ fn write_once(file: &RenderedFile) -> Result<(), SpawnFailure> {
     check_id(file, &fs::read(path).map_err(|error| failure(path, &error))?)
 }
 
-/// Writes the features of a new cluster if the controller's directory is not formatted yet. A formatted directory belongs to a
-/// cluster that already has features.
+/// Writes the features of a new cluster if the controller's directory is not formatted yet. A formatted directory
+/// belongs to a cluster that already has features.
 fn write_features(file: &RenderedFile) -> Result<(), SpawnFailure> {
     match file.path.with_file_name("meta.properties").exists() {
         true => Ok(()),
@@ -92,7 +95,8 @@ fn write_if_absent(path: &Path, content: &[u8]) -> Result<(), SpawnFailure> {
 /// properties to `meta.properties`.
 fn check_id(file: &RenderedFile, present: &[u8]) -> Result<(), SpawnFailure> {
     let (configured, mut stored) = (properties::parse(file.text.as_bytes()), properties::parse(present));
-    // Kafka without ZooKeeper accepts the file of a broker that migrated (`MetaProperties`, version 0). Whether it migrated is checked before a start.
+    // Kafka without ZooKeeper accepts the file of a broker that migrated (`MetaProperties`, version 0). Whether it
+    // migrated is checked before a start.
     if !stored.iter().any(|(key, _)| key == "node.id") {
         let node_id =
             stored.iter().find(|(key, _)| key == "broker.id").map(|(_, id)| ("node.id".to_owned(), id.clone()));

@@ -1,25 +1,29 @@
-//! Reads the performance counters of a JVM (garbage collections, heap, safepoints) from `hsperfdata_USER/PID` in `/tmp`. The hang detection
-//! (`runtime::probes`) and `report::figures` use them.
+//! Reads the performance counters of a JVM (garbage collections, heap, safepoints) from `hsperfdata_USER/PID` in
+//! `/tmp`. The hang detection (`runtime::probes`) and `report::figures` use them.
 //!
-//! Every user can write to `/tmp`, so a file name there proves nothing. The directory and the file must belong to the supervisor's user or to
-//! the user of that process. The reader does not follow links and reads regular files only. A JVM writes the file to `/tmp` regardless of
-//! `java.io.tmpdir`. With `-XX:-UsePerfData`, `-XX:+PerfDisableSharedMem` or a `PrivateTmp` of its own there is no file, and no counters.
+//! Every user can write to `/tmp`, so a file name there proves nothing. The directory and the file must belong to the
+//! supervisor's user or to the user of that process. The reader does not follow links and reads regular files only. A
+//! JVM writes the file to `/tmp` regardless of `java.io.tmpdir`. With `-XX:-UsePerfData`, `-XX:+PerfDisableSharedMem`
+//! or a `PrivateTmp` of its own there is no file, and no counters.
 //!
-//! `jps` and `jstat` read the same file. It has a prologue of 32 bytes, then entries of a name and a value, in the byte order of the machine
-//! (version 2.0, unchanged from Java 5 to 25). The JVM updates the values while they are read. The following was found in files of Kafka 2.6.0
-//! on Java 11 and 17 with G1, and by watching forced collections:
-//! - `sun.os.hrt.ticks` is the JVM's own clock. Its sampler updates it every 50 ms, during a collection too; the clock stops only while the
-//!   process is stopped. All times are in ticks of this clock, `sun.os.hrt.frequency` per second (10^9 on Linux).
-//! - `sun.rt.safepointTime` is a sum that grows when a safepoint ends. Up to Java 11 it includes the time to reach the safepoint; in Java 17
-//!   that time is only in `sun.rt.safepointSyncTime`.
-//! - `sun.gc.collector.N`: 0 is young, 1 is full, 2 is the pauses (remark, cleanup) of the concurrent cycle. All of them stop the application.
-//!   The same is true of the other garbage collectors, except Shenandoah (see below). `invocations` grows when a collection begins and `time`
-//!   when it ends, so an endless full collection would not show in `time`. But `lastEntryTime` is later than `lastExitTime` during a
-//!   collection. The reader adds the age of that collection, so the counters here grow during it.
-//! - `sun.gc.generation.N.maxCapacity` is the whole heap for both the young and the old generation with G1 and generational ZGC
-//!   (`zServiceability.cpp`). With other collectors each generation has its own size.
-//! - The collectors of Shenandoah include concurrent cycles, during which the application runs (`shenandoahMonitoringSupport.cpp`), except
-//!   those that older versions name pauses. Its pauses are in `sun.rt.safepointTime`.
+//! `jps` and `jstat` read the same file. It has a prologue of 32 bytes, then entries of a name and a value, in the byte
+//! order of the machine (version 2.0, unchanged from Java 5 to 25). The JVM updates the values while they are read. The
+//! following was found in files of Kafka 2.6.0 on Java 11 and 17 with G1, and by watching forced collections:
+//! - `sun.os.hrt.ticks` is the JVM's own clock. Its sampler updates it every 50 ms, during a collection too; the clock
+//!   stops only while the process is stopped. All times are in ticks of this clock, `sun.os.hrt.frequency` per second
+//!   (10^9 on Linux).
+//! - `sun.rt.safepointTime` is a sum that grows when a safepoint ends. Up to Java 11 it includes the time to reach the
+//!   safepoint; in Java 17 that time is only in `sun.rt.safepointSyncTime`.
+//! - `sun.gc.collector.N`: 0 is young, 1 is full, 2 is the pauses (remark, cleanup) of the concurrent cycle. All of
+//!   them stop the application. The same is true of the other garbage collectors, except Shenandoah (see below).
+//!   `invocations` grows when a collection begins and `time` when it ends, so an endless full collection would not show
+//!   in `time`. But `lastEntryTime` is later than `lastExitTime` during a collection. The reader adds the age of that
+//!   collection, so the counters here grow during it.
+//! - `sun.gc.generation.N.maxCapacity` is the whole heap for both the young and the old generation with G1 and
+//!   generational ZGC (`zServiceability.cpp`). With other collectors each generation has its own size.
+//! - The collectors of Shenandoah include concurrent cycles, during which the application runs
+//!   (`shenandoahMonitoringSupport.cpp`), except those that older versions name pauses. Its pauses are in
+//!   `sun.rt.safepointTime`.
 //!
 //! One read takes 0.05 ms with 70 names in `/tmp`, and 0.4 ms with 1,000.
 //!
@@ -44,10 +48,12 @@ const MOST_NAMES: usize = 20_000;
 /// Maximum file size in bytes. A JVM writes 32 KB (`PerfDataMemorySize`).
 const FILE_CAP: u64 = 1 << 20;
 
-/// Returns the counters of the JVM `pid`, from `hsperfdata_USER/PID` in `tmp` (`/tmp`), or `None` if they are not available for any reason.
+/// Returns the counters of the JVM `pid`, from `hsperfdata_USER/PID` in `tmp` (`/tmp`), or `None` if they are not
+/// available for any reason.
 ///
-/// Blocks only as long as the file system of `tmp` does. The kernel reuses pids: just after a JVM starts, the file may still be that of an
-/// earlier JVM. If counters decrease, they belong to a different JVM: the clock of one JVM never goes back.
+/// Blocks only as long as the file system of `tmp` does. The kernel reuses pids: just after a JVM starts, the file may
+/// still be that of an earlier JVM. If counters decrease, they belong to a different JVM: the clock of one JVM never
+/// goes back.
 pub fn read(tmp: &Path, pid: i32) -> Option<JvmCounters> {
     let owners = owners(pid);
     let has_trusted_owner = |metadata: &fs::Metadata| owners.contains(&Some(metadata.uid()));
@@ -99,12 +105,12 @@ const ENTRY_HEAD: usize = 20;
 /// Maximum number of collectors and generations. JVMs have at most 3 and 2; entries with a higher index are ignored.
 const MOST: usize = 4;
 
-/// Parses the counters. Missing counters are zero: each garbage collector has its own set, and a JVM whose 32 KB are full (`overflow` in the
-/// prologue) never writes the rest.
+/// Parses the counters. Missing counters are zero: each garbage collector has its own set, and a JVM whose 32 KB are
+/// full (`overflow` in the prologue) never writes the rest.
 ///
-/// Returns `None` if this is not a counter file of this machine, if the JVM has not finished creating it (`accessible` is not set), or
-/// if the clock frequency is missing. If one entry exceeds its bounds, the whole file is rejected: a sum without one of its parts
-/// would jump when that part returns.
+/// Returns `None` if this is not a counter file of this machine, if the JVM has not finished creating it (`accessible`
+/// is not set), or if the clock frequency is missing. If one entry exceeds its bounds, the whole file is rejected: a
+/// sum without one of its parts would jump when that part returns.
 pub fn parse(bytes: &[u8]) -> Option<JvmCounters> {
     let &[m0, m1, m2, m3, ORDER, MAJOR, _minor, 1..=u8::MAX, ..] = bytes else { return None };
     if [m0, m1, m2, m3] != MAGIC || bytes.len() < PROLOGUE {
@@ -151,7 +157,8 @@ struct Collector {
 }
 
 impl Readings {
-    /// Reads the entry at the start of `bytes` and returns its length, or `None` if the entry points outside its own bounds.
+    /// Reads the entry at the start of `bytes` and returns its length, or `None` if the entry points outside its own
+    /// bounds.
     fn take(&mut self, bytes: &[u8]) -> Option<usize> {
         let length = offset_at(bytes, 0)?;
         let entry = bytes.get(..length).filter(|entry| entry.len() >= ENTRY_HEAD)?;

@@ -1,8 +1,9 @@
-//! Determines the inter-broker protocol version of a broker that is about to start. `plan::inter_broker` decides it from the facts at that moment, not at
-//! the start of the supervisor, because other brokers may have joined or changed since then. `run_task` calls this before each start of a broker, and
-//! saves the version in use for the next start.
+//! Determines the inter-broker protocol version of a broker that is about to start. `plan::inter_broker` decides it
+//! from the facts at that moment, not at the start of the supervisor, because other brokers may have joined or changed
+//! since then. `run_task` calls this before each start of a broker, and saves the version in use for the next start.
 //!
-//! Effects: queries other brokers, and ZooKeeper if none of them responds; reads and writes one small file in `state_dir`.
+//! Effects: queries other brokers, and ZooKeeper if none of them responds; reads and writes one small file in
+//! `state_dir`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -22,7 +23,8 @@ use crate::model::Priority;
 use crate::plan::inter_broker::{BrokerProtocol, ClusterProtocol, InterBroker, LastRun, is_ours};
 use crate::plan::{self, Plan, ServiceSpec};
 
-/// Time limit for other brokers. They respond within milliseconds, and a machine that is down must not delay a start for long.
+/// Time limit for other brokers. They respond within milliseconds, and a machine that is down must not delay a start
+/// for long.
 const BROKERS_LIMIT: Duration = Duration::from_secs(1);
 /// Time limit for other brokers if their response is expected to match the saved version.
 const CONFIRM_LIMIT: Duration = Duration::from_millis(300);
@@ -53,7 +55,8 @@ async fn query_cluster(plan: &Arc<Plan>, release: &str) -> ClusterProtocol {
     let answers =
         ask_others(&plan.config, if cluster.is_established(release) { CONFIRM_LIMIT } else { BROKERS_LIMIT }).await;
     let mut cluster = cluster.with_answers(&answers);
-    // The disk is empty and no broker responds. Either this is a new cluster, or this node was replaced and all other brokers are down.
+    // The disk is empty and no broker responds. Either this is a new cluster, or this node was replaced and all other
+    // brokers are down.
     if cluster.last.is_none()
         && !has_data
         && cluster.others.is_empty()
@@ -65,8 +68,8 @@ async fn query_cluster(plan: &Arc<Plan>, release: &str) -> ClusterProtocol {
     cluster
 }
 
-/// Whether the cluster has topics. Also `true` if ZooKeeper cannot be read: a protocol version that is too low can be raised later, but with
-/// one that the other brokers do not understand, the broker cannot work.
+/// Whether the cluster has topics. Also `true` if ZooKeeper cannot be read: a protocol version that is too low can be
+/// raised later, but with one that the other brokers do not understand, the broker cannot work.
 async fn is_in_use(plan: &Plan) -> bool {
     let session = ZooKeeperSession::of(&plan.config);
     let topics = session.has_topics(ZOOKEEPER_LIMIT).await;
@@ -80,7 +83,8 @@ pub fn remember(plan: &Plan, spec: &ServiceSpec) -> io::Result<()> {
     release.and_then(|release| LastRun::of(spec, release)).map_or(Ok(()), |run| write(plan, &run))
 }
 
-/// Saves the protocol version of the running broker `pid` if it was started by a kafka-node version that did not save it. Blocks.
+/// Saves the protocol version of the running broker `pid` if it was started by a kafka-node version that did not save
+/// it. Blocks.
 pub fn remember_adopted(plan: &Plan, pid: i32) -> io::Result<()> {
     if plan.config.uses_controllers() || memory(&plan.config).exists() {
         return Ok(());

@@ -1,8 +1,9 @@
-//! The output of a JVM goes through two named pipes in `state_dir/pipes`, which `run_process` creates and `reader` drains. The JVM itself holds both
-//! ends of each pipe, so the pipes survive the supervisor.
+//! The output of a JVM goes through two named pipes in `state_dir/pipes`, which `run_process` creates and `reader`
+//! drains. The JVM itself holds both ends of each pipe, so the pipes survive the supervisor.
 //!
-//! The JVM therefore never gets EPIPE, and unread output stays in the pipe until the next supervisor opens it by name. When a pipe is full,
-//! the JVM blocks (docs/adr/0013). So a pipe must always be drained at once, and the code that receives the bytes must not block.
+//! The JVM therefore never gets EPIPE, and unread output stays in the pipe until the next supervisor opens it by name.
+//! When a pipe is full, the JVM blocks (docs/adr/0013). So a pipe must always be drained at once, and the code that
+//! receives the bytes must not block.
 //!
 //! Effects: makes named pipes, and reads from them.
 
@@ -32,13 +33,13 @@ use crate::model::{Role, RunId, SpawnFailure};
 use super::files;
 
 const FOLDER: &str = "pipes";
-/// Pipe sizes to request, the largest first. 1 MiB is the default maximum for an unprivileged user (fs.pipe-max-size). If the kernel refuses
-/// all of them, a pipe keeps its initial 64 KiB.
+/// Pipe sizes to request, the largest first. 1 MiB is the default maximum for an unprivileged user (fs.pipe-max-size).
+/// If the kernel refuses all of them, a pipe keeps its initial 64 KiB.
 const SIZES: [i32; 4] = [1 << 20, 1 << 19, 1 << 18, 1 << 17];
 /// Maximum number of bytes of unfinished output that are passed on to the next supervisor.
 pub const UNFINISHED_CAP: usize = 64 * 1024;
-/// How long a pipe is read after its JVM has exited. Reading the JVM's last output takes microseconds; more time is needed only if a process
-/// that the JVM forked still holds the pipe open.
+/// How long a pipe is read after its JVM has exited. Reading the JVM's last output takes microseconds; more time is
+/// needed only if a process that the JVM forked still holds the pipe open.
 pub const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 /// Bytes per read: a quarter of the usual 64 KiB of a pipe.
 const READ_SIZE: usize = 16 * 1024;
@@ -67,7 +68,8 @@ impl ProcessTag {
     }
 }
 
-/// Creates the pipe of `stream`. Returns the supervisor's end, and the JVM's end, which is open for reading and writing.
+/// Creates the pipe of `stream`. Returns the supervisor's end, and the JVM's end, which is open for reading and
+/// writing.
 pub(super) fn make(tag: &ProcessTag, stream: Stream) -> Result<(pipe::Receiver, OwnedFd), SpawnFailure> {
     let path = tag.pipe(stream);
     if let Some(folder) = path.parent() {
@@ -88,8 +90,8 @@ pub(super) fn make(tag: &ProcessTag, stream: Stream) -> Result<(pipe::Receiver, 
     })
 }
 
-/// Opens the reading end of a pipe that an earlier supervisor created for this run. If the named pipe was deleted, opens it through
-/// `/proc/PID/fd` of the JVM `pid`. `None` if that fails too.
+/// Opens the reading end of a pipe that an earlier supervisor created for this run. If the named pipe was deleted,
+/// opens it through `/proc/PID/fd` of the JVM `pid`. `None` if that fails too.
 pub(super) fn open(tag: &ProcessTag, stream: Stream, pid: i32) -> Option<pipe::Receiver> {
     let descriptor = match stream {
         Stream::Out => 1,
@@ -101,7 +103,8 @@ pub(super) fn open(tag: &ProcessTag, stream: Stream, pid: i32) -> Option<pipe::R
     let reader = pipe::OpenOptions::new().open_receiver(&path).ok()?;
     // The kernel may have refused a larger pipe when it was created.
     enlarge(&reader);
-    // If the last writer has already closed the pipe, a new reader sees no end of file until another writer opens and closes it. This line does that.
+    // If the last writer has already closed the pipe, a new reader sees no end of file until another writer opens and
+    // closes it. This line does that.
     let _ = OpenOptions::new().write(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(&path);
     Some(reader)
 }
@@ -111,25 +114,27 @@ pub(super) fn size(pipe: &impl AsFd) -> usize {
     fcntl(pipe, FcntlArg::F_GETPIPE_SZ).ok().and_then(|size| usize::try_from(size).ok()).unwrap_or_default()
 }
 
-/// Makes `pipe` as large as the kernel allows, and never smaller; its content stays. If the kernel refuses (fs.pipe-max-size,
-/// fs.pipe-user-pages-soft), that is not an error: [`RunProcess::pipe_size`](super::RunProcess::pipe_size) reports the actual size.
+/// Makes `pipe` as large as the kernel allows, and never smaller; its content stays. If the kernel refuses
+/// (fs.pipe-max-size, fs.pipe-user-pages-soft), that is not an error:
+/// [`RunProcess::pipe_size`](super::RunProcess::pipe_size) reports the actual size.
 fn enlarge(pipe: &impl AsFd) {
     let present = size(pipe);
-    // The kernel returns EPERM above the user's limit. Then try the next smaller size: a small pipe is better than no JVM.
+    // The kernel returns EPERM above the user's limit. Then try the next smaller size: a small pipe is better than no
+    // JVM.
     let greater = SIZES.iter().filter(|size| usize::try_from(**size).is_ok_and(|size| size > present));
     let _ = greater.copied().find(|size| fcntl(pipe, FcntlArg::F_SETPIPE_SZ(*size)).is_ok());
 }
 
-/// Sets whether `pipe` stays open when this process executes the next program version. An open pipe keeps the last output of a JVM that
-/// exits between the exec and its adoption; [`adopt`](super::adopt) then closes the inherited descriptor. Set it right before the exec,
-/// and reset it if the exec fails.
+/// Sets whether `pipe` stays open when this process executes the next program version. An open pipe keeps the last
+/// output of a JVM that exits between the exec and its adoption; [`adopt`](super::adopt) then closes the inherited
+/// descriptor. Set it right before the exec, and reset it if the exec fails.
 pub fn keep_over_exec(pipe: &pipe::Receiver, keep: bool) -> io::Result<()> {
     let flags = if keep { FdFlag::empty() } else { FdFlag::FD_CLOEXEC };
     Ok(fcntl(pipe, FcntlArg::F_SETFD(flags)).map(drop)?)
 }
 
-/// Closes reading ends of this pipe that were inherited over an exec. Descriptors that this process opened itself are close-on-exec, so no
-/// value in this process owns a descriptor that is closed here.
+/// Closes reading ends of this pipe that were inherited over an exec. Descriptors that this process opened itself are
+/// close-on-exec, so no value in this process owns a descriptor that is closed here.
 pub(super) fn close_inherited(tag: &ProcessTag, stream: Stream) {
     let Ok(path) = tag.pipe(stream).canonicalize() else { return };
     let Ok(entries) = fs::read_dir("/proc/self/fd") else { return };
@@ -148,15 +153,16 @@ fn passes_exec(number: i32) -> bool {
     flags.and_then(|flags| u32::from_str_radix(flags.trim(), 8).ok()).is_some_and(|flags| flags & CLOSED_AT_EXEC == 0)
 }
 
-/// Removes the pipes of a run that has exited, and the saved unfinished lines beside them. A process that is reading a pipe can continue to
-/// read. If one file cannot be removed, the others are removed anyway.
+/// Removes the pipes of a run that has exited, and the saved unfinished lines beside them. A process that is reading a
+/// pipe can continue to read. If one file cannot be removed, the others are removed anyway.
 pub fn remove_pipes(tag: &ProcessTag) -> io::Result<()> {
     let paths = Stream::ALL.map(|stream| tag.pipe(stream));
     let removed = paths.iter().flat_map(|path| [remove(path), remove(&unfinished_path(path))]);
     removed.fold(Ok(()), Result::and)
 }
 
-/// Removes the pipes of all earlier runs except those in `keep`. Called at the start of the supervisor. Returns the number of removed files.
+/// Removes the pipes of all earlier runs except those in `keep`. Called at the start of the supervisor. Returns the
+/// number of removed files.
 pub fn remove_stale_pipes(state_dir: &Path, keep: &[(Role, RunId)]) -> io::Result<usize> {
     let entries = match fs::read_dir(state_dir.join(FOLDER)) {
         Ok(entries) => entries,
@@ -175,8 +181,8 @@ pub fn remove_stale_pipes(state_dir: &Path, keep: &[(Role, RunId)]) -> io::Resul
     Ok(removed)
 }
 
-/// Saves `bytes`, the unfinished line or record read from the pipe of `stream`, for the next reader. Stores at most the first [`UNFINISHED_CAP`]
-/// bytes, in a file beside the pipe.
+/// Saves `bytes`, the unfinished line or record read from the pipe of `stream`, for the next reader. Stores at most the
+/// first [`UNFINISHED_CAP`] bytes, in a file beside the pipe.
 pub fn save_unfinished_output(tag: &ProcessTag, stream: Stream, bytes: &[u8]) -> io::Result<()> {
     let path = unfinished_path(&tag.pipe(stream));
     match bytes.get(..bytes.len().min(UNFINISHED_CAP)) {
@@ -205,7 +211,8 @@ fn unfinished_path(pipe: &Path) -> PathBuf {
     name.into()
 }
 
-/// Parses the run from `<role>-<run>.out`, `.err`, `.out.rest` or `.err.rest`. Files with other names do not belong to kafka-node.
+/// Parses the run from `<role>-<run>.out`, `.err`, `.out.rest` or `.err.rest`. Files with other names do not belong to
+/// kafka-node.
 fn run_of(name: &str) -> Option<(Role, RunId)> {
     let stem = name.strip_suffix(".rest").unwrap_or(name);
     let stem = Stream::ALL.iter().find_map(|stream| stem.strip_suffix(stream.suffix()))?.strip_suffix('.')?;
@@ -234,7 +241,8 @@ pub enum Drained {
 pub trait ByteHandler {
     fn bytes(&mut self, bytes: &[u8]);
 
-    /// How long the pipe must be silent before [`ByteHandler::quiet`] is called; `None` if the receiver is not waiting for the rest of a record.
+    /// How long the pipe must be silent before [`ByteHandler::quiet`] is called; `None` if the receiver is not waiting
+    /// for the rest of a record.
     fn quiet_after(&self) -> Option<Duration> {
         None
     }
@@ -283,7 +291,8 @@ pub async fn drain(
         if deadline.is_some_and(|deadline| deadline.is_over()) {
             return Drained::HeldOpen;
         }
-        // tokio would interrupt this task only after 128 reads: 2 MB of a flood, during which the loop answers no request.
+        // tokio would interrupt this task only after 128 reads: 2 MB of a flood, during which the loop answers no
+        // request.
         yield_now().await;
     }
 }

@@ -1,5 +1,6 @@
-//! Reads one output pipe of a JVM; `run_task` starts one reader for stdout and one for stderr. A reader always drains the pipe, sends complete log
-//! records to the journal, and passes every line to the watches, which search for known messages.
+//! Reads one output pipe of a JVM; `run_task` starts one reader for stdout and one for stderr. A reader always drains
+//! the pipe, sends complete log records to the journal, and passes every line to the watches, which search for known
+//! messages.
 //!
 //! Effects: reads a pipe.
 

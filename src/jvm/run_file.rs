@@ -1,11 +1,12 @@
-//! The run file lists the runs (JVM processes) of this node. `children` and `run_task` write it. If a supervisor dies, the next one finds its JVMs
-//! with this file.
+//! The run file lists the runs (JVM processes) of this node. `children` and `run_task` write it. If a supervisor dies,
+//! the next one finds its JVMs with this file.
 //!
-//! It is one small text file in `state_dir`, with one line per run. Every fact is on disk before the action that depends on it: the intended start
-//! before the process starts, the exit before the supervisor reacts to it, a session before it is needed. So the file is sufficient after a
-//! supervisor crash or power cut at any step.
+//! It is one small text file in `state_dir`, with one line per run. Every fact is on disk before the action that
+//! depends on it: the intended start before the process starts, the exit before the supervisor reacts to it, a session
+//! before it is needed. So the file is sufficient after a supervisor crash or power cut at any step.
 //!
-//! Effects: reads and writes the run file; a task and threads for writes in the background; the wall clock for the time of a start.
+//! Effects: reads and writes the run file; a task and threads for writes in the background; the wall clock for the time
+//! of a start.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -37,8 +38,8 @@ const HEADER: &str = "kafka-node runs 1";
 /// Number of exited runs to keep. Of older ones, nothing is left to clean up.
 const EXITED_KEPT: usize = 8;
 
-/// One run of a service, from the intention to start it until nothing is left to clean up. Optional fields that the file lacks are `None`, empty
-/// or `false` here.
+/// One run of a service, from the intention to start it until nothing is left to clean up. Optional fields that the
+/// file lacks are `None`, empty or `false` here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunRecord {
     pub role: Role,
@@ -47,8 +48,8 @@ pub struct RunRecord {
     pub process: Option<ProcessId>,
     /// The boot during which the process runs. Together with `process` it identifies the process permanently.
     pub boot: String,
-    /// Its ZooKeeper sessions, at most [`SessionId::KEPT`]. The last one has the broker's registration, as far as is known.
-    /// Release 0.1.0 reads the last two.
+    /// Its ZooKeeper sessions, at most [`SessionId::KEPT`]. The last one has the broker's registration, as far as is
+    /// known. Release 0.1.0 reads the last two.
     pub sessions: Vec<SessionId>,
     pub served: bool,
     /// See [`RunFact::ShutdownAnnounced`].
@@ -76,10 +77,12 @@ pub enum RunFileError {
     Invalid(PathBuf, usize, String),
 }
 
-/// Finds the process of `record`, a run of the node with this `state_dir`. An exited child of this process that is not reaped yet counts as
-/// found, so that its adoption returns the exit status. `None` proves that the process does not exist; an error proves nothing.
+/// Finds the process of `record`, a run of the node with this `state_dir`. An exited child of this process that is not
+/// reaped yet counts as found, so that its adoption returns the exit status. `None` proves that the process does not
+/// exist; an error proves nothing.
 ///
-/// For a record without a process this searches `/proc`, which can block on a process that hangs in the kernel. Do not call it on the loop.
+/// For a record without a process this searches `/proc`, which can block on a process that hangs in the kernel. Do not
+/// call it on the loop.
 pub fn find_process(state_dir: &Path, record: &RunRecord) -> io::Result<Option<ProcessId>> {
     if record.exited || boot_id()? != record.boot {
         return Ok(None);
@@ -93,7 +96,8 @@ pub fn find_process(state_dir: &Path, record: &RunRecord) -> io::Result<Option<P
     Ok(exists.then_some(found))
 }
 
-/// Whether the process of `record` exists. Also `true` if that is unknown; a caller that needs proof of its exit uses [`find_process`].
+/// Whether the process of `record` exists. Also `true` if that is unknown; a caller that needs proof of its exit uses
+/// [`find_process`].
 pub fn alive(state_dir: &Path, record: &RunRecord) -> bool {
     !matches!(find_process(state_dir, record), Ok(None))
 }
@@ -171,7 +175,8 @@ impl RunFile {
         (!is_this_process && lives()).then_some(process.pid)
     }
 
-    /// Keeps eight exited runs. Runs without a session are dropped first, because they have no registration left to remove.
+    /// Keeps eight exited runs. Runs without a session are dropped first, because they have no registration left to
+    /// remove.
     fn forget_oldest(&mut self) {
         while self.runs.iter().filter(|record| record.exited).count() > EXITED_KEPT {
             let without_session = self.runs.iter().position(|record| record.exited && record.sessions.is_empty());
@@ -182,8 +187,8 @@ impl RunFile {
         }
     }
 
-    /// Replaces the file in `state_dir`. A file that cannot be parsed is first renamed to the first free of ten names; if all are
-    /// taken, the unnumbered one is overwritten.
+    /// Replaces the file in `state_dir`. A file that cannot be parsed is first renamed to the first free of ten names;
+    /// if all are taken, the unnumbered one is overwritten.
     fn write(&self, state_dir: &Path) -> io::Result<()> {
         let path = state_dir.join(FILE);
         if matches!(RunFile::read(state_dir), Err(RunFileError::Invalid(..))) {
@@ -227,8 +232,8 @@ fn process(fields: &BTreeMap<&str, &str>) -> Option<ProcessId> {
     Some(ProcessId { pid: fields.get("pid")?.parse().ok()?, start_time: fields.get("start")?.parse().ok()? })
 }
 
-/// The fields that identify a process must be valid. Any other invalid field is treated as missing: less is known then, and an
-/// action that needs that fact waits.
+/// The fields that identify a process must be valid. Any other invalid field is treated as missing: less is known then,
+/// and an action that needs that fact waits.
 fn run(fields: &str) -> Option<RunRecord> {
     let fields = parse_fields(fields)?;
     let role = Role::ALL.into_iter().find(|role| fields.get("role") == Some(&role.as_str()))?;
@@ -252,9 +257,9 @@ fn parse_fields(fields: &str) -> Option<BTreeMap<&str, &str>> {
     fields.split_ascii_whitespace().map(|word| word.split_once('=')).collect()
 }
 
-/// The run file of this supervisor. While the supervisor is running, only this type writes the file. The threads that start and stop processes
-/// share it. Every call except the plain getters waits for the disk. An error means that the file could not be written; the change is still in
-/// memory and is part of every later write.
+/// The run file of this supervisor. While the supervisor is running, only this type writes the file. The threads that
+/// start and stop processes share it. Every call except the plain getters waits for the disk. An error means that the
+/// file could not be written; the change is still in memory and is part of every later write.
 #[derive(Debug)]
 pub struct RunStore {
     state_dir: PathBuf,
@@ -272,8 +277,8 @@ struct StoreState {
 }
 
 impl RunStore {
-    /// Opens the run file in `state_dir`. Runs of an earlier supervisor stay in it until they are removed. An invalid file is not an error: the
-    /// second part of the result reports it, and the first write renames it.
+    /// Opens the run file in `state_dir`. Runs of an earlier supervisor stay in it until they are removed. An invalid
+    /// file is not an error: the second part of the result reports it, and the first write renames it.
     pub fn open(state_dir: &Path) -> Result<(RunStore, Option<RunFileError>), RunFileError> {
         let (mut file, invalid) = match RunFile::read(state_dir) {
             Ok(file) => (file, None),
@@ -294,8 +299,8 @@ impl RunStore {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).file.runs.clone()
     }
 
-    /// Records that a process will be started for `run`. Must return successfully before the start: if the supervisor died after starting a
-    /// process that is not recorded, the next supervisor would not find it.
+    /// Records that a process will be started for `run`. Must return successfully before the start: if the supervisor
+    /// died after starting a process that is not recorded, the next supervisor would not find it.
     pub fn intend(&self, role: Role, run: RunId) -> io::Result<()> {
         let mut record = RunRecord::intended(role, run, boot_id()?);
         let born = SystemTime::now().duration_since(UNIX_EPOCH).ok();
@@ -306,8 +311,9 @@ impl RunStore {
         })
     }
 
-    /// Records the process of `run`. Called right after its start, or after the adoption of a run without a recorded process. If its start time
-    /// is 0 (it could not be read), the run stays "intended": its process tag identifies the process better than a pid without a start time.
+    /// Records the process of `run`. Called right after its start, or after the adoption of a run without a recorded
+    /// process. If its start time is 0 (it could not be read), the run stays "intended": its process tag identifies the
+    /// process better than a pid without a start time.
     pub fn started(&self, role: Role, run: RunId, process: ProcessId) -> io::Result<()> {
         let boot = boot_id()?;
         self.write(|runs| {
@@ -325,15 +331,16 @@ impl RunStore {
         self.write(|runs| runs.iter_mut().filter(|record| record.is(role, run)).for_each(|record| record.add(fact)))
     }
 
-    /// Records that the process of `run` was reaped or no longer exists, which proves its exit. The line and its sessions stay until
-    /// [`RunStore::remove`]; at most eight such lines are kept.
+    /// Records that the process of `run` was reaped or no longer exists, which proves its exit. The line and its
+    /// sessions stay until [`RunStore::remove`]; at most eight such lines are kept.
     pub fn exited(&self, role: Role, run: RunId) -> io::Result<()> {
         self.write(|runs| runs.iter_mut().filter(|record| record.is(role, run)).for_each(|record| record.exited = true))
     }
 
     /// Removes the line and the pipes of `run`, because nothing is left to clean up, or its process was never started.
     pub fn remove(&self, role: Role, run: RunId) -> io::Result<()> {
-        // A process that is reading the pipes can continue to read. Pipes that cannot be removed now are removed at the next start.
+        // A process that is reading the pipes can continue to read. Pipes that cannot be removed now are removed at the
+        // next start.
         let _ = remove_pipes(&ProcessTag { state_dir: self.state_dir.clone(), role, run });
         self.write(|runs| runs.retain(|record| !record.is(role, run)))
     }
@@ -413,8 +420,8 @@ pub(super) fn unwritten(error: &io::Error) -> String {
     )
 }
 
-/// Removes stopped runs from the file, without registering this process as the supervisor of the others. A run with a ZooKeeper session
-/// stays, marked as exited, so that the next supervisor can remove its registration.
+/// Removes stopped runs from the file, without registering this process as the supervisor of the others. A run with a
+/// ZooKeeper session stays, marked as exited, so that the next supervisor can remove its registration.
 pub(super) fn remove_stopped(state_dir: &Path, stopped: &[(Role, RunId)]) -> io::Result<()> {
     let mut file = RunFile::read(state_dir).map_err(io::Error::other)?;
     let is_stopped = |record: &RunRecord| stopped.contains(&(record.role, record.run));
@@ -547,7 +554,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let runs = RunStore::open(dir.path()).expect("a record").0;
         runs.intend(KAFKA, RunId(1)).expect("written");
-        // A directory in place of the temporary file: no user, not even root, can remove it with unlink or overwrite it.
+        // A directory in place of the temporary file: no user, not even root, can remove it with unlink or overwrite
+        // it.
         let hindrance = dir.path().join(".runs.new");
         fs::create_dir(&hindrance).expect("a directory");
         runs.add(KAFKA, RunId(1), RunFact::Served).expect_err("it cannot be written");

@@ -1,10 +1,12 @@
-//! A running JVM, with one interface for three cases: started by this process, still a child of this process after it executed a new program
-//! version, or adopted from an earlier supervisor. `run_task` and `sweep` use it to signal the JVM and to wait for its exit.
+//! A running JVM, with one interface for three cases: started by this process, still a child of this process after it
+//! executed a new program version, or adopted from an earlier supervisor. `run_task` and `sweep` use it to signal the
+//! JVM and to wait for its exit.
 //!
-//! SIGCHLD reports the exit of a child, and `waitid(WNOWAIT)` reads it. The kernel does not reuse the pid and process group of a child before
-//! the call that reaps it, and signals are sent only before that call. An adopted JVM that is not a child is reaped by its own parent at any
-//! time, so its pid and start time are compared right before each signal. Kernel 3.10 has no pidfd. Between that check and the signal, the JVM
-//! could exit and the pid counter could wrap around within microseconds, and the signal would reach another process: that race remains.
+//! SIGCHLD reports the exit of a child, and `waitid(WNOWAIT)` reads it. The kernel does not reuse the pid and process
+//! group of a child before the call that reaps it, and signals are sent only before that call. An adopted JVM that is
+//! not a child is reaped by its own parent at any time, so its pid and start time are compared right before each
+//! signal. Kernel 3.10 has no pidfd. Between that check and the signal, the JVM could exit and the pid counter could
+//! wrap around within microseconds, and the signal would reach another process: that race remains.
 //!
 //! Effects: starts processes, waits for them, and sends signals.
 
@@ -33,12 +35,14 @@ use super::files;
 use super::pipes::{self, Stream};
 use super::run_file::{RunRecord, find_process};
 
-/// Longest interval between two checks of a child, in case SIGCHLD does not arrive: a parent that blocked the signal passes the blocked mask
-/// on to the supervisor. Each check is one system call.
+/// Longest interval between two checks of a child, in case SIGCHLD does not arrive: a parent that blocked the signal
+/// passes the blocked mask on to the supervisor. Each check is one system call.
 const CHILD_INTERVAL: Duration = Duration::from_secs(5);
-/// Longest interval between two checks of a process that is not a child, if its pipes do not report its exit. Each check reads one small file.
+/// Longest interval between two checks of a process that is not a child, if its pipes do not report its exit. Each
+/// check reads one small file.
 const ADOPTED_INTERVAL: Duration = Duration::from_millis(200);
-/// A process closes its files a moment before it counts as exited. After a pipe has closed, checks start at this interval and slow down.
+/// A process closes its files a moment before it counts as exited. After a pipe has closed, checks start at this
+/// interval and slow down.
 const FIRST_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The process of a run, until it is reaped or no longer exists. Dropping this value does not stop the JVM.
@@ -46,29 +50,33 @@ const FIRST_INTERVAL: Duration = Duration::from_millis(1);
 pub struct RunProcess {
     /// The pid is also the number of the process group. The start time of a child is 0 if `/proc` could not be read.
     pub id: ProcessId,
-    /// Reading end of its stdout. The caller must take it and always drain it ([`super::drain`]). Also `None` for an adopted JVM
-    /// whose output cannot be reached.
+    /// Reading end of its stdout. The caller must take it and always drain it ([`super::drain`]). Also `None` for an
+    /// adopted JVM whose output cannot be reached.
     pub stdout: Option<pipe::Receiver>,
     pub stderr: Option<pipe::Receiver>,
-    /// Bytes that the smaller of its two pipes can hold without a reader; after that, the JVM blocks when it writes. 0 without pipes.
+    /// Bytes that the smaller of its two pipes can hold without a reader; after that, the JVM blocks when it writes. 0
+    /// without pipes.
     pub pipe_size: usize,
-    /// Makes [`RunProcess::wait`] check at once. The reader of a pipe notifies it at the end of the pipe, so that the exit of an adopted JVM is
-    /// noticed immediately.
+    /// Makes [`RunProcess::wait`] check at once. The reader of a pipe notifies it at the end of the pipe, so that the
+    /// exit of an adopted JVM is noticed immediately.
     pub check_now: Arc<Notify>,
     tag: ProcessTag,
     interval: Duration,
     /// `None` if the process is not a child: the kernel reports its exit only to its own parent.
     sigchld: Option<tokio::signal::unix::Signal>,
-    /// Set when the process was reaped or no longer exists. From then on the kernel may give its pid to another process.
+    /// Set when the process was reaped or no longer exists. From then on the kernel may give its pid to another
+    /// process.
     exited: Option<ExitStatus>,
 }
 
-/// Writes the files of `spec` (and `myid` if it is missing), then starts the process of the run `tag`. After an error no process is running.
+/// Writes the files of `spec` (and `myid` if it is missing), then starts the process of the run `tag`. After an error
+/// no process is running.
 ///
-/// The child gets only the environment of the spec and its process tag, the working directory of the spec, stdin from /dev/null, a named pipe
-/// each for stdout and stderr, no descriptor above 2 that the supervisor opened, an empty signal mask and its own process group. Blocks while
-/// files are written and the program is executed. On a hung disk that takes long, so the loop calls this function on a blocking thread of its
-/// runtime. The caller records the intended start in the run file before this call, and the pid after it.
+/// The child gets only the environment of the spec and its process tag, the working directory of the spec, stdin from
+/// /dev/null, a named pipe each for stdout and stderr, no descriptor above 2 that the supervisor opened, an empty
+/// signal mask and its own process group. Blocks while files are written and the program is executed. On a hung disk
+/// that takes long, so the loop calls this function on a blocking thread of its runtime. The caller records the
+/// intended start in the run file before this call, and the pid after it.
 pub fn spawn(spec: &ServiceSpec, tag: ProcessTag) -> Result<RunProcess, SpawnFailure> {
     if tokio::runtime::Handle::try_current().is_err() {
         return Err(SpawnFailure::Other("the event loop is not running".to_owned()));
@@ -81,7 +89,8 @@ pub fn spawn(spec: &ServiceSpec, tag: ProcessTag) -> Result<RunProcess, SpawnFai
 }
 
 fn make(spec: &ServiceSpec, tag: &ProcessTag) -> Result<RunProcess, SpawnFailure> {
-    // Everything that can fail comes before the child exists: a child without a complete setup would not be drained or reaped.
+    // Everything that can fail comes before the child exists: a child without a complete setup would not be drained or
+    // reaped.
     let sigchld = signal(SignalKind::child()).map_err(|error| SpawnFailure::Resources(error.to_string()))?;
     let (stdout, jvm_stdout) = pipes::make(tag, Stream::Out)?;
     let (stderr, jvm_stderr) = pipes::make(tag, Stream::Err)?;
@@ -104,9 +113,10 @@ fn make(spec: &ServiceSpec, tag: &ProcessTag) -> Result<RunProcess, SpawnFailure
     Ok(RunProcess::new(id, tag.clone(), Some(sigchld), [Some(stdout), Some(stderr)]))
 }
 
-/// A child inherits the signal mask of the thread that starts it, and std does not clear the mask. A JVM started while SIGTERM is blocked (by
-/// the supervisor or its parent) would never react to a stop. Ignored signals are inherited too, except SIGPIPE, which std resets. `runtime`
-/// handles the signals that stop a JVM, and exec resets handled signals to their default.
+/// A child inherits the signal mask of the thread that starts it, and std does not clear the mask. A JVM started while
+/// SIGTERM is blocked (by the supervisor or its parent) would never react to a stop. Ignored signals are inherited too,
+/// except SIGPIPE, which std resets. `runtime` handles the signals that stop a JVM, and exec resets handled signals to
+/// their default.
 fn with_no_signal_blocked<T>(start_child: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let before = SigSet::empty().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
     let started = start_child();
@@ -135,11 +145,13 @@ fn spawn_failure(spec: &ServiceSpec, error: &io::Error) -> SpawnFailure {
     }
 }
 
-/// Adopts the process of `record`. If the record had no process, the caller records the one that was found ([`super::RunStore::started`]).
-/// The pipes contain what the JVM wrote since the last reader. Finds the process like [`find_process`].
+/// Adopts the process of `record`. If the record had no process, the caller records the one that was found
+/// ([`super::RunStore::started`]). The pipes contain what the JVM wrote since the last reader. Finds the process like
+/// [`find_process`].
 ///
 /// # Errors
-/// [`io::ErrorKind::NotFound`]: the process does not exist (any more). Other errors: its state is unknown, or there is no runtime.
+/// [`io::ErrorKind::NotFound`]: the process does not exist (any more). Other errors: its state is unknown, or there is
+/// no runtime.
 pub fn adopt(state_dir: &Path, record: &RunRecord) -> io::Result<RunProcess> {
     if tokio::runtime::Handle::try_current().is_err() {
         return Err(io::Error::other("the event loop is not running"));
@@ -155,7 +167,8 @@ pub fn adopt(state_dir: &Path, record: &RunRecord) -> io::Result<RunProcess> {
     let sigchld = is_child(id.pid).then_some(sigchld);
     let tag = record.tag(state_dir);
     let output = Stream::ALL.map(|stream| pipes::open(&tag, stream, id.pid));
-    // Close the inherited ends only after the new ones are open: the last output of a dead JVM is lost when the last end of its pipe closes.
+    // Close the inherited ends only after the new ones are open: the last output of a dead JVM is lost when the last
+    // end of its pipe closes.
     Stream::ALL.iter().for_each(|stream| pipes::close_inherited(&tag, *stream));
     Ok(RunProcess::new(id, tag, sigchld, output))
 }
@@ -186,9 +199,10 @@ impl RunProcess {
 
     /// Waits until the process exits, and reaps it if it is a child. The future may be dropped and called again.
     ///
-    /// Other processes in its group are killed with it (SIGKILL): a leftover would keep the pipes open, and no supervisor would manage it. A
-    /// JVM waits for the programs that `-XX:OnError` and similar options start, so no useful work is interrupted. Returns
-    /// [`ExitStatus::Unseen`] if the process is not a child, or if another part of this process reaped it.
+    /// Other processes in its group are killed with it (SIGKILL): a leftover would keep the pipes open, and no
+    /// supervisor would manage it. A JVM waits for the programs that `-XX:OnError` and similar options start, so no
+    /// useful work is interrupted. Returns [`ExitStatus::Unseen`] if the process is not a child, or if another part of
+    /// this process reaped it.
     pub async fn wait(&mut self) -> ExitStatus {
         let slowest = if self.is_child() { CHILD_INTERVAL } else { ADOPTED_INTERVAL };
         loop {
@@ -224,8 +238,8 @@ impl RunProcess {
         self.signal(Signal::SIGTERM);
     }
 
-    /// Sends SIGQUIT to the JVM only, which then writes a thread dump to its stdout. Does nothing after it has exited. SIGQUIT kills a JVM in
-    /// its first milliseconds, and any other program.
+    /// Sends SIGQUIT to the JVM only, which then writes a thread dump to its stdout. Does nothing after it has exited.
+    /// SIGQUIT kills a JVM in its first milliseconds, and any other program.
     pub fn dump(&self) {
         self.signal(Signal::SIGQUIT);
     }
@@ -245,8 +259,8 @@ impl RunProcess {
         }
     }
 
-    /// Whether the pid still belongs to this process and its group fulfils `group`. For a child this is true until it is reaped. Any other
-    /// process is checked in `/proc`; if the check fails, it gets no signal.
+    /// Whether the pid still belongs to this process and its group fulfils `group`. For a child this is true until it
+    /// is reaped. Any other process is checked in `/proc`; if the check fails, it gets no signal.
     fn exists(&self, group: impl Fn(i32) -> bool) -> bool {
         let in_proc = || self.id.stat().ok().flatten().is_some_and(|stat| stat.lives() && group(stat.group));
         self.exited.is_none() && (self.is_child() || in_proc())
@@ -264,7 +278,8 @@ impl RunProcess {
         match waitid(Id::Pid(pid), without_reaping()) {
             Ok(WaitStatus::StillAlive) | Err(Errno::EINTR) => return None,
             Err(Errno::ECHILD) => return Some(ExitStatus::Unseen),
-            // The child has exited but is not reaped, so its pid is still its own. (EINVAL: killed by a signal that nix has no name for.)
+            // The child has exited but is not reaped, so its pid is still its own. (EINVAL: killed by a signal that nix
+            // has no name for.)
             Ok(_) | Err(_) => {
                 let _ = killpg(pid, Signal::SIGKILL);
             }

@@ -1,5 +1,5 @@
-//! The task of one run (one JVM process). It starts the JVM or adopts it from an earlier supervisor, reads its output, sends signals, and reports its
-//! exit to the event loop. `children` creates the task and sends it orders.
+//! The task of one run (one JVM process). It starts the JVM or adopts it from an earlier supervisor, reads its output,
+//! sends signals, and reports its exit to the event loop. `children` creates the task and sends it orders.
 //!
 //! Effects: a task per run, and threads for work that waits for a disk.
 
@@ -29,12 +29,14 @@ use super::reader::{Reader, Stage, Watches};
 use super::run_file::{RunWriter, unwritten};
 use super::{RunProcess, RunRecord, Stream, adopt, inter_broker, started};
 
-/// Maximum delay of the report of an exit, so that the last log lines come first. A pipe stays open longer only if another process that the
-/// JVM started still holds it; then it is read for a while longer, but the report does not wait for it.
+/// Maximum delay of the report of an exit, so that the last log lines come first. A pipe stays open longer only if
+/// another process that the JVM started still holds it; then it is read for a while longer, but the report does not
+/// wait for it.
 const LAST_LINES_LIMIT: Duration = Duration::from_secs(1);
 /// Maximum delay of the report of an exit while the kernel's evidence is read.
 const KERNEL_LIMIT: Duration = Duration::from_millis(200);
-/// Interval for reading the kernel's kill counters of a running JVM, so that an old kill in its cgroup is not attributed to its own exit.
+/// Interval for reading the kernel's kill counters of a running JVM, so that an old kill in its cgroup is not
+/// attributed to its own exit.
 const BASELINE_INTERVAL: Duration = Duration::from_secs(60);
 /// Delay before a failed adoption is retried.
 const ADOPT_AGAIN: Duration = Duration::from_secs(1);
@@ -147,8 +149,8 @@ impl RunTask {
             let log_failed_write = |written: io::Result<()>| {
                 written.unwrap_or_else(|error| journal.say(Priority::Warning, unwritten(&error)));
             };
-            // Record the run before its process exists. If the supervisor died right after the start, the next one would
-            // otherwise not search for the process.
+            // Record the run before its process exists. If the supervisor died right after the start, the next one
+            // would otherwise not search for the process.
             log_failed_write(runs.intend(role, run));
             let properties = spec.files.first().map(|file| parse(file.text.as_bytes())).unwrap_or_default();
             // A disk that refuses this has refused the run file too, which was logged.
@@ -161,8 +163,8 @@ impl RunTask {
         spawned.await.unwrap_or_else(|error| Err(SpawnFailure::Other(error.to_string())))
     }
 
-    /// Reads the output of the JVM and sends it signals, until it has exited and its last lines are processed. Returns `None` if the next program
-    /// version takes over the JVM before that.
+    /// Reads the output of the JVM and sends it signals, until it has exited and its last lines are processed. Returns
+    /// `None` if the next program version takes over the JVM before that.
     async fn wait_for_exit(
         &self,
         mut process: RunProcess,
@@ -230,8 +232,8 @@ impl RunTask {
         Some(status)
     }
 
-    /// Removes the class data archive after a crash of the JVM, because a damaged archive may have caused it. The next start runs without an archive,
-    /// and a new one is created later.
+    /// Removes the class data archive after a crash of the JVM, because a damaged archive may have caused it. The next
+    /// start runs without an archive, and a new one is created later.
     fn remove_archive(&self) {
         let (plan, spec, journal) = (Arc::clone(&self.plan), self.spec.clone(), self.journal.clone());
         spawn_blocking(move || {
@@ -246,7 +248,8 @@ impl RunTask {
         });
     }
 
-    /// What is known about the exit besides its status: evidence from the output, and from the kernel if it is available quickly enough.
+    /// What is known about the exit besides its status: evidence from the output, and from the kernel if it is
+    /// available quickly enough.
     async fn evidence(&self, baseline: Option<Baseline>, status: ExitStatus) -> Evidence {
         let evidence = self.watches.evidence();
         let Some(baseline) = baseline else { return evidence };

@@ -1,9 +1,10 @@
-//! Stops the JVMs that a dead supervisor left behind, in the order of a normal stop: first Kafka, and after its exit ZooKeeper. `kafka-node sweep`
-//! and `runtime::orphans` call it.
+//! Stops the JVMs that a dead supervisor left behind, in the order of a normal stop: first Kafka, and after its exit
+//! ZooKeeper. `kafka-node sweep` and `runtime::orphans` call it.
 //!
-//! The JVMs are identified by pid, start time and boot id, so another process with a reused pid is not touched. A JVM without a recorded pid
-//! is identified by its process tag, a pair of environment variables. The line of a stopped JVM with a ZooKeeper session stays in the run file, so
-//! that the next supervisor can remove its registration. The pipes stay too; the next start removes them.
+//! The JVMs are identified by pid, start time and boot id, so another process with a reused pid is not touched. A JVM
+//! without a recorded pid is identified by its process tag, a pair of environment variables. The line of a stopped JVM
+//! with a ZooKeeper session stays in the run file, so that the next supervisor can remove its registration. The pipes
+//! stay too; the next start removes them.
 //!
 //! Effects: sends signals to processes, and waits for their exit; reads their counters; asks systemd about a shutdown.
 
@@ -30,7 +31,8 @@ use crate::supervisor::{KillTimer, KillVerdict};
 use super::run_file::{RunFile, RunFileError, RunRecord, find_process, remove_stopped};
 use super::run_process::RunProcess;
 
-/// How long the kernel may take to end a process after SIGKILL. A process that waits for a disk exits only when the disk responds.
+/// How long the kernel may take to end a process after SIGKILL. A process that waits for a disk exits only when the
+/// disk responds.
 const KILL_LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
@@ -77,8 +79,8 @@ pub enum SweepResult {
     Left,
 }
 
-/// Stops the runs recorded in `state_dir`. Each has `grace`, and more while it makes progress. Does nothing while the supervisor that recorded them
-/// is running, unless that is this process.
+/// Stops the runs recorded in `state_dir`. Each has `grace`, and more while it makes progress. Does nothing while the
+/// supervisor that recorded them is running, unless that is this process.
 pub async fn sweep(state_dir: &Path, grace: Duration) -> SweepReport {
     let file = match RunFile::read(state_dir) {
         Ok(file) => file,

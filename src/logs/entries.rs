@@ -1,5 +1,5 @@
-//! The methods of [`Journal`] with which `runtime` and `jvm` log what kafka-node itself reports: notices of the supervisor, messages of the runtime,
-//! events of `tracing`, panics. Sending never blocks.
+//! The methods of [`Journal`] with which `runtime` and `jvm` log what kafka-node itself reports: notices of the
+//! supervisor, messages of the runtime, events of `tracing`, panics. Sending never blocks.
 
 use std::panic;
 
@@ -31,7 +31,8 @@ impl Journal {
         events::forward(move |event| journal.say(event.priority, event.text));
     }
 
-    /// Logs every later panic here instead of on stderr: stderr may be a pipe without an active reader, and a write to it would block.
+    /// Logs every later panic here instead of on stderr: stderr may be a pipe without an active reader, and a write to
+    /// it would block.
     pub fn log_panics(&self) {
         let journal = self.clone();
         panic::set_hook(Box::new(move |panic| {

@@ -1,8 +1,9 @@
-//! Forwards events of `tracing`, from this program and its libraries, to the log. `entries` and `cli::common` install the receiver.
+//! Forwards events of `tracing`, from this program and its libraries, to the log. `entries` and `cli::common` install
+//! the receiver.
 //!
-//! It forwards WARN and above from all code, and INFO from this program. The text is the message, followed by the fields as `key=value`. While a server is
-//! unreachable, a library may log the same message every second. So each message of a library is forwarded at most once a minute, with the number of
-//! suppressed ones. Spans are ignored.
+//! It forwards WARN and above from all code, and INFO from this program. The text is the message, followed by the
+//! fields as `key=value`. While a server is unreachable, a library may log the same message every second. So each
+//! message of a library is forwarded at most once a minute, with the number of suppressed ones. Spans are ignored.
 //!
 //! Effects: the clock, for how often a library may repeat a message.
 
@@ -42,7 +43,8 @@ type EventReceiver = Box<dyn Fn(LoggedEvent) + Send + Sync>;
 /// Receives all events. Replaced when the log thread takes over from the output streams of a command.
 static RECEIVER: Mutex<Option<EventReceiver>> = Mutex::new(None);
 
-/// Sends every later event to `receiver`, which replaces the previous receiver. `receiver` must not block for long, and must not create events.
+/// Sends every later event to `receiver`, which replaces the previous receiver. `receiver` must not block for long, and
+/// must not create events.
 pub fn forward(receiver: impl Fn(LoggedEvent) + Send + Sync + 'static) {
     *lock(&RECEIVER) = Some(Box::new(receiver));
     // Fails if a subscriber is already installed. That subscriber uses `RECEIVER` too.
@@ -157,7 +159,8 @@ mod tests {
 
     use super::*;
 
-    /// The events that are forwarded while `say` runs. Only one test may use this, because `RECEIVER` belongs to the whole process.
+    /// The events that are forwarded while `say` runs. Only one test may use this, because `RECEIVER` belongs to the
+    /// whole process.
     fn logged(say: impl FnOnce()) -> Vec<LoggedEvent> {
         let all = Arc::new(Mutex::new(Vec::new()));
         let kept = Arc::clone(&all);

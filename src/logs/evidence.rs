@@ -1,14 +1,17 @@
-//! Reads the output of one run (one JVM process) line by line, as `jvm::reader` passes it in, and finds: the trouble that explains its exit, its last
-//! lines, whether the broker completed its shutdown, the troubles that a running JVM reports, and the ZooKeeper session that it names. Pure.
+//! Reads the output of one run (one JVM process) line by line, as `jvm::reader` passes it in, and finds: the trouble
+//! that explains its exit, its last lines, whether the broker completed its shutdown, the troubles that a running JVM
+//! reports, and the ZooKeeper session that it names. Pure.
 //!
-//! A trouble is a known problem from `signatures.toml`, which is parsed once. Of all troubles that a run names, the one with the highest weight
-//! explains the exit, under these rules:
-//! - Fewer than [`NEAR`] lines below WARN may follow it: the run has survived an older trouble. Warnings and errors do not count as lines, because
-//!   one trouble can cause thousands of them before the exit. A trouble that no run can survive counts, no matter how much is printed after it.
-//! - When Kafka logs "[KafkaServer id=N] started", the run has survived all earlier troubles. From then on, troubles of the startup no longer explain
-//!   an exit.
-//! - A log4j record below ERROR does not explain an exit, nor does the stack trace under it: Kafka and ZooKeeper warn about many problems that
-//!   resolve themselves. Exceptions are the few texts that count at any level. But a warning may name the cause of an error that follows it.
+//! A trouble is a known problem from `signatures.toml`, which is parsed once. Of all troubles that a run names, the one
+//! with the highest weight explains the exit, under these rules:
+//! - Fewer than [`NEAR`] lines below WARN may follow it: the run has survived an older trouble. Warnings and errors do
+//!   not count as lines, because one trouble can cause thousands of them before the exit. A trouble that no run can
+//!   survive counts, no matter how much is printed after it.
+//! - When Kafka logs "[KafkaServer id=N] started", the run has survived all earlier troubles. From then on, troubles of
+//!   the startup no longer explain an exit.
+//! - A log4j record below ERROR does not explain an exit, nor does the stack trace under it: Kafka and ZooKeeper warn
+//!   about many problems that resolve themselves. Exceptions are the few texts that count at any level. But a warning
+//!   may name the cause of an error that follows it.
 //! - Output that belongs to no record, above all that of the JVM itself, counts like an ERROR.
 //! - If weights are equal, the first trouble counts, because the others usually follow from it.
 //!
@@ -25,8 +28,8 @@ use crate::model::{Evidence, Priority, Role, SessionId, Signature};
 
 use super::{java, lines};
 
-/// How many lines before the exit can still explain it. A broker that gives up prints about 100 lines during its shutdown, and four for each of the
-/// 50 partitions of its two coordinators.
+/// How many lines before the exit can still explain it. A broker that gives up prints about 100 lines during its
+/// shutdown, and four for each of the 50 partitions of its two coordinators.
 pub const NEAR: u64 = 500;
 pub const LAST_LINES: usize = 20;
 /// Bytes that are kept of each last line.
@@ -34,7 +37,8 @@ pub const LAST_LINE_CAP: usize = 400;
 /// Bytes of a line that are searched. The texts appear near its beginning.
 const SEARCHED: usize = 2048;
 
-/// How output of the JVM itself or of the `java` launcher begins. It belongs to no record, and the lines after it belong to it.
+/// How output of the JVM itself or of the `java` launcher begins. It belongs to no record, and the lines after it
+/// belong to it.
 const JVM_OUTPUT: [&[u8]; 5] = [
     b"Exception in thread ",
     b"Exception: ",
@@ -44,8 +48,8 @@ const JVM_OUTPUT: [&[u8]; 5] = [
 ];
 /// How the JVM begins a single line of its own, which may appear in the middle of a stack trace that log4j prints.
 const JVM_LINE: [&[u8]; 3] = [b"OpenJDK ", b"Java HotSpot", b"#"];
-/// Kafka's last line of a startup and of a shutdown, around the broker's ID: "[KafkaServer id=1] started"; for a broker with KRaft controllers
-/// "[BrokerServer id=1] Transition from STARTING to STARTED".
+/// Kafka's last line of a startup and of a shutdown, around the broker's ID: "[KafkaServer id=1] started"; for a broker
+/// with KRaft controllers "[BrokerServer id=1] Transition from STARTING to STARTED".
 static SERVER: LazyLock<[SearchText; 2]> =
     LazyLock::new(|| ["[KafkaServer id=", "[BrokerServer id="].map(SearchText::new));
 const STARTED: [&[u8]; 2] = [b"] started", b"] Transition from STARTING to STARTED"];
@@ -109,7 +113,8 @@ impl EvidenceWatch {
         }
     }
 
-    /// A watch for an adopted run. Its earlier output is unknown, so the run counts as started, and troubles of the startup are ignored.
+    /// A watch for an adopted run. Its earlier output is unknown, so the run counts as started, and troubles of the
+    /// startup are ignored.
     pub fn adopted(role: Role) -> EvidenceWatch {
         // The first line may be the rest of a warning.
         EvidenceWatch { level: Priority::Info, started: true, ..EvidenceWatch::new(role) }
@@ -339,8 +344,8 @@ enum Running {
     UntilRestart,
 }
 
-/// The rows of `signatures.toml`, grouped by the lines that are searched for them. Most lines are neither frames nor warnings, and only a few rows
-/// apply to such lines.
+/// The rows of `signatures.toml`, grouped by the lines that are searched for them. Most lines are neither frames nor
+/// warnings, and only a few rows apply to such lines.
 struct Table {
     at_any_level: Vec<Row>,
     frames: Vec<Row>,
@@ -366,20 +371,22 @@ pub fn signatures() -> impl Iterator<Item = &'static Signature> {
     at_any_level.iter().chain(frames).chain(others).map(|row| &row.signature)
 }
 
-/// ClientCnxn.java, the ZooKeeper client that Kafka includes, logs this text before its session ID: "sessionid = 0x" up to ZooKeeper 3.5, "session id
-/// = 0x" since 3.6 (Kafka 2.7 to 3.9).
+/// ClientCnxn.java, the ZooKeeper client that Kafka includes, logs this text before its session ID: "sessionid = 0x" up
+/// to ZooKeeper 3.5, "session id = 0x" since 3.6 (Kafka 2.7 to 3.9).
 static ESTABLISHED: LazyLock<SearchText> =
     LazyLock::new(|| SearchText::new("Session establishment complete on server "));
-/// The text before the session ID, which distinguishes the ID from an address before it. The first letters are omitted, so that both spellings match.
+/// The text before the session ID, which distinguishes the ID from an address before it. The first letters are omitted,
+/// so that both spellings match.
 static NUMBER: LazyLock<SearchText> = LazyLock::new(|| SearchText::new("id = 0x"));
 /// BrokerLifecycleManager logs: "Successfully registered broker 1 with broker epoch 27".
 static REGISTERED: LazyLock<SearchText> = LazyLock::new(|| SearchText::new("Successfully registered broker "));
 static EPOCH: LazyLock<SearchText> = LazyLock::new(|| SearchText::new(" with broker epoch "));
 
-/// The ZooKeeper session that an output line names, or the broker epoch of a KRaft registration. A run that loses its session gets a new one, so the
-/// last one counts.
+/// The ZooKeeper session that an output line names, or the broker epoch of a KRaft registration. A run that loses its
+/// session gets a new one, so the last one counts.
 ///
-/// ZooKeeper prints the ID, a Java long, as the hexadecimal digits of its bits. The highest values of `myid` make it negative.
+/// ZooKeeper prints the ID, a Java long, as the hexadecimal digits of its bits. The highest values of `myid` make it
+/// negative.
 pub fn session_of(line: &[u8]) -> Option<SessionId> {
     let Some(session) = ESTABLISHED.after(line) else { return epoch_of(line) };
     let number = NUMBER.after(session)?;

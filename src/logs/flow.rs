@@ -1,15 +1,19 @@
-//! Decides how log records become journal entries: one entry per record if there is room, otherwise one entry for several records (a fold), otherwise
-//! only a count. `log` calls it. A token is the right to send one entry within journald's rate limit. Pure.
+//! Decides how log records become journal entries: one entry per record if there is room, otherwise one entry for
+//! several records (a fold), otherwise only a count. `log` calls it. A token is the right to send one entry within
+//! journald's rate limit. Pure.
 //!
 //! Each record takes the first of these ways that is available:
-//! 1. The open fold of identical records. Such a fold is opened when a message was logged more than `fold_after` times within a second.
+//! 1. The open fold of identical records. Such a fold is opened when a message was logged more than `fold_after` times
+//!    within a second.
 //! 2. INFO and below: the open fold of its logger, so that a flood from one logger leaves the tokens to the others.
-//! 3. An entry of its own, at the end of the queue. This needs a token of its priority ([`Budget`]) and room in the queue.
+//! 3. An entry of its own, at the end of the queue. This needs a token of its priority ([`Budget`]) and room in the
+//!    queue.
 //! 4. The fold of its logger, which is opened if there is room for another fold.
 //! 5. Nothing: the record is dropped and counted, and the count becomes an entry at that position.
 //!
-//! Each kind of record may use only a share of the limits. So under load they lose their room in this order: single INFO records, INFO folds, single
-//! warnings and errors, their folds, and last the entries of kafka-node itself. A fold without a token waits, and meanwhile collects more records.
+//! Each kind of record may use only a share of the limits. So under load they lose their room in this order: single
+//! INFO records, INFO folds, single warnings and errors, their folds, and last the entries of kafka-node itself. A fold
+//! without a token waits, and meanwhile collects more records.
 //!
 //! After [`Flow::close`] this is exact: received = entries + folded + dropped.
 
@@ -21,9 +25,11 @@ use crate::model::{EventId, Moment, Priority, RunId, Span};
 
 use super::record::{Entry, LogRecord, Origin, readable};
 
-/// Most entries that may be queued or in the process of being written. A broker prints 14,000 records in 30 s during log recovery (`docs/facts.md`).
+/// Most entries that may be queued or in the process of being written. A broker prints 14,000 records in 30 s during
+/// log recovery (`docs/facts.md`).
 pub const ENTRIES: usize = 8192;
-/// Most bytes of text in the queue, in folds and in the process of being written. The limit is low because the node's memory belongs to the JVMs.
+/// Most bytes of text in the queue, in folds and in the process of being written. The limit is low because the node's
+/// memory belongs to the JVMs.
 pub const TEXT_BYTES: usize = 4 * 1024 * 1024;
 pub const FOLDS: usize = 256;
 /// An open fold becomes an entry this long after its first record, even if more records arrive.
@@ -169,7 +175,8 @@ impl Flow {
         self.put(place, entry);
     }
 
-    /// Moves at most `most` entries into `batch`, oldest first. Before that, due folds and reports of dropped records become entries.
+    /// Moves at most `most` entries into `batch`, oldest first. Before that, due folds and reports of dropped records
+    /// become entries.
     pub fn take(&mut self, now: Moment, batch: &mut Vec<Entry>, most: usize) {
         // Dropped records have waited longer than any fold, so they are reported first.
         self.report_drops(now);
@@ -193,7 +200,8 @@ impl Flow {
         }
     }
 
-    /// When `take` has something to return although no record arrives. `None` if no fold is open and no dropped record is unreported.
+    /// When `take` has something to return although no record arrives. `None` if no fold is open and no dropped record
+    /// is unreported.
     pub fn due(&self) -> Option<Moment> {
         self.report_at.into_iter().chain(self.folds_due).min()
     }
@@ -345,7 +353,8 @@ impl Flow {
         self.waiting.insert(place, entry);
     }
 
-    /// Appends entries that report the dropped records, if plenty of tokens are left or the report has been delayed for long enough.
+    /// Appends entries that report the dropped records, if plenty of tokens are left or the report has been delayed for
+    /// long enough.
     fn report_drops(&mut self, now: Moment) {
         let Some(due) = self.report_at else { return };
         while let Some(((origin, _), _)) = self.unreported.first_key_value() {
@@ -385,7 +394,8 @@ enum FoldKind {
     Logger,
 }
 
-/// An open fold: many records in one entry. The entry contains the first record, the number of records, and the times of the first and the last one.
+/// An open fold: many records in one entry. The entry contains the first record, the number of records, and the times
+/// of the first and the last one.
 #[derive(Clone, Debug)]
 struct Fold {
     kind: FoldKind,
@@ -454,13 +464,14 @@ impl Fold {
 
 /// The tokens that keep one of journald's pools below its rate limit.
 ///
-/// journald counts the messages of a unit in one pool per priority. A window begins with a message and lasts for the interval; journald drops all
-/// messages in it beyond the burst. A sender cannot know when these windows begin, so *any* window may contain at most the burst. A sender that sends
-/// C messages at once and then R per interval sends at most C + R in any window. R is half of the burst, C is 7/16, and the rest is for messages in
-/// journald's socket that were sent but not counted yet.
+/// journald counts the messages of a unit in one pool per priority. A window begins with a message and lasts for the
+/// interval; journald drops all messages in it beyond the burst. A sender cannot know when these windows begin, so
+/// *any* window may contain at most the burst. A sender that sends C messages at once and then R per interval sends at
+/// most C + R in any window. R is half of the burst, C is 7/16, and the rest is for messages in journald's socket that
+/// were sent but not counted yet.
 ///
-/// A token is reserved when a record is accepted, and paid when the record is written. So if journald hangs for an hour, it does not then receive an
-/// hour's worth of records at once.
+/// A token is reserved when a record is accepted, and paid when the record is written. So if journald hangs for an
+/// hour, it does not then receive an hour's worth of records at once.
 #[derive(Clone, Debug)]
 struct Budget {
     most: f64,
@@ -479,7 +490,8 @@ impl Budget {
         Budget { most, rate: burst / 2.0 / limit.interval.as_secs_f64(), level: most, at: Moment::ZERO, reserved: 0.0 }
     }
 
-    /// Whether a token can be reserved while this share of a full budget stays free for others. A budget of one token keeps none free.
+    /// Whether a token can be reserved while this share of a full budget stays free for others. A budget of one token
+    /// keeps none free.
     fn has(&mut self, now: Moment, kept: f64) -> bool {
         self.refill(now);
         self.level - self.reserved - 1.0 >= (self.most * kept).min(self.most - 1.0)

@@ -1,14 +1,15 @@
-//! Joins the lines of a JVM's output into whole records: a message and its stack trace are one record, at its own priority. `jvm::reader` calls it. Pure.
+//! Joins the lines of a JVM's output into whole records: a message and its stack trace are one record, at its own
+//! priority. `jvm::reader` calls it. Pure.
 //!
 //! One stream contains three kinds of output:
-//! - Records of our layout, the log4j pattern that kafka-node generates (`plan::log4j`), end with a mark (a control character), so each is known to
-//!   be complete at once.
-//! - Records of the stock layout (Kafka's own log4j file) and of other common layouts end where the next one begins, or when the JVM writes nothing
-//!   for a while.
+//! - Records of our layout, the log4j pattern that kafka-node generates (`plan::log4j`), end with a mark (a control
+//!   character), so each is known to be complete at once.
+//! - Records of the stock layout (Kafka's own log4j file) and of other common layouts end where the next one begins, or
+//!   when the JVM writes nothing for a while.
 //! - Messages of the JVM itself may appear in the middle of either.
 //!
-//! Whatever the stream contains, no byte of a message is lost or passed on twice. At most two records wait, each with at most [`RECORD_CAP`] bytes:
-//! one of log4j, and one of the JVM itself.
+//! Whatever the stream contains, no byte of a message is lost or passed on twice. At most two records wait, each with
+//! at most [`RECORD_CAP`] bytes: one of log4j, and one of the JVM itself.
 
 use std::time::Duration;
 
@@ -20,19 +21,22 @@ use super::lines::{self, Framed};
 use super::partial_record::{Mask, PartialRecord, RecordShape};
 use super::record::LogRecord;
 
-/// The longest message that is passed on in one piece, with its stack trace, in bytes. Kafka's longest message, the dump of its configuration, has
-/// less than 16 KiB; a stack trace of 1024 frames, the JVM's own limit, has about 100 KiB.
+/// The longest message that is passed on in one piece, with its stack trace, in bytes. Kafka's longest message, the
+/// dump of its configuration, has less than 16 KiB; a stack trace of 1024 frames, the JVM's own limit, has about 100
+/// KiB.
 pub const RECORD_CAP: usize = 256 * 1024;
-/// [`Framer::quiet`] is called when the JVM has written nothing for this long. log4j writes a record and its stack trace at once.
+/// [`Framer::quiet`] is called when the JVM has written nothing for this long. log4j writes a record and its stack
+/// trace at once.
 pub const QUIET: Duration = Duration::from_millis(250);
-/// After this many calls of [`Framer::quiet`] in a row, a record of our layout is passed on without its end: 5 s at 250 ms each. In this case the JVM
-/// is suspended or dead, or its disk hangs.
+/// After this many calls of [`Framer::quiet`] in a row, a record of our layout is passed on without its end: 5 s at 250
+/// ms each. In this case the JVM is suspended or dead, or its disk hangs.
 const QUIET_LIMIT: u32 = 20;
 
 pub trait RecordHandler {
     fn record(&mut self, record: &LogRecord<'_>);
-    /// Receives each line when it is read, before its record: first a line in the stock layout, `[time] LEVEL message (logger)`, then the lines of
-    /// the stack trace. For code that searches the output for known texts.
+    /// Receives each line when it is read, before its record: first a line in the stock layout,
+    /// `[time] LEVEL message (logger)`, then the lines of the stack trace. For code that searches the output for known
+    /// texts.
     fn line(&mut self, line: &[u8]);
 }
 
@@ -57,13 +61,14 @@ impl Framer {
         Framer { plain: Priority::Info, ..Framer::default() }
     }
 
-    /// For stderr, where the JVM itself writes, and log4j reports its own problems: output without a level is a warning.
+    /// For stderr, where the JVM itself writes, and log4j reports its own problems: output without a level is a
+    /// warning.
     pub fn stderr() -> Framer {
         Framer { plain: Priority::Warning, ..Framer::default() }
     }
 
-    /// Replaces these values with "…" in messages, stack traces and lines; values of fewer than 4 bytes remain visible. If a value is split at
-    /// [`RECORD_CAP`], both halves remain visible.
+    /// Replaces these values with "…" in messages, stack traces and lines; values of fewer than 4 bytes remain visible.
+    /// If a value is split at [`RECORD_CAP`], both halves remain visible.
     #[must_use]
     pub fn masking(self, secrets: Vec<Vec<u8>>) -> Framer {
         Framer { mask: Mask::new(&secrets), ..self }
@@ -77,8 +82,8 @@ impl Framer {
         }
     }
 
-    /// Called when the JVM has written nothing for 250 ms, and again after each further 250 ms. Passes on records that have no end mark, and after 5
-    /// s also a record whose end mark has not arrived.
+    /// Called when the JVM has written nothing for 250 ms, and again after each further 250 ms. Passes on records that
+    /// have no end mark, and after 5 s also a record whose end mark has not arrived.
     pub fn quiet(&mut self, out: &mut impl RecordHandler) {
         self.close_block(out);
         if self.record.shape != RecordShape::Framed {
@@ -104,8 +109,9 @@ impl Framer {
         self.jvm_block.shape != RecordShape::None || !self.record.is_empty()
     }
 
-    /// The bytes of all open records, as received. The next kafka-node reads them first after a reload, and continues where this framer stopped. Of a
-    /// record longer than [`RECORD_CAP`], returns only the part that was not passed on yet, with a head that marks it as a continuation.
+    /// The bytes of all open records, as received. The next kafka-node reads them first after a reload, and continues
+    /// where this framer stopped. Of a record longer than [`RECORD_CAP`], returns only the part that was not passed on
+    /// yet, with a head that marks it as a continuation.
     pub fn unfinished(&self) -> Vec<u8> {
         let (first, second) =
             if self.record.is_suspended { (&self.record, &self.jvm_block) } else { (&self.jvm_block, &self.record) };
@@ -137,7 +143,8 @@ impl Framer {
         }
     }
 
-    /// Handles a line of the open record of our layout. For the `first` line, `handler_line` already contains the record's head.
+    /// Handles a line of the open record of our layout. For the `first` line, `handler_line` already contains the
+    /// record's head.
     fn framed_line(&mut self, line: &[u8], first: bool, out: &mut impl RecordHandler) {
         let ends = self.record.ends_with(line);
         let text = line.strip_suffix(&[RECORD]).filter(|_| ends).unwrap_or(line);
@@ -180,7 +187,8 @@ impl Framer {
         out.line(self.mask.apply(line));
         match jvm_line {
             Some((priority, RecordShape::Plain)) => {
-                // A plain record ends where another one begins, but a record in the stock layout continues after this line.
+                // A plain record ends where another one begins, but a record in the stock layout continues after this
+                // line.
                 if !is_framed && self.record.shape != RecordShape::Stock {
                     self.close_record(out);
                 }
@@ -201,7 +209,8 @@ impl Framer {
         }
     }
 
-    /// Begins a block of the JVM itself: a thread dump with the date above it, or a crash report with the single `#` above it.
+    /// Begins a block of the JVM itself: a thread dump with the date above it, or a crash report with the single `#`
+    /// above it.
     fn begin_block(&mut self, shape: RecordShape, priority: Priority, line: &[u8], out: &mut impl RecordHandler) {
         // Such a line may also appear inside a crash report ("There is insufficient memory" has several sentences).
         if self.jvm_block.shape == RecordShape::Fatal && shape == RecordShape::Fatal {
@@ -238,7 +247,8 @@ impl Framer {
         }
     }
 
-    /// Handles a line while no record of our layout is open. The caller has already handled lines that the JVM may print anywhere.
+    /// Handles a line while no record of our layout is open. The caller has already handled lines that the JVM may
+    /// print anywhere.
     fn plain_line(&mut self, line: &[u8], out: &mut impl RecordHandler) {
         if let Some(head) = lines::stock(line) {
             self.close_record(out);

@@ -1,5 +1,5 @@
-//! Recognises what Java itself prints between the records of a log: messages of HotSpot and of the `java` launcher, with their priority, and stack
-//! traces. `framing`, `partial_record` and `evidence` call it. Pure.
+//! Recognises what Java itself prints between the records of a log: messages of HotSpot and of the `java` launcher,
+//! with their priority, and stack traces. `framing`, `partial_record` and `evidence` call it. Pure.
 //!
 //! The texts are those of OpenJDK 8 to 25 (java.cpp, vmError.cpp, ostream.cpp, vmOperations.cpp, java.c).
 
@@ -14,7 +14,8 @@ const CAUSED_BY: &[u8] = b"Caused by: ";
 const IN_THREAD: &[u8] = b"Exception in thread ";
 /// How a line begins, its priority, and the kind of record that it begins.
 type Opening = (&'static [u8], Priority, RecordShape);
-/// Recognised anywhere, even inside a record. The JVM exits with code 3 after "Terminating", and aborts after "Aborting".
+/// Recognised anywhere, even inside a record. The JVM exits with code 3 after "Terminating", and aborts after
+/// "Aborting".
 const ANYWHERE: [Opening; 6] = [
     (b"Full thread dump ", Priority::Info, RecordShape::Dump),
     (b"# A fatal error has been detected by ", Priority::Critical, RecordShape::Fatal),
@@ -36,7 +37,8 @@ const BETWEEN_RECORDS: [Opening; 7] = [
 /// `OpenJDK 64-Bit Server VM warning: ` and `Java HotSpot(TM) 64-Bit Server VM warning: ` end within this many bytes.
 const HEAD: usize = 64;
 
-/// The record that this line begins, even in the middle of another one. If its shape is plain, the record has only this line.
+/// The record that this line begins, even in the middle of another one. If its shape is plain, the record has only this
+/// line.
 pub(super) fn begins_anywhere(line: &[u8]) -> Option<(Priority, RecordShape)> {
     let single_line_priority = || if is_vm_warning(line) { Some(Priority::Warning) } else { unified_level(line) };
     opened(&ANYWHERE, line).or_else(|| Some((single_line_priority()?, RecordShape::Plain)))
@@ -51,7 +53,8 @@ fn opened(openings: &[Opening], line: &[u8]) -> Option<(Priority, RecordShape)> 
     openings.iter().find(|(text, ..)| line.starts_with(text)).map(|(_, priority, shape)| (*priority, *shape))
 }
 
-/// Whether a line that [`begins_between_records`] recognises ends a record of the stock layout. The other lines may be part of a stack trace in that record.
+/// Whether a line that [`begins_between_records`] recognises ends a record of the stock layout. The other lines may be
+/// part of a stack trace in that record.
 pub(super) fn ends_stock(line: &[u8]) -> bool {
     line.starts_with(IN_THREAD) || line.starts_with(b"Error occurred during initialization of ")
 }
@@ -61,7 +64,8 @@ fn is_vm_warning(line: &[u8]) -> bool {
         && memmem::find(line.get(..HEAD).unwrap_or(line), b" VM warning: ").is_some()
 }
 
-/// Unified logging of Java 9 and later, `[0.004s][warning][gc] ..`: decorations in brackets, and the level is among the first ones.
+/// Unified logging of Java 9 and later, `[0.004s][warning][gc] ..`: decorations in brackets, and the level is among the
+/// first ones.
 fn unified_level(line: &[u8]) -> Option<Priority> {
     const DECORATIONS: usize = 4;
     let mut rest = line;
@@ -88,8 +92,9 @@ fn unified_level(line: &[u8]) -> Option<Priority> {
     None
 }
 
-/// The class of the root exception in `trace`, which begins with an exception: that of the last "Caused by:", otherwise that of the first line.
-/// Suppressed and enclosed exceptions are indented and do not count. Empty if no class is named.
+/// The class of the root exception in `trace`, which begins with an exception: that of the last "Caused by:", otherwise
+/// that of the first line. Suppressed and enclosed exceptions are indented and do not count. Empty if no class is
+/// named.
 pub(super) fn root(trace: &[u8]) -> &[u8] {
     let mut lines = trace.split(|byte| *byte == b'\n');
     let first = lines.next().map(class).unwrap_or_default();
@@ -118,7 +123,8 @@ pub(super) fn root_within(text: &[u8]) -> &[u8] {
     text.split(|byte| *byte == b'\n').next().map(thrown_in_thread).unwrap_or_default()
 }
 
-/// Whether a line begins with the name of a class in a package, alone or before a colon. `Throwable.toString` prints exceptions like this.
+/// Whether a line begins with the name of a class in a package, alone or before a colon. `Throwable.toString` prints
+/// exceptions like this.
 pub(super) fn is_exception(line: &[u8]) -> bool {
     class(line).contains(&b'.')
 }
@@ -134,7 +140,8 @@ pub(super) fn is_continuation(line: &[u8]) -> bool {
     matches!(line.first(), Some(b' ' | b'\t')) || line.starts_with(CAUSED_BY)
 }
 
-/// The class in `Exception in thread "name" class: message`, or in the message about an exception handler that failed too.
+/// The class in `Exception in thread "name" class: message`, or in the message about an exception handler that failed
+/// too.
 fn thrown_in_thread(line: &[u8]) -> &[u8] {
     if let Some(rest) = line.strip_prefix(IN_THREAD) {
         let quote = rest.iter().rposition(|byte| *byte == b'"').filter(|at| *at > 0);
@@ -151,7 +158,8 @@ fn class(line: &[u8]) -> &[u8] {
     let (name, rest) = line.split_at(length);
     let begins = name.first().is_some_and(|byte| byte.is_ascii_alphabetic());
     let ends = name.last().is_some_and(|byte| *byte != b'.') && matches!(rest.first(), None | Some(b':' | b' '));
-    // A blank may follow the name only in "X thrown from the handler": an ordinary sentence does not begin with a class name.
+    // A blank may follow the name only in "X thrown from the handler": an ordinary sentence does not begin with a class
+    // name.
     let prose = rest.first() == Some(&b' ') && !(name.contains(&b'.') && rest.starts_with(b" thrown from "));
     if begins && ends && !prose { name } else { Default::default() }
 }

@@ -1,17 +1,20 @@
-//! The two outputs of the log thread (`log`): journald, with its rate limit for this unit, and stderr, which may be a terminal, a pipe or a file.
+//! The two outputs of the log thread (`log`): journald, with its rate limit for this unit, and stderr, which may be a
+//! terminal, a pipe or a file.
 //!
-//! Entries go to journald by its native protocol, each with its own priority and fields. kafka-node's own entries are sent by `tracing-journald`;
-//! records of the JVMs, which have their own names and fields, by libsystemd.
+//! Entries go to journald by its native protocol, each with its own priority and fields. kafka-node's own entries are
+//! sent by `tracing-journald`; records of the JVMs, which have their own names and fields, by libsystemd.
 //!
-//! The native protocol is used because journald of systemd 219 has one rate limit pool per priority, so an ERROR survives a flood of INFO
-//! (`docs/facts.md`). Both libraries send on blocking sockets and address each entry to the socket's path: after a restart of journald the next entry
-//! reaches the new socket. An entry that does not fit into a datagram is sent by memfd. If the kernel has no memfd (3.10) or does not allow sealing
-//! it, the entry is sent in parts, so nothing is lost.
+//! The native protocol is used because journald of systemd 219 has one rate limit pool per priority, so an ERROR
+//! survives a flood of INFO (`docs/facts.md`). Both libraries send on blocking sockets and address each entry to the
+//! socket's path: after a restart of journald the next entry reaches the new socket. An entry that does not fit into a
+//! datagram is sent by memfd. If the kernel has no memfd (3.10) or does not allow sealing it, the entry is sent in
+//! parts, so nothing is lost.
 //!
-//! Records are written to stderr as lines: for users at a terminal, for a container's log, and if the journal refuses them.
+//! Records are written to stderr as lines: for users at a terminal, for a container's log, and if the journal refuses
+//! them.
 //!
-//! stderr is written through a duplicated file descriptor. std's stderr has a lock, and a thread that blocks on a full pipe while it holds this lock
-//! would block the panic messages of all other threads. Absent on purpose: colours.
+//! stderr is written through a duplicated file descriptor. std's stderr has a lock, and a thread that blocks on a full
+//! pipe while it holds this lock would block the panic messages of all other threads. Absent on purpose: colours.
 //!
 //! Effects: writes to journald or stderr, on the log thread; reads journald's configuration.
 
@@ -38,8 +41,8 @@ use super::log::cut;
 use super::oneshot::is_for_the_journal;
 use super::{Entry, Limit, Origin};
 
-/// Bytes of text that fit into any datagram together with all fields; also the size of each part of an entry that had to be divided. By default a
-/// datagram may have 212,960 bytes, and no system is configured with less than this value.
+/// Bytes of text that fit into any datagram together with all fields; also the size of each part of an entry that had
+/// to be divided. By default a datagram may have 212,960 bytes, and no system is configured with less than this value.
 const PART: usize = 48 * 1024;
 
 /// Sends one entry; blocks while journald's queue is full. `broker` is the KAFKA_BROKER_ID of every entry.
@@ -63,8 +66,8 @@ pub(super) fn send(entry: &Entry, broker: Option<BrokerId>) -> Result<(), String
     Ok(())
 }
 
-/// Sends an entry as a `tracing` event that only journald's layer receives. The layer does not report whether journald accepted an event, but
-/// creating a layer checks the socket. So each of kafka-node's few messages creates a new layer.
+/// Sends an entry as a `tracing` event that only journald's layer receives. The layer does not report whether journald
+/// accepted an event, but creating a layer checks the socket. So each of kafka-node's few messages creates a new layer.
 fn send_own(entry: &Entry, broker: Option<BrokerId>) -> std::io::Result<()> {
     let priority_mappings =
         PriorityMappings { info: tracing_journald::Priority::Informational, ..PriorityMappings::new() };
@@ -93,8 +96,8 @@ fn send_native(priority: Priority, text: &str, fields: &[(&str, Cow<'_, str>)]) 
     journal_send(level, text, fields.iter().map(|(name, value)| (name, value))).map_err(|error| error.to_string())
 }
 
-/// All fields except MESSAGE and PRIORITY; fields without a value are omitted. SYSLOG_IDENTIFIER is always set, because an entry that is sent just
-/// before the process exits can lose its `_SYSTEMD_UNIT`.
+/// All fields except MESSAGE and PRIORITY; fields without a value are omitted. SYSLOG_IDENTIFIER is always set, because
+/// an entry that is sent just before the process exits can lose its `_SYSTEMD_UNIT`.
 fn fields(entry: &Entry, broker: Option<BrokerId>) -> Vec<(&'static str, Cow<'_, str>)> {
     fn text(text: &str) -> Option<Cow<'_, str>> {
         (!text.is_empty()).then_some(text.into())
@@ -114,7 +117,8 @@ fn fields(entry: &Entry, broker: Option<BrokerId>) -> Vec<(&'static str, Cow<'_,
     fields.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
-/// Splits `text` into parts of at most [`PART`] bytes, after a line feed if there is one. Concatenated, the parts are exactly `text`.
+/// Splits `text` into parts of at most [`PART`] bytes, after a line feed if there is one. Concatenated, the parts are
+/// exactly `text`.
 fn divided(text: &str) -> Vec<&str> {
     let mut parts = Vec::new();
     let mut rest = text;
@@ -129,22 +133,23 @@ fn divided(text: &str) -> Vec<&str> {
     parts
 }
 
-/// Directories below the root where systemd looks for its configuration, highest precedence first. Since systemd 254 the main file may exist only in
-/// `usr/lib`.
+/// Directories below the root where systemd looks for its configuration, highest precedence first. Since systemd 254
+/// the main file may exist only in `usr/lib`.
 const PLACES: [&str; 5] = ["etc", "run", "usr/local/lib", "usr/lib", "lib"];
 /// The limit if none is configured: that of systemd 219, the lowest of all versions.
 const LOWEST: Limit = Limit { burst: 1000, interval: Duration::from_secs(30) };
 
-/// journald's rate limit for this unit, from its configuration below `root`, which is `/` except in tests. `None` means no limit. Also returns one
-/// sentence for each file that has no effect yet or cannot be read.
+/// journald's rate limit for this unit, from its configuration below `root`, which is `/` except in tests. `None` means
+/// no limit. Also returns one sentence for each file that has no effect yet or cannot be read.
 ///
-/// journald reads one main file, and the drop-ins of all its directories in the order of their names. If several directories contain a drop-in with
-/// the same name, only the one in the first directory counts. A later setting overrides an earlier one. journald reads these files only when it
-/// starts, so this function ignores files that were changed since. Absent on purpose: LogRateLimitBurst= of a unit, which systemd 219 does not know;
-/// the higher defaults of later versions; the factor by which journald raises the burst if the disk is empty.
+/// journald reads one main file, and the drop-ins of all its directories in the order of their names. If several
+/// directories contain a drop-in with the same name, only the one in the first directory counts. A later setting
+/// overrides an earlier one. journald reads these files only when it starts, so this function ignores files that were
+/// changed since. Absent on purpose: LogRateLimitBurst= of a unit, which systemd 219 does not know; the higher defaults
+/// of later versions; the factor by which journald raises the burst if the disk is empty.
 ///
-/// `since` returns when the running journald was started. It is called only if a file was changed after the boot. If it returns `None`, that file
-/// counts as newer than journald.
+/// `since` returns when the running journald was started. It is called only if a file was changed after the boot. If it
+/// returns `None`, that file counts as newer than journald.
 pub(super) fn limit(root: &Path, since: impl FnOnce() -> Option<SystemTime>) -> (Option<Limit>, Vec<String>) {
     let paths = files(root);
     let booted = boot_time(Path::new("/proc"));
@@ -192,7 +197,8 @@ fn files(root: &Path) -> Vec<PathBuf> {
     main.into_iter().chain(by_name.into_values()).collect()
 }
 
-/// When the file was last changed or installed (ctime). The mtime of a packaged file is the time when the package was built.
+/// When the file was last changed or installed (ctime). The mtime of a packaged file is the time when the package was
+/// built.
 fn changed(path: &Path) -> Option<SystemTime> {
     let found = fs::symlink_metadata(path).ok()?;
     let (seconds, nanos) = (u64::try_from(found.ctime()).ok()?, u32::try_from(found.ctime_nsec()).ok()?);

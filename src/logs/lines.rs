@@ -1,6 +1,7 @@
-//! Splits a stream of bytes into lines. A pipe may split the stream anywhere, but the lines are always the same. For `framing`, this file also parses
-//! the head (level, time, logger) of a line that begins a log record: in our layout (the log4j pattern of `plan::log4j`, whose fields are separated
-//! by control characters, the marks), in Kafka's stock layout, and in other common ones. Pure.
+//! Splits a stream of bytes into lines. A pipe may split the stream anywhere, but the lines are always the same. For
+//! `framing`, this file also parses the head (level, time, logger) of a line that begins a log record: in our layout
+//! (the log4j pattern of `plan::log4j`, whose fields are separated by control characters, the marks), in Kafka's stock
+//! layout, and in other common ones. Pure.
 
 use memchr::memchr;
 
@@ -9,8 +10,8 @@ use crate::plan::log4j::{FIELD, RECORD};
 
 use super::record::LogRecord;
 
-/// A line with more bytes than this is passed on as several lines. The longest lines of Kafka's own log have less than 16 KiB, except for a stack
-/// trace in a message.
+/// A line with more bytes than this is passed on as several lines. The longest lines of Kafka's own log have less than
+/// 16 KiB, except for a stack trace in a message.
 pub const LINE_CAP: usize = 64 * 1024;
 
 /// Splits one stream into lines, without their line feeds and without carriage returns before those.
@@ -55,7 +56,8 @@ impl Lines {
         }
     }
 
-    /// Passes on a line that has no line feed yet, byte for byte, because the next kafka-node may continue it after a reload.
+    /// Passes on a line that has no line feed yet, byte for byte, because the next kafka-node may continue it after a
+    /// reload.
     pub fn flush(&mut self, mut each: impl FnMut(&[u8])) {
         if !self.rest.is_empty() {
             each(&self.rest);
@@ -74,7 +76,8 @@ fn last_character(bytes: &[u8]) -> usize {
     bytes.iter().rev().take(4).position(begins).map_or(bytes.len(), |back| bytes.len() - back - 1)
 }
 
-/// Precedes the level in a head that `PartialRecord::begin_continuation` wrote, for a record whose first part was already passed on.
+/// Precedes the level in a head that `PartialRecord::begin_continuation` wrote, for a record whose first part was
+/// already passed on.
 pub(super) const CONTINUED: u8 = b'+';
 /// The longest timestamp that a head may contain, in bytes: log4j's ISO8601 has 23.
 const TIME_CAP: usize = 64;
@@ -147,8 +150,8 @@ pub(super) fn stated_level(line: &[u8]) -> Option<Priority> {
     head.split(|byte| !byte.is_ascii_alphabetic()).find_map(priority_of)
 }
 
-/// Reads a line that begins with a date and time and contains a level as a separate word near its beginning: `2020-08-06 10:11:12,345 [main] INFO
-/// ..`, `.. - INFO [main:C@1] - ..`. The message is the whole line.
+/// Reads a line that begins with a date and time and contains a level as a separate word near its beginning:
+/// `2020-08-06 10:11:12,345 [main] INFO ..`, `.. - INFO [main:C@1] - ..`. The message is the whole line.
 fn dated(line: &[u8]) -> Option<Stock<'_>> {
     let behind = line.get(DATE.len()..).filter(|_| begins_with_date(line))?;
     let fraction = behind.iter().take_while(|byte| byte.is_ascii_digit() || b",.".contains(byte)).count();

@@ -1,9 +1,10 @@
-//! The log thread: takes records of both JVMs and of kafka-node itself from a bounded queue and writes them to the journal or to stderr.
-//! `runtime::begin` starts it; all other code logs through [`Journal`].
+//! The log thread: takes records of both JVMs and of kafka-node itself from a bounded queue and writes them to the
+//! journal or to stderr. `runtime::begin` starts it; all other code logs through [`Journal`].
 //!
-//! A thread that logs never waits for the log thread, and the log thread sleeps until there is something to write. The queue uses a lock and a
-//! condition variable instead of a channel, because folding (one entry for many records, see `flow`), the limits and the exact position of dropped
-//! records need both ends of the queue at once. The lock is held only while a record is folded or queued, or a batch is taken out, never during I/O.
+//! A thread that logs never waits for the log thread, and the log thread sleeps until there is something to write. The
+//! queue uses a lock and a condition variable instead of a channel, because folding (one entry for many records, see
+//! `flow`), the limits and the exact position of dropped records need both ends of the queue at once. The lock is held
+//! only while a record is folded or queued, or a batch is taken out, never during I/O.
 //!
 //! Effects: the log thread and both clocks; looks for journald's socket.
 
@@ -25,8 +26,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 const JOURNAL_SOCKET: &str = "/run/systemd/journal/socket";
 /// Entries taken out at a time. This limits how many entries are neither in the queue nor in the journal.
 const BATCH: usize = 256;
-/// After a wake-up, the writer waits this long before it takes entries. Records that arrive meanwhile are written in the same batch and need no
-/// further wake-up. Each record of a JVM reaches the journal this much later.
+/// After a wake-up, the writer waits this long before it takes entries. Records that arrive meanwhile are written in
+/// the same batch and need no further wake-up. Each record of a JVM reaches the journal this much later.
 const GATHER: Duration = Duration::from_millis(2);
 /// The writer sleeps at least this long, so that rounding does not keep it awake.
 const SHORTEST: Duration = Duration::from_millis(1);
@@ -59,7 +60,8 @@ struct LogQueue {
 #[derive(Debug)]
 struct LogState {
     flow: Flow,
-    /// The writer sleeps and must be woken. Each wake-up is a system call, and a flood of records would otherwise cause a million of them.
+    /// The writer sleeps and must be woken. Each wake-up is a system call, and a flood of records would otherwise cause
+    /// a million of them.
     asleep: bool,
     /// When the writer wakes up without a signal.
     until: Option<Moment>,
@@ -85,7 +87,8 @@ pub fn start(
     Ok(journal)
 }
 
-/// Under systemd, NOTIFY_SOCKET is set. JOURNAL_STREAM cannot be used for this, because systemd 219 does not set it (`docs/facts.md`).
+/// Under systemd, NOTIFY_SOCKET is set. JOURNAL_STREAM cannot be used for this, because systemd 219 does not set it
+/// (`docs/facts.md`).
 fn chooses_journal(choice: JournalChoice, notified: bool, socket: bool) -> bool {
     match choice {
         JournalChoice::Journal => true,
@@ -120,7 +123,8 @@ impl Journal {
         self.queue.change(|flow, now| flow.entry(now, entry));
     }
 
-    /// Queues a record that a JVM printed. Never blocks: if there are too many records, it is folded, or dropped and counted.
+    /// Queues a record that a JVM printed. Never blocks: if there are too many records, it is folded, or dropped and
+    /// counted.
     pub fn record(&self, origin: impl Into<Origin>, run: RunId, record: &LogRecord<'_>) {
         self.queue.change(|flow, now| flow.record(now, origin.into(), run, record));
     }
@@ -130,8 +134,8 @@ impl Journal {
         lock(&self.queue.state).flow.counts()
     }
 
-    /// Accepts no more records and waits until all are written, but at most for `limit`: a stderr whose reader does not read must not delay the
-    /// node's shutdown. Returns how many entries are not written.
+    /// Accepts no more records and waits until all are written, but at most for `limit`: a stderr whose reader does not
+    /// read must not delay the node's shutdown. Returns how many entries are not written.
     pub fn close(&self, limit: Duration) -> usize {
         let begun = Instant::now();
         let now = self.queue.now();

@@ -1,11 +1,11 @@
 //! From the bytes that a JVM writes to entries in journald.
 //!
-//! `lines` splits the bytes into lines, `framing` joins lines into records, `flow` keeps as many records as journald accepts, and `log` writes them
-//! on a thread of its own. `evidence` and `signatures.toml` determine what the output says about an exit. `jvm::reader` supplies the bytes. The texts
-//! that kafka-node itself reports are in `model`.
+//! `lines` splits the bytes into lines, `framing` joins lines into records, `flow` keeps as many records as journald
+//! accepts, and `log` writes them on a thread of its own. `evidence` and `signatures.toml` determine what the output
+//! says about an exit. `jvm::reader` supplies the bytes. The texts that kafka-node itself reports are in `model`.
 //!
-//! A *record* is one log message with its stack trace. An *entry* is what journald receives. A *run* is one JVM process. A *trouble* is a known
-//! problem from `signatures.toml`.
+//! A *record* is one log message with its stack trace. An *entry* is what journald receives. A *run* is one JVM
+//! process. A *trouble* is a known problem from `signatures.toml`.
 
 pub mod entries;
 pub(crate) mod events;
@@ -33,11 +33,12 @@ pub use troubles::{Trouble, Troubles};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long a thread sleeps while it waits only for a change. Any duration would do, because every change wakes the thread.
+/// How long a thread sleeps while it waits only for a change. Any duration would do, because every change wakes the
+/// thread.
 pub(crate) const LONG: Duration = Duration::from_secs(3600);
 
-/// Ignores poisoning. A thread that panicked while it held the lock left a consistent state, because no code here can panic in the middle of a
-/// change.
+/// Ignores poisoning. A thread that panicked while it held the lock left a consistent state, because no code here can
+/// panic in the middle of a change.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

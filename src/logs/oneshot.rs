@@ -1,8 +1,8 @@
-//! Prints the messages of a short-lived command whose stderr is the journal, such as a refused start, or `kafka-node sweep` after the unit has
-//! stopped. `cli::common` calls it.
+//! Prints the messages of a short-lived command whose stderr is the journal, such as a refused start, or
+//! `kafka-node sweep` after the unit has stopped. `cli::common` calls it.
 //!
-//! They are plain lines with a priority, not native journal records. If a process sends a native record just before it exits, systemd 219 does not
-//! record its unit, and `journalctl -u` does not show the record (`docs/facts.md`).
+//! They are plain lines with a priority, not native journal records. If a process sends a native record just before it
+//! exits, systemd 219 does not record its unit, and `journalctl -u` does not show the record (`docs/facts.md`).
 //!
 //! Effects: writes to stderr and to journald, and waits for that with a time limit.
 
@@ -30,8 +30,8 @@ const JOURNAL_STREAM_PEER: &str = "/run/systemd/journal/stdout";
 /// The longest time that [`await_journald`] waits.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Whether the journal reads this process's stderr. systemd 231 and later set JOURNAL_STREAM; with older versions the address of the socket's peer
-/// shows it.
+/// Whether the journal reads this process's stderr. systemd 231 and later set JOURNAL_STREAM; with older versions the
+/// address of the socket's peer shows it.
 pub fn is_for_the_journal() -> bool {
     let peer = || UnixStream::from(io::stderr().as_fd().try_clone_to_owned()?).peer_addr();
     connected_to_journal() || peer().is_ok_and(|peer| peer.as_pathname() == Some(Path::new(JOURNAL_STREAM_PEER)))
@@ -41,11 +41,12 @@ pub fn print(priority: Priority, text: &str) {
     let _ = io::stderr().lock().write_all(prefixed(priority, text).as_bytes());
 }
 
-/// Waits until journald has processed all messages, but at most for [`PATIENCE`]. systemd 219 looks up the sender of a line when it reads the line.
-/// If the sender has exited by then, the line belongs to no unit, and `journalctl -u` would not show why a start was refused.
+/// Waits until journald has processed all messages, but at most for [`PATIENCE`]. systemd 219 looks up the sender of a
+/// line when it reads the line. If the sender has exited by then, the line belongs to no unit, and `journalctl -u`
+/// would not show why a start was refused.
 ///
-/// The function sends empty lines, which journald ignores. The socket holds far fewer unread lines than are sent here, so journald has read all
-/// earlier messages when the last empty line is sent.
+/// The function sends empty lines, which journald ignores. The socket holds far fewer unread lines than are sent here,
+/// so journald has read all earlier messages when the last empty line is sent.
 pub fn await_journald() {
     push_through(io::stderr().as_fd());
 }

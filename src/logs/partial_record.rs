@@ -1,8 +1,9 @@
-//! A log record whose end has not been read yet; `framing` adds its lines. "Our layout" is the log4j pattern of `plan::log4j`, in which control
-//! characters (marks) separate the fields and end the record. Pure.
+//! A log record whose end has not been read yet; `framing` adds its lines. "Our layout" is the log4j pattern of
+//! `plan::log4j`, in which control characters (marks) separate the fields and end the record. Pure.
 //!
-//! This module also hides secrets that a JVM prints, before any other code receives the text. Absent on purpose: which line belongs to a record
-//! (`framing`), which values are secret (`config::secret`), and names of secret keys, for which Kafka itself prints `[hidden]`.
+//! This module also hides secrets that a JVM prints, before any other code receives the text. Absent on purpose: which
+//! line belongs to a record (`framing`), which values are secret (`config::secret`), and names of secret keys, for
+//! which Kafka itself prints `[hidden]`.
 
 use std::ops::Range;
 
@@ -111,9 +112,9 @@ impl PartialRecord {
         line.last() == Some(&RECORD) && (self.has_mark || line.contains(&FIELD))
     }
 
-    /// Finds the mark before the stack trace in `text`, the next line of this record. The message may contain the same byte, but only the real mark
-    /// is followed by an exception or by the end of the record. Until such a mark is found, the first one is used, because some exceptions print a
-    /// text of their own.
+    /// Finds the mark before the stack trace in `text`, the next line of this record. The message may contain the same
+    /// byte, but only the real mark is followed by an exception or by the end of the record. Until such a mark is
+    /// found, the first one is used, because some exceptions print a text of their own.
     pub fn find_trace(&mut self, text: &[u8], ends: bool) -> Option<usize> {
         if self.trace_found {
             return None;
@@ -215,13 +216,15 @@ const SHORTEST: usize = 4;
 /// The values to hide, and a buffer for the text without them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Mask {
-    /// The longest first. If one secret is the beginning of another, the end of the longer one would otherwise remain visible.
+    /// The longest first. If one secret is the beginning of another, the end of the longer one would otherwise remain
+    /// visible.
     secrets: Vec<Vec<u8>>,
     text: Vec<u8>,
 }
 
 impl Mask {
-    /// Hides these values. If a value has several lines, each line is hidden separately, because text arrives line by line.
+    /// Hides these values. If a value has several lines, each line is hidden separately, because text arrives line by
+    /// line.
     pub fn new(secrets: &[Vec<u8>]) -> Mask {
         let lines = secrets.iter().flat_map(|secret| secret.split(|byte| *byte == b'\n'));
         let lines = lines.map(<[u8]>::trim_ascii).filter(|line| line.len() >= SHORTEST);

@@ -1,7 +1,7 @@
 //! A record of a JVM's log: the type that framing, the flow to the journal and the log thread share.
 //!
-//! A [`LogRecord`] borrows from the framer and costs nothing to create. An [`Entry`] is owned, and is what the journal receives. Absent on purpose:
-//! how records are found in bytes (`framing`), which of them are kept whole (`flow`).
+//! A [`LogRecord`] borrows from the framer and costs nothing to create. An [`Entry`] is owned, and is what the journal
+//! receives. Absent on purpose: how records are found in bytes (`framing`), which of them are kept whole (`flow`).
 
 use crate::model::{EventId, Priority, Role, RunId};
 
@@ -47,8 +47,8 @@ pub struct LogRecord<'a> {
     pub thread: &'a [u8],
     /// The message, followed by the full stack trace, separated by line feeds; no line feed at the end.
     pub message: &'a [u8],
-    /// Class of the root exception: that of the last "Caused by:", otherwise that of the first line of the stack trace. Empty if there is no
-    /// exception.
+    /// Class of the root exception: that of the last "Caused by:", otherwise that of the first line of the stack trace.
+    /// Empty if there is no exception.
     pub exception: &'a [u8],
     /// This record continues the one before it, which was too long for one record.
     pub continued: bool,
@@ -80,8 +80,8 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// The entry of one record of a JVM. Invalid UTF-8 and control characters become `\xNN`, so that nothing is lost and `journalctl` prints the
-    /// field (it hides a field with any of them as "blob data").
+    /// The entry of one record of a JVM. Invalid UTF-8 and control characters become `\xNN`, so that nothing is lost
+    /// and `journalctl` prints the field (it hides a field with any of them as "blob data").
     pub fn new(origin: Origin, run: RunId, record: &LogRecord<'_>) -> Entry {
         Entry {
             origin,

@@ -1,12 +1,12 @@
-//! Follows the startup of a JVM in its log lines: the steps of the startup, whether a broker is recovering its logs, and whether it makes progress.
-//! `jvm::reader` passes the lines in. Pure.
+//! Follows the startup of a JVM in its log lines: the steps of the startup, whether a broker is recovering its logs,
+//! and whether it makes progress. `jvm::reader` passes the lines in. Pure.
 //!
-//! The texts are those of Kafka 2.6.0 to 4.4 (LogManager, Log, LogLoader) and of ZooKeeper 3.5.8 to 3.9. If the log4j settings hide one of them,
-//! that step is missing. The order of the steps depends on the JVM: a broker with ZooKeeper registers after it has loaded its logs, a broker with
-//! KRaft controllers before.
+//! The texts are those of Kafka 2.6.0 to 4.4 (LogManager, Log, LogLoader) and of ZooKeeper 3.5.8 to 3.9. If the log4j
+//! settings hide one of them, that step is missing. The order of the steps depends on the JVM: a broker with ZooKeeper
+//! registers after it has loaded its logs, a broker with KRaft controllers before.
 //!
-//! Absent on purpose: levels, timestamps and loggers, which depend on the log4j layout. Every text here contains blanks, so the name of a topic
-//! cannot imitate one.
+//! Absent on purpose: levels, timestamps and loggers, which depend on the log4j layout. Every text here contains
+//! blanks, so the name of a topic cannot imitate one.
 
 use std::sync::LazyLock;
 
@@ -22,7 +22,8 @@ static STEPS_OF_KAFKA: LazyLock<[(Pattern, Step); 3]> = LazyLock::new(|| {
         // LogManager: "Loading logs from log dirs ..", "Loaded 3 logs in 145ms."
         (Pattern::from("Loading logs from log dirs"), "loads"),
         (Pattern::from(LOADED), "loaded"),
-        // KafkaZkClient: "Registered broker 1 at path /brokers/ids/1 ..", BrokerLifecycleManager: "Successfully registered broker 1 .."
+        // KafkaZkClient: "Registered broker 1 at path /brokers/ids/1 ..", BrokerLifecycleManager: "Successfully
+        // registered broker 1 .."
         (Pattern::from("egistered broker "), "registered"),
     ]
 });
@@ -32,12 +33,14 @@ static STEPS_OF_ZOOKEEPER: LazyLock<[(Pattern, Step); 1]> =
 
 /// LogManager logs "Loaded N logs in T ms" when all directories are loaded.
 const LOADED: &str = "Loaded * logs in ";
-/// The end of the phase [`Phase::Recovering`]. The second text is the broker's last line of a startup, in case the other one was filtered out.
+/// The end of the phase [`Phase::Recovering`]. The second text is the broker's last line of a startup, in case the
+/// other one was filtered out.
 static ALL_LOADED: LazyLock<[Pattern; 2]> = LazyLock::new(|| [LOADED, "[KafkaServer id=*] started"].map(Pattern::from));
 /// 2.6 to 3.4: "Attempting recovery for all logs in DIR since no clean shutdown file was found";
 /// from 3.5: "Recovering N logs from DIR since no clean shutdown file was found".
 static UNCLEAN: LazyLock<Pattern> = LazyLock::new(|| Pattern::from("since no clean shutdown file was found"));
-/// Completed work: a log was loaded (all versions), the recovery of a segment began (all versions), an index or a producer state is being rebuilt.
+/// Completed work: a log was loaded (all versions), the recovery of a segment began (all versions), an index or a
+/// producer state is being rebuilt.
 static PROGRESS: LazyLock<[Pattern; 6]> = LazyLock::new(|| {
     [
         "Completed load of ",
@@ -56,7 +59,8 @@ const LINE_CAP: usize = 1024;
 #[derive(Clone, Debug)]
 pub struct StartupWatch {
     role: Role,
-    /// Steps that were already found; each is returned only once. `None` for an adopted run, whose earlier steps are unknown.
+    /// Steps that were already found; each is returned only once. `None` for an adopted run, whose earlier steps are
+    /// unknown.
     steps: Option<Vec<Step>>,
     recovery_steps: u64,
     phase: Phase,
@@ -67,8 +71,8 @@ enum Phase {
     /// The broker has not reported an unclean shutdown.
     #[default]
     Loading,
-    /// A log directory was not shut down cleanly. The broker reports the same for an empty directory, as at its first start, which has nothing to
-    /// recover.
+    /// A log directory was not shut down cleanly. The broker reports the same for an empty directory, as at its first
+    /// start, which has nothing to recover.
     Unclean,
     /// The broker is recovering a log of such a directory and has not loaded all logs yet.
     Recovering,
@@ -168,7 +172,8 @@ mod tests {
             }
         }
         assert!(!watch.recovering());
-        // Three logs: for each one the broker recovers one segment, loads the producer state twice, and completes the load.
+        // Three logs: for each one the broker recovers one segment, loads the producer state twice, and completes the
+        // load.
         assert_eq!(watch.recovery_steps(), 12);
     }
 

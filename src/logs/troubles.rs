@@ -1,5 +1,5 @@
-//! Tracks for `runtime::reporter` the troubles (known problems from `signatures.toml`) that running JVMs report: which of them a JVM has now, how
-//! many records named each, and which are due for an entry in the journal. Pure.
+//! Tracks for `runtime::reporter` the troubles (known problems from `signatures.toml`) that running JVMs report: which
+//! of them a JVM has now, how many records named each, and which are due for an entry in the journal. Pure.
 //!
 //! Absent on purpose: how a trouble is recognised (`evidence`), and troubles that ended a JVM (`model::exit`).
 
@@ -11,12 +11,14 @@ use crate::model::{Moment, Role, RunId, Signature};
 
 use super::evidence::ReportedTrouble;
 
-/// A trouble is over when the JVM has not reported it for this long: twice the interval of the broker's slowest regular task
-/// (`log.retention.check.interval.ms`, 5 minutes in Kafka 2.6 to 4.4). A broker that still had the trouble would have reported it again.
+/// A trouble is over when the JVM has not reported it for this long: twice the interval of the broker's slowest regular
+/// task (`log.retention.check.interval.ms`, 5 minutes in Kafka 2.6 to 4.4). A broker that still had the trouble would
+/// have reported it again.
 const OVER_AFTER: Duration = Duration::from_secs(600);
 /// Time between two entries in the journal about the same trouble.
 const LOG_INTERVAL: Duration = Duration::from_secs(3600);
-/// A trouble is logged only after the JVM has survived it for this long. Otherwise the entry about the JVM's exit names the trouble.
+/// A trouble is logged only after the JVM has survived it for this long. Otherwise the entry about the JVM's exit names
+/// the trouble.
 const SURVIVED: Duration = Duration::from_secs(5);
 
 /// The troubles that the JVMs of this node have reported since the supervisor started.

@@ -18,14 +18,16 @@ pub enum Durability {
     PowerCut,
 }
 
-/// Writes `path` with a temporary file beside it and a rename, so that readers see either the old or the new text, even if the disk is full. A
-/// file that already has this text is not rewritten, so that a full disk does not prevent a start with an unchanged configuration.
+/// Writes `path` with a temporary file beside it and a rename, so that readers see either the old or the new text, even
+/// if the disk is full. A file that already has this text is not rewritten, so that a full disk does not prevent a
+/// start with an unchanged configuration.
 ///
 /// # Errors
 /// The reason why the old text is still there.
 pub fn write_whole(path: &Path, text: &[u8], mode: u32, durability: Durability) -> io::Result<()> {
     if durability == Durability::Process && fs::read(path).is_ok_and(|present| present == text) {
-        // Restore the mode if an operator changed it. If that is impossible (a link, a file of another user), replace the file.
+        // Restore the mode if an operator changed it. If that is impossible (a link, a file of another user), replace
+        // the file.
         if restore_mode(path, mode).is_ok_and(|is_file| is_file) {
             return Ok(());
         }
@@ -33,7 +35,8 @@ pub fn write_whole(path: &Path, text: &[u8], mode: u32, durability: Durability) 
     replace(path, durability, |temporary| write_new(temporary, text, mode, durability).map(drop))
 }
 
-/// As [`write_whole`], for a file that belongs to an operator. It keeps its owner, group and mode, and a link to it stays a link.
+/// As [`write_whole`], for a file that belongs to an operator. It keeps its owner, group and mode, and a link to it
+/// stays a link.
 pub fn edit_whole(path: &Path, text: &[u8]) -> io::Result<()> {
     let path = fs::canonicalize(path)?;
     let old = fs::metadata(&path)?;
@@ -46,8 +49,8 @@ pub fn edit_whole(path: &Path, text: &[u8]) -> io::Result<()> {
     })
 }
 
-/// Writes a file if it does not exist, by a hard link to a finished temporary file. link(2) fails if the name exists, like O_EXCL, and a power
-/// cut leaves either the complete file or none, never an empty one.
+/// Writes a file if it does not exist, by a hard link to a finished temporary file. link(2) fails if the name exists,
+/// like O_EXCL, and a power cut leaves either the complete file or none, never an empty one.
 pub fn create_whole(path: &Path, text: &[u8], mode: u32) -> io::Result<()> {
     if fs::symlink_metadata(path).is_ok() {
         return Ok(());
@@ -82,7 +85,8 @@ fn restore_mode(path: &Path, mode: u32) -> io::Result<bool> {
 }
 
 fn write_new(path: &Path, text: &[u8], mode: u32, durability: Durability) -> io::Result<File> {
-    // Remove the leftover of a run that died during a write. This also avoids following a link that another user created under this name.
+    // Remove the leftover of a run that died during a write. This also avoids following a link that another user
+    // created under this name.
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

@@ -1,5 +1,5 @@
-//! Runs an operation that may hang (a name lookup, a disk access, a program) on its own thread, and waits for the result with a time limit. `preflight`,
-//! `survey` and `programs` use it.
+//! Runs an operation that may hang (a name lookup, a disk access, a program) on its own thread, and waits for the
+//! result with a time limit. `preflight`, `survey` and `programs` use it.
 //!
 //! Effects: starts a thread for each operation.
 
@@ -11,7 +11,8 @@ use std::thread;
 
 use super::deadline::Deadline;
 
-/// Maximum number of threads at a time; only operations that hang can add up to it. Above it, a new operation does not start, and has no result.
+/// Maximum number of threads at a time; only operations that hang can add up to it. Above it, a new operation does not
+/// start, and has no result.
 const MOST_THREADS: usize = 64;
 
 /// The result of an operation, which may not exist yet.

@@ -1,5 +1,5 @@
-//! The limits of memory and CPU that cgroups (version 1 and 2) set for a process. `host` reads them for the plan; `jvm::exit_evidence` needs the directory of
-//! the memory cgroup.
+//! The limits of memory and CPU that cgroups (version 1 and 2) set for a process. `host` reads them for the plan;
+//! `jvm::exit_evidence` needs the directory of the memory cgroup.
 //!
 //! Effects: reads `/proc` and `/sys/fs/cgroup`.
 
@@ -24,8 +24,9 @@ const UNLIMITED: u64 = 1 << 60;
 /// Bounds the walk up a cgroup tree if the path is wrong; no real tree is this deep.
 const DEPTH: usize = 64;
 
-/// Reads every hierarchy that `/proc/self/cgroup` names and that is mounted, and applies the lowest limit: a machine may have the controllers in
-/// version 1 beside an empty version 2 tree (systemd's hybrid layout). A file that cannot be read sets no limit.
+/// Reads every hierarchy that `/proc/self/cgroup` names and that is mounted, and applies the lowest limit: a machine
+/// may have the controllers in version 1 beside an empty version 2 tree (systemd's hybrid layout). A file that cannot
+/// be read sets no limit.
 pub(super) fn limits(root: &HostRoot) -> Limits {
     let memberships = fs::read(root.at("/proc/self/cgroup")).map(|bytes| memberships(&bytes)).unwrap_or_default();
     let mounts = mounts(root).unwrap_or_default();
@@ -50,8 +51,8 @@ pub(super) fn limits(root: &HostRoot) -> Limits {
     limits
 }
 
-/// The cgroup directory that accounts for the memory of `pid`: in version 1 if that has the memory controller, otherwise in version 2. If the
-/// cgroup itself is not visible, as in a container, this is the mount point.
+/// The cgroup directory that accounts for the memory of `pid`: in version 1 if that has the memory controller,
+/// otherwise in version 2. If the cgroup itself is not visible, as in a container, this is the mount point.
 pub(crate) fn memory_directory(root: &HostRoot, pid: i32) -> Option<PathBuf> {
     let memberships = fs::read(root.at(format!("/proc/{pid}/cgroup"))).map(|bytes| memberships(&bytes)).ok()?;
     let mounts = mounts(root).ok()?;

@@ -33,7 +33,8 @@ impl From<Deadline> for tokio::time::Instant {
     }
 }
 
-/// Repeats `attempt` until it succeeds, with `pause` in between. Returns the last error if the next attempt would begin after `deadline`.
+/// Repeats `attempt` until it succeeds, with `pause` in between. Returns the last error if the next attempt would begin
+/// after `deadline`.
 pub async fn poll<T, E>(
     deadline: Deadline,
     pause: Duration,

@@ -49,14 +49,14 @@ struct Directory {
 }
 
 impl Disks {
-    /// Begins a write in each directory that has none pending, and waits up to `limit` for them. Returns the directories
-    /// whose write is still pending, each with the time since its device last completed one. Blocks.
+    /// Begins a write in each directory that has none pending, and waits up to `limit` for them. Returns the
+    /// directories whose write is still pending, each with the time since its device last completed one. Blocks.
     pub fn probe(&self, paths: &[PathBuf], limit: Duration) -> Vec<(PathBuf, Duration)> {
         self.probe_by(paths, limit, write, completed_writes)
     }
 
-    /// Waits up to `limit` for all writes. The error is a directory whose write is still pending: its thread would block
-    /// an `exec` or the exit of this process. Blocks.
+    /// Waits up to `limit` for all writes. The error is a directory whose write is still pending: its thread would
+    /// block an `exec` or the exit of this process. Blocks.
     pub fn finish(&self, limit: Duration) -> Result<(), PathBuf> {
         let all = self.wait(limit, |_| true);
         all.iter().find(|(_, directory)| directory.pending.is_some()).map_or(Ok(()), |(path, _)| Err(path.clone()))

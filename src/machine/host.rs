@@ -1,4 +1,5 @@
-//! Facts about this machine: memory, cores, Java, installed releases, the current user. Commands call [`facts`] before they make a plan.
+//! Facts about this machine: memory, cores, Java, installed releases, the current user. Commands call [`facts`] before
+//! they make a plan.
 //!
 //! Effects: reads `/proc`, `/sys` and the environment; [`become_owner_of`] changes the user of this process.
 
@@ -156,19 +157,19 @@ fn user() -> String {
     }
 }
 
-/// Directories of a home that contain jars: Kafka's, ZooKeeper's and those of a vendor's package. ZooKeeper 3.4 keeps its own jar in the home
-/// itself.
+/// Directories of a home that contain jars: Kafka's, ZooKeeper's and those of a vendor's package. ZooKeeper 3.4 keeps
+/// its own jar in the home itself.
 const JARS: [&str; 4] = ["libs", "lib", "share/java/kafka", ""];
 
-/// The directory of a release of Kafka: beside `[kafka] home`, where `kafka-node setup` unpacks each release, or `[kafka] home` itself if there is no
-/// such directory.
+/// The directory of a release of Kafka: beside `[kafka] home`, where `kafka-node setup` unpacks each release, or
+/// `[kafka] home` itself if there is no such directory.
 fn home_of(config: &Config, kafka: &str) -> PathBuf {
     let home = &config.kafka.home;
     Some(home.with_file_name(format!("kafka-{kafka}"))).filter(|path| path.is_dir()).unwrap_or_else(|| home.clone())
 }
 
-/// The bridge release, which this node can run on the way from ZooKeeper to KRaft: the present one, or the newest suitable one beside `[kafka] home`. Only 3.9
-/// supports both and can migrate (the upgrade notes of 4.0).
+/// The bridge release, which this node can run on the way from ZooKeeper to KRaft: the present one, or the newest
+/// suitable one beside `[kafka] home`. Only 3.9 supports both and can migrate (the upgrade notes of 4.0).
 pub fn bridge_version(config: &Config) -> Option<String> {
     let is_bridge = |version: &String| Version::of(version).line() == Some((3, 9));
     let install = facts(config, &HostRoot::machine()).ok().map(|facts| facts.kafka);
@@ -185,8 +186,8 @@ pub fn releases(config: &Config) -> Vec<String> {
     versions.filter(|version| starts_with_digit(version)).collect()
 }
 
-/// Finds the releases in the configured homes. Fails if the services of this node could not run from them. `chosen` takes precedence over the release
-/// in `[kafka] home`.
+/// Finds the releases in the configured homes. Fails if the services of this node could not run from them. `chosen`
+/// takes precedence over the release in `[kafka] home`.
 fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, HostError> {
     let roles = config.this_node().roles;
     let home = chosen.as_ref().map_or_else(|| config.kafka.home.clone(), |release| home_of(config, &release.kafka));
@@ -237,8 +238,9 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     Ok(KafkaInstall { kafka, zookeeper, jars, zookeeper_jars, protocol, home, chosen, bridge: bridge.transpose()? })
 }
 
-/// Returns the directories of a home that contain jars, and the names of all jars. If the home is a symbolic link, the paths contain its target: a
-/// JVM opens jars as long as it runs, and a restart after a crash must not become an upgrade because the link has changed.
+/// Returns the directories of a home that contain jars, and the names of all jars. If the home is a symbolic link, the
+/// paths contain its target: a JVM opens jars as long as it runs, and a restart after a crash must not become an
+/// upgrade because the link has changed.
 fn jars_of(home: &Path) -> Result<(Vec<PathBuf>, Vec<String>), String> {
     let linked = home.is_symlink().then(|| fs::canonicalize(home).ok()).flatten();
     let home = linked.as_deref().unwrap_or(home);
@@ -295,7 +297,8 @@ fn is_release(version: &str) -> bool {
     starts_with_digit(version) && !classifiers.iter().any(|classifier| version.ends_with(classifier))
 }
 
-/// If this process runs as root, continues as the owner of `directory`, so that the owner can change what this process creates there.
+/// If this process runs as root, continues as the owner of `directory`, so that the owner can change what this process
+/// creates there.
 pub fn become_owner_of(directory: &Path) -> io::Result<()> {
     let (true, Ok(meta)) = (geteuid().is_root(), fs::metadata(directory)) else { return Ok(()) };
     let (owner, group) = (Uid::from_raw(meta.uid()), Gid::from_raw(meta.gid()));

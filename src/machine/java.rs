@@ -1,5 +1,5 @@
-//! Selects the Java to run: `[java] home` if set, otherwise JAVA_HOME if it is suitable, otherwise the Java in /usr/lib/jvm or PATH that this Kafka release is
-//! best tested with. `host` and `kafka-node check` call it.
+//! Selects the Java to run: `[java] home` if set, otherwise JAVA_HOME if it is suitable, otherwise the Java in
+//! /usr/lib/jvm or PATH that this Kafka release is best tested with. `host` and `kafka-node check` call it.
 //!
 //! Effects: looks for Java installations, and runs them to get their version.
 
@@ -62,8 +62,9 @@ fn named(home: &Path, sasl_fails: Option<u32>, kafka: Option<&str>) -> Result<Ja
     }
 }
 
-/// Selects JAVA_HOME if it is suitable, otherwise the version nearest to the one that this Kafka is best tested with. Untested versions come after all tested
-/// ones, and Java 8 comes last of the tested ones unless it is that version. Among equals the newest wins, then the first one found.
+/// Selects JAVA_HOME if it is suitable, otherwise the version nearest to the one that this Kafka is best tested with.
+/// Untested versions come after all tested ones, and Java 8 comes last of the tested ones unless it is that version.
+/// Among equals the newest wins, then the first one found.
 fn best(candidates: Vec<Candidate>, sasl_fails: Option<u32>, kafka: Option<&str>) -> Result<Java, String> {
     let install = if kafka.and_then(|it| Version::of(it).major()) >= Some(4) { INSTALL_17 } else { INSTALL };
     if candidates.is_empty() {
@@ -136,9 +137,10 @@ fn candidates(root: &HostRoot) -> Vec<Candidate> {
     with_java.filter_map(|(home, found)| Some(Candidate { real: fs::canonicalize(&home).ok()?, home, found })).collect()
 }
 
-/// A path of the candidate that stays valid after an update. Distributions name the real directory after the full version
-/// (`java-11-openjdk-11.0.24.0.8-2.el7_9.x86_64`) and link `jre-11` to it; with the real name, a restart after `yum update` would not find the
-/// program. Names without the feature number (`jre`, `java`) are not used, because they may later point to another Java version.
+/// A path of the candidate that stays valid after an update. Distributions name the real directory after the full
+/// version (`java-11-openjdk-11.0.24.0.8-2.el7_9.x86_64`) and link `jre-11` to it; with the real name, a restart after
+/// `yum update` would not find the program. Names without the feature number (`jre`, `java`) are not used, because they
+/// may later point to another Java version.
 fn stable_name(candidate: &Candidate, all: &[Candidate], major: u32) -> PathBuf {
     let feature =
         if major == 8 { ["-1.8.0".to_string(), "-8".into()] } else { [format!("-{major}"), format!("-1.{major}.0")] };
@@ -213,8 +215,8 @@ mod tests {
     /// Creates a fake Java: `bin/java` prints `printed`, and the `release` file contains the version `release`.
     fn fake(home: &Path, release: Option<&str>, printed: &str) {
         fs::create_dir_all(home.join("bin")).expect("its directory");
-        // Another process writes the script. If this process wrote it, a child started by another test's thread could inherit the open descriptor,
-        // and running the script would fail with "text file busy".
+        // Another process writes the script. If this process wrote it, a child started by another test's thread could
+        // inherit the open descriptor, and running the script would fail with "text file busy".
         let script = "printf '#!/bin/sh\\necho %s >&2\\n' \"'$1'\" > \"$2\" && chmod 755 \"$2\"";
         let mut shell = Command::new("sh");
         let status = shell.args(["-c", script, "sh", printed]).arg(home.join("bin/java")).status();

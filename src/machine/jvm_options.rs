@@ -1,7 +1,8 @@
-//! Checks with the JVM itself whether it accepts the options of the plan: `java <options> -XX:+PrintFlagsFinal -version`. `run`, `check` and
-//! `upgrade::work::next_release` call it.
+//! Checks with the JVM itself whether it accepts the options of the plan:
+//! `java <options> -XX:+PrintFlagsFinal -version`. `run`, `check` and `upgrade::work::next_release` call it.
 //!
-//! The check runs once for each Java, version and set of options. A successful result is stored in `cache_dir`, so that later starts need no check.
+//! The check runs once for each Java, version and set of options. A successful result is stored in `cache_dir`, so that
+//! later starts need no check.
 //!
 //! Effects: runs `bin/java` with a time limit, in a directory below `cache_dir`; writes only there.
 
@@ -50,8 +51,8 @@ impl fmt::Display for JvmOptionsError {
 
 impl std::error::Error for JvmOptionsError {}
 
-/// Checks the JVM options of every service in `plan`. Returns the warnings that the JVM printed, such as those about deprecated options, one line
-/// each, with the service that they concern.
+/// Checks the JVM options of every service in `plan`. Returns the warnings that the JVM printed, such as those about
+/// deprecated options, one line each, with the service that they concern.
 pub fn check_jvm_options(plan: &Plan) -> Result<Vec<(Role, String)>, JvmOptionsError> {
     let directory = plan.config.paths.cache_dir.join("proof");
     // Without the cache directory, each start repeats the check, which takes 0.2 s.
@@ -90,7 +91,8 @@ fn cache_file(key: &str, directory: &Path) -> PathBuf {
     directory.join(format!("{:016x}", hasher.finish()))
 }
 
-/// The warnings of an earlier successful check. The file contains the whole key, because different keys can have the same hash.
+/// The warnings of an earlier successful check. The file contains the whole key, because different keys can have the
+/// same hash.
 fn stored(plan: &Plan, service: &ServiceSpec, directory: &Path) -> Option<Vec<String>> {
     let key = key(plan, service);
     let text = fs::read_to_string(cache_file(&key, directory)).ok()?;
@@ -126,8 +128,9 @@ fn run_jvm(service: &ServiceSpec, directory: &Path) -> Result<Vec<String>, JvmOp
     Err(refuse(quoted(&output).unwrap_or_else(|| answer.summary())))
 }
 
-/// A command for a JVM that writes its crash files (`hs_err_pid*.log`, a core dump) to `directory`, or to the directory for temporary files if
-/// `directory` does not exist. The JVM never writes them to the working directory of the user who runs kafka-node.
+/// A command for a JVM that writes its crash files (`hs_err_pid*.log`, a core dump) to `directory`, or to the directory
+/// for temporary files if `directory` does not exist. The JVM never writes them to the working directory of the user
+/// who runs kafka-node.
 pub(crate) fn jvm(program: &Path, directory: &Path) -> Command {
     let mut command = Command::new(std::path::absolute(program).unwrap_or_else(|_| program.to_owned()));
     let temporary = std::env::temp_dir();
@@ -135,8 +138,9 @@ pub(crate) fn jvm(program: &Path, directory: &Path) -> Command {
     command
 }
 
-/// Lines with JVM warnings: "OpenJDK 64-Bit Server VM warning: ..", "[0.001s][warning][gc] ..", "WARNING: ..". Cached results keep the lines that were selected
-/// when they were stored: if you change this filter, change the names of the cache files too.
+/// Lines with JVM warnings: "OpenJDK 64-Bit Server VM warning: ..", "[0.001s][warning][gc] ..", "WARNING: ..". Cached
+/// results keep the lines that were selected when they were stored: if you change this filter, change the names of the
+/// cache files too.
 fn warnings(output: &str) -> impl Iterator<Item = &str> {
     let warns =
         |line: &&str| line.contains(" VM warning: ") || line.contains("[warning]") || line.starts_with("WARNING: ");

@@ -1,5 +1,6 @@
-//! The release and the inter-broker protocol that this node's broker last ran with, and what an upgrade has chosen for this node: the release, and the phase of
-//! the migration from ZooKeeper to KRaft. Both are files in `state_dir`, which `host` and the commands read through this module.
+//! The release and the inter-broker protocol that this node's broker last ran with, and what an upgrade has chosen for
+//! this node: the release, and the phase of the migration from ZooKeeper to KRaft. Both are files in `state_dir`, which
+//! `host` and the commands read through this module.
 //!
 //! Effects: reads `/proc`, and files that the broker and an earlier start wrote.
 
@@ -20,14 +21,15 @@ pub fn memory(config: &Config) -> PathBuf {
     config.paths.state_dir.join("inter-broker-protocol")
 }
 
-/// What this node's broker last ran with. If an earlier version of kafka-node started it, this comes from the `server.properties` of that run.
+/// What this node's broker last ran with. If an earlier version of kafka-node started it, this comes from the
+/// `server.properties` of that run.
 pub fn last_run(config: &Config) -> Option<LastRun> {
     let read = |path: PathBuf| LastRun::read(&fs::read(path).ok()?);
     read(memory(config)).or_else(|| read(config.paths.runtime_dir.join("server.properties")))
 }
 
-/// The file that records the release that an upgrade has chosen for this node. It takes precedence over the link `[kafka] home`, which only root can
-/// change.
+/// The file that records the release that an upgrade has chosen for this node. It takes precedence over the link
+/// `[kafka] home`, which only root can change.
 pub fn chosen_file(config: &Config) -> PathBuf {
     config.paths.state_dir.join("release")
 }

@@ -1,6 +1,8 @@
-//! Facts about this machine, its processes and its disks; the lock of this node; atomic writes, deadlines and the reboot.
+//! Facts about this machine, its processes and its disks; the lock of this node; atomic writes, deadlines and the
+//! reboot.
 //!
-//! Absent on purpose: whether the facts allow a start (`checks`), and whether the cluster can do without this node (`cluster::safety`).
+//! Absent on purpose: whether the facts allow a start (`checks`), and whether the cluster can do without this node
+//! (`cluster::safety`).
 
 pub(crate) mod atomic_write;
 pub(crate) mod background;

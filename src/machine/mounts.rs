@@ -1,4 +1,5 @@
-//! What is mounted, and what should be mounted: `/proc/self/mountinfo` and `/etc/fstab`. `preflight`, `survey` and `cgroup` call it.
+//! What is mounted, and what should be mounted: `/proc/self/mountinfo` and `/etc/fstab`. `preflight`, `survey` and
+//! `cgroup` call it.
 //!
 //! Effects: reads both files.
 
@@ -24,8 +25,9 @@ fn not_mounted(root: &HostRoot) -> Vec<PathBuf> {
     points
 }
 
-/// The mount point of a data directory if it is not mounted, according to `/etc/fstab` or to the file `record`, which contains the mount points of earlier
-/// starts. The latter count only while the directory is empty, because an operator may have moved the data.
+/// The mount point of a data directory if it is not mounted, according to `/etc/fstab` or to the file `record`, which
+/// contains the mount points of earlier starts. The latter count only while the directory is empty, because an operator
+/// may have moved the data.
 pub(crate) fn missing(root: &HostRoot, path: &Path, record: &Path, empty: bool) -> Option<String> {
     let mut points = not_mounted(root);
     if empty {

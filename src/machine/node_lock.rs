@@ -1,10 +1,12 @@
-//! What the supervisor (`kafka-node run`) acquires before anything else: its directories and the lock of this node. The kernel releases the lock when the
-//! supervisor exits or crashes. This module also owns the flag of an intended stop, an empty file in `state_dir`.
+//! What the supervisor (`kafka-node run`) acquires before anything else: its directories and the lock of this node. The
+//! kernel releases the lock when the supervisor exits or crashes. This module also owns the flag of an intended stop,
+//! an empty file in `state_dir`.
 //!
-//! After the supervisor has exited, the flag tells `kafka-node sweep` whether the JVMs that are still running should stop too: systemd 219 runs
-//! ExecStopPost= after a crash and after a stop alike, and does not say which it was.
+//! After the supervisor has exited, the flag tells `kafka-node sweep` whether the JVMs that are still running should
+//! stop too: systemd 219 runs ExecStopPost= after a crash and after a stop alike, and does not say which it was.
 //!
-//! Absent on purpose: data directories, which are never created here, and the maintenance lock of the whole cluster (`cluster`).
+//! Absent on purpose: data directories, which are never created here, and the maintenance lock of the whole cluster
+//! (`cluster`).
 //!
 //! Effects: creates directories, the lock file and the flag of an intended stop.
 
@@ -30,7 +32,8 @@ const STOP_FLAG: &str = "stop-intended";
 pub enum StartError {
     /// A directory of `[paths]` does not exist and cannot be created.
     Directory { key: &'static str, path: PathBuf, error: io::Error },
-    /// Another supervisor runs this node. `pid` is known if it could be read; `how` says which lock that supervisor holds.
+    /// Another supervisor runs this node. `pid` is known if it could be read; `how` says which lock that supervisor
+    /// holds.
     AlreadyRunning { pid: Option<i32>, how: String },
     /// The operating system refused a required operation.
     System { what: String, error: io::Error },
@@ -86,7 +89,8 @@ impl fmt::Display for StartError {
 
 /// The name of the lock file in `state_dir`.
 const LOCK_NAME: &str = "supervisor.lock";
-/// The name of the only file in `state_dir` that must belong to root: the commands that start the services from before a takeover.
+/// The name of the only file in `state_dir` that must belong to root: the commands that start the services from before
+/// a takeover.
 pub const TAKEOVER_RECORD: &str = "takeover.json";
 
 /// Whether a supervisor has ever locked this node.
@@ -94,7 +98,8 @@ pub fn was_locked(state_dir: &Path) -> bool {
     state_dir.join(LOCK_NAME).exists()
 }
 
-/// The lock of this node; dropping this value releases it. The JVMs do not inherit it, because Rust opens every file with close-on-exec.
+/// The lock of this node; dropping this value releases it. The JVMs do not inherit it, because Rust opens every file
+/// with close-on-exec.
 #[derive(Debug)]
 pub struct NodeLock {
     _file: Flock<File>,
@@ -112,7 +117,8 @@ impl NodeLock {
         NodeLock::acquire(&paths.state_dir)
     }
 
-    /// Locks the node that uses this `state_dir`, and writes the pid of this process to the file, so that a second supervisor can report it.
+    /// Locks the node that uses this `state_dir`, and writes the pid of this process to the file, so that a second
+    /// supervisor can report it.
     pub fn acquire(state_dir: &Path) -> Result<NodeLock, StartError> {
         let path = state_dir.join(LOCK_NAME);
         let failed = |error| StartError::System { what: format!("lock {}", path.display()), error };

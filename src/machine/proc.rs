@@ -1,9 +1,10 @@
-//! Identifies processes with `/proc`: which process has a pid, and which run (one start of a service) of this node it is. `run_file` and
-//! `run_process` use this to find the JVMs of an earlier supervisor.
+//! Identifies processes with `/proc`: which process has a pid, and which run (one start of a service) of this node it
+//! is. `run_file` and `run_process` use this to find the JVMs of an earlier supervisor.
 //!
-//! The kernel reuses pids, so a process is identified by pid, start time and boot id. Every JVM also has a process tag: environment variables that
-//! name its node, role and run. If a supervisor dies between starting a JVM and recording its pid, only this tag identifies the JVM. A process counts
-//! as dead only on proof: if it cannot be checked, the result is an error.
+//! The kernel reuses pids, so a process is identified by pid, start time and boot id. Every JVM also has a process tag:
+//! environment variables that name its node, role and run. If a supervisor dies between starting a JVM and recording
+//! its pid, only this tag identifies the JVM. A process counts as dead only on proof: if it cannot be checked, the
+//! result is an error.
 //!
 //! Effects: reads `/proc`.
 
@@ -28,11 +29,11 @@ use super::progress::Stat;
 const RUN: &str = "KAFKA_NODE_RUN";
 /// Environment variable: the `state_dir`, which distinguishes two nodes on one machine.
 const STATE: &str = "KAFKA_NODE_STATE";
-/// Environment variable of a JVM: the configuration file and the node for which its supervisor was started. It is not part of the process tag; the
-/// code that makes the plan adds it.
+/// Environment variable of a JVM: the configuration file and the node for which its supervisor was started. It is not
+/// part of the process tag; the code that makes the plan adds it.
 pub const NODE_TAG: &str = "KAFKA_NODE_PLACE";
-/// Maximum number of bytes to read of an environment. Linux allows 2 MB for arguments and environment together by default, but JVMs of this
-/// node have only a few variables from the plan and the process tag.
+/// Maximum number of bytes to read of an environment. Linux allows 2 MB for arguments and environment together by
+/// default, but JVMs of this node have only a few variables from the plan and the process tag.
 const ENVIRONMENT_CAP: u64 = 256 * 1024;
 
 /// Identifies a process during one boot: the kernel reuses pids, but not with the same start time.
@@ -49,8 +50,8 @@ impl ProcessId {
         stat(pid).map(|stat| ProcessId { pid, start_time: stat.start_time })
     }
 
-    /// Returns the `/proc/PID/stat` of this process, running or exited. `None` if the process does not exist any more: its pid is unused, or belongs
-    /// to another process. After an error, the process may still exist.
+    /// Returns the `/proc/PID/stat` of this process, running or exited. `None` if the process does not exist any more:
+    /// its pid is unused, or belongs to another process. After an error, the process may still exist.
     pub(crate) fn stat(&self) -> io::Result<Option<Stat>> {
         if self.pid <= 1 {
             return Ok(None);
@@ -83,7 +84,8 @@ pub fn boot_id() -> io::Result<String> {
     Ok(text.trim().to_owned())
 }
 
-/// Whether an error for a file in `/proc/PID` means that the process does not exist: the file is missing, or the process exited during the read.
+/// Whether an error for a file in `/proc/PID` means that the process does not exist: the file is missing, or the
+/// process exited during the read.
 fn has_exited(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(Errno::ESRCH as i32)
 }
@@ -111,9 +113,9 @@ impl ProcessTag {
         self.environment().iter().all(|(name, value)| variable(environment, name) == Some(value.as_bytes()))
     }
 
-    /// Finds the process of this run. Forked processes inherit the tag, so this is the oldest process that has the tag and leads its process
-    /// group. `None` if there is none, or if the process is just between fork and exec, when it still has the environment of its parent. Fails
-    /// if a process that could be the one cannot be checked.
+    /// Finds the process of this run. Forked processes inherit the tag, so this is the oldest process that has the tag
+    /// and leads its process group. `None` if there is none, or if the process is just between fork and exec, when it
+    /// still has the environment of its parent. Fails if a process that could be the one cannot be checked.
     pub(crate) fn find(&self) -> io::Result<Option<ProcessId>> {
         let mut oldest: Option<ProcessId> = None;
         for (pid, stat) in own_processes()? {
@@ -125,8 +127,8 @@ impl ProcessTag {
         Ok(oldest)
     }
 
-    /// The processes that the run forked into its process group `group` and that survived the group leader. The group number may have been
-    /// reused, so the tag is checked too.
+    /// The processes that the run forked into its process group `group` and that survived the group leader. The group
+    /// number may have been reused, so the tag is checked too.
     pub(crate) fn leftovers(&self, group: i32) -> Vec<i32> {
         let processes = own_processes().unwrap_or_default();
         let members = processes.into_iter().filter(|(_, stat)| stat.group == group && stat.lives());
@@ -144,8 +146,8 @@ impl ProcessTag {
     }
 }
 
-/// The `state_dir`s of the node that was started for `node_tag`, read from its tagged processes. Used when the configuration cannot be read.
-/// Processes that cannot be checked are skipped.
+/// The `state_dir`s of the node that was started for `node_tag`, read from its tagged processes. Used when the
+/// configuration cannot be read. Processes that cannot be checked are skipped.
 pub fn tagged_state_dirs(node_tag: &str) -> Vec<PathBuf> {
     let mut found: Vec<PathBuf> = Vec::new();
     for (pid, _) in own_processes().unwrap_or_default() {

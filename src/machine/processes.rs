@@ -1,4 +1,5 @@
-//! Reads the processes of the machine and their command lines. `sockets`, `takeover` and several commands use it to find running JVMs and other processes.
+//! Reads the processes of the machine and their command lines. `sockets`, `takeover` and several commands use it to
+//! find running JVMs and other processes.
 //!
 //! Effects: reads `/proc`.
 
@@ -42,8 +43,8 @@ pub fn running(proc: &Path, main_class: &str, properties: &Path) -> Vec<i32> {
 
 /// The command line of the process with this directory in `/proc`: arguments that end with NUL.
 ///
-/// Linux before 4.2 shows only its first page (`proc_pid_cmdline`), but the class path of Kafka is longer. The rest is read from the memory of
-/// the process, which root may do.
+/// Linux before 4.2 shows only its first page (`proc_pid_cmdline`), but the class path of Kafka is longer. The rest is
+/// read from the memory of the process, which root may do.
 pub fn command_line(directory: &Path) -> io::Result<Vec<u8>> {
     let shown = fs::read(directory.join("cmdline"))?;
     Ok(if may_be_truncated(&shown) {

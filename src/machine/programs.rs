@@ -17,12 +17,13 @@ use super::background::{Pending, spawn};
 use super::deadline::Deadline;
 use super::host::HostRoot;
 
-/// Where system programs are searched, in this order. PATH is ignored, because `sudo` may remove the sbin directories from it.
+/// Where system programs are searched, in this order. PATH is ignored, because `sudo` may remove the sbin directories
+/// from it.
 const DIRECTORIES: [&str; 4] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 /// Maximum output in bytes. The file list of a release has 20,000 bytes, the list of all JVM flags 150,000.
 const MOST_OUTPUT: u64 = 4 << 20;
-/// Makes `systemctl reboot` reboot the machine. Without this variable, systemd 254 and later restart only user space if /run/nextroot is mounted,
-/// and the old kernel keeps running (`systemctl-logind.c`).
+/// Makes `systemctl reboot` reboot the machine. Without this variable, systemd 254 and later restart only user space if
+/// /run/nextroot is mounted, and the old kernel keeps running (`systemctl-logind.c`).
 const FULL_REBOOT: (&str, &str) = ("SYSTEMCTL_SKIP_AUTO_SOFT_REBOOT", "1");
 /// The smallest buffer of a pipe: so much can be written without waiting for the reader.
 const PIPE_BYTES: usize = 4096;
@@ -96,8 +97,8 @@ pub fn run_as(name: &str, command: &mut Command, input: &str, limit: Duration) -
     Ok(ProgramOutput { code, out: text(out), err: text(err) })
 }
 
-/// Reads until the end of the output, or until `MOST_OUTPUT` is exceeded. Then the pipe is closed, and SIGPIPE kills the program when it writes
-/// again.
+/// Reads until the end of the output, or until `MOST_OUTPUT` is exceeded. Then the pipe is closed, and SIGPIPE kills
+/// the program when it writes again.
 fn output(stream: Option<impl Read + Send + 'static>) -> Pending<Vec<u8>> {
     spawn(move || {
         let mut bytes = Vec::new();
@@ -184,16 +185,16 @@ pub fn clock_synchronized(root: &HostRoot, programs: &mut dyn Programs) -> Fact<
     is_synchronized(&programs.stdout_of(&["timedatectl"])?).ok_or_else(|| "timedatectl does not show it".to_owned())
 }
 
-/// Parses `NTP synchronized: yes` of systemd 219, or `System clock synchronized: yes` of later versions. The kernel reports this for any time
-/// service.
+/// Parses `NTP synchronized: yes` of systemd 219, or `System clock synchronized: yes` of later versions. The kernel
+/// reports this for any time service.
 fn is_synchronized(output: &str) -> Option<bool> {
     let value = output.lines().find_map(|line| line.split_once("synchronized:").map(|(_, value)| value.trim()))?;
     // The value is n/a if the kernel does not know.
     ["yes", "no"].contains(&value).then_some(value == "yes")
 }
 
-/// When the running journald was started, converted to the current system clock; `None` if systemd does not report it. The start of the supervisor
-/// waits for this query.
+/// When the running journald was started, converted to the current system clock; `None` if systemd does not report it.
+/// The start of the supervisor waits for this query.
 pub fn journald_since() -> Option<SystemTime> {
     let uptime = nix::time::clock_gettime(nix::time::ClockId::CLOCK_MONOTONIC).ok()?;
     let property = "--property=ExecMainStartTimestampMonotonic";

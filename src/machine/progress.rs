@@ -1,5 +1,5 @@
-//! Reads `/proc/PID/stat` and `/proc/PID/io` of a process: its state, CPU time, storage traffic and start time. `runtime::probes` uses the counters
-//! to tell a slow JVM from a hung one.
+//! Reads `/proc/PID/stat` and `/proc/PID/io` of a process: its state, CPU time, storage traffic and start time.
+//! `runtime::probes` uses the counters to tell a slow JVM from a hung one.
 //!
 //! The root of `/proc` is a parameter, so that tests can use their own files.
 //!
@@ -23,7 +23,8 @@ pub struct ProcessCounters {
     pub state: ProcessState,
 }
 
-/// Clock ticks per second in `/proc/PID/stat`: USER_HZ, which is 100 in the ABI of every architecture on which Kafka runs.
+/// Clock ticks per second in `/proc/PID/stat`: USER_HZ, which is 100 in the ABI of every architecture on which Kafka
+/// runs.
 const TICKS: u64 = 100;
 /// Maximum file size in bytes, larger than all kernel files that are read here; `/proc/vmstat` has 5 KB.
 const FILE_CAP: u64 = 64 * 1024;
@@ -83,7 +84,8 @@ impl Stat {
             .ok_or_else(|| io::Error::new(ErrorKind::InvalidData, format!("{} has an unknown format", file.display())))
     }
 
-    /// Parses the fields after the last `)`: the program name before it may contain spaces and parentheses, and may be invalid UTF-8.
+    /// Parses the fields after the last `)`: the program name before it may contain spaces and parentheses, and may be
+    /// invalid UTF-8.
     pub fn parse(line: &[u8]) -> Option<Stat> {
         let close = line.iter().rposition(|byte| *byte == b')')?;
         let after = std::str::from_utf8(line.get(close + 1..)?).ok()?;
@@ -101,8 +103,8 @@ impl Stat {
         })
     }
 
-    /// Whether the process is running or can run. If only the main thread has exited, the state is `Z` although other threads
-    /// still work; that process is alive.
+    /// Whether the process is running or can run. If only the main thread has exited, the state is `Z` although other
+    /// threads still work; that process is alive.
     pub fn lives(&self) -> bool {
         !matches!(self.state, 'Z' | 'X' | 'x') || self.threads > 1
     }

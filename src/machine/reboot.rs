@@ -1,5 +1,6 @@
-//! Detects a shutdown of this machine, asks systemd for a reboot, and notifies logged-in users; `runtime` and `cli::reboot` call it. The supervisor is not
-//! root, so it only writes a reboot order: a file that activates `kafka-node-reboot.path`. The services stop when systemd stops the unit.
+//! Detects a shutdown of this machine, asks systemd for a reboot, and notifies logged-in users; `runtime` and
+//! `cli::reboot` call it. The supervisor is not root, so it only writes a reboot order: a file that activates
+//! `kafka-node-reboot.path`. The services stop when systemd stops the unit.
 //!
 //! Effects: runs systemd's programs, reboots the machine, and writes the reboot order to `state_dir`.
 
@@ -28,16 +29,19 @@ const SHUTDOWN: &str = "shutdown.target";
 /// The final targets of a shutdown that is not a reboot.
 const POWER_OFF_TARGETS: [&str; 2] = ["poweroff.target", "halt.target"];
 
-/// Asks systemd whether the whole machine is about to reboot or power off; the stop of the unit does not show this. Blocks for 4 s at most.
+/// Asks systemd whether the whole machine is about to reboot or power off; the stop of the unit does not show this.
+/// Blocks for 4 s at most.
 ///
-/// It does not query logind's inhibitors: they delay or refuse the shutdown request, and the shutdown begins only after that. It does not read
-/// `/run/nologin` and `/run/systemd/shutdown/scheduled` either, because they announce a shutdown that can still be cancelled.
+/// It does not query logind's inhibitors: they delay or refuse the shutdown request, and the shutdown begins only after
+/// that. It does not read `/run/nologin` and `/run/systemd/shutdown/scheduled` either, because they announce a shutdown
+/// that can still be cancelled.
 pub fn ask_going_down() -> SystemOutcome {
     going_down(&mut SystemPrograms(SYSTEMD_LIMIT))
 }
 
-/// `is-system-running` exits with 1 for all states but one, so only its output counts. Until the boot has finished, it prints "starting" even if
-/// the machine is shutting down; then the queued jobs decide. A node that waits for its quorum keeps the boot from finishing.
+/// `is-system-running` exits with 1 for all states but one, so only its output counts. Until the boot has finished, it
+/// prints "starting" even if the machine is shutting down; then the queued jobs decide. A node that waits for its
+/// quorum keeps the boot from finishing.
 fn going_down(programs: &mut dyn Programs) -> SystemOutcome {
     if !programs.has("systemctl") {
         // Without systemd, this stop cannot be part of a shutdown by systemd.
@@ -59,7 +63,8 @@ fn going_down(programs: &mut dyn Programs) -> SystemOutcome {
     }
 }
 
-/// The queued jobs of systemd, one per line. With systemd 219, `list-jobs` exits with 1 if there are jobs, so its output counts.
+/// The queued jobs of systemd, one per line. With systemd 219, `list-jobs` exits with 1 if there are jobs, so its
+/// output counts.
 fn queued(programs: &mut dyn Programs) -> Result<String, String> {
     let answer = programs.run(&["systemctl", "--no-legend", "--no-pager", "list-jobs"])?;
     if answer.is_ok() || !answer.out.trim().is_empty() {
@@ -69,13 +74,14 @@ fn queued(programs: &mut dyn Programs) -> Result<String, String> {
     }
 }
 
-/// Whether the machine goes down and does not start again automatically. If no job says so, a reboot is assumed, and the cluster waits for the
-/// node.
+/// Whether the machine goes down and does not start again automatically. If no job says so, a reboot is assumed, and
+/// the cluster waits for the node.
 fn powers_off(jobs: &str) -> bool {
     POWER_OFF_TARGETS.iter().any(|target| starts(jobs, target))
 }
 
-/// Whether a job starts `target`, as in `  812 shutdown.target  start waiting`. A stop job for the target does not shut down the machine.
+/// Whether a job starts `target`, as in `  812 shutdown.target  start waiting`. A stop job for the target does not shut
+/// down the machine.
 fn starts(jobs: &str, target: &str) -> bool {
     jobs.lines().any(|line| {
         let mut words = line.split_whitespace().skip_while(|word| *word != target);
@@ -108,9 +114,9 @@ pub enum RebootError {
     Unknown(String),
 }
 
-/// Tells systemd to reboot, and does not wait: with systemd 219, root's `systemctl` without `--no-block` waits until the shutdown kills it. The
-/// order of a rolling restart is removed first, so that it is not executed twice. A failure of `systemctl` is no error if systemd reports that the
-/// machine is going down.
+/// Tells systemd to reboot, and does not wait: with systemd 219, root's `systemctl` without `--no-block` waits until
+/// the shutdown kills it. The order of a rolling restart is removed first, so that it is not executed twice. A failure
+/// of `systemctl` is no error if systemd reports that the machine is going down.
 pub fn reboot(state_dir: &Path, programs: &mut dyn Programs) -> Result<(), RebootError> {
     let order = wanted(state_dir);
     match fs::remove_file(&order) {
@@ -127,8 +133,8 @@ pub fn reboot(state_dir: &Path, programs: &mut dyn Programs) -> Result<(), Reboo
     }
 }
 
-/// The local time for maintenance windows: the day of the week (0 is Monday) and the minute of the day. The time zone is that of `/etc/localtime`,
-/// not that of the caller.
+/// The local time for maintenance windows: the day of the week (0 is Monday) and the minute of the day. The time zone
+/// is that of `/etc/localtime`, not that of the caller.
 pub fn local_time(programs: &mut dyn Programs) -> Result<(u32, u32), String> {
     let output = programs.stdout_of(&["env", "-u", "TZ", "date", "+%u %H %M"])?;
     let numbers: Vec<u32> = output.split_whitespace().filter_map(|word| word.parse().ok()).collect();
@@ -138,8 +144,9 @@ pub fn local_time(programs: &mut dyn Programs) -> Result<(u32, u32), String> {
     }
 }
 
-/// Writes `text` to the terminals of all logged-in users who accept messages. The text goes to stdin, because `wall` of util-linux 2.23 takes an
-/// argument for a file name. Blocks for 5 s at most. Success does not mean that a user has read the message.
+/// Writes `text` to the terminals of all logged-in users who accept messages. The text goes to stdin, because `wall` of
+/// util-linux 2.23 takes an argument for a file name. Blocks for 5 s at most. Success does not mean that a user has
+/// read the message.
 pub fn wall(text: &str) -> Result<(), String> {
     let programs = SystemPrograms(WALL_LIMIT);
     if !programs.has("wall") {

@@ -1,7 +1,9 @@
-//! Whether something on this machine takes effect only after a reboot, according to the package managers of all distributions. `cli::reboot` calls it.
+//! Whether something on this machine takes effect only after a reboot, according to the package managers of all
+//! distributions. `cli::reboot` calls it.
 //!
-//! A reboot removes every reason that is reported here, so that unattended reboots cannot repeat forever: a kernel counts only if it was installed
-//! since the last boot. Not checked: libraries that a JVM has open (`needs-restarting` examines the whole machine, as root).
+//! A reboot removes every reason that is reported here, so that unattended reboots cannot repeat forever: a kernel
+//! counts only if it was installed since the last boot. Not checked: libraries that a JVM has open (`needs-restarting`
+//! examines the whole machine, as root).
 //!
 //! Effects: reads files and the clock, and runs programs of the system.
 
@@ -18,7 +20,8 @@ use super::processes::boot_time;
 use super::programs::Programs;
 use super::reboot;
 
-/// A reboot order skips the safety check, so it must expire before the supervisor gives up the step and releases the lock (`REBOOT_PATIENCE`).
+/// A reboot order skips the safety check, so it must expire before the supervisor gives up the step and releases the
+/// lock (`REBOOT_PATIENCE`).
 const ORDER_LIFE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,8 +43,8 @@ impl RebootNeeds {
     }
 }
 
-/// Checks all sources. `jvms` are the running JVMs. `programs` should have a time limit of one minute, because `needs-restarting` reads the
-/// database of all packages.
+/// Checks all sources. `jvms` are the running JVMs. `programs` should have a time limit of one minute, because
+/// `needs-restarting` reads the database of all packages.
 pub fn look(root: &HostRoot, state_dir: &Path, jvms: &[(Role, i32)], programs: &mut dyn Programs) -> RebootNeeds {
     let mut needs = RebootNeeds::default();
     let order = root.at(reboot::wanted(state_dir));
@@ -88,8 +91,8 @@ pub fn look(root: &HostRoot, state_dir: &Path, jvms: &[(Role, i32)], programs: &
     needs
 }
 
-/// The file that package managers create when a reboot is needed: Debian's, with a list of the packages that need it, or SUSE's
-/// (`zypper needs-rebooting`).
+/// The file that package managers create when a reboot is needed: Debian's, with a list of the packages that need it,
+/// or SUSE's (`zypper needs-rebooting`).
 fn left_by_packages(root: &HostRoot) -> Option<String> {
     let marks = ["/run/reboot-required", "/var/run/reboot-required", "/run/reboot-needed", "/var/run/reboot-needed"];
     let mark = marks.into_iter().find(|path| root.at(path).exists())?;
@@ -103,8 +106,8 @@ fn left_by_packages(root: &HostRoot) -> Option<String> {
     })
 }
 
-/// Parses the output of `needs-restarting -r` from yum-utils or dnf. Returns `None` if the output says neither yes nor no (the exit code is 1 for
-/// errors too), otherwise the reason for a reboot, if there is one.
+/// Parses the output of `needs-restarting -r` from yum-utils or dnf. Returns `None` if the output says neither yes nor
+/// no (the exit code is 1 for errors too), otherwise the reason for a reboot, if there is one.
 fn needs_restarting(output: &str) -> Option<Option<String>> {
     let lines = || output.lines().map(str::trim);
     if lines().any(|line| line.starts_with("Reboot is required")) {
@@ -128,7 +131,8 @@ fn newer_kernel(root: &HostRoot) -> Option<String> {
     let running = fs::read_to_string(root.at("/proc/sys/kernel/osrelease")).ok()?;
     let running = running.trim();
     let booted = boot_time(&root.at("/proc"))?;
-    // depmod writes this file at the end of an installation. The directory that a removed kernel leaves behind does not contain it.
+    // depmod writes this file at the end of an installation. The directory that a removed kernel leaves behind does not
+    // contain it.
     let installed =
         |entry: &fs::DirEntry| fs::metadata(entry.path().join("modules.dep")).and_then(|meta| meta.modified());
     let entries = fs::read_dir(root.at("/lib/modules")).ok()?.flatten();
@@ -139,8 +143,8 @@ fn newer_kernel(root: &HostRoot) -> Option<String> {
         .then(|| format!("kernel {newest} is installed, but {running} is running"))
 }
 
-/// The letters of a kernel release: "elx" for every stock kernel of EL, "amd" and "cloudamd" for two kinds of Debian's. The next boot would not
-/// select a kernel of another kind.
+/// The letters of a kernel release: "elx" for every stock kernel of EL, "amd" and "cloudamd" for two kinds of Debian's.
+/// The next boot would not select a kernel of another kind.
 fn kind(release: &str) -> String {
     release.chars().filter(char::is_ascii_alphabetic).collect()
 }

@@ -1,5 +1,5 @@
-//! Which process listens on a port: `/proc/net/tcp{,6}` lists the sockets, `/proc/*/fd` the processes that have them, if the current user may see them.
-//! `preflight` checks ports with it, and `cluster` finds the owner of a connection.
+//! Which process listens on a port: `/proc/net/tcp{,6}` lists the sockets, `/proc/*/fd` the processes that have them,
+//! if the current user may see them. `preflight` checks ports with it, and `cluster` finds the owner of a connection.
 //!
 //! Effects: reads `/proc`.
 
@@ -41,8 +41,8 @@ pub fn is_connection_of(pid: i32, from: SocketAddr) -> bool {
     sockets.any(|(address, inode)| is_source(&address) && has_socket(&process, inode))
 }
 
-/// Whether this process has the IPv4 connection between these local addresses. Both ends count, because connections of several processes can have the
-/// same source port.
+/// Whether this process has the IPv4 connection between these local addresses. Both ends count, because connections of
+/// several processes can have the same source port.
 pub fn is_own_connection(from: SocketAddr, to: SocketAddr) -> bool {
     let process = Path::new("/proc/self");
     let table = fs::read_to_string(process.join("net/tcp")).unwrap_or_default();
@@ -86,14 +86,16 @@ fn hex_address(text: &str) -> Option<IpAddr> {
     }
 }
 
-/// Pid and command line of the process that has the socket. This reads all processes, but a healthy start has no socket to look up.
+/// Pid and command line of the process that has the socket. This reads all processes, but a healthy start has no socket
+/// to look up.
 fn holder(root: &HostRoot, inode: u64) -> Option<(i32, Vec<String>)> {
     let proc = root.at("/proc");
     let pid = pids(&proc).into_iter().find(|pid| has_socket(&proc.join(pid.to_string()), inode))?;
     Some((pid, strings(&command_line(&proc.join(pid.to_string())).unwrap_or_default())))
 }
 
-/// Whether the process has the socket open. The result is also `false` if another user runs the process, or if the process has exited.
+/// Whether the process has the socket open. The result is also `false` if another user runs the process, or if the
+/// process has exited.
 fn has_socket(process: &Path, inode: u64) -> bool {
     let descriptors = fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
     let socket = PathBuf::from(format!("socket:[{inode}]"));

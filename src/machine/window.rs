@@ -1,5 +1,5 @@
-//! `[reboot] window`: when a node may reboot, and how long it must wait until then. `cli::reboot` passes the day of the week and the minute of the day
-//! in local time.
+//! `[reboot] window`: when a node may reboot, and how long it must wait until then. `cli::reboot` passes the day of the
+//! week and the minute of the day in local time.
 
 use std::fmt;
 
@@ -26,8 +26,8 @@ impl Window {
         }
     }
 
-    /// Whether the window is open on this day (0 is Monday) at this minute of the day. A window that passes midnight belongs to the day on which it
-    /// begins. The end time itself is no longer in the window.
+    /// Whether the window is open on this day (0 is Monday) at this minute of the day. A window that passes midnight
+    /// belongs to the day on which it begins. The end time itself is no longer in the window.
     pub fn is_open(&self, weekday: u32, minute: u32) -> bool {
         let Some(times) = &self.times else { return true };
         let (day, minute) = (weekday % 7, minute % DAY);

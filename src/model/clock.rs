@@ -1,4 +1,5 @@
-//! The two clocks: a monotonic one for the supervisor's decisions (`runtime` owns it), and the wall clock for times that people read.
+//! The two clocks: a monotonic one for the supervisor's decisions (`runtime` owns it), and the wall clock for times
+//! that people read.
 //!
 //! Times for people and scripts are always RFC 3339 in UTC.
 //!
@@ -11,8 +12,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use super::time::date_and_time;
 use super::{Moment, since_1970};
 
-/// The supervisor's clock. Its origin is one year before the clock was created, so that events from before the supervisor started also have a
-/// [`Moment`]. Anything older counts as one year old.
+/// The supervisor's clock. Its origin is one year before the clock was created, so that events from before the
+/// supervisor started also have a [`Moment`]. Anything older counts as one year old.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     created: Instant,
@@ -32,7 +33,8 @@ impl Clock {
 
     /// Converts `moment` for use with a timer.
     pub fn instant(&self, moment: Moment) -> Instant {
-        // A moment 584 years away would overflow some clocks. One day is good enough, since it does no harm if a timer fires early.
+        // A moment 584 years away would overflow some clocks. One day is good enough, since it does no harm if a timer
+        // fires early.
         let ahead = self.created.checked_add(moment.since_origin().saturating_sub(ORIGIN_AGE));
         ahead.unwrap_or_else(|| Instant::now() + Duration::from_secs(86_400))
     }
@@ -43,8 +45,8 @@ impl Clock {
     }
 }
 
-/// Converts moments into times for people, if the moment `now` is the wall-clock time `wall`. Times are calculated backwards from the present, so
-/// that earlier events get the right time if the system clock is corrected after boot.
+/// Converts moments into times for people, if the moment `now` is the wall-clock time `wall`. Times are calculated
+/// backwards from the present, so that earlier events get the right time if the system clock is corrected after boot.
 pub(crate) fn counted_back(now: Moment, wall: SystemTime) -> impl Fn(Moment) -> String {
     move |moment| rfc3339(wall.checked_sub(now.since(moment)).unwrap_or(UNIX_EPOCH))
 }

@@ -1,5 +1,6 @@
-//! What the supervisors of a cluster share, from the point of view of one of them: which nodes are online, which node has the maintenance lock, the rolling
-//! restart ("roll"), and the order to stop all nodes. `cluster::store` reads and writes this data; `supervisor` acts on it.
+//! What the supervisors of a cluster share, from the point of view of one of them: which nodes are online, which node
+//! has the maintenance lock, the rolling restart ("roll"), and the order to stop all nodes. `cluster::store` reads and
+//! writes this data; `supervisor` acts on it.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -27,7 +28,8 @@ pub enum DownKind {
     Roll(RollVerb),
 }
 
-/// The state that a supervisor publishes about its node. It is written only when it changes, so its age tells how long the state has lasted.
+/// The state that a supervisor publishes about its node. It is written only when it changes, so its age tells how long
+/// the state has lasted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Presence {
     /// The node is in a quorum and in sync, and is not about to stop.
@@ -39,7 +41,8 @@ pub struct Presence {
     /// The machine is about to power off, not to reboot.
     #[serde(default)]
     pub powers_off: bool,
-    /// The ZooKeeper session of its broker. Other nodes close the session if this machine dies. `None` while the watchdog is off.
+    /// The ZooKeeper session of its broker. Other nodes close the session if this machine dies. `None` while the
+    /// watchdog is off.
     pub session: Option<SessionId>,
     /// Nodes that this node has found dead: neither their machine nor their supervisor responds.
     #[serde(default)]
@@ -50,7 +53,8 @@ pub struct Presence {
 }
 
 impl Presence {
-    /// The `status` of a node that is about to stop. In a Kafka topic, a presence remains for half a minute after the node has stopped.
+    /// The `status` of a node that is about to stop. In a Kafka topic, a presence remains for half a minute after the
+    /// node has stopped.
     pub const STOPPING: &str = "stopping";
 }
 
@@ -62,7 +66,8 @@ pub struct Witness {
     pub session: Option<SessionId>,
     /// Nodes that this witness has found dead.
     pub silent: Vec<NodeName>,
-    /// The node is stopping or about to stop, and runs an older release of kafka-node that cannot stop a broker without a ZooKeeper quorum.
+    /// The node is stopping or about to stop, and runs an older release of kafka-node that cannot stop a broker without
+    /// a ZooKeeper quorum.
     pub needs_quorum: bool,
 }
 
@@ -82,8 +87,8 @@ pub struct SharedState {
     pub roll: RollTask,
     #[serde(rename = "power_down")]
     pub cluster_stop: Option<ClusterStop>,
-    /// Reports from all other nodes that are present. They are only read while this node publishes a dead machine, or while this node stops; then
-    /// the list is complete.
+    /// Reports from all other nodes that are present. They are only read while this node publishes a dead machine, or
+    /// while this node stops; then the list is complete.
     pub witnesses: Vec<Witness>,
     /// The upgrade of Kafka that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -113,16 +118,16 @@ pub enum RollTask {
     Rest,
     /// This node may begin its step: its own restart, reboot or reload.
     Begin { id: String, verb: RollVerb },
-    /// This node has begun its step, and must report when it is healthy again. `this_boot` and `this_life` tell whether the current boot and the
-    /// current supervisor began the step.
+    /// This node has begun its step, and must report when it is healthy again. `this_boot` and `this_life` tell whether
+    /// the current boot and the current supervisor began the step.
     Finish {
         id: String,
         verb: RollVerb,
         this_boot: bool,
         this_life: bool,
         tries: u32,
-        /// Runs with this id or a higher one were started by a later supervisor than the one that began the step; `None` if
-        /// that is unknown.
+        /// Runs with this id or a higher one were started by a later supervisor than the one that began the step;
+        /// `None` if that is unknown.
         #[serde(default)]
         new_runs_from: Option<u64>,
     },
@@ -140,7 +145,8 @@ pub enum StepResult {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MarkOutcome {
     Marked,
-    /// Nothing was written, because another rolling restart has replaced this one, or it is paused or finished. Contains the reason.
+    /// Nothing was written, because another rolling restart has replaced this one, or it is paused or finished.
+    /// Contains the reason.
     Refused(String),
     /// It is unknown whether the result was written. Contains the reason.
     Unread(String),

@@ -1,8 +1,9 @@
-//! The results of the safety check (the "gate"), which runs before a node stops: each reason against the stop (`Denial`), and each warning that does not block
-//! it (`SafetyRemark`), as a variant with one sentence. `cluster::safety::verdict` creates them.
+//! The results of the safety check (the "gate"), which runs before a node stops: each reason against the stop
+//! (`Denial`), and each warning that does not block it (`SafetyRemark`), as a variant with one sentence.
+//! `cluster::safety::verdict` creates them.
 //!
-//! `can-reboot`, `reboot`, `roll`, the status line, wall messages and the journal all show the same sentence. `docs/maintenance.md` tells for
-//! each code what an operator can do.
+//! `can-reboot`, `reboot`, `roll`, the status line, wall messages and the journal all show the same sentence.
+//! `docs/maintenance.md` tells for each code what an operator can do.
 
 use std::fmt;
 use std::time::Duration;
@@ -45,8 +46,8 @@ pub enum Denial {
     Offline { partitions: Counted },
     #[error("{} under-replicated on other nodes: {partitions}", .partitions.total())]
     UnderReplicated { partitions: Counted },
-    /// These partitions would have too few in-sync replicas without this node. Each is listed with the number of in-sync replicas and the number it
-    /// needs.
+    /// These partitions would have too few in-sync replicas without this node. Each is listed with the number of
+    /// in-sync replicas and the number it needs.
     #[error("{} would have too few in-sync replicas without this node: {partitions}", .partitions.total())]
     UnderMinIsr { partitions: Counted },
     #[error("{} being reassigned: {partitions}", .partitions.total())]
@@ -56,7 +57,8 @@ pub enum Denial {
     NoSpareReplica { partitions: Counted },
     #[error("a quorum of {members} cannot lose a member, so [reboot] strict does not allow a stop")]
     NoSpareMember { members: usize },
-    /// The supervisors of these nodes do not respond: they neither wait for the lock nor report the state of their node.
+    /// The supervisors of these nodes do not respond: they neither wait for the lock nor report the state of their
+    /// node.
     #[error("kafka-node is down or unreachable on {}", List(.nodes, ", "))]
     NodesAbsent { nodes: Vec<NodeName> },
     /// `status` is the status that the node publishes.
@@ -66,7 +68,8 @@ pub enum Denial {
     Settling { healthy_for: Duration, settle: Duration },
     #[error("another node has the maintenance lock: {holder}")]
     LockTaken { holder: String },
-    /// This node is already stopping or rebooting, or it is its turn in a rolling restart. Only one of these can happen at a time.
+    /// This node is already stopping or rebooting, or it is its turn in a rolling restart. Only one of these can happen
+    /// at a time.
     #[error("this node is already stopping or rebooting")]
     Leaving,
 }

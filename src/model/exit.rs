@@ -1,5 +1,6 @@
-//! Why a run (one JVM process, from its start to its exit) ended, and what an operator can do about it. `supervisor::service` calls [`ExitCause::classify`]
-//! with the signals that kafka-node sent, the status from `waitpid`, and the evidence from the logs.
+//! Why a run (one JVM process, from its start to its exit) ended, and what an operator can do about it.
+//! `supervisor::service` calls [`ExitCause::classify`] with the signals that kafka-node sent, the status from
+//! `waitpid`, and the evidence from the logs.
 
 use std::fmt;
 use std::time::Duration;
@@ -52,11 +53,12 @@ const CODES_OF_SIGNALS: [i32; 3] = [129, 130, JVM_TERMINATED];
 const SIGNALS_FROM_OUTSIDE: [i32; 4] = [1, 2, SIGKILL, SIGTERM];
 
 impl ExitCause {
-    /// Determines why a run ended. `terminated` means that kafka-node sent SIGTERM, `killed` that it sent SIGKILL, and `must_log_stop` that exit code
-    /// 143 does not prove a clean stop.
+    /// Determines why a run ended. `terminated` means that kafka-node sent SIGTERM, `killed` that it sent SIGKILL, and
+    /// `must_log_stop` that exit code 143 does not prove a clean stop.
     ///
-    /// The most reliable evidence comes first: kafka-node's own SIGKILL, the kernel's OOM killer, the JVM's report of its own crash, a SIGTERM from
-    /// outside, the known problem in the JVM's last lines, and finally the status from `waitpid` alone.
+    /// The most reliable evidence comes first: kafka-node's own SIGKILL, the kernel's OOM killer, the JVM's report of
+    /// its own crash, a SIGTERM from outside, the known problem in the JVM's last lines, and finally the status from
+    /// `waitpid` alone.
     pub fn classify(
         role: Role,
         status: ExitStatus,
@@ -65,8 +67,8 @@ impl ExitCause {
         must_log_stop: bool,
         evidence: &Evidence,
     ) -> ExitCause {
-        // An exit code means that the JVM exited just before the SIGKILL arrived. For an adopted run, whose exit code is unknown, the log message
-        // about the complete stop means the same.
+        // An exit code means that the JVM exited just before the SIGKILL arrived. For an adopted run, whose exit code
+        // is unknown, the log message about the complete stop means the same.
         if let Some(reason) = killed
             && match status {
                 ExitStatus::Signal(_) => true,
@@ -79,7 +81,8 @@ impl ExitCause {
         if evidence.oom_killed && matches!(status, ExitStatus::Signal(SIGKILL) | ExitStatus::Unseen) {
             return ExitCause::OutOfMemory;
         }
-        // A JVM that crashes calls abort(). If the shutdown hooks ran, the JVM did not crash, and the report is from an earlier run.
+        // A JVM that crashes calls abort(). If the shutdown hooks ran, the JVM did not crash, and the report is from an
+        // earlier run.
         if let Some(report) = &evidence.hs_err
             && !matches!(status, ExitStatus::Code(0 | JVM_TERMINATED))
         {
@@ -99,8 +102,9 @@ impl ExitCause {
         }
     }
 
-    /// Determines the cause if kafka-node had asked the run to stop. The exit status of an adopted run is unknown. A quorum member always stops
-    /// cleanly, because it syncs everything to disk before it acknowledges it; a broker logs that its stop is complete.
+    /// Determines the cause if kafka-node had asked the run to stop. The exit status of an adopted run is unknown. A
+    /// quorum member always stops cleanly, because it syncs everything to disk before it acknowledges it; a broker logs
+    /// that its stop is complete.
     fn of_stop(role: Role, status: ExitStatus, must_log_stop: bool, evidence: &Evidence) -> ExitCause {
         let clean = match status {
             ExitStatus::Code(JVM_TERMINATED) if must_log_stop => evidence.said_stopped,
@@ -191,14 +195,15 @@ impl ExitCause {
 
 const READ_LOG: &str = "read the last log lines of the service: kafka-node logs";
 
-/// Whether the process received a SIGTERM, according to its exit status or to the broker's log. A broker that receives SIGTERM during its start exits
-/// with code 1.
+/// Whether the process received a SIGTERM, according to its exit status or to the broker's log. A broker that receives
+/// SIGTERM during its start exits with code 1.
 fn sent_sigterm(status: ExitStatus, evidence: &Evidence) -> bool {
     matches!(status, ExitStatus::Code(JVM_TERMINATED) | ExitStatus::Signal(SIGTERM))
         || evidence.signature.is_some_and(|signature| signature.code == Signature::SIGTERM)
 }
 
-/// Whether the status alone proves that a signal from outside ended the process. Then no problem in its log is the cause.
+/// Whether the status alone proves that a signal from outside ended the process. Then no problem in its log is the
+/// cause.
 fn ended_from_outside(status: ExitStatus) -> bool {
     match status {
         ExitStatus::Code(code) => CODES_OF_SIGNALS.contains(&code),
@@ -214,7 +219,8 @@ fn code_and_meaning(role: &Role, code: &i32, f: &mut fmt::Formatter<'_>) -> fmt:
     }
 }
 
-/// The meaning of an exit code (empty if unknown), and what to do about it. ZooKeeper's codes are from 3.5.8 (server/ExitCode.java).
+/// The meaning of an exit code (empty if unknown), and what to do about it. ZooKeeper's codes are from 3.5.8
+/// (server/ExitCode.java).
 fn meaning_and_remedy(role: Role, code: i32) -> (&'static str, &'static str) {
     match (role, code) {
         (_, JVM_TERMINATED) => ("a SIGTERM that kafka-node did not send", "find out who sent the signal"),
@@ -330,8 +336,8 @@ pub enum HangKind {
         "an earlier kafka-node process told the controllers that the broker is shutting down, but did not stop it; the broker cannot join any ISR until it restarts"
     )]
     ShutdownAnnounced,
-    /// The thread that asks the controller for a change has ended. Kafka 3.9 can lose it when its controller changes between a broker and a KRaft
-    /// controller: two threads replace a metric at the same time.
+    /// The thread that asks the controller for a change has ended. Kafka 3.9 can lose it when its controller changes
+    /// between a broker and a KRaft controller: two threads replace a metric at the same time.
     #[error(
         "the broker cannot change the in-sync replicas of its partitions any more, because one of its threads has failed"
     )]
@@ -364,8 +370,8 @@ pub enum ExitStatus {
     Code(i32),
     #[error(fmt = signal_name)]
     Signal(i32),
-    /// An adopted run is not a child process of the supervisor. The supervisor only sees in `/proc` that the process is gone, and does not get its
-    /// exit status.
+    /// An adopted run is not a child process of the supervisor. The supervisor only sees in `/proc` that the process is
+    /// gone, and does not get its exit status.
     #[error("exit code unknown")]
     Unseen,
 }
@@ -393,7 +399,8 @@ fn signal_name(signal: &i32, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 pub enum Cure {
     /// A restart: nothing outside the process is wrong.
     Restart,
-    /// Waiting: something else must end first (a session, the use of a port, the failure of another server). Retrying meanwhile does no harm.
+    /// Waiting: something else must end first (a session, the use of a port, the failure of another server). Retrying
+    /// meanwhile does no harm.
     Time,
     /// An operator: a restart cannot help, so the service is retried slowly and the problem is shown.
     Operator,
@@ -414,8 +421,8 @@ pub struct Signature {
 }
 
 impl Signature {
-    /// The code of the signature for a broker that logs that it received SIGTERM. It is the only known problem whose meaning also depends on the
-    /// circumstances.
+    /// The code of the signature for a broker that logs that it received SIGTERM. It is the only known problem whose
+    /// meaning also depends on the circumstances.
     pub const SIGTERM: &'static str = "sigterm";
 }
 

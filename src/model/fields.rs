@@ -1,6 +1,7 @@
 //! Reads bytes from outside field by field, big-endian: Kafka's replies, and Java's key stores.
 
-/// The part of a reply that has not been read yet. Counts need no check: a loop with a wrong count soon reaches the end of the reply.
+/// The part of a reply that has not been read yet. Counts need no check: a loop with a wrong count soon reaches the end
+/// of the reply.
 pub struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {

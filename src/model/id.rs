@@ -1,5 +1,6 @@
-//! Names and numbers of nodes, roles, runs (a run is one JVM process, from its start to its exit) and sessions. Each kind of number has its own type, because
-//! code that mixes up two ids would otherwise compile, and the resulting configuration would look correct.
+//! Names and numbers of nodes, roles, runs (a run is one JVM process, from its start to its exit) and sessions. Each
+//! kind of number has its own type, because code that mixes up two ids would otherwise compile, and the resulting
+//! configuration would look correct.
 
 use std::fmt;
 
@@ -34,14 +35,15 @@ pub struct MyId(pub u8);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BrokerId(pub i32);
 
-/// Identifies one registration of a broker in the cluster: its ZooKeeper session, as in `ephemeralOwner`, or in KRaft the epoch that the controller
-/// assigned to the broker. Neither is ever reused.
+/// Identifies one registration of a broker in the cluster: its ZooKeeper session, as in `ephemeralOwner`, or in KRaft
+/// the epoch that the controller assigned to the broker. Neither is ever reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId(pub i64);
 
 impl SessionId {
-    /// Number of sessions that are stored for a run, in memory and on disk. A broker may have two at the same time: `AclAuthorizer` opens its own in
-    /// addition to the one that registers the broker (Kafka 2.6 to 3.9). Both may just have been replaced by new ones.
+    /// Number of sessions that are stored for a run, in memory and on disk. A broker may have two at the same time:
+    /// `AclAuthorizer` opens its own in addition to the one that registers the broker (Kafka 2.6 to 3.9). Both may just
+    /// have been replaced by new ones.
     pub const KEPT: usize = 4;
 
     /// Moves or adds this session to the end of the `sessions` of a run. If there are too many, the oldest is removed.
@@ -62,7 +64,8 @@ impl SessionId {
     }
 }
 
-/// Identifies one run of a JVM. Every event about a process has it, so that late events of an old run are not attributed to the current one.
+/// Identifies one run of a JVM. Every event about a process has it, so that late events of an old run are not
+/// attributed to the current one.
 ///
 /// The runtime derives the first id from the wall clock, so ids are unique on a node even if the supervisor restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -81,13 +84,13 @@ pub enum RunFact {
     Session(SessionId),
     /// The service was ready once, so it responds to SIGTERM with a clean stop.
     Served,
-    /// kafka-node is about to tell the controllers that the broker shuts down. From then on they keep the broker out of every ISR, until a new
-    /// process registers (`BrokerRegistrationInControlledShutdownChange`, Kafka 3.9 and 4.3.1).
+    /// kafka-node is about to tell the controllers that the broker shuts down. From then on they keep the broker out of
+    /// every ISR, until a new process registers (`BrokerRegistrationInControlledShutdownChange`, Kafka 3.9 and 4.3.1).
     ShutdownAnnounced,
 }
 
-/// The kind of a service. A node has at most two JVMs: a quorum member, which is a ZooKeeper server or a controller, and a broker. A node has both quorum
-/// members only while its cluster migrates from ZooKeeper to KRaft.
+/// The kind of a service. A node has at most two JVMs: a quorum member, which is a ZooKeeper server or a controller,
+/// and a broker. A node has both quorum members only while its cluster migrates from ZooKeeper to KRaft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {

@@ -1,9 +1,10 @@
-//! Types that all folders share: ids of nodes and JVM processes, time, results of probes, reasons to wait, causes of an exit, and notices.
+//! Types that all folders share: ids of nodes and JVM processes, time, results of probes, reasons to wait, causes of an
+//! exit, and notices.
 //!
 //! Pure: no clock, no random source, no I/O. Absent on purpose: decisions, and types that only one folder uses.
 //!
-//! `thiserror` generates the sentence for each reason and notice, although few of them are errors: that way the sentence is written next to its
-//! variant.
+//! `thiserror` generates the sentence for each reason and notice, although few of them are errors: that way the
+//! sentence is written next to its variant.
 
 /// Implements `as_str` and `Display` for an enum, with the stable words that status, configuration and journal use.
 macro_rules! words {

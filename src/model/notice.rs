@@ -1,7 +1,8 @@
-//! What the supervisor reports: every change as a variant with one sentence, its priority, and its `MESSAGE_ID`. In these sentences a "run" is one JVM process,
-//! from its start to its exit.
+//! What the supervisor reports: every change as a variant with one sentence, its priority, and its `MESSAGE_ID`. In
+//! these sentences a "run" is one JVM process, from its start to its exit.
 //!
-//! The journal, `status` and stderr all print these types. `config/kafka-node.catalog` contains the explanation of each id for `journalctl -x`.
+//! The journal, `status` and stderr all print these types. `config/kafka-node.catalog` contains the explanation of each
+//! id for `journalctl -x`.
 
 use std::fmt;
 use std::time::Duration;
@@ -50,7 +51,8 @@ impl Priority {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EventId(pub u128);
 
-/// The ids are random. Never change an id or use it for another kind of event, because people use them for searches and alerts.
+/// The ids are random. Never change an id or use it for another kind of event, because people use them for searches and
+/// alerts.
 impl EventId {
     pub const WAITS: EventId = EventId(0x88b0bf74_ca1c4b2c_a3aa5f58_a941939a);
     pub const STARTS: EventId = EventId(0xb3d384e0_e7284cb9_a4803a95_fd1e8142);

@@ -1,5 +1,5 @@
-//! The results of probes, and the names for the states of a node and its services. `machine`, `jvm` and `cluster` create the results; `supervisor` decides what
-//! they mean.
+//! The results of probes, and the names for the states of a node and its services. `machine`, `jvm` and `cluster`
+//! create the results; `supervisor` decides what they mean.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,7 +10,8 @@ use thiserror::Error;
 
 use super::{BrokerId, Counted, NodeName, RunId, SessionId, WaitReason};
 
-/// The response of a ZooKeeper server to `srvr`. The response of a controller to DescribeQuorum is converted to the same variants.
+/// The response of a ZooKeeper server to `srvr`. The response of a controller to DescribeQuorum is converted to the
+/// same variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuorumAnswer {
     /// The server is in a quorum and has this role.
@@ -28,13 +29,13 @@ pub enum QuorumAnswer {
 /// The response from the broker's own listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BrokerOutcome {
-    /// The broker responded to ApiVersions and Metadata. `lists_itself` tells whether Metadata lists it among the running brokers; `controller` is
-    /// the active controller, if the broker knows it.
+    /// The broker responded to ApiVersions and Metadata. `lists_itself` tells whether Metadata lists it among the
+    /// running brokers; `controller` is the active controller, if the broker knows it.
     Responds { lists_itself: bool, controller: Option<BrokerId> },
     /// No process listens on the port.
     Refused,
-    /// No complete response in time. `accepts`: the broker has replied on this connection before. Otherwise it may be at
-    /// its connection limit, or slow to log kafka-node in.
+    /// No complete response in time. `accepts`: the broker has replied on this connection before. Otherwise it may be
+    /// at its connection limit, or slow to log kafka-node in.
     TimedOut { accepts: bool },
     /// As [`QuorumAnswer::Invalid`].
     Invalid(String),
@@ -45,7 +46,8 @@ pub enum BrokerOutcome {
 pub enum RegistrationOutcome {
     /// The znode does not exist.
     Absent,
-    /// The znode exists and belongs to this session. `endpoint` is the broker's `host:port` from the znode's JSON; empty if it could not be read.
+    /// The znode exists and belongs to this session. `endpoint` is the broker's `host:port` from the znode's JSON;
+    /// empty if it could not be read.
     Held { session: SessionId, endpoint: String },
     /// The znode could not be read (no session, no quorum, no permission). Contains the reason.
     Unreadable(String),
@@ -128,20 +130,24 @@ impl FencedBroker {
     }
 }
 
-/// The result of fencing a broker: closing its session from outside, so that other brokers take over its partitions at once.
+/// The result of fencing a broker: closing its session from outside, so that other brokers take over its partitions at
+/// once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FenceOutcome {
     /// The session is closed, and its ephemeral znodes are deleted.
     Closed,
     /// The session was already closed or expired.
     AlreadyClosed,
-    /// There is no permission to close it. Contains the reason. Do not retry: each attempt would keep the session alive.
+    /// There is no permission to close it. Contains the reason. Do not retry: each attempt would keep the session
+    /// alive.
     Forbidden(String),
-    /// The session could not be closed now (no quorum, no response in time). Contains the reason. The session may be closed nevertheless.
+    /// The session could not be closed now (no quorum, no response in time). Contains the reason. The session may be
+    /// closed nevertheless.
     Failed(String),
 }
 
-/// The result of a request for the maintenance lock, or for the restart token, which lets only one node at a time restart a hung service.
+/// The result of a request for the maintenance lock, or for the restart token, which lets only one node at a time
+/// restart a hung service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TokenOutcome {
     /// This node has the token.
@@ -172,13 +178,15 @@ pub enum ProcessState {
     Exited,
 }
 
-/// The JVM's own performance counters (`/tmp/hsperfdata_USER/PID`). Except for the size of the heap, they only increase.
+/// The JVM's own performance counters (`/tmp/hsperfdata_USER/PID`). Except for the size of the heap, they only
+/// increase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JvmCounters {
-    /// Time during which all its threads were stopped, for garbage collection or other reasons (`sun.rt.safepointTime`). Includes the current
-    /// collection.
+    /// Time during which all its threads were stopped, for garbage collection or other reasons
+    /// (`sun.rt.safepointTime`). Includes the current collection.
     pub stopped: Duration,
-    /// Time in stop-the-world garbage collections (the sum of `sun.gc.collector.*.time`). Includes the current collection.
+    /// Time in stop-the-world garbage collections (the sum of `sun.gc.collector.*.time`). Includes the current
+    /// collection.
     pub collecting: Duration,
     /// Number of collections (the sum of `sun.gc.collector.*.invocations`).
     pub collections: u64,
@@ -197,7 +205,8 @@ pub struct Progress {
     pub recovery_steps: u64,
     /// According to its output, it is recovering its logs after an unclean shutdown.
     pub recovering: bool,
-    /// According to its output, its logs are closed and each log directory has its `.kafka_cleanshutdown`: SIGKILL can no longer do harm.
+    /// According to its output, its logs are closed and each log directory has its `.kafka_cleanshutdown`: SIGKILL can
+    /// no longer do harm.
     pub closed: bool,
     /// According to its output, the broker cannot change the in-sync replicas of the partitions that it leads any more.
     pub isr_frozen: bool,
@@ -217,8 +226,8 @@ pub struct PeerView {
 pub struct EnsembleView {
     /// Every other server that has a vote.
     pub peers: Vec<PeerView>,
-    /// This node's own ZooKeeper session works, so there is a quorum, whatever the servers report about themselves. Only checked for an external
-    /// ensemble.
+    /// This node's own ZooKeeper session works, so there is a quorum, whatever the servers report about themselves.
+    /// Only checked for an external ensemble.
     pub session: bool,
 }
 
@@ -278,7 +287,8 @@ pub enum BrokerReadiness {
     Started,
     /// It is recovering its logs after an unclean shutdown.
     Recovering,
-    /// It is registered with its own session, and responds to ApiVersions and Metadata. Metadata lists it among the brokers.
+    /// It is registered with its own session, and responds to ApiVersions and Metadata. Metadata lists it among the
+    /// brokers.
     Serving,
     /// As `Serving`, and in the ISR of every partition that it has a replica of.
     InSync,

@@ -1,7 +1,8 @@
-//! What a service waits for: every reason as a variant with one sentence. `supervisor` and the checks before a start (`checks`) create them.
+//! What a service waits for: every reason as a variant with one sentence. `supervisor` and the checks before a start
+//! (`checks`) create them.
 //!
-//! `systemctl status`, `kafka-node status` and the journal show the same sentence, because all of them print these types. `docs/troubleshooting.md`
-//! tells for each code what an operator can do.
+//! `systemctl status`, `kafka-node status` and the journal show the same sentence, because all of them print these
+//! types. `docs/troubleshooting.md` tells for each code what an operator can do.
 
 use std::fmt;
 use std::time::Duration;
@@ -56,7 +57,8 @@ pub enum WaitReason {
     RegistrationUnread { error: String },
     #[error("the old ZooKeeper session {session} of broker {broker} has not expired yet ({} so far); Kafka starts when it has expired", Span(*.seen_for))]
     StaleRegistration { broker: BrokerId, session: SessionId, seen_for: Duration },
-    /// The session has existed for longer than any session of this node's broker could. `endpoint` is empty if it is unknown.
+    /// The session has existed for longer than any session of this node's broker could. `endpoint` is empty if it is
+    /// unknown.
     #[error(
         "broker id {broker} is already used by {} (session {session}); stop that broker, or correct the duplicate id",
         if .endpoint.is_empty() { "another broker".to_owned() } else { format!("the broker at {endpoint}") }
@@ -90,7 +92,8 @@ pub enum WaitReason {
     Traced { since: Duration },
     #[error("the service is about to be restarted: {kind}")]
     Hung { kind: HangKind },
-    /// Only one node at a time restarts a hung service. `holder` is the node that does so now, or the error of the request; `None` before an answer.
+    /// Only one node at a time restarts a hung service. `holder` is the node that does so now, or the error of the
+    /// request; `None` before an answer.
     #[error("{kind}; {}", restart_token(.holder))]
     RestartToken { kind: HangKind, holder: Option<Result<String, String>> },
     /// Without a quorum a restart would not help.
@@ -117,7 +120,8 @@ pub enum WaitReason {
         Role::ZooKeeper | Role::Kafka => "has lost its ZooKeeper session",
     })]
     BrokerUnregistered { role: Role },
-    /// The controller sends the list of brokers to each broker over a connection of its own. It cannot connect to this broker.
+    /// The controller sends the list of brokers to each broker over a connection of its own. It cannot connect to this
+    /// broker.
     #[error(
         "the controller cannot connect to the broker at its advertised address {advertised}: add the name to DNS or /etc/hosts on every node, or \
          correct the key \"advertised\" in [kafka] or [[node]]"
@@ -176,8 +180,8 @@ pub enum WaitReason {
     OtherBrokers { nodes: Vec<NodeName> },
     #[error("{} keeps running until Kafka has stopped", .role.name())]
     KafkaFirst { role: Role },
-    /// Kafka waits for the quorum member on this node. If the other members are ready, but this one does not join them in time, Kafka starts without
-    /// it.
+    /// Kafka waits for the quorum member on this node. If the other members are ready, but this one does not join them
+    /// in time, Kafka starts without it.
     #[error("Kafka is waiting for {} to be ready", .role.name())]
     MemberFirst { role: Role },
 }
@@ -190,7 +194,8 @@ pub struct Drain {
 }
 
 impl WaitReason {
-    /// The stable code for `waiting_for[].code` in `status --json`. `docs/troubleshooting.md` has a line for each code, in this order.
+    /// The stable code for `waiting_for[].code` in `status --json`. `docs/troubleshooting.md` has a line for each code,
+    /// in this order.
     pub fn code(&self) -> &'static str {
         match self {
             WaitReason::Preflight => "preflight",

@@ -1,4 +1,5 @@
-//! Sizes of memory and disks in bytes: parsing, and texts for people and for the JVM. Also the JVM options that set the heap.
+//! Sizes of memory and disks in bytes: parsing, and texts for people and for the JVM. Also the JVM options that set the
+//! heap.
 
 /// One megabyte as the JVM counts it.
 pub const MIB: u64 = 1 << 20;
@@ -15,7 +16,8 @@ pub fn size(bytes: u64) -> String {
     }
 }
 
-/// The exact size for a JVM option. Never in gigabytes: a different text for the same heap would look like a change of a running JVM's options.
+/// The exact size for a JVM option. Never in gigabytes: a different text for the same heap would look like a change of
+/// a running JVM's options.
 pub fn jvm_size(bytes: u64) -> String {
     if bytes.is_multiple_of(MIB) { format!("{}m", bytes / MIB) } else { bytes.to_string() }
 }

@@ -1,4 +1,5 @@
-//! Time and random numbers as pure code receives them: as arguments, never by calling a clock. Also formats and parses durations and dates.
+//! Time and random numbers as pure code receives them: as arguments, never by calling a clock. Also formats and parses
+//! durations and dates.
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -6,7 +7,8 @@ use std::time::Duration;
 
 /// A point in time on the supervisor's monotonic clock: nanoseconds since an origin that the caller chooses.
 ///
-/// The runtime sets the origin when it starts; a simulation starts at zero. Conversion to wall-clock time only happens for output.
+/// The runtime sets the origin when it starts; a simulation starts at zero. Conversion to wall-clock time only happens
+/// for output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Moment(u64);
 
@@ -67,7 +69,8 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// A number in `0..bound`; 0 if `bound` is 0. The modulo makes some numbers slightly more likely, which does not matter for jitter or a schedule.
+    /// A number in `0..bound`; 0 if `bound` is 0. The modulo makes some numbers slightly more likely, which does not
+    /// matter for jitter or a schedule.
     pub fn below(&mut self, bound: u64) -> u64 {
         if bound == 0 { 0 } else { self.next_u64() % bound }
     }
@@ -77,7 +80,8 @@ impl Rng {
     }
 }
 
-/// A duration for people: `12 s`, `3m 12s`, `2h 5m`, `3d 4h`. With a precision (`{:.1}`), durations below one minute have decimals.
+/// A duration for people: `12 s`, `3m 12s`, `2h 5m`, `3d 4h`. With a precision (`{:.1}`), durations below one minute
+/// have decimals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span(pub Duration);
 
@@ -108,8 +112,8 @@ const UNITS: [(&[&str], f64); 9] = [
     (&["y", "year", "years"], 31_557_600.0),
 ];
 
-/// Parses a duration as systemd's files have it: `30s`, `1min 30s`, `500ms`, `1.5h`. A number without a unit is in seconds. `infinity` is
-/// [`Duration::MAX`].
+/// Parses a duration as systemd's files have it: `30s`, `1min 30s`, `500ms`, `1.5h`. A number without a unit is in
+/// seconds. `infinity` is [`Duration::MAX`].
 pub fn systemd_span(text: &str) -> Option<Duration> {
     let mut rest = text.trim();
     if rest == "infinity" {
@@ -139,7 +143,8 @@ pub(super) fn date_and_time(seconds: u64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}", rest / 3600, rest / 60 % 60, rest % 60)
 }
 
-/// The reverse of [`date_and_time`]: parses a text with its `Z`, and optionally with milliseconds. `None` for any other text.
+/// The reverse of [`date_and_time`]: parses a text with its `Z`, and optionally with milliseconds. `None` for any other
+/// text.
 pub fn since_1970(text: &str) -> Option<Duration> {
     let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
     let (time, millis) = time.split_once('.').unwrap_or((time, "0"));
@@ -159,8 +164,8 @@ fn numbers(text: &str, separator: char) -> Option<[u64; 3]> {
     parts.try_into().ok()
 }
 
-/// Year, month and day of the Gregorian calendar, `days` after 1970-01-01 (Hinnant, "chrono-compatible low-level date algorithms"). Years are counted
-/// from March, so that the leap day is the last day of the year.
+/// Year, month and day of the Gregorian calendar, `days` after 1970-01-01 (Hinnant, "chrono-compatible low-level date
+/// algorithms"). Years are counted from March, so that the leap day is the last day of the year.
 fn civil(days: u64) -> (u64, u64, u64) {
     let shifted = days + 719_468;
     let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);

@@ -1,5 +1,5 @@
-//! An upgrade of Kafka from the point of view of one node: the release to run, and what the node has to do next. `upgrade::stages::document` derives these values from
-//! the shared plan, and `runtime::upgrade` acts on them.
+//! An upgrade of Kafka from the point of view of one node: the release to run, and what the node has to do next.
+//! `upgrade::stages::document` derives these values from the shared plan, and `runtime::upgrade` acts on them.
 
 use std::fmt;
 
@@ -13,7 +13,8 @@ pub struct Release {
     /// The inter-broker protocol, e.g. `2.5`; `None` for a node without a broker, and in a cluster without ZooKeeper.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protocol: Option<String>,
-    /// How far the node is on the way from ZooKeeper to KRaft; `None` if it has not begun, and in a cluster with a `[cluster] id`.
+    /// How far the node is on the way from ZooKeeper to KRaft; `None` if it has not begun, and in a cluster with a
+    /// `[cluster] id`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub migration: Option<Migration>,
 }
@@ -24,7 +25,8 @@ pub struct Migration {
     pub phase: MigrationPhase,
     /// The id of the cluster, which ZooKeeper has stored until now: 22 characters.
     pub cluster: String,
-    /// The version of Kafka that the controller and ZooKeeper keep while the broker already runs Kafka 4 (`upgrade --fast`).
+    /// The version of Kafka that the controller and ZooKeeper keep while the broker already runs Kafka 4
+    /// (`upgrade --fast`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bridge: Option<String>,
 }
@@ -33,12 +35,13 @@ pub struct Migration {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MigrationPhase {
-    /// The migration was aborted, and the controllers are gone. The broker runs as in `Enabled`, but it still looks for these controllers, so it has to
-    /// restart before a new attempt.
+    /// The migration was aborted, and the controllers are gone. The broker runs as in `Enabled`, but it still looks for
+    /// these controllers, so it has to restart before a new attempt.
     Withdrawn,
     /// The broker works with ZooKeeper, and is ready for controllers. There are none yet.
     Enabled,
-    /// A controller runs beside ZooKeeper. Once all nodes have one, the controllers copy the metadata, and write each change to ZooKeeper too.
+    /// A controller runs beside ZooKeeper. Once all nodes have one, the controllers copy the metadata, and write each
+    /// change to ZooKeeper too.
     Copying,
     /// The broker works with the controllers. They still write each change to ZooKeeper, so a rollback is possible.
     Brokers,

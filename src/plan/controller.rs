@@ -1,8 +1,10 @@
-//! Renders `controller.properties`, each value with its reason; the properties that brokers and controllers share; and `meta.properties`, by which Kafka
-//! recognizes the cluster and node that a data directory belongs to. `make` and `kafka` call it.
+//! Renders `controller.properties`, each value with its reason; the properties that brokers and controllers share; and
+//! `meta.properties`, by which Kafka recognizes the cluster and node that a data directory belongs to. `make` and
+//! `kafka` call it.
 //!
-//! The three lines of `meta.properties` are enough to format a directory. A controller's directory also needs the features of the cluster. The only
-//! other thing that `kafka-storage.sh format` writes is the directory's id, and Kafka creates that at its first start.
+//! The three lines of `meta.properties` are enough to format a directory. A controller's directory also needs the
+//! features of the cluster. The only other thing that `kafka-storage.sh format` writes is the directory's id, and Kafka
+//! creates that at its first start.
 
 use std::path::Path;
 
@@ -79,7 +81,8 @@ pub(super) fn protocols(node: &Node) -> &str {
     protocols.map_or("", |protocols| &protocols.value)
 }
 
-/// Sets where the controllers are. `protocols` is the operator's `listener.security.protocol.map` for the broker; empty if not set.
+/// Sets where the controllers are. `protocols` is the operator's `listener.security.protocol.map` for the broker; empty
+/// if not set.
 pub(super) fn quorum(file: &mut Properties, config: &Config, protocols: &str) {
     file.own(
         "controller.quorum.voters",

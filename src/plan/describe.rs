@@ -1,4 +1,5 @@
-//! The plan as text, for an operator's review: every number with its reason, every file with its text, secrets masked. `kafka-node plan` prints it.
+//! The plan as text, for an operator's review: every number with its reason, every file with its text, secrets masked.
+//! `kafka-node plan` prints it.
 
 use crate::config::{Config, FROM_FILE, HIDDEN, Listener, Node, masked};
 use crate::model::{Role, size};
@@ -74,7 +75,8 @@ fn memory(text: &mut String, plan: &Plan) {
     }
 }
 
-/// Whether the broker's listeners differ from kafka-node's default, so that the plan must explain which one kafka-node connects to.
+/// Whether the broker's listeners differ from kafka-node's default, so that the plan must explain which one kafka-node
+/// connects to.
 fn is_chosen(node: &Node, listener: &Listener) -> bool {
     node.passes("listeners") || listener.protocol != "PLAINTEXT"
 }

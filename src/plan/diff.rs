@@ -1,5 +1,5 @@
-//! Lists what a restart would change: compares the plan from the current configuration with what a JVM was started with. `kafka-node plan --diff` and
-//! `takeover` call it.
+//! Lists what a restart would change: compares the plan from the current configuration with what a JVM was started
+//! with. `kafka-node plan --diff` and `takeover` call it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -83,7 +83,8 @@ fn keys_from_files(rendered: &[u8]) -> Vec<String> {
     rows.filter_map(|(_, row)| Some(row.split_once('=')?.0.to_owned())).collect()
 }
 
-/// Undoes the changes that kafka-node made to start the broker without a failed log directory: they are not changes of the configuration.
+/// Undoes the changes that kafka-node made to start the broker without a failed log directory: they are not changes of
+/// the configuration.
 fn as_configured(present: &mut Vec<(String, String)>, directory: &Path) {
     super::login::as_planned(present);
     present.retain(|(key, value)| key != METADATA_DIR || Path::new(value) != directory);
@@ -132,7 +133,8 @@ fn arguments(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
     found
 }
 
-/// Elements of `these` that `others` lacks. An element that occurs more often in `these` is returned once for each missing occurrence.
+/// Elements of `these` that `others` lacks. An element that occurs more often in `these` is returned once for each
+/// missing occurrence.
 fn only_in<'a>(these: &[&'a str], others: &[&str]) -> Vec<&'a str> {
     let mut others = others.to_vec();
     let mut only = Vec::new();
@@ -145,8 +147,8 @@ fn only_in<'a>(these: &[&'a str], others: &[&str]) -> Vec<&'a str> {
     only
 }
 
-/// The name of an option without its value: `-Xmx`, `-XX:MaxGCPauseMillis`, `-Dlog4j.configuration`. For any other argument, the last component of
-/// its path.
+/// The name of an option without its value: `-Xmx`, `-XX:MaxGCPauseMillis`, `-Dlog4j.configuration`. For any other
+/// argument, the last component of its path.
 fn option_name(argument: &str) -> &str {
     match argument {
         _ if argument.starts_with("-XX:") => {

@@ -1,8 +1,8 @@
-//! Lists the broker properties that can change without a restart, from the "Update Mode" column of Kafka 2.6's documentation. Later releases can change these
-//! too, and some more. `diff` marks each difference with its mode.
+//! Lists the broker properties that can change without a restart, from the "Update Mode" column of Kafka 2.6's
+//! documentation. Later releases can change these too, and some more. `diff` marks each difference with its mode.
 //!
-//! Absent on purpose: changing the properties, which Kafka's `kafka-configs` does; and values that were changed that way. Those are stored in
-//! ZooKeeper and take precedence over the file.
+//! Absent on purpose: changing the properties, which Kafka's `kafka-configs` does; and values that were changed that
+//! way. Those are stored in ZooKeeper and take precedence over the file.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum UpdateMode {
@@ -55,8 +55,8 @@ const CLUSTER_WIDE: &[&str] = &[
     "unclean.leader.election.enable",
 ];
 
-/// Sorted. Without ZooKeeper `advertised.listeners` needs a restart (`DynamicListenerConfig.validateReconfiguration` of 3.9; the documentation of 4.x
-/// no longer lists it as dynamic).
+/// Sorted. Without ZooKeeper `advertised.listeners` needs a restart (`DynamicListenerConfig.validateReconfiguration` of
+/// 3.9; the documentation of 4.x no longer lists it as dynamic).
 const PER_BROKER: &[&str] = &["advertised.listeners", "listener.security.protocol.map", "listeners"];
 
 /// Sorted. Can be changed for each broker, but only with a listener prefix: `listener.name.NAME.KEY`.
@@ -70,8 +70,8 @@ const PER_LISTENER: &[&str] = &[
     "ssl.truststore.type",
 ];
 
-/// What a change of the broker property `key` needs; `kraft` is true for a cluster without ZooKeeper. An unknown property needs a restart, which
-/// always works.
+/// What a change of the broker property `key` needs; `kraft` is true for a cluster without ZooKeeper. An unknown
+/// property needs a restart, which always works.
 pub fn update_mode(key: &str, kraft: bool) -> UpdateMode {
     let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map(|(_, key)| key);
     if CLUSTER_WIDE.binary_search(&key).is_ok() {

@@ -1,9 +1,10 @@
-//! The features that a new cluster without ZooKeeper (KRaft) starts with. `jvm::files` writes them to a new controller's directory; `check` and `upgrade`
-//! compare a running cluster with them.
+//! The features that a new cluster without ZooKeeper (KRaft) starts with. `jvm::files` writes them to a new
+//! controller's directory; `check` and `upgrade` compare a running cluster with them.
 //!
-//! Without `bootstrap.checkpoint` the first controller sets only `metadata.version` (`BootstrapMetadata.fromVersion`, 4.0.0 to 4.4.0), and brokers
-//! then refuse the consumer, share and Streams protocols of their own release. Every release reads the file, but only while the metadata log is
-//! empty. The file is the same on every controller, so any of them may become the first leader.
+//! Without `bootstrap.checkpoint` the first controller sets only `metadata.version` (`BootstrapMetadata.fromVersion`,
+//! 4.0.0 to 4.4.0), and brokers then refuse the consumer, share and Streams protocols of their own release. Every
+//! release reads the file, but only while the metadata log is empty. The file is the same on every controller, so any
+//! of them may become the first leader.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +25,9 @@ const NAMES: [&str; 6] = [
     "streams.version",
 ];
 
-/// The feature levels that `kafka-storage.sh format` gives a cluster, by release: `Feature.defaultLevel` of the release's
-/// `MetadataVersion.LATEST_PRODUCTION`, read from the classes of 4.4.0. A newer release that is not listed yet gets the features of the last entry.
+/// The feature levels that `kafka-storage.sh format` gives a cluster, by release: `Feature.defaultLevel` of the
+/// release's `MetadataVersion.LATEST_PRODUCTION`, read from the classes of 4.4.0. A newer release that is not listed
+/// yet gets the features of the last entry.
 const LEVELS: [((u32, u32), [i16; 6]); 5] = [
     ((4, 0), [25, 2, 1, 0, 0, 0]),
     ((4, 1), [27, 2, 1, 1, 0, 0]),
@@ -73,7 +75,8 @@ pub fn suits(uses_controllers: bool, version: &str) -> Result<(), String> {
     }
 }
 
-/// The header of a metadata record (`MetadataRecordSerde`): frame version 1, then record type 12 (FeatureLevelRecord) in version 0.
+/// The header of a metadata record (`MetadataRecordSerde`): frame version 1, then record type 12 (FeatureLevelRecord)
+/// in version 0.
 const FEATURE_LEVEL: [u8; 3] = [1, 12, 0];
 
 /// Encodes `bootstrap.checkpoint` from lines of `feature=level`, as one batch in record format 2.
@@ -110,7 +113,8 @@ fn varint(length: usize) -> Vec<u8> {
     bytes
 }
 
-/// CRC-32C (Castagnoli), one bit at a time. Speed does not matter: it runs over a few hundred bytes, once in the life of a cluster.
+/// CRC-32C (Castagnoli), one bit at a time. Speed does not matter: it runs over a few hundred bytes, once in the life
+/// of a cluster.
 fn crc32c(bytes: &[u8]) -> u32 {
     let step = |crc: u32| if crc & 1 == 1 { (crc >> 1) ^ 0x82f6_3b78 } else { crc >> 1 };
     !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), |crc, _| step(crc)))

@@ -1,8 +1,8 @@
 //! firewalld: which ports clients and the other nodes need, and which of them a zone does not open.
 //!
-//! `check` reports the closed ports and `setup` opens them; both use the same judgement. The firewalld services `kafka` and `zookeeper` come with the
-//! package. A port that is not in these services gets a rule of its own. A port that is open only to some addresses was restricted on purpose, and is
-//! left as it is.
+//! `check` reports the closed ports and `setup` opens them; both use the same judgement. The firewalld services `kafka`
+//! and `zookeeper` come with the package. A port that is not in these services gets a rule of its own. A port that is
+//! open only to some addresses was restricted on purpose, and is left as it is.
 
 use crate::config::Config;
 
@@ -11,8 +11,9 @@ pub struct Zone {
     pub name: String,
     /// The firewalld services `kafka` and `zookeeper` with their TCP ports, if firewalld knows them.
     pub services: Vec<(&'static str, Vec<u16>)>,
-    /// What is open after a reload: names of services, ports such as "9092/tcp" or "9000-9100/tcp", "tcp" for all ports, [`ACCEPT`], and rich rules.
-    /// A rule that begins as [`from`] writes it belongs to another zone, which applies to other nodes because of their source addresses.
+    /// What is open after a reload: names of services, ports such as "9092/tcp" or "9000-9100/tcp", "tcp" for all
+    /// ports, [`ACCEPT`], and rich rules. A rule that begins as [`from`] writes it belongs to another zone, which
+    /// applies to other nodes because of their source addresses.
     pub permanent: Vec<String>,
     /// What is open now, in the same form.
     pub present: Vec<String>,
@@ -61,8 +62,8 @@ fn needed(config: &Config) -> Vec<(&'static str, u16)> {
 }
 
 impl Zone {
-    /// If a needed port is closed: the state of the zone in words, and the options that open the port permanently. The list of options is empty if a
-    /// reload of firewalld is enough.
+    /// If a needed port is closed: the state of the zone in words, and the options that open the port permanently. The
+    /// list of options is empty if a reload of firewalld is enough.
     pub fn closed(&self, config: &Config) -> Option<(String, Vec<String>)> {
         let missing = self.missing(&self.permanent, config);
         let problem = match (missing.is_empty(), self.missing(&self.present, config).is_empty()) {
@@ -92,7 +93,8 @@ impl Zone {
             if self.access(rules, port) > Access::Closed {
                 continue;
             }
-            // Do not add the whole service if one of its ports is restricted to some addresses: the service would open that port to everybody.
+            // Do not add the whole service if one of its ports is restricted to some addresses: the service would open
+            // that port to everybody.
             let suits = |(name, ports): &(&str, Vec<u16>)| {
                 *name == service
                     && ports.contains(&port)
@@ -128,8 +130,8 @@ impl Zone {
         self.services.iter().any(|(name, ports)| *name == service && ports.contains(&port))
     }
 
-    /// Judges a rich rule such as `rule family="ipv4" source address="10.0.2.0/24" port port="2181" protocol="tcp" accept`. A rule without a port,
-    /// service or protocol applies to all ports.
+    /// Judges a rich rule such as `rule family="ipv4" source address="10.0.2.0/24" port port="2181" protocol="tcp"
+    /// accept`. A rule without a port, service or protocol applies to all ports.
     fn access_by_rich_rule(&self, rule: &str, port: u16) -> Access {
         let value = |element: &str| rule.split_once(&format!(" {element}=\""))?.1.split('"').next();
         let others = ["icmp-", "masquerade", "forward-port", "source-port"];

@@ -1,10 +1,11 @@
-//! The inter-broker protocol: which versions of its requests a broker sends to other brokers, in a cluster with ZooKeeper. `kafka` renders the version that
-//! this file chooses.
+//! The inter-broker protocol: which versions of its requests a broker sends to other brokers, in a cluster with
+//! ZooKeeper. `kafka` renders the version that this file chooses.
 //!
-//! Kafka takes the versions from `inter.broker.protocol.version` and does not negotiate them (`MetadataVersion.fetchRequestVersion`,
-//! `BrokerBlockingSender` with `discoverBrokerVersions=false`, 3.6.0). If an upgraded broker used the protocol of its new release, the old brokers
-//! would drop its requests, and it would never get in sync. So a new release keeps the protocol of its cluster until the operator raises it. Clusters
-//! without ZooKeeper do not have this setting.
+//! Kafka takes the versions from `inter.broker.protocol.version` and does not negotiate them
+//! (`MetadataVersion.fetchRequestVersion`, `BrokerBlockingSender` with `discoverBrokerVersions=false`, 3.6.0). If an
+//! upgraded broker used the protocol of its new release, the old brokers would drop its requests, and it would never
+//! get in sync. So a new release keeps the protocol of its cluster until the operator raises it. Clusters without
+//! ZooKeeper do not have this setting.
 
 use std::fmt;
 
@@ -70,7 +71,8 @@ pub struct BrokerProtocol {
     pub used: Option<InterBroker>,
 }
 
-/// The newest protocol of a broker with these highest versions of Fetch and LeaderAndIsr, from the message files of Kafka 2.6.0 to 3.9.0.
+/// The newest protocol of a broker with these highest versions of Fetch and LeaderAndIsr, from the message files of
+/// Kafka 2.6.0 to 3.9.0.
 const NEWEST_BY_REQUESTS: [((i16, i16), [u32; 2]); 9] = [
     ((11, 4), [2, 6]),
     ((12, 4), [2, 7]),
@@ -83,7 +85,8 @@ const NEWEST_BY_REQUESTS: [((i16, i16), [u32; 2]); 9] = [
     ((17, 7), [3, 9]),
 ];
 
-/// The newest protocol of a broker that runs `release`, as other nodes derive it from the request versions that the broker supports.
+/// The newest protocol of a broker that runs `release`, as other nodes derive it from the request versions that the
+/// broker supports.
 fn newest_reported_by(release: &str) -> Option<InterBroker> {
     let of_release = InterBroker::read(release)?;
     let listed = NEWEST_BY_REQUESTS
@@ -94,7 +97,8 @@ fn newest_reported_by(release: &str) -> Option<InterBroker> {
 }
 
 impl BrokerProtocol {
-    /// A broker that supports Fetch and LeaderAndIsr up to these versions. `used` is the protocol that it uses, if it reported one.
+    /// A broker that supports Fetch and LeaderAndIsr up to these versions. `used` is the protocol that it uses, if it
+    /// reported one.
     pub fn new(fetch: i16, leader_and_isr: i16, used: Option<InterBroker>) -> BrokerProtocol {
         let entry = NEWEST_BY_REQUESTS.iter().rev().find(|((one, other), _)| *one <= fetch && *other <= leader_and_isr);
         let newest = entry.map_or_else(BrokerProtocol::oldest, |(_, line)| InterBroker(Version::new(line)));
@@ -120,7 +124,8 @@ impl BrokerProtocol {
 }
 
 impl LastRun {
-    /// The text that is stored in `state_dir`. Later versions may add lines; a version ignores lines that it does not know.
+    /// The text that is stored in `state_dir`. Later versions may add lines; a version ignores lines that it does not
+    /// know.
     pub fn text(&self) -> String {
         let head = "# What the broker of this node last ran with. Written by kafka-node before each start.";
         format!("{head}\nkafka={}\n{KEY}={}\n", self.release, self.protocol)
@@ -145,7 +150,8 @@ impl LastRun {
 }
 
 impl ClusterProtocol {
-    /// Whether this node's broker already ran with `release` and the protocol of that release. Then the other brokers very likely use it too.
+    /// Whether this node's broker already ran with `release` and the protocol of that release. Then the other brokers
+    /// very likely use it too.
     pub fn is_established(&self, release: &str) -> bool {
         let of_release = InterBroker::read(release).as_ref().map(avoid_2_6);
         self.last.as_ref().is_some_and(|last| last.release == release && of_release.as_ref() == Some(&last.protocol))
@@ -169,8 +175,8 @@ impl ClusterProtocol {
         let used: Vec<&InterBroker> = self.others.iter().filter_map(|other| other.used.as_ref()).collect();
         let agreed = used.first().filter(|first| used.iter().all(|protocol| protocol == *first)).copied();
         let last = self.last.as_ref().map(|last| &last.protocol);
-        // During a rolling change of the protocol the brokers differ: this broker then keeps its last protocol. It also does so if a broker did not
-        // respond, because that broker may use another protocol.
+        // During a rolling change of the protocol the brokers differ: this broker then keeps its last protocol. It also
+        // does so if a broker did not respond, because that broker may use another protocol.
         let joined = agreed.filter(|_| !self.is_incomplete || last.is_none());
         let wanted = joined.or(last).or_else(|| used.iter().min().copied());
         let understood = self.others.iter().map(|other| &other.newest).min();
@@ -178,17 +184,18 @@ impl ClusterProtocol {
     }
 }
 
-/// Replaces protocol 2.6 with 2.5. The only addition in 2.6 is an epoch in StopReplica, and because of it a broker keeps replicating while it shuts
-/// down. The new leader then counts that broker as in sync for `replica.lag.time.max.ms` (30 s), and does not show consumers any message that the
-/// broker has not fetched. In a rolling restart, partitions made no progress for 19.5 s and 31.9 s. The code is in `ReplicaManager.stopReplicas` and
+/// Replaces protocol 2.6 with 2.5. The only addition in 2.6 is an epoch in StopReplica, and because of it a broker
+/// keeps replicating while it shuts down. The new leader then counts that broker as in sync for
+/// `replica.lag.time.max.ms` (30 s), and does not show consumers any message that the broker has not fetched. In a
+/// rolling restart, partitions made no progress for 19.5 s and 31.9 s. The code is in `ReplicaManager.stopReplicas` and
 /// `Partition.maybeIncrementLeaderHW`.
 fn avoid_2_6(protocol: &InterBroker) -> InterBroker {
     if protocol.is(2, 6) { InterBroker(Version::new(&[2, 5])) } else { protocol.clone() }
 }
 
-/// Whether the release has the bug KAFKA-13972: `ReplicaManager.stopReplicas` ignores a request with the epoch that it already knows. This concerns
-/// 2.6.0 to 3.4.0 (fixed in 3.4.1 and 3.5.0). With protocol 2.6 or later, a broker that shuts down receives such requests, and acks=all writes to its
-/// partitions can wait for `replica.lag.time.max.ms`.
+/// Whether the release has the bug KAFKA-13972: `ReplicaManager.stopReplicas` ignores a request with the epoch that it
+/// already knows. This concerns 2.6.0 to 3.4.0 (fixed in 3.4.1 and 3.5.0). With protocol 2.6 or later, a broker that
+/// shuts down receives such requests, and acks=all writes to its partitions can wait for `replica.lag.time.max.ms`.
 pub fn has_standstill(release: &str) -> bool {
     Version::of(release).line().is_some_and(|line| ((2, 6)..=(3, 3)).contains(&line)) || release.starts_with("3.4.0")
 }
@@ -199,7 +206,8 @@ pub fn is_ours(config: &Config) -> bool {
     config.uses_zookeeper() && node.roles.kafka && !node.passes(KEY)
 }
 
-/// The release and the protocol that the broker of `plan` starts with; `None` without a broker, or in a cluster without ZooKeeper.
+/// The release and the protocol that the broker of `plan` starts with; `None` without a broker, or in a cluster without
+/// ZooKeeper.
 pub fn planned(plan: &Plan) -> Option<LastRun> {
     let broker = plan.service(Role::Kafka).filter(|_| plan.config.uses_zookeeper())?;
     LastRun::of(broker, plan.facts.kafka.kafka.as_deref()?)

@@ -1,9 +1,10 @@
-//! The options of each JVM, by Java version, each with its reason; and which Java versions can run both services. `make` and `machine::java` call it.
+//! The options of each JVM, by Java version, each with its reason; and which Java versions can run both services.
+//! `make` and `machine::java` call it.
 //!
-//! The options are based on `bin/kafka-run-class.sh` of Kafka 2.6.0 (G1, 20 ms, 35 %, MaxInlineLevel=15, headless, a GC log). Absent on purpose, with
-//! the reasons in `docs/adr/0009-jvm-options.md`: `-server` (64-bit JVMs have no other mode), the JMX agent without authentication, DNS cache
-//! settings (the default of 30 s is right), AlwaysPreTouch and huge pages (they slow the start down), -XX:-UsePerfData (`jps` and the watchdog read
-//! hsperfdata).
+//! The options are based on `bin/kafka-run-class.sh` of Kafka 2.6.0 (G1, 20 ms, 35 %, MaxInlineLevel=15, headless, a GC
+//! log). Absent on purpose, with the reasons in `docs/adr/0009-jvm-options.md`: `-server` (64-bit JVMs have no other
+//! mode), the JMX agent without authentication, DNS cache settings (the default of 30 s is right), AlwaysPreTouch and
+//! huge pages (they slow the start down), -XX:-UsePerfData (`jps` and the watchdog read hsperfdata).
 //!
 //! A Java version is judged by its feature number alone; `docs/adr/0010-which-java.md` has the reasons for the choice.
 
@@ -25,11 +26,13 @@ pub(super) struct JvmInputs<'a> {
     pub operator: &'a [JvmOption],
 }
 
-/// Size and number of the GC log files: enough for a few days, and never more than 110 MB. `kafka-run-class.sh` of 2.6 keeps only 1 MB.
+/// Size and number of the GC log files: enough for a few days, and never more than 110 MB. `kafka-run-class.sh` of 2.6
+/// keeps only 1 MB.
 const GC_LOG_BYTES: &str = "10M";
 const GC_LOG_FILES: u32 = 10;
 
-/// All options that come before the class path. The operator's options are last, because the JVM uses the last of two contradicting options.
+/// All options that come before the class path. The operator's options are last, because the JVM uses the last of two
+/// contradicting options.
 pub(super) fn options(inputs: &JvmInputs) -> Vec<Reasoned> {
     let mut options = heap(inputs);
     options.extend(collector(inputs));
@@ -45,8 +48,9 @@ pub(super) fn options(inputs: &JvmInputs) -> Vec<Reasoned> {
     options
 }
 
-/// The options for the trial run of the JVM (`machine::jvm_options`): those that it can validate without side effects. The GC log goes to `scratch`. Agents and
-/// system properties are left out: they may open ports, and every JVM accepts them anyway.
+/// The options for the trial run of the JVM (`machine::jvm_options`): those that it can validate without side effects.
+/// The GC log goes to `scratch`. Agents and system properties are left out: they may open ports, and every JVM accepts
+/// them anyway.
 pub(super) fn proof(inputs: &JvmInputs, scratch: &Path) -> Vec<String> {
     let ours =
         heap(inputs).into_iter().chain(collector(inputs)).chain(crash_options(inputs)).chain(gc_log(inputs, scratch));
@@ -65,7 +69,8 @@ fn is_provable(option: &str) -> bool {
         "-XX:+FlightRecorder",
         "-XX:StartFlightRecording",
     ];
-    // These options would rotate a log file, dump an archive or touch all memory, although the JVM only validates its options.
+    // These options would rotate a log file, dump an archive or touch all memory, although the JVM only validates its
+    // options.
     let writes = ["-Xloggc:", "-XX:ArchiveClassesAtExit", "-XX:+AlwaysPreTouch", "-XX:AOTCacheOutput"];
     let logs = option.starts_with("-Xlog") && option.contains("file=");
     !logs && !with_side_effects.iter().chain(&writes).any(|prefix| option.starts_with(prefix))
@@ -74,8 +79,8 @@ fn is_provable(option: &str) -> bool {
 fn heap(inputs: &JvmInputs) -> Vec<Reasoned> {
     let size = jvm_size(inputs.heap.bytes);
     let mut options = Vec::new();
-    // -Xms and -Xmx override an option that sets the heap as a share of memory, in any order. So they must be absent if the operator uses such an
-    // option.
+    // -Xms and -Xmx override an option that sets the heap as a share of memory, in any order. So they must be absent if
+    // the operator uses such an option.
     if inputs.operator_heap.by_share {
         return options;
     }
@@ -144,8 +149,9 @@ fn crash_options(inputs: &JvmInputs) -> Vec<Reasoned> {
     options
 }
 
-/// `ExitOnOutOfMemoryError` exists since 8u92. HotSpot acts on it only for errors that HotSpot itself reports (`report_java_out_of_memory`), but not
-/// for "unable to create native thread", "Direct buffer memory" and "Map failed", which Java code throws.
+/// `ExitOnOutOfMemoryError` exists since 8u92. HotSpot acts on it only for errors that HotSpot itself reports
+/// (`report_java_out_of_memory`), but not for "unable to create native thread", "Direct buffer memory" and "Map
+/// failed", which Java code throws.
 pub(super) fn exits_on_out_of_memory(java: &Java) -> bool {
     java.major > 8 || java_8_update(&java.version).is_none_or(|update| update >= 92)
 }
@@ -197,14 +203,16 @@ pub enum JavaSupport {
 /// The oldest Java that runs Kafka 2.6 to 3.9.
 pub const OLDEST: u32 = 8;
 
-/// Long-term support releases. 11, 17 and 25 were tested with Kafka 2.6.0 and ZooKeeper 3.5.8. 8 is in Kafka's own test matrix for all these
-/// releases. 21 is between two versions that work, and in Kafka's test matrix for 3.7 to 3.9.
+/// Long-term support releases. 11, 17 and 25 were tested with Kafka 2.6.0 and ZooKeeper 3.5.8. 8 is in Kafka's own test
+/// matrix for all these releases. 21 is between two versions that work, and in Kafka's test matrix for 3.7 to 3.9.
 const KNOWN_GOOD: [u32; 5] = [8, 11, 17, 21, 25];
 
-/// Since this Java `Subject.getSubject` throws an exception. The SASL client of every Kafka before 3.9.1 calls it to log in.
+/// Since this Java `Subject.getSubject` throws an exception. The SASL client of every Kafka before 3.9.1 calls it to
+/// log in.
 const NO_SUBJECT: u32 = 23;
 
-/// Judges Java `major` without knowing the release of Kafka; `sasl_fails` is the first Java with which the node's SASL does not work.
+/// Judges Java `major` without knowing the release of Kafka; `sasl_fails` is the first Java with which the node's SASL
+/// does not work.
 pub fn judge_java(major: u32, sasl_fails: Option<u32>) -> JavaSupport {
     if major < OLDEST {
         return JavaSupport::Refused(format!(
@@ -232,7 +240,8 @@ pub fn judge_java(major: u32, sasl_fails: Option<u32>) -> JavaSupport {
 /// The oldest Java that runs the servers of Kafka 4.0 and later.
 const OLDEST_OF_4: u32 = 17;
 
-/// Whether this Kafka's SASL client calls `Subject.getSubject`. Since 3.9.1 it does not (`CompositeStrategy` in `clients`).
+/// Whether this Kafka's SASL client calls `Subject.getSubject`. Since 3.9.1 it does not (`CompositeStrategy` in
+/// `clients`).
 fn asks_for_subject(kafka: &str) -> bool {
     Version::of(kafka) < Version::new(&[3, 9, 1])
 }
@@ -257,8 +266,8 @@ pub fn best_known(kafka: Option<&str>) -> u32 {
     }
 }
 
-/// The first Java with which SASL does not work, because it needs `Subject.getSubject`; `None` without SASL. With `-Djava.security.manager=allow` the
-/// method still works in Java 23; later versions do not start with this option.
+/// The first Java with which SASL does not work, because it needs `Subject.getSubject`; `None` without SASL. With
+/// `-Djava.security.manager=allow` the method still works in Java 23; later versions do not start with this option.
 pub fn sasl_fails(config: &Config) -> Option<u32> {
     let node = config.this_node();
     let kafka = node.properties.iter().any(|property| {

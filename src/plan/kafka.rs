@@ -1,8 +1,9 @@
 //! Renders `server.properties`, each value with its reason. `make` calls it.
 //!
 //! Contains what follows from the configuration, and the few defaults that differ from Kafka's own. Absent on purpose:
-//! `min.insync.replicas`, because a value above 1 would block all acks=all writes to topics with one replica; and every value of Kafka's stock file
-//! that only repeats the default or, like `group.initial.rebalance.delay.ms=0`, is meant for development.
+//! `min.insync.replicas`, because a value above 1 would block all acks=all writes to topics with one replica; and every
+//! value of Kafka's stock file that only repeats the default or, like `group.initial.rebalance.delay.ms=0`, is meant
+//! for development.
 
 use crate::config::{Config, Endpoint, Listener};
 use crate::model::{Role, Version};
@@ -11,7 +12,8 @@ use super::inter_broker::{self, InterBroker};
 use super::properties::Properties;
 use super::{KafkaInstall, controller};
 
-/// Replicas of a topic whose creator did not ask for a number. Three replicas survive the loss of one node and of a disk on another node.
+/// Replicas of a topic whose creator did not ask for a number. Three replicas survive the loss of one node and of a
+/// disk on another node.
 const REPLICAS: usize = 3;
 /// In-sync replicas that must have a transaction's state before Kafka acknowledges it.
 const MIN_IN_SYNC: usize = 2;
@@ -19,12 +21,14 @@ const MIN_IN_SYNC: usize = 2;
 /// Kafka's default of `reserved.broker.max.id`.
 const HIGHEST_PLAIN_ID: i32 = 1000;
 
-/// Milliseconds that a follower waits before it fetches a partition again after an error from the leader. Five attempts per second do not flood the
-/// log of a follower whose leader is gone, and 200 ms is long enough for a new leader to learn that it was elected (measured: within 0.2 s).
+/// Milliseconds that a follower waits before it fetches a partition again after an error from the leader. Five attempts
+/// per second do not flood the log of a follower whose leader is gone, and 200 ms is long enough for a new leader to
+/// learn that it was elected (measured: within 0.2 s).
 const FETCH_BACKOFF_MS: u32 = 200;
 
-/// Milliseconds that a leader without new data holds a follower's fetch request. After a failover the partitions of the dead leader wait that long
-/// for their first fetch: with 500 the write gap was 0.8 s, without such a wait it is 0.4 s (measured, visible in the logs of both brokers).
+/// Milliseconds that a leader without new data holds a follower's fetch request. After a failover the partitions of the
+/// dead leader wait that long for their first fetch: with 500 the write gap was 0.8 s, without such a wait it is 0.4 s
+/// (measured, visible in the logs of both brokers).
 const FETCH_WAIT_MS: u32 = 100;
 
 /// The properties of this node's broker. `cores` and `install` are facts about the machine.
@@ -112,7 +116,8 @@ fn without_zookeeper(file: &mut Properties, config: &Config) {
     file.set_default("controller.socket.timeout.ms", "2000", why);
 }
 
-/// Replicas of new topics and of Kafka's own topics; never more than there are brokers, because Kafka could not create the topics.
+/// Replicas of new topics and of Kafka's own topics; never more than there are brokers, because Kafka could not create
+/// the topics.
 fn replication(file: &mut Properties, config: &Config, has_share_groups: bool) {
     let brokers = config.nodes_with(Role::Kafka).count();
     let mut set = |key, most: usize, why: &str| {

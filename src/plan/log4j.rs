@@ -1,10 +1,12 @@
-//! The logging configuration of each service: every record goes to standard output, once, with marks that let `logs` separate the records. log4j 1.2 (1.2.16
-//! and later) and reload4j read the same file; logback and log4j2 have their own. `make` calls it.
+//! The logging configuration of each service: every record goes to standard output, once, with marks that let `logs`
+//! separate the records. log4j 1.2 (1.2.16 and later) and reload4j read the same file; logback and log4j2 have their
+//! own. `make` calls it.
 //!
-//! Kafka's stock file sends every line to the console *and* to hourly files that are never deleted, and the controller's lines only to a file. With
-//! `[log] files` each service also writes one log file of limited size.
+//! Kafka's stock file sends every line to the console *and* to hourly files that are never deleted, and the
+//! controller's lines only to a file. With `[log] files` each service also writes one log file of limited size.
 //!
-//! The marks are control characters, because log messages do not contain them. They tell `logs` where a record begins and where its fields end.
+//! The marks are control characters, because log messages do not contain them. They tell `logs` where a record begins
+//! and where its fields end.
 
 use std::path::Path;
 
@@ -15,7 +17,8 @@ use super::properties::Properties;
 /// The layout of Kafka's stock log files.
 const STOCK: &str = "[%d] %p %m (%c)%n";
 
-/// The log4j 1.2 file for `role`. If `log_dir` is given, the service also writes a log file in the stock layout to that directory.
+/// The log4j 1.2 file for `role`. If `log_dir` is given, the service also writes a log file in the stock layout to that
+/// directory.
 pub(super) fn properties(role: Role, log_dir: Option<&Path>) -> Properties {
     let mut file = Properties::default();
     let root = if log_dir.is_some() { "INFO, stdout, file" } else { "INFO, stdout" };
@@ -71,7 +74,8 @@ fn stock_name(role: Role, directory: &Path) -> String {
     directory.join(name).display().to_string()
 }
 
-/// The log4j2 file for Kafka 4. Only two of the stock log levels are set: all other loggers are at INFO in the stock file too.
+/// The log4j2 file for Kafka 4. Only two of the stock log levels are set: all other loggers are at INFO in the stock
+/// file too.
 pub(super) fn log4j2(role: Role, log_dir: Option<&Path>) -> Properties {
     let mut file = Properties::default();
     let hook = "otherwise log4j2 stops logging at SIGTERM, and the messages of the shutdown are lost";
@@ -121,8 +125,8 @@ pub(super) fn log4j2(role: Role, log_dir: Option<&Path>) -> Properties {
     file
 }
 
-/// In ZooKeeper 3.5.8 the only INFO line of these two classes is "Processing srvr command from ..". It appears for each probe from kafka-node and
-/// from each other node. Their warnings are still logged.
+/// In ZooKeeper 3.5.8 the only INFO line of these two classes is "Processing srvr command from ..". It appears for each
+/// probe from kafka-node and from each other node. Their warnings are still logged.
 fn quiet_probes(file: &mut Properties) {
     let why = "at INFO this logger only prints \"Processing srvr command\", once for each health check; warnings are still logged";
     file.own("log4j.logger.org.apache.zookeeper.server.NIOServerCnxn", "WARN", why);
@@ -133,7 +137,8 @@ fn quiet_probes(file: &mut Properties) {
     );
 }
 
-/// The stock log levels, except for the controller's TRACE: that is too much for the journal, while the stock setup sends it to a file of its own.
+/// The stock log levels, except for the controller's TRACE: that is too much for the journal, while the stock setup
+/// sends it to a file of its own.
 fn broker_levels(file: &mut Properties) {
     let levels = [
         (
@@ -163,8 +168,8 @@ fn broker_levels(file: &mut Properties) {
     }
 }
 
-/// The logback 1.2 file for ZooKeeper's own releases from 3.8 on. It is XML 1.1, because XML 1.0 does not allow the control characters. `\_` prints
-/// nothing, but prevents logback from trimming the first mark.
+/// The logback 1.2 file for ZooKeeper's own releases from 3.8 on. It is XML 1.1, because XML 1.0 does not allow the
+/// control characters. `\_` prints nothing, but prevents logback from trimming the first mark.
 pub(super) fn logback(log_dir: Option<&Path>) -> String {
     let stock = log_dir.map(|directory| {
         let file = directory.join("zookeeper.log").display().to_string();
@@ -206,5 +211,6 @@ const LOGBACK_FILE: &str = r#"<appender name="file" class="ch.qos.logback.core.r
 pub const RECORD: u8 = 0x1e;
 /// Written between the fields of a record: ASCII's unit separator.
 pub const FIELD: u8 = 0x1f;
-/// Level, time, logger, thread, message, stack trace, as a pattern for log4j's `EnhancedPatternLayout` (log4j 1.2.16 and later, reload4j).
+/// Level, time, logger, thread, message, stack trace, as a pattern for log4j's `EnhancedPatternLayout` (log4j 1.2.16
+/// and later, reload4j).
 pub const PATTERN: &str = "\u{1e}%p\u{1f}%d\u{1f}%c\u{1f}%t\u{1f}%m\u{1f}%throwable\u{1e}%n";

@@ -1,6 +1,8 @@
-//! Makes the plan, service by service, from the parts in this folder. Commands such as `run`, `plan` and `check` call [`make`].
+//! Makes the plan, service by service, from the parts in this folder. Commands such as `run`, `plan` and `check` call
+//! [`make`].
 //!
-//! Every valid configuration results in a plan, so that `kafka-node plan` can print it. `checks` refuses a plan that cannot work.
+//! Every valid configuration results in a plan, so that `kafka-node plan` can print it. `checks` refuses a plan that
+//! cannot work.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,7 +15,8 @@ use super::{
     HostFacts, MemoryBudget, Plan, Reasoned, RenderedFile, ServiceSpec, controller, kafka, log4j, memory, zookeeper,
 };
 
-/// Kernels before 4.2 return at most 4096 bytes of a command line, and tools such as `jps` look for the main class in it.
+/// Kernels before 4.2 return at most 4096 bytes of a command line, and tools such as `jps` look for the main class in
+/// it.
 pub const ARGV_LIMIT: usize = 4096;
 
 /// The property with which a controller takes part in a migration from ZooKeeper.
@@ -22,11 +25,12 @@ pub const MIGRATION_KEY: &str = "zookeeper.metadata.migration.enable";
 /// First lines of every rendered file.
 const HEAD: &str = "written by kafka-node from its configuration before each start: changes to this file are lost";
 
-/// The variables that a JVM inherits from the supervisor. Others (JAVA_TOOL_OPTIONS, CLASSPATH, KAFKA_*, NOTIFY_SOCKET) would change its behaviour
-/// without appearing in the plan.
+/// The variables that a JVM inherits from the supervisor. Others (JAVA_TOOL_OPTIONS, CLASSPATH, KAFKA_*, NOTIFY_SOCKET)
+/// would change its behaviour without appearing in the plan.
 const ENVIRONMENT: [&str; 4] = ["PATH", "LANG", "LC_ALL", "TZ"];
 
-/// Decides everything about the services of this node. Pure: the same configuration and facts always result in the same plan.
+/// Decides everything about the services of this node. Pure: the same configuration and facts always result in the same
+/// plan.
 pub fn make(mut config: Config, facts: HostFacts) -> Plan {
     config.kafka.home = facts.kafka.home.clone().unwrap_or(config.kafka.home);
     let home = config.kafka.home.clone();
@@ -43,7 +47,8 @@ pub fn make(mut config: Config, facts: HostFacts) -> Plan {
         if config.this_node().roles.has(role) {
             return Some(service(role, &config, zookeeper, &facts, &budget));
         }
-        // A migration adds a second quorum member. Its heap has a separate budget; otherwise the broker's heap would change twice within a few days.
+        // A migration adds a second quorum member. Its heap has a separate budget; otherwise the broker's heap would
+        // change twice within a few days.
         let other = config.other_member().filter(|other| other.this_node().roles.has(role))?;
         Some(service(role, other, zookeeper, &facts, &memory::budget(other, &facts).0))
     });
@@ -203,7 +208,8 @@ pub fn without_directories(plan: &Plan, mut spec: ServiceSpec, failed: &[PathBuf
     let mut properties = kafka::properties(&config, plan.facts.cores, &plan.facts.kafka);
     let node = config.this_node();
     if let Some(id) = config.cluster_id().filter(|_| first_failed && !node.passes(METADATA_DIR)) {
-        // Kafka keeps the cluster's metadata in its first log directory. In an empty directory it fetches the metadata from the controllers again.
+        // Kafka keeps the cluster's metadata in its first log directory. In an empty directory it fetches the metadata
+        // from the controllers again.
         let why = "Kafka keeps the cluster's metadata in its first log directory, which is offline";
         properties.own(METADATA_DIR, spec.directory.display().to_string(), why);
         spec.identity.push(controller::meta(&spec.directory, id, node.broker.0));
@@ -218,8 +224,8 @@ pub fn without_directories(plan: &Plan, mut spec: ServiceSpec, failed: &[PathBuf
 const SERVER_PROPERTIES: &str = "server.properties";
 pub(super) const METADATA_DIR: &str = "metadata.log.dir";
 
-/// The files that identify the owner of a data directory. A controller also has a copy in `state_dir`: if only the copy exists, the controller has
-/// lost its disk and must not vote with an empty log (`checks::preflight`).
+/// The files that identify the owner of a data directory. A controller also has a copy in `state_dir`: if only the copy
+/// exists, the controller has lost its disk and must not vote with an empty log (`checks::preflight`).
 fn identity(role: Role, config: &Config, facts: &HostFacts, directory: &Path) -> Vec<RenderedFile> {
     let (node, kafka) = (config.this_node(), config.kafka.log_dirs.iter());
     match (role, config.cluster_id()) {
@@ -258,7 +264,8 @@ fn class_path(role: Role, config: &Config, facts: &HostFacts) -> Reasoned {
     reasoned(&text, why)
 }
 
-/// ZooKeeper's own releases contain logback from 3.8 on. Kafka's releases contain log4j 1.2 or reload4j, which read the same file.
+/// ZooKeeper's own releases contain logback from 3.8 on. Kafka's releases contain log4j 1.2 or reload4j, which read the
+/// same file.
 fn logs_by_logback(config: &Config, facts: &HostFacts) -> bool {
     let version = facts.kafka.zookeeper.as_deref().and_then(|it| Version::of(it).line());
     config.zookeeper.home.is_some() && version >= Some((3, 8))

@@ -1,7 +1,9 @@
-//! Divides the memory of a node between the two heaps, the memory that JVMs use outside their heaps, and the page cache. `make` calls it.
+//! Divides the memory of a node between the two heaps, the memory that JVMs use outside their heaps, and the page
+//! cache. `make` calls it.
 //!
-//! The rule (`docs/facts.md`): the broker needs little heap and depends on the page cache; ZooKeeper keeps its whole tree in the heap. A heap that does not fit
-//! is refused only later, by `checks`, so that `kafka-node plan` can still print the problem.
+//! The rule (`docs/facts.md`): the broker needs little heap and depends on the page cache; ZooKeeper keeps its whole
+//! tree in the heap. A heap that does not fit is refused only later, by `checks`, so that `kafka-node plan` can still
+//! print the problem.
 
 use crate::config::{Config, ConfigWarning, Heap, JvmOption};
 use crate::model::{GIB, HeapOption, MIB, Role, Roles, parse_size, size};
@@ -19,12 +21,14 @@ const KAFKA_CAP: u64 = 6 * GIB;
 const ZOOKEEPER_BOUNDS: (u64, u64) = (256 * MIB, GIB);
 const ZOOKEEPER_ALONE_BOUNDS: (u64, u64) = (256 * MIB, 2 * GIB);
 
-/// Heaps are never reduced below these sizes. Kafka's log cleaner alone needs 128 MB of heap (`log.cleaner.dedupe.buffer.size`).
+/// Heaps are never reduced below these sizes. Kafka's log cleaner alone needs 128 MB of heap
+/// (`log.cleaner.dedupe.buffer.size`).
 const KAFKA_FLOOR: u64 = 256 * MIB;
 const ZOOKEEPER_FLOOR: u64 = 64 * MIB;
 
-/// Memory that a JVM uses outside its heap: metaspace, compiled code, threads, G1's tables, direct buffers. `docs/facts.md` has 330 MB (Kafka) and 84
-/// MB (ZooKeeper) of RSS after a start, including the young heap; code and buffers grow under load.
+/// Memory that a JVM uses outside its heap: metaspace, compiled code, threads, G1's tables, direct buffers.
+/// `docs/facts.md` has 330 MB (Kafka) and 84 MB (ZooKeeper) of RSS after a start, including the young heap; code and
+/// buffers grow under load.
 const KAFKA_OUTSIDE_HEAP: u64 = 256 * MIB;
 const ZOOKEEPER_OUTSIDE_HEAP: u64 = 96 * MIB;
 
@@ -190,11 +194,12 @@ fn rule(role: Role, total: u64, roles: Roles) -> (u64, &'static str) {
     }
 }
 
-/// Reduces the heaps that kafka-node chose until half of the memory is left for the page cache, or until the heaps reach their minimum. Returns true
-/// if it had to reduce them.
+/// Reduces the heaps that kafka-node chose until half of the memory is left for the page cache, or until the heaps
+/// reach their minimum. Returns true if it had to reduce them.
 ///
-/// This is for small machines. A heap that the operator set counts with at most the size that kafka-node would choose, so that a large heap for the
-/// broker does not starve ZooKeeper. A separate warning tells the operator that the page cache is too small.
+/// This is for small machines. A heap that the operator set counts with at most the size that kafka-node would choose,
+/// so that a large heap for the broker does not starve ZooKeeper. A separate warning tells the operator that the page
+/// cache is too small.
 fn shrink(member: &mut ServiceHeap, kafka: &mut ServiceHeap, total: u64, outside_heap: u64) -> bool {
     let sum = |is_auto: bool| -> u64 {
         let heaps = [&*member, &*kafka].into_iter().filter(|heap| heap.is_auto == is_auto);

@@ -1,7 +1,8 @@
-//! `Config` + `HostFacts` -> `Plan`: the command line of each JVM, the memory budget, the text of the rendered files, the start order. Pure, and
-//! printable.
+//! `Config` + `HostFacts` -> `Plan`: the command line of each JVM, the memory budget, the text of the rendered files,
+//! the start order. Pure, and printable.
 //!
-//! [`make`] makes the plan, [`describe()`] returns it as text for operators, and `checks` compares it with the state of the machine.
+//! [`make`] makes the plan, [`describe()`] returns it as text for operators, and `checks` compares it with the state of
+//! the machine.
 
 mod controller;
 mod describe;

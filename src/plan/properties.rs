@@ -1,7 +1,8 @@
 //! Java's `.properties` format: written for the services, and read back, for example from `meta.properties`.
 //!
-//! Both services and log4j 1.2 load their files with `java.util.Properties.load(InputStream)`: ISO-8859-1 with `\uXXXX`, backslash escapes, `=`, `:`
-//! or a blank as separator, and a backslash at the end of a line that continues on the next.
+//! Both services and log4j 1.2 load their files with `java.util.Properties.load(InputStream)`: ISO-8859-1 with
+//! `\uXXXX`, backslash escapes, `=`, `:` or a blank as separator, and a backslash at the end of a line that continues
+//! on the next.
 
 use std::fmt::Write as _;
 
@@ -22,8 +23,8 @@ pub(super) struct Properties {
 }
 
 impl Properties {
-    /// Sets a value that kafka-node decides. The configuration refuses an operator's property with the same key, and [`Properties::pass_through`]
-    /// ignores it.
+    /// Sets a value that kafka-node decides. The configuration refuses an operator's property with the same key, and
+    /// [`Properties::pass_through`] ignores it.
     pub fn own(&mut self, key: &str, value: impl Into<String>, why: impl Into<String>) {
         self.put(Property { key: key.into(), value: value.into(), why: why.into(), owned: true });
     }
@@ -66,7 +67,8 @@ impl Properties {
     }
 }
 
-/// Writes a comment. Line breaks and characters outside the file's charset are replaced, because text after a line break would become a property.
+/// Writes a comment. Line breaks and characters outside the file's charset are replaced, because text after a line
+/// break would become a property.
 fn comment(text: &mut String, why: &str) {
     text.push_str("# ");
     text.extend(why.chars().map(|c| if (' '..='~').contains(&c) { c } else { '?' }));
@@ -105,21 +107,24 @@ fn escape(text: &mut String, c: char) {
         '\t' => text.push_str("\\t"),
         '\u{c}' => text.push_str("\\f"),
         ' '..='~' => text.push(c),
-        // Java expects characters beyond the basic multilingual plane as two escapes, one for each half of the surrogate pair.
+        // Java expects characters beyond the basic multilingual plane as two escapes, one for each half of the
+        // surrogate pair.
         c => c.encode_utf16(&mut [0; 2]).iter().for_each(|unit| {
             let _ = write!(text, "\\u{unit:04X}");
         }),
     }
 }
 
-/// Reads a properties file as Java does, with one difference: if a key occurs twice, both values are returned, in the order of the file.
+/// Reads a properties file as Java does, with one difference: if a key occurs twice, both values are returned, in the
+/// order of the file.
 ///
 /// Java throws an exception for a malformed `\u` escape; this function returns its letters unchanged.
 pub fn parse(bytes: &[u8]) -> Vec<(String, String)> {
     logical_lines(bytes).iter().map(|line| split(line)).collect()
 }
 
-/// Lines without comments and blank lines. Continued lines are joined; escapes are not resolved yet. Each byte is one character (ISO-8859-1).
+/// Lines without comments and blank lines. Continued lines are joined; escapes are not resolved yet. Each byte is one
+/// character (ISO-8859-1).
 fn logical_lines(bytes: &[u8]) -> Vec<Vec<u8>> {
     let mut lines = Vec::new();
     let mut joined: Option<Vec<u8>> = None;

@@ -1,5 +1,5 @@
-//! The plan as data: facts about the machine, the processes to start, their files, and the reason for each number. `machine::host` collects the facts, and
-//! `make` builds the rest.
+//! The plan as data: facts about the machine, the processes to start, their files, and the reason for each number.
+//! `machine::host` collects the facts, and `make` builds the rest.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -32,7 +32,8 @@ pub struct MemoryBudget {
     pub quorum_heap: MemoryShare,
     /// 0 bytes if the node has no broker.
     pub kafka_heap: MemoryShare,
-    /// What is left for the page cache and everything else, after the heaps and the memory that the JVMs use outside their heaps.
+    /// What is left for the page cache and everything else, after the heaps and the memory that the JVMs use outside
+    /// their heaps.
     pub page_cache: MemoryShare,
 }
 
@@ -67,17 +68,18 @@ pub struct ServiceSpec {
     pub args: Vec<Reasoned>,
     /// The complete environment of the process.
     pub environment: Vec<(String, String)>,
-    /// Its working directory, under `state_dir`, for the GC log, `hs_err` files and heap dumps. kafka-node creates it before the start, because a JVM
-    /// does not start if it cannot open its GC log.
+    /// Its working directory, under `state_dir`, for the GC log, `hs_err` files and heap dumps. kafka-node creates it
+    /// before the start, because a JVM does not start if it cannot open its GC log.
     pub directory: PathBuf,
-    /// Files in `runtime_dir` that kafka-node writes before each start. They may contain secrets from the operator's properties, so only the owner
-    /// can read them.
+    /// Files in `runtime_dir` that kafka-node writes before each start. They may contain secrets from the operator's
+    /// properties, so only the owner can read them.
     pub files: Vec<RenderedFile>,
-    /// The files that identify the owner of a data directory: `myid` for ZooKeeper, `meta.properties` for KRaft. kafka-node writes a file if it is
-    /// missing or empty, and never overwrites one. If the text here is empty, the service writes the file itself, and kafka-node only removes an
-    /// empty file.
+    /// The files that identify the owner of a data directory: `myid` for ZooKeeper, `meta.properties` for KRaft.
+    /// kafka-node writes a file if it is missing or empty, and never overwrites one. If the text here is empty, the
+    /// service writes the file itself, and kafka-node only removes an empty file.
     pub identity: Vec<RenderedFile>,
-    /// `host:port` for the probes of this node: ZooKeeper's client port, the controller's port, or the broker's listener.
+    /// `host:port` for the probes of this node: ZooKeeper's client port, the controller's port, or the broker's
+    /// listener.
     pub probe_address: String,
     /// Main class, as `jps` and `/proc/PID/cmdline` show it.
     pub main_class: &'static str,
@@ -118,20 +120,23 @@ impl ServiceSpec {
         self.roles.name()
     }
 
-    /// Length of the command line in bytes as in `/proc/PID/cmdline`: program and arguments, each with a NUL at its end.
+    /// Length of the command line in bytes as in `/proc/PID/cmdline`: program and arguments, each with a NUL at its
+    /// end.
     pub fn argv_length(&self) -> usize {
         let program = self.program.as_os_str().len() + 1;
         program + self.args.iter().map(|arg| arg.text.len() + 1).sum::<usize>()
     }
 
-    /// Path of the service's properties file. It is the last argument, by which kafka-node recognizes its own processes.
+    /// Path of the service's properties file. It is the last argument, by which kafka-node recognizes its own
+    /// processes.
     pub fn properties_path(&self) -> Option<&str> {
         self.args.last().map(|arg| arg.text.as_str())
     }
 }
 
 impl Plan {
-    /// The configuration of the service with `role`. It differs from `config` only for the second quorum member that a node runs during a migration to KRaft.
+    /// The configuration of the service with `role`. It differs from `config` only for the second quorum member that a
+    /// node runs during a migration to KRaft.
     pub fn config_of(&self, role: Role) -> &Config {
         let other = self.config.other_member().filter(|_| !self.config.this_node().roles.has(role));
         other.unwrap_or(&self.config)

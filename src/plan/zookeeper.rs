@@ -1,6 +1,7 @@
 //! Renders `zookeeper.properties`, each value with its reason. `make` calls it.
 //!
-//! Contains only the values that differ from ZooKeeper's defaults, and the values that the probes and a limited use of the disk need.
+//! Contains only the values that differ from ZooKeeper's defaults, and the values that the probes and a limited use of
+//! the disk need.
 
 use crate::config::Config;
 use crate::model::Role;

@@ -1,10 +1,10 @@
-//! The control socket, `control.sock` in `runtime_dir`, both server and client. `runtime::reporter` runs the server; commands such as `status` and `stop`
-//! are the clients. A client sends one line of JSON and receives one line.
+//! The control socket, `control.sock` in `runtime_dir`, both server and client. `runtime::reporter` runs the server;
+//! commands such as `status` and `stop` are the clients. A client sends one line of JSON and receives one line.
 //!
-//! A request is `{"version":1,"verb":"status"}` (`version` is optional), `{"verb":"stop","now":false}`, `{"verb":"reboot"}` or
-//! `{"verb":"watchdog","switch":"node-on"}`. The answer contains
-//! `version` and either `status`, `"stopping":true`, `reboot`, `watchdog` or `error`. The supervisor does not rely on the file's mode alone: the kernel tells it
-//! the user and group of the client.
+//! A request is `{"version":1,"verb":"status"}` (`version` is optional), `{"verb":"stop","now":false}`,
+//! `{"verb":"reboot"}` or `{"verb":"watchdog","switch":"node-on"}`. The answer contains `version` and either `status`,
+//! `"stopping":true`, `reboot`, `watchdog` or `error`. The supervisor does not rely on the file's mode alone: the
+//! kernel tells it the user and group of the client.
 //!
 //! Effects: the socket and its connections; the functions of the client block, up to a time limit.
 
@@ -41,7 +41,8 @@ const REQUEST_LIMIT: u64 = 4096;
 const ANSWER_LIMIT: u64 = 1 << 20;
 /// The supervisor's time limit for receiving a request, and for answering it.
 pub const TALK_LIMIT: Duration = Duration::from_secs(2);
-/// The client's time limit for each step. It is longer than the supervisor's limit, so that the client receives the supervisor's error message.
+/// The client's time limit for each step. It is longer than the supervisor's limit, so that the client receives the
+/// supervisor's error message.
 const STEP_LIMIT: Duration = Duration::from_secs(5);
 /// How long a reboot request may wait for the safety check, the maintenance lock and the second safety check.
 const REBOOT_LIMIT: Duration =
@@ -165,7 +166,8 @@ impl Drop for Control {
     }
 }
 
-/// Handles one connection: one request, one answer. If a write fails, the client has disconnected, so the error is ignored.
+/// Handles one connection: one request, one answer. If a write fails, the client has disconnected, so the error is
+/// ignored.
 async fn handle_connection(mut stream: UnixStream, requests: &mpsc::Sender<ControlRequest>) {
     let reply = match authorize(&stream) {
         Err(error) => Err(error),
@@ -296,8 +298,8 @@ pub enum ControlError {
     Refused { reason: String },
 }
 
-/// Finds the supervisor that was started for `node_tag`, even if its configuration has changed since: its `runtime_dir` and its report. The search uses
-/// the sockets that the kernel lists.
+/// Finds the supervisor that was started for `node_tag`, even if its configuration has changed since: its `runtime_dir`
+/// and its report. The search uses the sockets that the kernel lists.
 pub fn find_supervisor(node_tag: &str) -> Option<(PathBuf, StatusReport)> {
     let sockets = fs::read_to_string("/proc/net/unix").unwrap_or_default();
     let paths = sockets.lines().filter_map(|line| Path::new(line.split_whitespace().nth(7)?).parent());
@@ -325,14 +327,15 @@ pub fn status(runtime_dir: &Path) -> Result<StatusReport, ControlError> {
     )
 }
 
-/// Requests that the supervisor stops its node and keeps it stopped; with `now`, without the safety check and all waits. When this function returns, the stop
-/// has begun but is not complete.
+/// Requests that the supervisor stops its node and keeps it stopped; with `now`, without the safety check and all
+/// waits. When this function returns, the stop has begun but is not complete.
 pub fn stop(runtime_dir: &Path, now: bool) -> Result<(), ControlError> {
     let request = Request { now, ..Request::new("stop") };
     ask(runtime_dir, request, STEP_LIMIT, |reply| matches!(reply, Reply::Stopping(true)).then_some(()))
 }
 
-/// Queries whether the machine may reboot now. If so, the supervisor holds the cluster's maintenance lock and expects the machine to shut down.
+/// Queries whether the machine may reboot now. If so, the supervisor holds the cluster's maintenance lock and expects
+/// the machine to shut down.
 pub fn reboot(runtime_dir: &Path) -> Result<SafetyOutcome, ControlError> {
     let limit = REBOOT_LIMIT + STEP_LIMIT;
     ask(runtime_dir, Request::new("reboot"), limit, |reply| if let Reply::Reboot(it) = reply { Some(it) } else { None })

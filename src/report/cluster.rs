@@ -1,7 +1,9 @@
-//! The state of the cluster for the web page: what `kafka-node status --cluster --json` prints, read at most once for all viewers.
+//! The state of the cluster for the web page: what `kafka-node status --cluster --json` prints, read at most once for
+//! all viewers.
 //!
-//! `http` requests it. A child process does the read, because querying every node takes much memory, which is returned only when the process exits. The
-//! child runs only while the page is open somewhere, and never in the supervisor's loop.
+//! `http` requests it. A child process does the read, because querying every node takes much memory, which is returned
+//! only when the process exits. The child runs only while the page is open somewhere, and never in the supervisor's
+//! loop.
 //!
 //! Effects: the clock, a thread for each read.
 
@@ -22,9 +24,11 @@ use crate::model::{SafetyMessage, WatchdogOff};
 
 use super::status::StatusReport;
 
-/// Shortest pause between two reads. After a slow read the pause is as long as that read, so that reading takes at most half of the time.
+/// Shortest pause between two reads. After a slow read the pause is as long as that read, so that reading takes at most
+/// half of the time.
 const PAUSE: Duration = Duration::from_secs(3);
-/// A result that is older than this is shown only if no new one arrives within `WAIT`. A healthy cluster is read in 0.3 s.
+/// A result that is older than this is shown only if no new one arrives within `WAIT`. A healthy cluster is read in 0.3
+/// s.
 const RECENT: Duration = Duration::from_secs(10);
 const WAIT: Duration = Duration::from_millis(1500);
 

@@ -1,8 +1,9 @@
-//! Measurements of this node and counts of its events: the part of the report that changes all the time. `kafka-node status`, the web page and the
-//! metrics show the same values. `runtime::node` and `runtime::reporter` fill them in.
+//! Measurements of this node and counts of its events: the part of the report that changes all the time.
+//! `kafka-node status`, the web page and the metrics show the same values. `runtime::node` and `runtime::reporter` fill
+//! them in.
 //!
-//! Effects: reads `/proc`, the JVMs' counters in `/tmp`, and data directories, whose disks may hang. All of this happens on a separate thread, one
-//! measurement at a time.
+//! Effects: reads `/proc`, the JVMs' counters in `/tmp`, and data directories, whose disks may hang. All of this
+//! happens on a separate thread, one measurement at a time.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -45,7 +46,8 @@ pub struct Figures {
     /// How long the services took to respond, since the supervisor started.
     #[serde(rename = "answers")]
     pub response_times: Vec<ResponseTimes>,
-    /// The result of the last safety check for the metrics: whether this node was safe to stop. Null before the first check.
+    /// The result of the last safety check for the metrics: whether this node was safe to stop. Null before the first
+    /// check.
     pub gate: Option<SafetyFigures>,
     /// Log records that name a known problem (`logs/signatures.toml`) of a running JVM, since the supervisor started.
     pub troubles: Vec<TroubleFigures>,
@@ -138,8 +140,8 @@ pub struct CertificateFigures {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ResponseTimes {
     pub service: String,
-    /// Number of responses per bucket: those that took at most as long as this bound in [`BOUNDS`] and longer than the previous one. The last bucket
-    /// counts those that took longer than all bounds.
+    /// Number of responses per bucket: those that took at most as long as this bound in [`BOUNDS`] and longer than the
+    /// previous one. The last bucket counts those that took longer than all bounds.
     pub counts: [u64; BOUNDS.len() + 1],
     pub seconds: f64,
 }
@@ -170,8 +172,8 @@ pub struct Measure {
 }
 
 impl Measure {
-    /// Measures these processes, by name and pid, and these directories. The result is empty if that takes too long, or if an earlier measurement is
-    /// still running.
+    /// Measures these processes, by name and pid, and these directories. The result is empty if that takes too long, or
+    /// if an earlier measurement is still running.
     pub async fn take(
         self,
         processes: Vec<(String, i32)>,

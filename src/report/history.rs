@@ -1,11 +1,13 @@
-//! The history of starts, exits, kills and similar events. It is stored in `state_dir`, so that it remains available after the supervisor has exited.
-//! `runtime` adds the entries; `kafka-node history`, `timeline` and the web page read them.
+//! The history of starts, exits, kills and similar events. It is stored in `state_dir`, so that it remains available
+//! after the supervisor has exited. `runtime` adds the entries; `kafka-node history`, `timeline` and the web page read
+//! them.
 //!
-//! The history has two files, `history` and the older `history.1`: a header line, then one line of JSON per entry, oldest first; at most 512 KiB in
-//! total. `kafka-node history --json` and the field `history` of `kafka-node status --json` have the same fields and values. Fields are added, never renamed.
-//! A separate thread writes each entry in one append and syncs it, so that entries survive a power failure. If the power fails during a write, only
-//! that line is lost. Entries that cannot be written wait; the problem is reported once and blocks nothing. Any process may read the files at any
-//! time.
+//! The history has two files, `history` and the older `history.1`: a header line, then one line of JSON per entry,
+//! oldest first; at most 512 KiB in total. `kafka-node history --json` and the field `history` of
+//! `kafka-node status --json` have the same fields and values. Fields are added, never renamed. A separate thread
+//! writes each entry in one append and syncs it, so that entries survive a power failure. If the power fails during a
+//! write, only that line is lost. Entries that cannot be written wait; the problem is reported once and blocks nothing.
+//! Any process may read the files at any time.
 //!
 //! Effects: writes the history, on a thread of its own.
 
@@ -82,8 +84,9 @@ struct HistoryState {
 }
 
 impl History {
-    /// Reads the history in `state_dir` and starts the thread that appends to it. The caller must hold the node's lock, so that no other process
-    /// writes. `log_problem` receives problems with the files, now and later; it must not block. The node also runs without a history.
+    /// Reads the history in `state_dir` and starts the thread that appends to it. The caller must hold the node's lock,
+    /// so that no other process writes. `log_problem` receives problems with the files, now and later; it must not
+    /// block. The node also runs without a history.
     pub fn open(state_dir: &Path, log_problem: impl Fn(Priority, &str) + Send + 'static) -> io::Result<History> {
         let mut stored = read(state_dir).unwrap_or_else(|error| {
             log_problem(Priority::Warning, &format!("failed to {error}; earlier entries of the history are not shown"));
@@ -138,7 +141,8 @@ impl History {
         lock(&self.shared.state).recent.iter().cloned().collect()
     }
 
-    /// Accepts no more entries and waits until all are on disk, but at most for `limit`. Returns how many are not on disk.
+    /// Accepts no more entries and waits until all are on disk, but at most for `limit`. Returns how many are not on
+    /// disk.
     pub fn finish(&self, limit: Duration) -> usize {
         let begun = Instant::now();
         let mut state = lock(&self.shared.state);
@@ -162,7 +166,8 @@ impl HistoryQueue {
                 state = wait(&self.changed, state, if delay.is_zero() { LONG } else { delay });
                 continue;
             }
-            // Entries stay in the queue until they are written. If the disk refuses them during the shutdown, they are lost.
+            // Entries stay in the queue until they are written. If the disk refuses them during the shutdown, they are
+            // lost.
             let (lines, closed) = (state.lines.clone(), state.closed);
             drop(state);
             let (count, result) = append(state_dir, &lines);
@@ -227,7 +232,8 @@ fn append(state_dir: &Path, lines: &VecDeque<String>) -> (usize, io::Result<()>)
     (count, result)
 }
 
-/// Opens the current file for appending. Adds the header to a new file, and ends a line that a power failure or a full disk left incomplete.
+/// Opens the current file for appending. Adds the header to a new file, and ends a line that a power failure or a full
+/// disk left incomplete.
 fn open_to_write(state_dir: &Path) -> io::Result<File> {
     let path = state_dir.join(CURRENT);
     let mut file = OpenOptions::new().read(true).append(true).create(true).mode(MODE).open(path)?;
@@ -289,10 +295,11 @@ impl StoredHistory {
     }
 }
 
-/// Reads the history in `state_dir`, even while a supervisor writes it. A missing file has no entries. The error names the file, and its text fits
-/// after "failed to".
+/// Reads the history in `state_dir`, even while a supervisor writes it. A missing file has no entries. The error names
+/// the file, and its text fits after "failed to".
 pub fn read(state_dir: &Path) -> io::Result<StoredHistory> {
-    // Open the current file first. If it becomes the older one meanwhile, it is opened twice; in the other order it would not be opened at all.
+    // Open the current file first. If it becomes the older one meanwhile, it is opened twice; in the other order it
+    // would not be opened at all.
     let [new, old] = [CURRENT, OLDER].map(|name| open_to_read(state_dir.join(name)));
     let (new, old) = (new?, old?);
     let mut stored = StoredHistory::default();
@@ -323,8 +330,9 @@ fn read_error(path: &Path, error: &io::Error) -> io::Error {
 pub struct Entry {
     /// When it happened, RFC 3339 in UTC to the millisecond, by the system clock at that time.
     pub at: String,
-    /// What happened: `start` and `end` of a JVM, `terminate` and `kill` (SIGTERM and SIGKILL to a JVM), `adopt`, `health`, `fence`, `stop` of the
-    /// node, `lock`, `roll`, `supervisor-start`, `supervisor-end`; and `step`, the progress of a JVM's startup.
+    /// What happened: `start` and `end` of a JVM, `terminate` and `kill` (SIGTERM and SIGKILL to a JVM), `adopt`,
+    /// `health`, `fence`, `stop` of the node, `lock`, `roll`, `supervisor-start`, `supervisor-end`; and `step`, the
+    /// progress of a JVM's startup.
     pub kind: String,
     /// The service that the entry is about; none if it is about the node or the supervisor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -346,8 +354,8 @@ pub struct Entry {
     pub boot: Option<String>,
 }
 
-/// The history's entry for `notice`; `None` if only the journal keeps the notice. Only this function decides that, and a new notice does not compile
-/// until it is listed here.
+/// The history's entry for `notice`; `None` if only the journal keeps the notice. Only this function decides that, and
+/// a new notice does not compile until it is listed here.
 pub fn entry_of(at: &str, notice: &Notice) -> Option<Entry> {
     let (mut pid, mut lived_ms) = (None, None);
     let (kind, cause) = match notice {
@@ -390,7 +398,8 @@ pub fn entry_of(at: &str, notice: &Notice) -> Option<Entry> {
         Notice::RollFails { .. } => ("roll", "failed"),
         Notice::MemberReady { .. } | Notice::BrokerReady { .. } => (STEP, "serves"),
         Notice::BrokerInSync => (STEP, "in-sync"),
-        // `Starts` is followed by `Spawned` or `Exited` a moment later. The other notices describe a state, not an action or an event.
+        // `Starts` is followed by `Spawned` or `Exited` a moment later. The other notices describe a state, not an
+        // action or an event.
         Notice::Starts { .. }
         | Notice::Waits { .. }
         | Notice::StartsUnread { .. }
@@ -431,7 +440,8 @@ impl Entry {
         Entry { service, cause, ..Entry::new(at, STEP, "") }
     }
 
-    /// Whether the entry is only a step of a startup. Steps are for `kafka-node timeline` and are not events of their own.
+    /// Whether the entry is only a step of a startup. Steps are for `kafka-node timeline` and are not events of their
+    /// own.
     pub fn is_step(&self) -> bool {
         self.kind == STEP
     }
@@ -454,7 +464,8 @@ impl Entry {
         Entry { pid: Some(pid), cause: Some(cause.to_owned()), boot: boot.map(str::to_owned), ..entry }
     }
 
-    /// The supervisor `pid` exits. `cause` is the reason as a stable code, `suffix` is the text after the supervisor's name.
+    /// The supervisor `pid` exits. `cause` is the reason as a stable code, `suffix` is the text after the supervisor's
+    /// name.
     pub fn supervisor_end(at: &str, pid: i32, cause: &str, suffix: &str) -> Entry {
         let entry = Entry::new(at, SUPERVISOR_END, &format!("kafka-node exited (pid {pid}){suffix}"));
         Entry { pid: Some(pid), cause: Some(cause.to_owned()), ..entry }

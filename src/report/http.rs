@@ -1,8 +1,9 @@
-//! The HTTP server of `[http] listen`: the report for monitoring and for a browser. It is read-only. `runtime::reporter` starts it.
+//! The HTTP server of `[http] listen`: the report for monitoring and for a browser. It is read-only.
+//! `runtime::reporter` starts it.
 //!
-//! Each request queries the supervisor's main loop, as `kafka-node status` does, so a response proves that the loop is running. Everything is
-//! limited: connections at a time, one request per connection, the size of its header, and the total time. A slow or broken client only occupies one
-//! connection.
+//! Each request queries the supervisor's main loop, as `kafka-node status` does, so a response proves that the loop is
+//! running. Everything is limited: connections at a time, one request per connection, the size of its header, and the
+//! total time. A slow or broken client only occupies one connection.
 //!
 //! Effects: a socket, its connections, a task for each; a thread that reads the history for the page.
 
@@ -119,7 +120,8 @@ impl Listener {
     }
 }
 
-/// Handles one connection: one request, one response. An error means that the client broke the protocol or disconnected, so it is ignored.
+/// Handles one connection: one request, one response. An error means that the client broke the protocol or
+/// disconnected, so it is ignored.
 async fn handle_connection(stream: Box<dyn Stream>, sources: Sources) {
     let service = service_fn(move |request: Request<Incoming>| {
         let sources = sources.clone();
@@ -169,7 +171,8 @@ async fn answer(request: &Request<Incoming>, sources: &Sources) -> Response<Stri
     }
 }
 
-/// `ok`, or one line for each reason why the node is not ready. If `verbose`, the text always begins with the status line.
+/// `ok`, or one line for each reason why the node is not ready. If `verbose`, the text always begins with the status
+/// line.
 fn readiness(report: &StatusReport, verbose: bool) -> String {
     let reasons = report.waiting_for.iter().map(|it| format!("{}: {}: {}\n", it.service, it.code, it.text));
     match (report.node.ready, verbose) {

@@ -1,7 +1,8 @@
-//! The report in the format of Prometheus: one table of metrics, each with the function that reads its values from the report. `http` serves the text at
-//! `/metrics`. Pure.
+//! The report in the format of Prometheus: one table of metrics, each with the function that reads its values from the
+//! report. `http` serves the text at `/metrics`. Pure.
 //!
-//! `docs/monitoring.md` is generated from the table. No label can have an unlimited number of values, so there are none for topics or clients.
+//! `docs/monitoring.md` is generated from the table. No label can have an unlimited number of values, so there are none
+//! for topics or clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,7 +1,8 @@
-//! The web page: the state of the cluster first, then this node, with a chart of its last start. `http` serves it at `/`. Pure.
+//! The web page: the state of the cluster first, then this node, with a chart of its last start. `http` serves it at
+//! `/`. Pure.
 //!
-//! Its script replaces what has changed; without scripts the browser loads the page again. It needs no other server and changes nothing.
-//! `kafka-node status --json` and `kafka-node status --cluster --json` contain the same facts.
+//! Its script replaces what has changed; without scripts the browser loads the page again. It needs no other server and
+//! changes nothing. `kafka-node status --json` and `kafka-node status --cluster --json` contain the same facts.
 
 mod html;
 mod overview;

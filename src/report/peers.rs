@@ -1,7 +1,7 @@
 //! The reports of all nodes for `kafka-node status --cluster --json`, from the HTTP server of each node.
 //!
-//! A supervisor responds even if ZooKeeper has no quorum or if the disk of its broker is full. Only nodes whose `[http] listen` other machines can
-//! reach are queried.
+//! A supervisor responds even if ZooKeeper has no quorum or if the disk of its broker is full. Only nodes whose
+//! `[http] listen` other machines can reach are queried.
 //!
 //! Effects: TCP connections to the HTTP servers of the nodes.
 
@@ -25,7 +25,8 @@ const LONGEST: u64 = 1 << 20;
 
 /// The `host:port` of the HTTP server of `node`; `None` if it is disabled, or if this machine cannot reach it.
 ///
-/// All nodes have the same `[http] listen`. If this node listens on its own `address` or on all addresses, so do the others.
+/// All nodes have the same `[http] listen`. If this node listens on its own `address` or on all addresses, so do the
+/// others.
 pub fn address(config: &Config, node: &Node) -> Option<String> {
     let listen = &config.http.listen;
     let (host, port) = listen.rsplit_once(':').filter(|_| !listen.starts_with("unix:"))?;
@@ -36,7 +37,8 @@ pub fn address(config: &Config, node: &Node) -> Option<String> {
     }
 }
 
-/// The report of each node, in the order of the configuration; `None` if the node does not respond, or if its kafka-node has no `/status` yet.
+/// The report of each node, in the order of the configuration; `None` if the node does not respond, or if its
+/// kafka-node has no `/status` yet.
 pub async fn reports(config: &Config) -> Vec<Option<StatusReport>> {
     let read = |node| address(config, node).map(|address| tokio::spawn(timeout(LIMIT, report(address))));
     let tasks: Vec<_> = config.nodes.iter().map(read).collect();

@@ -1,6 +1,8 @@
-//! The report that `kafka-node status` shows, created from the supervisor's view. These types define its JSON, field by field. `runtime::reporter` creates it.
+//! The report that `kafka-node status` shows, created from the supervisor's view. These types define its JSON, field by
+//! field. `runtime::reporter` creates it.
 //!
-//! Fields are added, never renamed or reordered. A run is one JVM from its start to its exit; a trouble is a known problem in its log.
+//! Fields are added, never renamed or reordered. A run is one JVM from its start to its exit; a trouble is a known
+//! problem in its log.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -80,7 +82,8 @@ pub struct ServicesReport {
 }
 
 impl ServicesReport {
-    /// This node's quorum member, ZooKeeper or a controller, with its role. During a migration from ZooKeeper it can have both.
+    /// This node's quorum member, ZooKeeper or a controller, with its role. During a migration from ZooKeeper it can
+    /// have both.
     pub fn members(&self) -> impl Iterator<Item = (Role, &MemberReport)> {
         let zookeeper = self.zookeeper.iter().map(|it| (Role::ZooKeeper, it));
         zookeeper.chain(self.controller.iter().map(|it| (Role::Controller, it)))
@@ -184,8 +187,8 @@ pub struct EventReport {
 }
 
 impl StatusReport {
-    /// Creates the report from `view`. `identity` names the node, `time_of` converts moments to dates and times, and `waits` says since when each
-    /// service waits for each reason.
+    /// Creates the report from `view`. `identity` names the node, `time_of` converts moments to dates and times, and
+    /// `waits` says since when each service waits for each reason.
     pub(crate) fn new(
         identity: &NodeReport,
         view: &NodeView,

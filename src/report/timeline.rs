@@ -1,8 +1,9 @@
-//! Shows how long each stage of a start, stop or rolling restart took. The entries of the history become bars on one time axis, as text and as an SVG
-//! image, for `kafka-node timeline` and the web page. Pure.
+//! Shows how long each stage of a start, stop or rolling restart took. The entries of the history become bars on one
+//! time axis, as text and as an SVG image, for `kafka-node timeline` and the web page. Pure.
 //!
-//! An episode begins with the first event of a service while all services are healthy, or while none is running. It ends when all are healthy again,
-//! or none is running any more. Nothing is estimated: a bar begins and ends with an entry.
+//! An episode begins with the first event of a service while all services are healthy, or while none is running. It
+//! ends when all are healthy again, or none is running any more. Nothing is estimated: a bar begins and ends with an
+//! entry.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -55,8 +56,8 @@ pub struct Timeline {
 
 const CATCHES_UP: &str = "ready, not in sync yet";
 
-/// The stage that begins with an entry and lasts until the next entry of the same service; `None` if the entry changes nothing. `kraft` is true if
-/// the node has a controller.
+/// The stage that begins with an entry and lasts until the next entry of the same service; `None` if the entry changes
+/// nothing. `kraft` is true if the node has a controller.
 fn stage_after(entry: &Entry, kraft: bool) -> Option<(Stage, String)> {
     let kafka = entry.service.as_deref() == Some("kafka");
     let cause = entry.cause.as_deref().unwrap_or_default();
@@ -184,8 +185,8 @@ impl Timeline {
         text
     }
 
-    /// An image as wide as its container. The text is above each bar, so that it can be read on a phone. The colours follow the reader's light or
-    /// dark mode.
+    /// An image as wide as its container. The text is above each bar, so that it can be read on a phone. The colours
+    /// follow the reader's light or dark mode.
     pub fn svg(&self, node: &str) -> String {
         const ROW: usize = 30;
         let height = ROW * (self.bars.len() + 1) + 8;

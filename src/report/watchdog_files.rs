@@ -1,5 +1,5 @@
-//! What the watchdog keeps in `state_dir` across reloads, crashes and reboots: its switches, and when it last acted. The
-//! supervisor writes both files; `kafka-node watchdog` writes the switches only if no supervisor responds.
+//! What the watchdog keeps in `state_dir` across reloads, crashes and reboots: its switches, and when it last acted.
+//! The supervisor writes both files; `kafka-node watchdog` writes the switches only if no supervisor responds.
 //!
 //! Effects: reads and writes these files, so every function may block; changes the file system user of its thread.
 
@@ -97,7 +97,8 @@ pub fn enter_as_owner(state_dir: &Path) -> io::Result<()> {
     fs::create_dir_all(state_dir)
 }
 
-/// Fails if this user may not read the switches, which [`read_switches`] would report as damage, or may not change them.
+/// Fails if this user may not read the switches, which [`read_switches`] would report as damage, or may not change
+/// them.
 pub fn check_access(state_dir: &Path, changes: bool) -> io::Result<()> {
     let checked = match changes {
         true => access(state_dir, AccessFlags::W_OK | AccessFlags::X_OK),

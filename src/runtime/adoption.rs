@@ -85,7 +85,8 @@ impl Adopted {
     }
 }
 
-/// Whether the controller was started for an earlier phase of a migration from ZooKeeper, and must restart for the current phase.
+/// Whether the controller was started for an earlier phase of a migration from ZooKeeper, and must restart for the
+/// current phase.
 pub(super) fn controller_is_of_earlier_phase(plan: &Plan) -> bool {
     let Some(service) = plan.service(Role::Controller) else { return false };
     let planned = service.files.iter().find(|file| file.path.to_str() == service.properties_path());

@@ -1,9 +1,11 @@
-//! Starts the node of a plan for `cli::run` and, after the node has stopped, flushes logs and history before the process exits.
+//! Starts the node of a plan for `cli::run` and, after the node has stopped, flushes logs and history before the
+//! process exits.
 //!
-//! The only decision here is what to do if the supervisor itself fails. After a panic in the loop, both JVMs keep running and the process
-//! exits with 1, so that systemd starts a new supervisor, which adopts them.
+//! The only decision here is what to do if the supervisor itself fails. After a panic in the loop, both JVMs keep
+//! running and the process exits with 1, so that systemd starts a new supervisor, which adopts them.
 //!
-//! Effects: creates the loop and its threads; replaces this program by its next version; starts a process and waits for it.
+//! Effects: creates the loop and its threads; replaces this program by its next version; starts a process and waits for
+//! it.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -32,12 +34,13 @@ use super::node::{Node, NodeEnd, SuccessorCheck};
 use super::reporter::Reporter;
 use super::systemd;
 
-/// Maximum wait at the end of the process, for each of the history, notify and log threads, until it has delivered its queue.
+/// Maximum wait at the end of the process, for each of the history, notify and log threads, until it has delivered its
+/// queue.
 const FLUSH_LIMIT: Duration = Duration::from_secs(5);
 /// Maximum wait at the end of the process for tasks that wait for a disk, such as the last write of the run file.
 const TASKS_LIMIT: Duration = Duration::from_secs(2);
-/// Maximum number of threads for blocking work, started on demand: two spawns, two preflight checks, the counters of two
-/// JVMs, the probe of the disks, and three child processes.
+/// Maximum number of threads for blocking work, started on demand: two spawns, two preflight checks, the counters of
+/// two JVMs, the probe of the disks, and three child processes.
 const BLOCKING_THREADS: usize = 10;
 /// A blocking thread without work exits after this time, so an idle node has none.
 const BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(1);
@@ -67,7 +70,8 @@ pub fn run(plan: Plan, lock: NodeLock, check: SuccessorCheck) -> Result<NodeEnd,
     let notifier = systemd::start(Arc::clone(&heartbeat)).map_err(system("start the thread that notifies systemd"))?;
     let reporter = Reporter::open(Arc::clone(&plan), journal.clone(), history.clone(), notifier.clone(), heartbeat);
     let end = run_loop(&runtime, async { Node::begin(plan, reporter.await?, check).await }, &journal);
-    // Close the sockets and end the tasks before the lock is released, so that the next supervisor does not find them still in use.
+    // Close the sockets and end the tasks before the lock is released, so that the next supervisor does not find them
+    // still in use.
     runtime.shutdown_timeout(TASKS_LIMIT);
     let (cause, text) = exit_cause(&end);
     history.supervisor_ends(&rfc3339_millis(SystemTime::now()), cause, &text);
@@ -110,8 +114,8 @@ fn run_loop(
     }
 }
 
-/// Replaces this program by the version that is now installed at its path, with the same arguments and environment. The process keeps its pid
-/// and its children. Returns only if that failed.
+/// Replaces this program by the version that is now installed at its path, with the same arguments and environment. The
+/// process keeps its pid and its children. Returns only if that failed.
 pub fn exec_successor() -> io::Error {
     match program() {
         Ok(program) => Command::new(program).args(std::env::args_os().skip(1)).exec(),

@@ -1,4 +1,5 @@
-//! Watches the certificates of this node's broker and controller: lets them load a renewed one, and logs each problem once. `probes` calls it.
+//! Watches the certificates of this node's broker and controller: lets them load a renewed one, and logs each problem
+//! once. `probes` calls it.
 //!
 //! Effects: reads key stores, connects to the broker and changes its configuration, and writes to the log.
 
@@ -46,7 +47,8 @@ impl WatchedCertificates {
         }
         let mut examined = examine(&self.plan.config).await;
         for certificate in &mut examined {
-            // Each state of a key store is handled once. A key store that is still being written is examined again after its next change.
+            // Each state of a key store is handled once. A key store that is still being written is examined again
+            // after its next change.
             if !self.last().examined.contains(certificate) {
                 self.handle(certificate).await;
             }

@@ -1,5 +1,5 @@
-//! Log directories that the running broker has taken offline. The broker reports which ones; a check of the directories finds the reason and the solution.
-//! `probes` starts the check, and `node` adds the result to the status.
+//! Log directories that the running broker has taken offline. The broker reports which ones; a check of the directories
+//! finds the reason and the solution. `probes` starts the check, and `node` adds the result to the status.
 //!
 //! Effects: queries the broker, checks directories on a thread, and writes each change to the log.
 
@@ -44,7 +44,8 @@ impl FailedDirectories {
         FailedDirectories { plan, journal, last: Arc::default() }
     }
 
-    /// Checks the directories if the last check is old enough. `run` identifies the broker's process, which has just responded on `connection`.
+    /// Checks the directories if the last check is old enough. `run` identifies the broker's process, which has just
+    /// responded on `connection`.
     pub async fn look(self, run: RunId, connection: Arc<Mutex<BrokerProber>>) {
         {
             let mut last = self.last();

@@ -1,4 +1,5 @@
-//! The loop that connects the pure supervisor with the outside world: it executes the supervisor's actions, and returns their results as events.
+//! The loop that connects the pure supervisor with the outside world: it executes the supervisor's actions, and returns
+//! their results as events.
 //!
 //! Entry point: [`run`]. Not here: decisions (`supervisor`).
 

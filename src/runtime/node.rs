@@ -1,7 +1,7 @@
 //! The loop: it passes events to the supervisor and executes the actions that the supervisor returns.
 //!
-//! `begin` creates and runs it. It makes no decisions. A panic in the loop leaves both JVMs running (`begin`). A panic in a probe or in the parser of a log
-//! line is logged, and loses only that answer or line.
+//! `begin` creates and runs it. It makes no decisions. A panic in the loop leaves both JVMs running (`begin`). A panic
+//! in a probe or in the parser of a log line is logged, and loses only that answer or line.
 //!
 //! Effects: everything that the loop does.
 
@@ -45,7 +45,8 @@ use super::watchdog::WatchdogState;
 
 /// Maximum number of queued events of the JVMs. If the queue is full, the task of the JVM waits, not the loop.
 const EVENT_QUEUE: usize = 64;
-/// Interval between two safety checks (the gate) for the metrics. Each check starts a process that reads the state of the whole cluster.
+/// Interval between two safety checks (the gate) for the metrics. Each check starts a process that reads the state of
+/// the whole cluster.
 const SAFETY_INTERVAL: Duration = Duration::from_secs(300);
 
 /// How long a reload waits for the probes of the disks.
@@ -135,8 +136,8 @@ impl Node {
         };
         let (sender, events) = mpsc::channel(EVENT_QUEUE);
         let seed = since_epoch();
-        // A run is one JVM from its start to its exit. Run ids start at the present time in milliseconds, but always after the last recorded run. So they
-        // are unique across supervisors, even if the clock was set back.
+        // A run is one JVM from its start to its exit. Run ids start at the present time in milliseconds, but always
+        // after the last recorded run. So they are unique across supervisors, even if the clock was set back.
         let last_run = found.runs.iter().map(|past| past.run.next()).max().unwrap_or(RunId(0));
         let first_run = RunId(u64::try_from(seed.as_millis()).unwrap_or_default()).max(last_run);
         let rng = Rng::new(u64::try_from(seed.as_nanos()).unwrap_or_default() ^ u64::from(std::process::id()));
@@ -206,8 +207,8 @@ impl Node {
                     }
                     _ => {} // the code below performs every other action
                 }
-                // Every change of the state comes with a notice or another action. An idle node only sends probes; its status
-                // line is updated at the next tick.
+                // Every change of the state comes with a notice or another action. An idle node only sends probes; its
+                // status line is updated at the next tick.
                 status_outdated |= !matches!(action, Action::Probe(_));
                 self.perform(action);
             }
@@ -342,7 +343,8 @@ impl Node {
         }
     }
 
-    /// Writes a file in `state_dir` outside the loop, because a disk can hang. The program does not exit before the file is written.
+    /// Writes a file in `state_dir` outside the loop, because a disk can hang. The program does not exit before the
+    /// file is written.
     fn write(&self, work: impl FnOnce(&Path) -> Result<(), String> + Send + 'static) {
         let (state_dir, journal) = (self.plan.config.paths.state_dir.clone(), self.reporter.journal.clone());
         spawn_blocking(move || work(&state_dir).map_err(|error| journal.say(Priority::Error, error)));
@@ -420,7 +422,8 @@ impl Node {
                 });
             }
             Action::AnswerReboot(outcome) => {
-                // If the client has disconnected, the machine does not reboot, and the lock is released when the node is healthy.
+                // If the client has disconnected, the machine does not reboot, and the lock is released when the node
+                // is healthy.
                 let _ = self.reboot.take().map(|answer| answer.send(outcome));
             }
             Action::Ready => self.reporter.notifier.ready(),
@@ -437,7 +440,8 @@ impl Node {
         }
     }
 
-    /// Shows on all terminals why a machine is not shutting down yet, because the operator who requested the shutdown looks there first.
+    /// Shows on all terminals why a machine is not shutting down yet, because the operator who requested the shutdown
+    /// looks there first.
     fn wall(&self, notice: &Notice) {
         let goes_down = match notice {
             Notice::GateWaits { kind: DownKind::Stop, .. } | Notice::GateExpired { .. } => true,
@@ -464,7 +468,8 @@ impl Node {
         let now = self.reporter.clock.now();
         let view = self.view(now);
         self.reporter.show(&view);
-        // An upgrade creates the class data archives of the next release. Creating those of the current one would block that work and replace its result.
+        // An upgrade creates the class data archives of the next release. Creating those of the current one would block
+        // that work and replace its result.
         let soaks = |upgrade: UpgradeSeen| upgrade.task.is_some_and(|task| task.after_seconds > 0);
         self.children.archive(view.healthy_since().filter(|_| self.probes.upgrade().is_none_or(soaks)), now);
     }

@@ -1,4 +1,5 @@
-//! Actions of the supervisor that tell another process something and wait for no answer. They share the connections of the probes.
+//! Actions of the supervisor that tell another process something and wait for no answer. They share the connections of
+//! the probes.
 //!
 //! Effects: TCP connections, a task for each message.
 
@@ -15,8 +16,9 @@ use super::probes::Probes;
 use super::share::Notification;
 
 impl Probes {
-    /// Sends a notification to the other nodes without waiting for the result. The next probe shows its effect. If the session is unreachable,
-    /// it loses the restart token anyway, and an order to stop all nodes that already exists needs no second one.
+    /// Sends a notification to the other nodes without waiting for the result. The next probe shows its effect. If the
+    /// session is unreachable, it loses the restart token anyway, and an order to stop all nodes that already exists
+    /// needs no second one.
     pub fn notify_nodes(&self, action: Action) {
         let name = self.plan.config.this_node().name.clone();
         let (by, because) = (format!("kafka-node of {name}"), "all machines are powering off".to_owned());
@@ -29,7 +31,8 @@ impl Probes {
         tokio::spawn(self.shared_documents().notify(notification));
     }
 
-    /// This node's controller has exited. If it was the leader, tells the other controllers, so that they elect a new one at once.
+    /// This node's controller has exited. If it was the leader, tells the other controllers, so that they elect a new
+    /// one at once.
     pub fn end_epoch(&self) {
         let (Some(controllers), journal, plan) = (self.controllers(), self.journal.clone(), self.plan.clone()) else {
             return;

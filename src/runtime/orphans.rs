@@ -1,8 +1,9 @@
-//! Keeps orphans running: JVMs of an earlier supervisor, while no supervisor can start, usually because the configuration is invalid. Their output must be read. A pipe without
-//! a reader fills up, and then the JVM blocks in the middle of a log call: a typo in a configuration file would take down a healthy broker.
+//! Keeps orphans running: JVMs of an earlier supervisor, while no supervisor can start, usually because the
+//! configuration is invalid. Their output must be read. A pipe without a reader fills up, and then the JVM blocks in
+//! the middle of a log call: a typo in a configuration file would take down a healthy broker.
 //!
-//! `cli::run` calls this module, which reads the output, reports the problem, and waits until the configuration is valid. It starts no JVM and makes no
-//! decisions about them. After a SIGTERM it stops the JVMs in the normal order.
+//! `cli::run` calls this module, which reads the output, reports the problem, and waits until the configuration is
+//! valid. It starts no JVM and makes no decisions about them. After a SIGTERM it stops the JVMs in the normal order.
 //!
 //! Effects: runs its own loop, reads pipes and `/proc`, writes to stderr.
 
@@ -35,7 +36,8 @@ use super::systemd;
 
 /// Interval between two checks of the configuration.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Interval between two starts that fail for a reason which only a start can check. Each one adds two entries to the history.
+/// Interval between two starts that fail for a reason which only a start can check. Each one adds two entries to the
+/// history.
 const START_INTERVAL: Duration = Duration::from_secs(300);
 /// The grace period of each JVM: the default of `[stop] grace`, because the configured value cannot be read.
 const GRACE: Duration = Duration::from_secs(300);
@@ -61,14 +63,15 @@ pub enum OrphansEnd {
     Stopped(bool),
 }
 
-/// A `state_dir` of this node with running JVMs but without a supervisor. A node can have several, because the setting may have changed.
+/// A `state_dir` of this node with running JVMs but without a supervisor. A node can have several, because the setting
+/// may have changed.
 struct Orphans {
     state_dir: PathBuf,
     _lock: NodeLock,
 }
 
-/// Keeps reading the output of the running JVMs of the node `node_tag`, until `check` reports that the next supervisor can start, or until a stop is
-/// requested.
+/// Keeps reading the output of the running JVMs of the node `node_tag`, until `check` reports that the next supervisor
+/// can start, or until a stop is requested.
 pub fn keep_orphans_running(node_tag: &str, obstacle: Obstacle, check: &SuccessorCheck) -> OrphansEnd {
     let orphans: Vec<Orphans> = tagged_state_dirs(node_tag).into_iter().filter_map(find_orphans).collect();
     if orphans.is_empty() {
@@ -155,7 +158,8 @@ fn keep_reading(orphans: &Orphans) -> Vec<RunProcess> {
         .collect()
 }
 
-/// The secrets that a JVM was started with: in its arguments, its environment, and the properties file that its last argument names.
+/// The secrets that a JVM was started with: in its arguments, its environment, and the properties file that its last
+/// argument names.
 fn secrets_of(pid: i32) -> Vec<Vec<u8>> {
     let process = PathBuf::from(format!("/proc/{pid}"));
     let text = |bytes: io::Result<Vec<u8>>| String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned();
@@ -196,7 +200,8 @@ impl RecordHandler for OrphanOutput {
     }
 }
 
-/// Stops the running JVMs, Kafka first. If this process is killed too, the stop flag lets the sweep of the systemd unit continue the stop.
+/// Stops the running JVMs, Kafka first. If this process is killed too, the stop flag lets the sweep of the systemd unit
+/// continue the stop.
 async fn stop(orphans: &[Orphans]) -> bool {
     let mut clean = true;
     for Orphans { state_dir, .. } in orphans {

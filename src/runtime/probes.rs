@@ -1,7 +1,8 @@
 //! Queries the services, the machine and the cluster for the supervisor. Each query (a probe) is a separate task
 //! with a time limit, and `node` receives its answer as an event. At most one probe of each kind is in progress.
 //!
-//! Effects: TCP connections, a task for each probe, a thread for each probe that blocks, a child process for the safety check.
+//! Effects: TCP connections, a task for each probe, a thread for each probe that blocks, a child process for the safety
+//! check.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -50,11 +51,12 @@ use super::node::{Before, SuccessorCheck};
 use super::share::SharedDocuments;
 use super::upgrade::UpgradeFollower;
 
-/// Time limit for closing the ZooKeeper session. A server confirms it within milliseconds, but if the last server has just
-/// stopped, no confirmation arrives.
+/// Time limit for closing the ZooKeeper session. A server confirms it within milliseconds, but if the last server has
+/// just stopped, no confirmation arrives.
 const CLOSE_LIMIT: Duration = Duration::from_millis(500);
 
-/// How long a probe of this node's JVM waits for a reply. It ends before [`PROBE_LIMIT`], when its result would be unknown.
+/// How long a probe of this node's JVM waits for a reply. It ends before [`PROBE_LIMIT`], when its result would be
+/// unknown.
 const REPLY_LIMIT: Duration = Duration::from_secs(4);
 
 /// The probes in progress, and the connections and facts that are kept between probes.
@@ -68,7 +70,8 @@ pub struct Probes {
     to_zookeeper: Connector,
     /// All other nodes.
     machines: HashMap<NodeName, Arc<PeerMachine>>,
-    /// The session that owns this node's presence (its status for the other nodes) and the restart token (the permission to restart a hung service).
+    /// The session that owns this node's presence (its status for the other nodes) and the restart token (the
+    /// permission to restart a hung service).
     session: Arc<ZooKeeperSession>,
     /// The KRaft controllers, if the broker uses them.
     controllers: Option<Arc<Controllers>>,
@@ -92,7 +95,8 @@ pub struct Probes {
     in_progress: HashMap<Kind, AbortHandle>,
 }
 
-/// The connections to one process (run) of the broker. There are two, so that a long response about all partitions does not delay the health check.
+/// The connections to one process (run) of the broker. There are two, so that a long response about all partitions does
+/// not delay the health check.
 #[derive(Clone, Debug)]
 struct BrokerConnections {
     run: RunId,
@@ -100,7 +104,8 @@ struct BrokerConnections {
     in_sync: Arc<Mutex<BrokerProber>>,
 }
 
-/// The kind of a probe, without the run or number that it carries. Probes of a single service have one kind for each service.
+/// The kind of a probe, without the run or number that it carries. Probes of a single service have one kind for each
+/// service.
 type Kind = (Discriminant<Probe>, Option<Role>);
 
 impl Probes {
@@ -163,7 +168,8 @@ impl Probes {
         Arc::clone(&self.plan)
     }
 
-    /// Starts a probe. For [`Probe::Progress`], `reported` is the progress that the run's output reports, and `pid` is its process.
+    /// Starts a probe. For [`Probe::Progress`], `reported` is the progress that the run's output reports, and `pid` is
+    /// its process.
     pub fn start(&mut self, probe: Probe, pid: Option<i32>, reported: Progress) {
         let role = match probe {
             Probe::Preflight { role } | Probe::Progress { role, .. } | Probe::QuorumMember { role, .. } => Some(role),
@@ -209,7 +215,8 @@ impl Probes {
                     if let Some(controllers) = controllers {
                         return Event::Ensemble { view: controllers.others().await };
                     }
-                    // Servers that kafka-node does not manage may not support srvr. The ensemble is available if a session works.
+                    // Servers that kafka-node does not manage may not support srvr. The ensemble is available if a
+                    // session works.
                     let served = async { is_external && session.brokers(PROBE_LIMIT).await.is_ok() };
                     let (other_voters, session) = tokio::join!(ensemble(connector, other_voters), served);
                     Event::Ensemble { view: EnsembleView { peers: other_voters, session } }
@@ -365,7 +372,8 @@ impl Probes {
                 Err(error) => error.id(),
             };
             self.in_progress.retain(|_, task| task.id() != id);
-            // A probe has no answer if a newer one of the same kind replaced it, or if it panicked. The supervisor then repeats the probe.
+            // A probe has no answer if a newer one of the same kind replaced it, or if it panicked. The supervisor then
+            // repeats the probe.
             if let Ok((_, event)) = ended {
                 return event;
             }
@@ -388,8 +396,8 @@ impl Probes {
         let _ = timeout(CLOSE_LIMIT, self.session.close()).await;
     }
 
-    /// Starts a blocking probe on a thread. It cannot be cancelled. If a probe of the same kind is in progress, no second one starts: the
-    /// supervisor gets the answer of the first, and then asks again.
+    /// Starts a blocking probe on a thread. It cannot be cancelled. If a probe of the same kind is in progress, no
+    /// second one starts: the supervisor gets the answer of the first, and then asks again.
     fn begin_blocking(&mut self, kind: Kind, probe: impl FnOnce() -> Event + Send + 'static) {
         if !self.in_progress.contains_key(&kind) {
             let task = self.tasks.spawn_blocking(probe);
@@ -397,8 +405,8 @@ impl Probes {
         }
     }
 
-    /// Starts a probe as a task and cancels an older one of the same kind. After the time limit the answer is `late`, even
-    /// if the probe ignores the limit.
+    /// Starts a probe as a task and cancels an older one of the same kind. After the time limit the answer is `late`,
+    /// even if the probe ignores the limit.
     fn begin(&mut self, kind: Kind, late: Option<Event>, probe: impl Future<Output = Event> + Send + 'static) {
         let task = self.tasks.spawn(async move {
             match late {

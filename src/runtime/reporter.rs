@@ -1,5 +1,5 @@
-//! The interface of the node to operators and systemd: control socket, signals, notices, READY and STATUS, heartbeat. Sending a message never blocks. The
-//! loop in `node` owns it.
+//! The interface of the node to operators and systemd: control socket, signals, notices, READY and STATUS, heartbeat.
+//! Sending a message never blocks. The loop in `node` owns it.
 //!
 //! Effects: the socket, signals and the heartbeat, and the wall clock for notices.
 
@@ -128,7 +128,8 @@ impl Reporter {
         }
     }
 
-    /// Logs a notice of the supervisor and stores it for `status` and the history, after the start-up steps that preceded it.
+    /// Logs a notice of the supervisor and stores it for `status` and the history, after the start-up steps that
+    /// preceded it.
     pub fn announce(&mut self, notice: &Notice, steps: Vec<(Step, SystemTime)>) {
         self.journal.notice(notice);
         if let Some(role) = notice.role() {
@@ -164,7 +165,8 @@ impl Reporter {
         }
     }
 
-    /// Opens the run file, which records the JVMs that supervisors have started. If the file cannot be parsed, logs that and starts a new one.
+    /// Opens the run file, which records the JVMs that supervisors have started. If the file cannot be parsed, logs
+    /// that and starts a new one.
     pub fn open_record(&mut self, state_dir: &Path) -> Result<RunStore, StartError> {
         match RunStore::open(state_dir) {
             Ok((runs, None)) => Ok(runs),

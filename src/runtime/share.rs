@@ -1,9 +1,11 @@
-//! Requests of the supervisor to the shared documents: maintenance lock, restart token (the permission to restart a hung service), rolling restart, cluster
-//! stop and presence (a node's status for the other nodes). `probes` calls this module. With ZooKeeper the supervisor sends the requests through its own
-//! session. In a cluster without ZooKeeper a child process of this program does so (`child`), because the client of the Kafka protocol allocates
-//! memory by lengths that it reads from the network.
+//! Requests of the supervisor to the shared documents: maintenance lock, restart token (the permission to restart a
+//! hung service), rolling restart, cluster stop and presence (a node's status for the other nodes). `probes` calls this
+//! module. With ZooKeeper the supervisor sends the requests through its own session. In a cluster without ZooKeeper a
+//! child process of this program does so (`child`), because the client of the Kafka protocol allocates memory by
+//! lengths that it reads from the network.
 //!
-//! Effects: queries ZooKeeper or brokers; starts a process and waits for it; writes the release that an upgrade has chosen; reads the clock.
+//! Effects: queries ZooKeeper or brokers; starts a process and waits for it; writes the release that an upgrade has
+//! chosen; reads the clock.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -169,8 +171,8 @@ impl SharedDocuments {
         Event::Token { ask, outcome }
     }
 
-    /// Sends a notification. Only a child process tries again: without a ZooKeeper session, a restart token that was not released would keep the
-    /// other nodes from restarting a service for eleven minutes.
+    /// Sends a notification. Only a child process tries again: without a ZooKeeper session, a restart token that was
+    /// not released would keep the other nodes from restarting a service for eleven minutes.
     pub(super) async fn notify(self, notification: Notification) {
         let tries = if self.session.is_some() { 1 } else { NOTIFY_TRIES };
         for _ in 0..tries {
@@ -199,7 +201,8 @@ impl SharedDocuments {
         if let Some(session) = self.session.as_ref().filter(|session| !session.is_left()) {
             let store = Store::ZooKeeper(Arc::clone(session));
             let reply = request.clone().send(&store, &self.plan.config, self.identity.as_deref(), PROBE_LIMIT).await?;
-            // If a migration has moved the documents out of ZooKeeper, nothing was written: they are in the topic, or a child process completes their move.
+            // If a migration has moved the documents out of ZooKeeper, nothing was written: they are in the topic, or a
+            // child process completes their move.
             if !session.is_left() {
                 return Ok(reply);
             }
@@ -257,8 +260,8 @@ impl SharedRequest {
     }
 }
 
-/// Records a result of this node's step in a rolling restart. If the step changes the release of this node, the new release is on disk before the step
-/// counts as begun, so that the node also starts with it after a power failure.
+/// Records a result of this node's step in a rolling restart. If the step changes the release of this node, the new
+/// release is on disk before the step counts as begun, so that the node also starts with it after a power failure.
 async fn record_step(
     store: &Store,
     config: &Config,

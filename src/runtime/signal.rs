@@ -1,6 +1,8 @@
-//! Signals to the supervisor, with their sender. SIGTERM and SIGINT request a stop, SIGHUP a reload. The loops in `node` and `orphans` receive them.
+//! Signals to the supervisor, with their sender. SIGTERM and SIGINT request a stop, SIGHUP a reload. The loops in
+//! `node` and `orphans` receive them.
 //!
-//! Absent on purpose: SIGPIPE, which Rust's runtime ignores at the start of the program, and SIGCHLD, which tokio handles.
+//! Absent on purpose: SIGPIPE, which Rust's runtime ignores at the start of the program, and SIGCHLD, which tokio
+//! handles.
 //!
 //! Effects: handles the signals of the process.
 
@@ -19,8 +21,9 @@ use signal_hook_tokio::SignalsInfo;
 
 use crate::model::StopCause;
 
-/// Blocks the signals that the loop handles later. A signal that arrives before the loop is ready then stays pending, instead of killing the
-/// process without a log entry. Call this at the very start of the process, before it has other threads.
+/// Blocks the signals that the loop handles later. A signal that arrives before the loop is ready then stays pending,
+/// instead of killing the process without a log entry. Call this at the very start of the process, before it has other
+/// threads.
 pub fn hold() {
     let _ = handled_signals().thread_block();
 }

@@ -1,7 +1,8 @@
-//! The notify thread sends READY, STATUS, STOPPING and WATCHDOG to systemd. It sends WATCHDOG only while the loop is making progress.
+//! The notify thread sends READY, STATUS, STOPPING and WATCHDOG to systemd. It sends WATCHDOG only while the loop is
+//! making progress.
 //!
-//! Sending can block while systemd does not read, so the supervisor's loop (`node`) only queues its notifications. Systemd 219 supports these four and silently
-//! ignores others such as EXTEND_TIMEOUT_USEC (`docs/facts.md`).
+//! Sending can block while systemd does not read, so the supervisor's loop (`node`) only queues its notifications.
+//! Systemd 219 supports these four and silently ignores others such as EXTEND_TIMEOUT_USEC (`docs/facts.md`).
 //!
 //! Effects: systemd's notify socket, on a separate thread, and the clock.
 
@@ -20,7 +21,8 @@ use sd_notify::NotifyState;
 use crate::logs::log::cut;
 use crate::logs::{LONG, lock, wait};
 
-/// Maximum length of the status text in bytes. Systemd 219 accepts datagrams of 4096 bytes, which also contain READY and the keys.
+/// Maximum length of the status text in bytes. Systemd 219 accepts datagrams of 4096 bytes, which also contain READY
+/// and the keys.
 const STATUS_CAP: usize = 3900;
 /// Delay before a failed notification is sent again: PID 1 may be re-executing itself.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -54,8 +56,8 @@ struct Notifications {
     status: Option<String>,
 }
 
-/// Starts the notify thread if systemd requested notifications. `heartbeat` counts the iterations of the loop. The loop must iterate at least
-/// once every quarter of WatchdogSec, even if nothing happens.
+/// Starts the notify thread if systemd requested notifications. `heartbeat` counts the iterations of the loop. The loop
+/// must iterate at least once every quarter of WatchdogSec, even if nothing happens.
 pub fn start(heartbeat: Arc<AtomicU64>) -> io::Result<Notifier> {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return Ok(Notifier { shared: None });
@@ -69,8 +71,8 @@ pub fn start(heartbeat: Arc<AtomicU64>) -> io::Result<Notifier> {
     Ok(Notifier { shared: Some(shared) })
 }
 
-/// Sends the last status line of a process that is about to exit and has no notify thread. `systemctl status` shows it until the next start.
-/// Waits until systemd has received it. Does nothing without NOTIFY_SOCKET.
+/// Sends the last status line of a process that is about to exit and has no notify thread. `systemctl status` shows it
+/// until the next start. Waits until systemd has received it. Does nothing without NOTIFY_SOCKET.
 pub fn last_status(text: &str) {
     if std::env::var_os("NOTIFY_SOCKET").is_some() {
         let _ = notify(&[NotifyState::Status(&one_line(text))]); // the journal has the same text
@@ -162,8 +164,8 @@ impl Notifications {
     }
 }
 
-/// Sends notifications. The sd-notify crate treats the name of the socket as a path, but container managers and old systemd releases
-/// use abstract sockets (`@name`).
+/// Sends notifications. The sd-notify crate treats the name of the socket as a path, but container managers and old
+/// systemd releases use abstract sockets (`@name`).
 fn notify(states: &[NotifyState<'_>]) -> io::Result<()> {
     let socket = std::env::var_os("NOTIFY_SOCKET").unwrap_or_default();
     let Some(name) = socket.as_bytes().strip_prefix(b"@") else { return sd_notify::notify(states) };
@@ -187,22 +189,23 @@ impl Watchdog {
         Watchdog { interval: limit / 2, heartbeat, last_beat: None, next_check: Instant::now(), missed: 0 }
     }
 
-    /// Whether the loop has stood still for twice the limit, and systemd has not acted. It disarms its watchdog when a stop
-    /// begins, until the next ping, and the unit's stop has no time limit. Checks are counted, not time, so that a pause of
-    /// the whole machine does not count.
+    /// Whether the loop has stood still for twice the limit, and systemd has not acted. It disarms its watchdog when a
+    /// stop begins, until the next ping, and the unit's stop has no time limit. Checks are counted, not time, so that a
+    /// pause of the whole machine does not count.
     fn is_overdue(&self) -> bool {
         self.missed >= 40
     }
 
-    /// Can be called at any time. Returns `true` at most once per half of the limit, and only if the loop has iterated since the last time.
+    /// Can be called at any time. Returns `true` at most once per half of the limit, and only if the loop has iterated
+    /// since the last time.
     fn is_due(&mut self, now: Instant) -> bool {
         if now < self.next_check {
             return false;
         }
         let beat = self.heartbeat.load(Ordering::Relaxed);
         if self.last_beat == Some(beat) {
-            // Check again soon. If the loop was only late at this moment, a ping after another half of the limit would be too late, and
-            // systemd would kill the process.
+            // Check again soon. If the loop was only late at this moment, a ping after another half of the limit would
+            // be too late, and systemd would kill the process.
             self.next_check = now + self.interval / 10;
             self.missed += 1;
             return false;
@@ -213,7 +216,8 @@ impl Watchdog {
     }
 }
 
-/// Replaces control characters by spaces, because a line feed in the status would start a new field. Shortens the text to `STATUS_CAP` bytes.
+/// Replaces control characters by spaces, because a line feed in the status would start a new field. Shortens the text
+/// to `STATUS_CAP` bytes.
 fn one_line(text: &str) -> String {
     let line: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     match cut(&line, STATUS_CAP) {

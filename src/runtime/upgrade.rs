@@ -1,5 +1,6 @@
 //! Does this node's part of an upgrade of Kafka, in a child process: the upgrade itself decides what comes next
-//! (`upgrade::stages::document`), and the child does it. A task that fails or is interrupted is repeated, by this node or by another.
+//! (`upgrade::stages::document`), and the child does it. A task that fails or is interrupted is repeated, by this node
+//! or by another.
 //!
 //! Effects: a thread and a process for each task; the clock.
 

@@ -1,8 +1,9 @@
-//! What kafka-node itself needs to connect to brokers: the security protocol, the key store and trust store for TLS, and the login for SASL. `connector`,
-//! `certificates` and `next_start` use it.
+//! What kafka-node itself needs to connect to brokers: the security protocol, the key store and trust store for TLS,
+//! and the login for SASL. `connector`, `certificates` and `next_start` use it.
 //!
-//! All of it is read from properties in Kafka's own format: by default from those of this node's broker, with which the broker connects to the other
-//! brokers, otherwise from the file in `[kafka] client.properties_file`. Secrets are never part of a message.
+//! All of it is read from properties in Kafka's own format: by default from those of this node's broker, with which the
+//! broker connects to the other brokers, otherwise from the file in `[kafka] client.properties_file`. Secrets are never
+//! part of a message.
 //!
 //! Absent on purpose: reading files (`connector`), and the formats of the stores (`keystore`).
 

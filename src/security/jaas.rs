@@ -1,4 +1,5 @@
-//! Reads logins from Java's JAAS configurations for `access` and `session`: a property such as `sasl.jaas.config`, or a file with several sections.
+//! Reads logins from Java's JAAS configurations for `access` and `session`: a property such as `sasl.jaas.config`, or a
+//! file with several sections.
 //!
 //! Java uses `StreamTokenizer` for both: words, texts in quotes with backslash escapes, and comments as in Java.
 

@@ -1,5 +1,5 @@
-//! Reads key stores and trust stores in the formats that Kafka accepts: JKS, PKCS12 and PEM. The content decides, not the name of the file: since Java 9
-//! `keytool` writes PKCS12 into files called `.jks`. `keystore_cache` calls it.
+//! Reads key stores and trust stores in the formats that Kafka accepts: JKS, PKCS12 and PEM. The content decides, not
+//! the name of the file: since Java 9 `keytool` writes PKCS12 into files called `.jks`. `keystore_cache` calls it.
 //!
 //! JKS has its own parser here, because the available crate allocates memory by lengths that it reads from the file.
 
@@ -93,15 +93,16 @@ fn pem(bytes: &[u8]) -> Result<Certificates, KeystoreError> {
     Ok(certificates)
 }
 
-/// The limit for all key derivations of a store together. Java uses at most 200,000 for a store with one key. The crate limits each derivation, but not their
-/// number.
+/// The limit for all key derivations of a store together. Java uses at most 200,000 for a store with one key. The crate
+/// limits each derivation, but not their number.
 const MOST_ITERATIONS: u64 = 2_000_000;
 /// The object identifier of scrypt, which Java cannot read, and for which the crate would allocate up to 1 GiB.
 const SCRYPT: &[u8] = &[0x2b, 6, 1, 4, 1, 0xda, 0x47, 4, 11];
 /// The parameters for a secret key are about 20 levels deep.
 const DEEPEST: u32 = 32;
 
-/// The iterations that the unencrypted parts of a store demand. Every scheme writes their number directly after its salt.
+/// The iterations that the unencrypted parts of a store demand. Every scheme writes their number directly after its
+/// salt.
 fn iterations(mut der: &[u8], depth: u32) -> u64 {
     let (mut sum, mut after_salt) = (0_u64, false);
     while let Ok((rest, value)) = Any::from_der(der) {
@@ -203,7 +204,8 @@ fn jks_entries(content: &[u8]) -> Result<Entries<'_>, String> {
     Ok(entries)
 }
 
-/// Decrypts a private key as `sun.security.provider.KeyProtector` does: a salt, then the key combined with a chain of hashes, then a hash of the key.
+/// Decrypts a private key as `sun.security.provider.KeyProtector` does: a salt, then the key combined with a chain of
+/// hashes, then a hash of the key.
 fn unseal(sealed: &[u8], password: &str) -> Result<Vec<u8>, KeystoreError> {
     let damaged = |_| KeystoreError::Damaged;
     let (_, outer) = Sequence::from_der(sealed).map_err(damaged)?;

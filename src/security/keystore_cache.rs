@@ -1,5 +1,6 @@
-//! Caches for `connector` the key stores and trust stores that this process has decrypted. PKCS12 derives its keys with thousands of hashes, and one safety
-//! check uses up to five connectors with the same stores. The bytes and passwords identify a store, so an entry is never outdated.
+//! Caches for `connector` the key stores and trust stores that this process has decrypted. PKCS12 derives its keys with
+//! thousands of hashes, and one safety check uses up to five connectors with the same stores. The bytes and passwords
+//! identify a store, so an entry is never outdated.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -11,7 +12,8 @@ const KEPT: usize = 4;
 
 static DECRYPTED: Mutex<Vec<(StoreSettings, Vec<u8>, Certificates)>> = Mutex::new(Vec::new());
 
-/// The content of the store with these bytes. Blocks while another thread decrypts a store, which is usually the same one.
+/// The content of the store with these bytes. Blocks while another thread decrypts a store, which is usually the same
+/// one.
 pub(crate) fn read(settings: &StoreSettings, bytes: Vec<u8>) -> Result<Certificates, KeystoreError> {
     let mut cache = DECRYPTED.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((.., content)) =

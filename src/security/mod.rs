@@ -1,4 +1,5 @@
-//! What kafka-node needs to connect to a secured cluster: key stores, the rules of TLS as Java applies them, and logins. `client::connection` uses it.
+//! What kafka-node needs to connect to a secured cluster: key stores, the rules of TLS as Java applies them, and
+//! logins. `client::connection` uses it.
 
 pub(crate) mod access;
 pub(crate) mod file;

@@ -93,7 +93,8 @@ fn certificate(bytes: &[u8]) -> bool {
     seen.identity.is_some_and(|own| tls::judge(&own, &seen.trusted, Some("test"), now).is_ok())
 }
 
-/// A whole login. `|` separates the messages of the server, and `#` stands for the client's nonce. Accepted: only the server's signature is wrong.
+/// A whole login. `|` separates the messages of the server, and `#` stands for the client's nonce. Accepted: only the
+/// server's signature is wrong.
 fn scram(messages: &[u8]) -> bool {
     let (client, mut server) = duplex(64 * 1024);
     let serve = async move {

@@ -1,7 +1,9 @@
-//! Resolves references to Kafka's config providers, such as `${file:/etc/kafka/secrets:key}`, for kafka-node's own connections.
+//! Resolves references to Kafka's config providers, such as `${file:/etc/kafka/secrets:key}`, for kafka-node's own
+//! connections.
 //!
-//! The rules are those of Kafka's `ConfigTransformer`: only the names in `config.providers` are providers, their classes decide what they do, and a
-//! result is not resolved again. The rendered files keep the references, because Kafka resolves them itself.
+//! The rules are those of Kafka's `ConfigTransformer`: only the names in `config.providers` are providers, their
+//! classes decide what they do, and a result is not resolved again. The rendered files keep the references, because
+//! Kafka resolves them itself.
 
 use std::path::{Path, PathBuf};
 
@@ -40,8 +42,8 @@ pub fn provided(config: &Config) -> Provided {
     found
 }
 
-/// The properties with their references resolved. An unresolvable reference gets a placeholder (`config::unread`), which is an error only if a
-/// connection needs the value.
+/// The properties with their references resolved. An unresolvable reference gets a placeholder (`config::unread`),
+/// which is an error only if a connection needs the value.
 pub(crate) fn resolved(
     properties: &Pairs,
     read: &mut dyn FnMut(&Path) -> Result<Vec<u8>, AccessError>,

@@ -1,8 +1,9 @@
-//! TLS for `connector` and `certificates`, with the rules of Java's clients: which certificates of brokers are accepted, and one sentence for each kind of
-//! failed handshake.
+//! TLS for `connector` and `certificates`, with the rules of Java's clients: which certificates of brokers are
+//! accepted, and one sentence for each kind of failed handshake.
 //!
-//! rustls alone would reject certificates that are common in Kafka clusters and that Java accepts: with a common name but without alternative names,
-//! of X.509 version 1 (as `openssl x509 -req` writes them without an extension file), and certificates of authorities that servers use themselves.
+//! rustls alone would reject certificates that are common in Kafka clusters and that Java accepts: with a common name
+//! but without alternative names, of X.509 version 1 (as `openssl x509 -req` writes them without an extension file),
+//! and certificates of authorities that servers use themselves.
 
 use std::io;
 use std::net::IpAddr;
@@ -83,7 +84,8 @@ fn client_with(
 }
 
 fn provider() -> CryptoProvider {
-    // Deprecated, because ring has no post-quantum algorithms. Java's brokers have none either, and aws-lc does not link for glibc 2.17.
+    // Deprecated, because ring has no post-quantum algorithms. Java's brokers have none either, and aws-lc does not
+    // link for glibc 2.17.
     #[allow(deprecated)]
     ring::default_provider()
 }
@@ -98,9 +100,8 @@ pub(crate) fn expiry(certificate: &CertificateDer<'_>) -> Option<i64> {
     parse(certificate).ok().map(|it| it.validity().not_after.timestamp())
 }
 
-/// Whether other nodes would accept this certificate for `host`. `host` is `None` if they do not check names. `trusted` are the certificates in the trust
-/// store;
-/// without any, the authority is not checked.
+/// Whether other nodes would accept this certificate for `host`. `host` is `None` if they do not check names. `trusted`
+/// are the certificates in the trust store; without any, the authority is not checked.
 pub(crate) fn judge(
     identity: &Identity,
     trusted: &[CertificateDer<'static>],
@@ -219,7 +220,8 @@ impl Verifier {
         Verifier { roots, trusted: trusted.to_vec(), algorithms, proof, shown }
     }
 
-    /// Verifies a certificate of X.509 version 1, which rustls cannot read. An authority in the trust store must have issued it directly.
+    /// Verifies a certificate of X.509 version 1, which rustls cannot read. An authority in the trust store must have
+    /// issued it directly.
     fn verify_version_1(&self, leaf: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
         verify_dates(leaf, now)?;
         let is_issuer = |authority: &CertificateDer<'_>| {
@@ -281,8 +283,8 @@ fn is_signed(
     algorithms.iter().any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())
 }
 
-/// Java's rules (`sun.security.util.HostnameChecker`): an IP address must be among the alternative names. So must a host name, but if the certificate
-/// has no alternative host names, its common name counts.
+/// Java's rules (`sun.security.util.HostnameChecker`): an IP address must be among the alternative names. So must a
+/// host name, but if the certificate has no alternative host names, its common name counts.
 fn verify_name(leaf: &X509Certificate<'_>, expected: &ServerName<'_>) -> Result<(), Error> {
     let alternative = leaf.subject_alternative_name().ok().flatten();
     let names = alternative.map(|it| it.value.general_names.as_slice()).unwrap_or_default();
@@ -335,8 +337,8 @@ fn fits(pattern: &str, host: &str) -> bool {
     }
 }
 
-/// The reason for a failed handshake if TLS is the cause. In TLS 1.3 a server rejects the client only after the handshake, so the error can come from
-/// the first read. `has_identity`: kafka-node has a client certificate.
+/// The reason for a failed handshake if TLS is the cause. In TLS 1.3 a server rejects the client only after the
+/// handshake, so the error can come from the first read. `has_identity`: kafka-node has a client certificate.
 pub(crate) fn reason(error: &io::Error, has_identity: bool) -> Option<AccessError> {
     error.get_ref()?.downcast_ref::<Error>().map(|error| explain(error, has_identity))
 }

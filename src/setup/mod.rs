@@ -1,10 +1,12 @@
-//! `kafka-node setup`: prepares a machine once, in steps. Each step is shown, confirmed by the operator, executed and checked again. `cli::setup` calls
-//! [`Machine::steps`], then [`Machine::perform`].
+//! `kafka-node setup`: prepares a machine once, in steps. Each step is shown, confirmed by the operator, executed and
+//! checked again. `cli::setup` calls [`Machine::steps`], then [`Machine::perform`].
 //!
-//! The package installs the user, the unit, its directories and kernel settings. Setup creates the user if it is missing, and reports anything else
-//! that is missing. Setup never starts the service, and never reverts, replaces or removes anything.
+//! The package installs the user, the unit, its directories and kernel settings. Setup creates the user if it is
+//! missing, and reports anything else that is missing. Setup never starts the service, and never reverts, replaces or
+//! removes anything.
 //!
-//! Effects: reads files and queries system programs; [`Machine::perform`] changes the system with such programs and with one rename at a time.
+//! Effects: reads files and queries system programs; [`Machine::perform`] changes the system with such programs and
+//! with one rename at a time.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -31,7 +33,8 @@ pub use step::{Outcome, SetupStep, State};
 
 use step::Action;
 
-/// The files that the package installs, apart from the user. The operator may have their own version below `/etc` instead.
+/// The files that the package installs, apart from the user. The operator may have their own version below `/etc`
+/// instead.
 const PACKAGE_FILES: [&str; 4] = [
     "/usr/lib/systemd/system/kafka-node.service",
     "/usr/lib/tmpfiles.d/kafka-node.conf",
@@ -42,7 +45,8 @@ const PACKAGE_FILES: [&str; 4] = [
 const ROOT_GROUPS: [&str; 3] = ["wheel", "sudo", "root"];
 /// Mode of the directories for records, logs and partitions: the service can write, and its group can read.
 const PRIVATE_MODE: u32 = 0o750;
-/// Mode of the runtime directory, the same as in `tmpfiles.d`. `kafka-node status` of any user must reach the control socket, which has its own mode.
+/// Mode of the runtime directory, the same as in `tmpfiles.d`. `kafka-node status` of any user must reach the control
+/// socket, which has its own mode.
 const RUNTIME_MODE: u32 = 0o755;
 
 /// The options of the operator.
@@ -58,7 +62,8 @@ pub struct Request {
     pub chown: bool,
     /// `--zone`: a firewalld zone other than the default zone.
     pub zone: Option<String>,
-    /// The main configuration file and the id of the cluster, if the cluster has migrated from ZooKeeper and the file does not say so yet.
+    /// The main configuration file and the id of the cluster, if the cluster has migrated from ZooKeeper and the file
+    /// does not say so yet.
     pub migrated: Option<(Source, String)>,
 }
 
@@ -106,7 +111,8 @@ impl<'a> Machine<'a> {
         steps
     }
 
-    /// Checks what the package installs, and returns the uid and gid of the service. If the user is missing, the step creates it.
+    /// Checks what the package installs, and returns the uid and gid of the service. If the user is missing, the step
+    /// creates it.
     fn package(&mut self) -> (SetupStep, Option<(u32, u32)>) {
         let account = self.account();
         let is_there =
@@ -191,7 +197,8 @@ impl<'a> Machine<'a> {
             .collect()
     }
 
-    /// Returns every directory of this node: the path, the maximum permission bits, and the key that names the directory with its purpose.
+    /// Returns every directory of this node: the path, the maximum permission bits, and the key that names the
+    /// directory with its purpose.
     fn directories(&self) -> Vec<(&'a PathBuf, u32, &'static str)> {
         let (config, roles, paths) = (self.config, self.config.this_node().roles, &self.config.paths);
         let zookeeper = [(
@@ -257,8 +264,8 @@ impl<'a> Machine<'a> {
         [step].into_iter().chain(foreign_files).collect()
     }
 
-    /// Finds the files in a directory, at any depth, that belong to other users. Their owner changes only with `--chown`. The search stays on the
-    /// file system `device` and follows no symbolic links.
+    /// Finds the files in a directory, at any depth, that belong to other users. Their owner changes only with
+    /// `--chown`. The search stays on the file system `device` and follows no symbolic links.
     fn foreign_files(&self, path: &Path, device: u64, owner: Option<u32>) -> Option<SetupStep> {
         let place = self.root.at(path);
         let (mut foreign, mut hard_link, mut folders) = (Vec::new(), None, vec![place.clone()]);
@@ -369,8 +376,8 @@ impl<'a> Machine<'a> {
     }
 }
 
-/// Prevents two setups at the same time: the program file of kafka-node is locked as long as the returned value exists. If the process dies, the
-/// kernel releases the lock.
+/// Prevents two setups at the same time: the program file of kafka-node is locked as long as the returned value exists.
+/// If the process dies, the kernel releases the lock.
 ///
 /// # Errors
 /// `None` if another setup has acquired the lock; otherwise the reason why the lock cannot be acquired.

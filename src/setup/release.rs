@@ -1,11 +1,12 @@
-//! The steps of `setup` that install a release of Kafka. Each release is unpacked next to `[kafka] home`, into a directory with its version, and `home` is
-//! a link to the release in use. Existing files are never replaced or removed.
+//! The steps of `setup` that install a release of Kafka. Each release is unpacked next to `[kafka] home`, into a
+//! directory with its version, and `home` is a link to the release in use. Existing files are never replaced or
+//! removed.
 //!
-//! Unpacking a release does not upgrade the node: the link changes only in a first installation, or if `--use` names the release. So a node that
-//! restarts for any other reason keeps its release.
+//! Unpacking a release does not upgrade the node: the link changes only in a first installation, or if `--use` names
+//! the release. So a node that restarts for any other reason keeps its release.
 //!
-//! Only regular files and directories below one top directory are accepted. A release contains nothing else, and an archive could use links or `..`
-//! to write outside its directory.
+//! Only regular files and directories below one top directory are accepted. A release contains nothing else, and an
+//! archive could use links or `..` to write outside its directory.
 //!
 //! Effects: reads the archive with system programs, and reads the installed files.
 
@@ -91,7 +92,8 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
         None => "to verify it, set --sha512 to the value on the download page",
     };
     let target = home.with_file_name(format!("kafka-{}", archive.version));
-    // The operator created a directory at `home`, not a link. Another release goes beside it, where an upgrade finds it.
+    // The operator created a directory at `home`, not a link. Another release goes beside it, where an upgrade finds
+    // it.
     let is_directory = link.is_none() && fs::symlink_metadata(&place).is_ok() && target != *home;
     let is_in_home = is_directory && version.as_ref().is_none_or(|version| *version == archive.version);
     let unpacked = if is_in_home { home } else { &target };
@@ -127,8 +129,8 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     [unpack].into_iter().chain(linked).chain(ignored).collect()
 }
 
-/// Unpacks into a temporary directory next to the target. The owners and modes in the archive are ignored. Without --force-local, tar would interpret
-/// a colon in the file name as the end of a host name.
+/// Unpacks into a temporary directory next to the target. The owners and modes in the archive are ignored. Without
+/// --force-local, tar would interpret a colon in the file name as the end of a host name.
 fn unpack_actions(archive: &Path, sha512: &str, target: &Path) -> Vec<Action> {
     let staging = temporary_name(target, "unpacking");
     let (file, into) = (archive.display().to_string(), staging.display().to_string());
@@ -185,7 +187,8 @@ fn switch_to(machine: &Machine<'_>, wanted: &str, link: Option<&Path>) -> SetupS
     forget_chosen(machine, wanted, step)
 }
 
-/// Adds an action that replaces the choice of `kafka-node upgrade`, because the node would otherwise ignore the release `wanted`.
+/// Adds an action that replaces the choice of `kafka-node upgrade`, because the node would otherwise ignore the release
+/// `wanted`.
 fn forget_chosen(machine: &Machine<'_>, wanted: &str, mut step: SetupStep) -> SetupStep {
     let file = chosen_file(machine.config);
     if machine.root.at(&file).exists() {
@@ -193,7 +196,8 @@ fn forget_chosen(machine: &Machine<'_>, wanted: &str, mut step: SetupStep) -> Se
         let phase = current.as_ref().and_then(|release| release.phase());
         let file = file.display().to_string();
         let action = match phase {
-            // The data of a broker that has migrated looks like that of a cluster with ZooKeeper. Only this file says that it belongs to this cluster.
+            // The data of a broker that has migrated looks like that of a cluster with ZooKeeper. Only this file says
+            // that it belongs to this cluster.
             Some(MigrationPhase::Done) => {
                 let change = || Action::run(&["sed", "--in-place", &format!("s/^kafka=.*/kafka={wanted}/"), &file]);
                 current.is_some_and(|release| release.kafka != wanted).then(change)
@@ -243,7 +247,8 @@ fn link_step(home: &Path, current_target: Option<&Path>, target: &Path) -> Setup
     step
 }
 
-/// Parses a SHA-512 as copied from a download page: in upper or lower case, in groups, with the file name before a colon or after the digits.
+/// Parses a SHA-512 as copied from a download page: in upper or lower case, in groups, with the file name before a
+/// colon or after the digits.
 ///
 /// # Errors
 /// The expected format.
@@ -276,8 +281,8 @@ pub(super) fn sha512(path: &Path, programs: &mut dyn Programs) -> Result<String,
     checksum(digits).map_err(|_| format!("unexpected output of sha512sum: {output}"))
 }
 
-/// Reads the version and the files of a release from the output of `tar --list --verbose` in the C locale. Its lines look like
-/// `-rw-r--r-- 0/0 29975 2020-07-28 18:16 kafka_2.13-2.6.0/LICENSE`.
+/// Reads the version and the files of a release from the output of `tar --list --verbose` in the C locale. Its lines
+/// look like `-rw-r--r-- 0/0 29975 2020-07-28 18:16 kafka_2.13-2.6.0/LICENSE`.
 ///
 /// # Errors
 /// The first entry that does not belong to a release, or what is missing.
@@ -326,8 +331,8 @@ fn contents(listing: &str) -> Result<(String, BTreeMap<String, u64>), String> {
     Ok((version.ok_or_else(|| format!("it contains no libs/kafka_*.jar: {help}"))?, files))
 }
 
-/// Returns the programs in `files` that are missing in the directory `path` or have another size; `None` if `path` does not exist. Other files, such
-/// as those in `config`, are not compared, because the operator may have edited them.
+/// Returns the programs in `files` that are missing in the directory `path` or have another size; `None` if `path` does
+/// not exist. Other files, such as those in `config`, are not compared, because the operator may have edited them.
 fn differing_programs(files: &BTreeMap<String, u64>, path: &Path) -> Option<Vec<String>> {
     fs::symlink_metadata(path).ok()?;
     let programs = files.iter().filter(|(file, _)| file.starts_with("libs/") || file.starts_with("bin/"));

@@ -74,7 +74,8 @@ pub enum Action {
     Compare(PathBuf, String),
     /// Writes the second text into the file, in place of the first one. After a power failure the file has one of them.
     Write(PathBuf, [String; 2]),
-    /// Writes the first path to disk, and renames it to the second path. After a power failure, the second path is either unchanged or complete.
+    /// Writes the first path to disk, and renames it to the second path. After a power failure, the second path is
+    /// either unchanged or complete.
     Rename(PathBuf, PathBuf),
 }
 
@@ -150,8 +151,9 @@ impl fmt::Display for SetupStep {
 }
 
 impl Machine<'_> {
-    /// Executes the steps that change something, until one fails. Each action is passed to `report` before it is executed. Then all steps are checked
-    /// again, and the results are stored in `planned`. The changes of a failed step remain, and the next setup continues from there.
+    /// Executes the steps that change something, until one fails. Each action is passed to `report` before it is
+    /// executed. Then all steps are checked again, and the results are stored in `planned`. The changes of a failed
+    /// step remain, and the next setup continues from there.
     pub fn perform(&mut self, planned: &mut [SetupStep], report: &mut dyn FnMut(&str)) {
         for (number, step) in planned.iter_mut().enumerate().filter(|(_, step)| step.state == State::Change) {
             report(&format!("{:>2}. {}", number + 1, step.what));

@@ -1,11 +1,14 @@
-//! The exchange with the other nodes. The node publishes its presence (its health, and a machine that it has found dead), and reads the documents
-//! that all nodes share: the maintenance lock, the rolling restart, and an order to stop all nodes. `Supervisor::advance` calls it after every event.
-//! This node's step in a rolling restart is in `roll_step`.
+//! The exchange with the other nodes. The node publishes its presence (its health, and a machine that it has found
+//! dead), and reads the documents that all nodes share: the maintenance lock, the rolling restart, and an order to stop
+//! all nodes. `Supervisor::advance` calls it after every event. This node's step in a rolling restart is in
+//! `roll_step`.
 //!
 //! # Invariants
-//! - The node releases the lock only when it has been healthy for `[reboot] settle`, and has no step of a rolling restart left to finish.
+//! - The node releases the lock only when it has been healthy for `[reboot] settle`, and has no step of a rolling
+//!   restart left to finish.
 //! - Preferred leaders are elected before the lock is released, never after.
-//! - An order to stop all nodes that existed when this supervisor started is not followed: the cluster has been down since.
+//! - An order to stop all nodes that existed when this supervisor started is not followed: the cluster has been down
+//!   since.
 
 use std::time::Duration;
 
@@ -33,8 +36,8 @@ pub(super) struct ClusterSync {
     pub(super) shared: Option<SharedState>,
     /// The order to stop all nodes that existed at the first read; `None` before that read.
     first_order: Option<Option<i64>>,
-    /// The number of an order to stop all nodes that was read once. In KRaft mode the node follows it at the next read: a node that stops sooner may
-    /// break the quorum before the others have read the order.
+    /// The number of an order to stop all nodes that was read once. In KRaft mode the node follows it at the next read:
+    /// a node that stops sooner may break the quorum before the others have read the order.
     read_once: Option<i64>,
     /// Since when this node has been healthy.
     healthy_since: Option<Moment>,
@@ -42,8 +45,8 @@ pub(super) struct ClusterSync {
     pub(super) unlock: PollTimer,
     /// The machine powers off, according to the request to go down.
     pub(super) powers_off: bool,
-    /// Polls the election of preferred leaders, which moves back the leaderships that this node lost when it went down. This happens before the lock
-    /// is released, because the election would collide with the next node's stop.
+    /// Polls the election of preferred leaders, which moves back the leaderships that this node lost when it went down.
+    /// This happens before the lock is released, because the election would collide with the next node's stop.
     elect: PollTimer,
     /// The election has no leadership left to move back.
     elected: bool,
@@ -125,7 +128,8 @@ impl Supervisor {
         }
     }
 
-    /// The shared documents can no longer be read. If there was an order to stop all nodes, the nodes that read it sooner have stopped.
+    /// The shared documents can no longer be read. If there was an order to stop all nodes, the nodes that read it
+    /// sooner have stopped.
     fn follow_stopped_nodes(&mut self, now: Moment) {
         if self.cluster.read_once.take().is_some() && self.can_follow_order() {
             self.handle_stop(now, StopCause::ClusterStop);
@@ -190,7 +194,8 @@ impl Supervisor {
                 if !is_second_read {
                     self.out.say(Notice::ClusterStop { text: order.text.clone() });
                 }
-                // A node that is already going down does not wait for the second read. After a restart in place it would ignore the order as outdated.
+                // A node that is already going down does not wait for the second read. After a restart in place it
+                // would ignore the order as outdated.
                 let is_going_down = matches!(self.leaving, Leaving::Asking(_) | Leaving::Stopping(_));
                 if !reads_twice || is_second_read || is_going_down {
                     self.handle_stop(now, StopCause::ClusterStop);
@@ -222,8 +227,8 @@ impl Supervisor {
         }
     }
 
-    /// Handles the election of preferred leaders. If some `moved`, there may be more. If none moved or the election failed, Kafka's own leader
-    /// balancing does the rest later.
+    /// Handles the election of preferred leaders. If some `moved`, there may be more. If none moved or the election
+    /// failed, Kafka's own leader balancing does the rest later.
     pub(super) fn handle_elect(&mut self, ask: u64, moved: bool) {
         if self.cluster.elect.is_answer(ask) {
             self.cluster.elect.stop();
@@ -231,7 +236,8 @@ impl Supervisor {
         }
     }
 
-    /// Whether this node has been healthy for `[reboot] settle`, and leads its preferred partitions again. Starts the election of preferred leaders if needed.
+    /// Whether this node has been healthy for `[reboot] settle`, and leads its preferred partitions again. Starts the
+    /// election of preferred leaders if needed.
     pub(super) fn is_back(&mut self, now: Moment) -> bool {
         if !self.cluster.has_settled(now, self.out.policy.settle) {
             self.cluster.elect.stop();

@@ -1,6 +1,6 @@
-//! A request to go down. Before a node stops, reboots, or begins its step in a rolling restart, it asks the gate (the safety check, `kafka-node
-//! can-reboot`), acquires the maintenance lock, and asks the gate again. Both services keep running meanwhile. `stop` and `roll_step` create the
-//! request, and `cluster_sync` advances it.
+//! A request to go down. Before a node stops, reboots, or begins its step in a rolling restart, it asks the gate (the
+//! safety check, `kafka-node can-reboot`), acquires the maintenance lock, and asks the gate again. Both services keep
+//! running meanwhile. `stop` and `roll_step` create the request, and `cluster_sync` advances it.
 //!
 //! # States and events
 //! ```text
@@ -14,9 +14,11 @@
 //! # Invariants
 //! - The gate's permission counts only if the node held the lock when it asked, unless the whole cluster powers down.
 //! - The node never requests the lock while the gate's last answer was a denial.
-//! - A stop waits until its time limit at most, which is short in a power-off. A step in a rolling restart has no limit, since nothing forces it.
+//! - A stop waits until its time limit at most, which is short in a power-off. A step in a rolling restart has no
+//!   limit, since nothing forces it.
 //! - An answer that could not be obtained counts as a denial.
-//! - If the node held the lock before the request, it releases the lock only once it is healthy, whatever becomes of the request.
+//! - If the node held the lock before the request, it releases the lock only once it is healthy, whatever becomes of
+//!   the request.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The interface between the pure state machine and `runtime`: the events that go in, the actions that come out, the runs (JVM processes) that an
-//! earlier supervisor left, and the state that `status` shows.
+//! The interface between the pure state machine and `runtime`: the events that go in, the actions that come out, the
+//! runs (JVM processes) that an earlier supervisor left, and the state that `status` shows.
 
 #![allow(missing_docs)] // the sentence of each variant explains its fields
 
@@ -22,10 +22,11 @@ pub enum Event {
     Spawned { role: Role, run: RunId, pid: i32 },
     /// The process of `run` could not be created; no `Exited` follows.
     SpawnFailed { role: Role, run: RunId, failure: SpawnFailure },
-    /// The process of `run` was reaped, or found gone, which proves that it is dead. Sent at once, so that nothing in the cluster waits for the
-    /// evidence.
+    /// The process of `run` was reaped, or found gone, which proves that it is dead. Sent at once, so that nothing in
+    /// the cluster waits for the evidence.
     Died { role: Role, run: RunId },
-    /// How the process exited, once its last log lines and the kernel's report are available. Sent once, after `Spawned` or for an adopted run.
+    /// How the process exited, once its last log lines and the kernel's report are available. Sent once, after
+    /// `Spawned` or for an adopted run.
     Exited { role: Role, run: RunId, status: ExitStatus, evidence: Evidence },
     /// The broker of `run` logged that it has this ZooKeeper session.
     Session { run: RunId, session: SessionId },
@@ -41,8 +42,8 @@ pub enum Event {
     Fence { ask: u64, outcome: FenceOutcome },
     /// Answer to [`Probe::Token`].
     Token { ask: u64, outcome: TokenOutcome },
-    /// Answer to [`Probe::Token`] while the nodes take turns by the clock: it is `holder`'s turn, and this node's begins
-    /// after `wait`.
+    /// Answer to [`Probe::Token`] while the nodes take turns by the clock: it is `holder`'s turn, and this node's
+    /// begins after `wait`.
     TokenTurn { ask: u64, holder: String, wait: Duration },
     /// Answer to [`Probe::Failover`].
     Failover { ask: u64, outcome: FailoverOutcome },
@@ -78,7 +79,8 @@ pub enum Event {
     Watchdog { off: Option<WatchdogOff> },
     /// The automatic actions of earlier supervisors, each with its age. Sent once, at the start.
     Recalled { spent: Vec<(Intervention, Duration)> },
-    /// A user requests a reboot of the machine, if the cluster can do without this node now: answered by [`Action::AnswerReboot`].
+    /// A user requests a reboot of the machine, if the cluster can do without this node now: answered by
+    /// [`Action::AnswerReboot`].
     Reboot,
     /// The node must stop. A second request skips all waits.
     Stop { cause: StopCause },
@@ -89,23 +91,25 @@ pub enum Event {
 pub enum Action {
     /// Write the service's files and create its process: answered by `Spawned` or `SpawnFailed`.
     Spawn { role: Role, run: RunId },
-    /// Answer a request to reboot: whether the cluster can do without this node. If so, this node holds the lock, and the machine is expected to go
-    /// down within [`super::policy::REBOOT_PATIENCE`].
+    /// Answer a request to reboot: whether the cluster can do without this node. If so, this node holds the lock, and
+    /// the machine is expected to go down within [`super::policy::REBOOT_PATIENCE`].
     AnswerReboot(SafetyOutcome),
-    /// Send SIGTERM to the process of `run`. For a broker with controllers, first inform them that it shuts down; `RunFact::ShutdownAnnounced` is on disk
-    /// by then.
+    /// Send SIGTERM to the process of `run`. For a broker with controllers, first inform them that it shuts down;
+    /// `RunFact::ShutdownAnnounced` is on disk by then.
     Terminate { role: Role, run: RunId },
     /// Send SIGKILL to the process group of `run`.
     Kill { role: Role, run: RunId },
     /// Send SIGQUIT to the JVM of `run`, which then prints a thread dump.
     Dump { role: Role, run: RunId },
-    /// Respond to the broker of `run` in place of this node's ZooKeeper, which has stopped: the broker's session has expired.
+    /// Respond to the broker of `run` in place of this node's ZooKeeper, which has stopped: the broker's session has
+    /// expired.
     AnswerAsZooKeeper { run: RunId },
     /// Fence this node's KRaft broker whenever it unfences itself, for [`super::policy::KEEP_FENCED`].
     KeepFenced { session: SessionId },
     /// Sync ZooKeeper's snapshots to disk, so that they survive a power failure.
     SyncSnapshots,
-    /// Write this fact about `run` to the record on disk, so that the next supervisor knows it, even after a power failure.
+    /// Write this fact about `run` to the record on disk, so that the next supervisor knows it, even after a power
+    /// failure.
     RecordFact { role: Role, run: RunId, fact: RunFact },
     /// Nothing is left to do for this dead run: the record on disk may forget it.
     ForgetRun { role: Role, run: RunId },
@@ -144,9 +148,11 @@ pub enum Probe {
     Ensemble,
     /// Read `/brokers/ids/N` through the supervisor's own ZooKeeper session.
     Registration { ask: u64 },
-    /// Close this ZooKeeper session of a broker that is gone. `exited`: it is this node's broker, and its process has certainly exited.
+    /// Close this ZooKeeper session of a broker that is gone. `exited`: it is this node's broker, and its process has
+    /// certainly exited.
     Fence { ask: u64, session: SessionId, exited: bool },
-    /// Check whether the kernels of these nodes respond, with one connection each, within [`super::policy::MACHINE_LIMIT`].
+    /// Check whether the kernels of these nodes respond, with one connection each, within
+    /// [`super::policy::MACHINE_LIMIT`].
     Machines { ask: u64, nodes: Vec<NodeName> },
     /// Challenge the supervisor of this node through ZooKeeper, or find the challenge that it has not answered yet.
     Challenge { ask: u64, node: NodeName },
@@ -156,16 +162,18 @@ pub enum Probe {
     Failover { ask: u64 },
     /// Make a small synced write in each data directory of the running JVMs.
     Disks,
-    /// Read the documents that the supervisors share, through a separate ZooKeeper session, and publish this node's health (`presence`).
+    /// Read the documents that the supervisors share, through a separate ZooKeeper session, and publish this node's
+    /// health (`presence`).
     SharedState { ask: u64, presence: Presence },
-    /// Ask the gate (the safety check of `kafka-node can-reboot`) whether the cluster can do without this node. The check
-    /// may take `limit`, in place of [`PROBE_LIMIT`].
+    /// Ask the gate (the safety check of `kafka-node can-reboot`) whether the cluster can do without this node. The
+    /// check may take `limit`, in place of [`PROBE_LIMIT`].
     Safety { ask: u64, powers_off: bool, limit: Duration },
     /// Acquire the maintenance lock, which a node holds while it may be down, or confirm that this node holds it.
     Lock { ask: u64, reason: &'static str, roll: String },
     /// Release the maintenance lock, if this node holds it.
     Unlock { ask: u64 },
-    /// Make this node's broker the leader of the partitions whose preferred replica it is, unless Kafka's settings forbid it.
+    /// Make this node's broker the leader of the partitions whose preferred replica it is, unless Kafka's settings
+    /// forbid it.
     Elect { ask: u64 },
     /// Record this result of this node's step in a rolling restart.
     RecordStep { ask: u64, id: String, result: StepResult },
@@ -182,7 +190,8 @@ pub enum Probe {
 }
 
 impl Probe {
-    /// The event that replaces an answer that could not be obtained, for this `reason`; `None` if the supervisor waits for the real answer.
+    /// The event that replaces an answer that could not be obtained, for this `reason`; `None` if the supervisor waits
+    /// for the real answer.
     pub fn unanswered(&self, reason: &str) -> Option<Event> {
         let reason = reason.to_owned();
         Some(match *self {
@@ -216,8 +225,9 @@ impl Probe {
     }
 }
 
-/// Every probe is answered within this time, if only by a `TimedOut` or `Unreadable`. If an answer is lost, the supervisor sends the probe again
-/// after twice this time, so that a lost answer causes a delay but never blocks the supervisor.
+/// Every probe is answered within this time, if only by a `TimedOut` or `Unreadable`. If an answer is lost, the
+/// supervisor sends the probe again after twice this time, so that a lost answer causes a delay but never blocks the
+/// supervisor.
 pub const PROBE_LIMIT: Duration = Duration::from_secs(5);
 
 /// The time that the safety check has for planned maintenance. It reads the state of every partition and the

@@ -1,7 +1,7 @@
-//! Fencing: the supervisor closes the ZooKeeper session of a broker that is gone. Other brokers then take over its partitions at once, and its next
-//! start does not fail with NodeExists. Without fencing, both wait until the session expires (18 s by default).
-//! In KRaft mode the supervisor tells a controller that the broker is gone. "Session" then means the epoch of the broker's registration, which
-//! expires after 5 s.
+//! Fencing: the supervisor closes the ZooKeeper session of a broker that is gone. Other brokers then take over its
+//! partitions at once, and its next start does not fail with NodeExists. Without fencing, both wait until the session
+//! expires (18 s by default). In KRaft mode the supervisor tells a controller that the broker is gone. "Session" then
+//! means the epoch of the broker's registration, which expires after 5 s.
 //! `node` (a crash), `suspicion` (a hang or a stalled disk) and `machines` (a dead machine) add the sessions to close.
 //!
 //! # States and events
@@ -12,7 +12,8 @@
 //! asked --Forbidden--> none: the session expires after its timeout
 //! ```
 //! # Invariants
-//! - Only sessions of runs that are gone, as far as any node can tell, are closed. A late or repeated request cannot affect another run.
+//! - Only sessions of runs that are gone, as far as any node can tell, are closed. A late or repeated request cannot
+//!   affect another run.
 //! - The session of a running broker of this node is closed only while the broker serves no client (see `suspicion`).
 
 use crate::model::{FenceOutcome, FencedBroker, Moment, Notice, Role, RunId, SessionId, WaitReason};
@@ -47,8 +48,8 @@ struct PendingSession {
 }
 
 impl Fencing {
-    /// The broker run is proven dead, but its last log lines are not read yet. `sessions` may still be open; the session with the broker's
-    /// registration is last.
+    /// The broker run is proven dead, but its last log lines are not read yet. `sessions` may still be open; the
+    /// session with the broker's registration is last.
     pub(super) fn note_death(&mut self, now: Moment, run: RunId, sessions: &[SessionId]) {
         self.unread = Some(run);
         self.cancel_running(Some(run));
@@ -57,8 +58,8 @@ impl Fencing {
         }
     }
 
-    /// The last log lines of a dead broker run are read. `sessions` are those that were not known at its death; empty after a clean stop, in which
-    /// the broker closed its own session.
+    /// The last log lines of a dead broker run are read. `sessions` are those that were not known at its death; empty
+    /// after a clean stop, in which the broker closed its own session.
     pub(super) fn note_end(&mut self, now: Moment, run: RunId, sessions: &[SessionId], out: &mut Context) {
         self.note_death(now, run, sessions);
         self.unread = None;
@@ -120,7 +121,8 @@ impl Fencing {
         }
     }
 
-    /// Handles the result of an attempt. A failure is announced only if there is a `quorum`, because without one it is expected.
+    /// Handles the result of an attempt. A failure is announced only if there is a `quorum`, because without one it is
+    /// expected.
     pub(super) fn handle(&mut self, now: Moment, ask: u64, outcome: FenceOutcome, quorum: bool, out: &mut Context) {
         if !self.timer.is_answer(ask) {
             return; // the attempt was cancelled

@@ -61,7 +61,8 @@ impl Jvms {
         self.quorum
     }
 
-    /// The role of the second quorum member, which a node runs only during a migration to KRaft. No JVM of this node waits for it.
+    /// The role of the second quorum member, which a node runs only during a migration to KRaft. No JVM of this node
+    /// waits for it.
     pub(super) fn other_quorum(&self) -> Role {
         if self.quorum == Role::ZooKeeper { Role::Controller } else { Role::ZooKeeper }
     }

@@ -117,7 +117,8 @@ mod tests {
         Progress { cpu: Duration::from_millis(seconds), storage_bytes: seconds << 20, ..Progress::default() }
     }
 
-    /// The second and the reason of the SIGKILL within three hours. `shutdown`: from this second on the machine goes down.
+    /// The second and the reason of the SIGKILL within three hours. `shutdown`: from this second on the machine goes
+    /// down.
     fn killed(grace: Duration, shutdown: u64, poll: fn(u64) -> Option<Progress>) -> Option<(u64, SignalReason)> {
         let mut timer = KillTimer::begin(at(0), grace);
         (0..3 * 3600).find_map(|second| {

@@ -1,5 +1,5 @@
-//! The state of a node that goes down for a stop, a reboot, or its step in a rolling restart. `roll_step` implements the state `Step`, `down_request`
-//! the state `Asking` (may this node go down?), and `stop` the state `Stopping`.
+//! The state of a node that goes down for a stop, a reboot, or its step in a rolling restart. `roll_step` implements
+//! the state `Step`, `down_request` the state `Asking` (may this node go down?), and `stop` the state `Stopping`.
 //!
 //! ```text
 //! Staying --its step in a rolling restart--> Step --its next program can run--> Asking --allowed--> Step, which records the beginning,

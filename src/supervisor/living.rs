@@ -1,8 +1,9 @@
-//! The state `Running` of a service: probes the JVM, and tracks whether it responds, whether it is serving, and whether a broker is in sync.
-//! `Service::tick` sends the probes, and `node` passes in the replies.
+//! The state `Running` of a service: probes the JVM, and tracks whether it responds, whether it is serving, and whether
+//! a broker is in sync. `Service::tick` sends the probes, and `node` passes in the replies.
 //!
-//! There is no time limit for a quorum. If the quorum is lost, only the displayed state changes, because the cause is elsewhere. A ZooKeeper server
-//! that reports that it is not serving does respond; only a server that does not respond at all can be hung.
+//! There is no time limit for a quorum. If the quorum is lost, only the displayed state changes, because the cause is
+//! elsewhere. A ZooKeeper server that reports that it is not serving does respond; only a server that does not respond
+//! at all can be hung.
 
 use std::time::Duration;
 
@@ -49,8 +50,9 @@ pub(super) struct LiveRun {
     pub(super) in_sync: PollTimer,
     /// The last result of `in_sync`; `None` before the first one, and after the broker was no longer ready.
     pub(super) sync: Option<InSyncOutcome>,
-    /// The first and the last time at which the broker responded but was not registered: ZooKeeper had no registration of it, or in KRaft mode its
-    /// own list of brokers lacked it. `None` while the broker is registered or does not respond.
+    /// The first and the last time at which the broker responded but was not registered: ZooKeeper had no registration
+    /// of it, or in KRaft mode its own list of brokers lacked it. `None` while the broker is registered or does not
+    /// respond.
     unregistered: Option<(Moment, Moment)>,
     /// A session that held the registration before this run began, so it cannot belong to this run.
     pub(super) previous_session: Option<SessionId>,
@@ -133,7 +135,8 @@ impl LiveRun {
         self.unregistered.get_or_insert((now, now)).1 = now;
     }
 
-    /// Why the service is not ready. `None` if a quorum member responds but lacks a quorum: the supervisor knows which members are missing.
+    /// Why the service is not ready. `None` if a quorum member responds but lacks a quorum: the supervisor knows which
+    /// members are missing.
     pub(super) fn missing(&self, now: Moment, role: Role, out: &Context) -> Option<WaitReason> {
         let since = now.since(self.health.answered);
         if let Some(error) = self.health.unknown().filter(|_| !self.answers && self.served()) {
@@ -159,7 +162,8 @@ impl LiveRun {
         })
     }
 
-    /// The session that holds the registration, and whether the time of that read proves that the session belongs to this run.
+    /// The session that holds the registration, and whether the time of that read proves that the session belongs to
+    /// this run.
     pub(super) fn holder(&self, now: Moment) -> Option<(SessionId, bool)> {
         let proof = self.level == Level::Ready && self.closed.is_some_and(|at| now.since(at) <= SESSION_PROOF);
         Some((self.registered?, proof))
@@ -215,7 +219,8 @@ impl Service {
                 } else if lists_itself {
                     live.unregistered = None;
                 } else {
-                    // A broker that the controllers have removed from the list retries with its old epoch forever, and never registers again.
+                    // A broker that the controllers have removed from the list retries with its old epoch forever, and
+                    // never registers again.
                     live.note_unregistered(now);
                 }
                 Probed::Responds
@@ -257,7 +262,8 @@ impl Service {
             now + PATIENT_INTERVAL.min(interval)
         });
         if live.silent {
-            live.probe.bring_forward(now + PATIENT_INTERVAL); // a JVM that was hung only briefly must get a chance to respond
+            // a JVM that was hung only briefly must get a chance to respond
+            live.probe.bring_forward(now + PATIENT_INTERVAL);
         }
     }
 
@@ -296,8 +302,8 @@ impl Service {
         let (served, serves) = match role {
             Role::ZooKeeper | Role::Controller => (live.answers, live.answers && live.role.is_some()),
             Role::Kafka => {
-                // In KRaft mode the list of brokers in the metadata is enough: it lacks every broker that a controller has fenced. In ZooKeeper mode
-                // the registration is up to date sooner than the list.
+                // In KRaft mode the list of brokers in the metadata is enough: it lacks every broker that a controller
+                // has fenced. In ZooKeeper mode the registration is up to date sooner than the list.
                 let registered = live.registered.is_some() || out.policy.quorum == Role::Controller;
                 let serves = live.answers && live.listed && registered;
                 (serves, serves)
@@ -376,8 +382,8 @@ impl Service {
         }
     }
 
-    /// Whether the running service is hung. A run that was never ready is left alone: it is starting or recovering. A broker that responds has
-    /// finished both, since Kafka opens its listener only after it has registered.
+    /// Whether the running service is hung. A run that was never ready is left alone: it is starting or recovering. A
+    /// broker that responds has finished both, since Kafka opens its listener only after it has registered.
     pub(super) fn verdict(&self, now: Moment, out: &Context) -> Verdict {
         let Some(live) = self.live() else { return Verdict::Healthy };
         let verdict = if live.served() { live.health.judge(now, out.late, &out.policy) } else { Verdict::Healthy };

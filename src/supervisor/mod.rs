@@ -1,10 +1,12 @@
 //! The decisions of one node's supervisor, as a pure state machine: when ZooKeeper and Kafka start, stop and restart.
 //!
-//! `runtime::node` passes it events and the time, and executes the actions that it returns. Start reading at [`event`], which defines both, and at
-//! [`node`], which combines the services. Side effects are in `runtime`, `jvm` and `cluster`.
+//! `runtime::node` passes it events and the time, and executes the actions that it returns. Start reading at [`event`],
+//! which defines both, and at [`node`], which combines the services. Side effects are in `runtime`, `jvm` and
+//! `cluster`.
 //!
-//! Names in all files: a *run* is one JVM process from its start to its exit. A *quorum member* is a ZooKeeper server or a KRaft controller. `ask` is
-//! the number that matches a reply to its request. `out` is the `Context`, which holds the policy and collects the actions.
+//! Names in all files: a *run* is one JVM process from its start to its exit. A *quorum member* is a ZooKeeper server
+//! or a KRaft controller. `ask` is the number that matches a reply to its request. `out` is the `Context`, which holds
+//! the policy and collects the actions.
 
 // Every combination of state and event is written out.
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants))]

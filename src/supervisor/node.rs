@@ -1,7 +1,7 @@
 //! The supervisor of one node: its services, the quorum that they depend on, the stop, and the node's own state.
 //!
-//! `runtime::node` and the simulation in `tests/sim` call it. It has no side effects: it receives events and the time, and returns actions, so that a
-//! test can simulate thousands of starts and crashes per second.
+//! `runtime::node` and the simulation in `tests/sim` call it. It has no side effects: it receives events and the time,
+//! and returns actions, so that a test can simulate thousands of starts and crashes per second.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -31,7 +31,8 @@ use super::watchdog::token::Token;
 
 /// What is known of the other quorum members is valid for this long: three polls and one lost answer.
 const ENSEMBLE_VALID: Duration = Duration::from_secs(3 * ENSEMBLE_INTERVAL.as_secs() + 2 * PROBE_LIMIT.as_secs());
-/// The other quorum members are polled only after this node's own server has had this long to start serving: it usually needs less.
+/// The other quorum members are polled only after this node's own server has had this long to start serving: it usually
+/// needs less.
 const ENSEMBLE_DELAY: Duration = Duration::from_secs(1);
 
 /// Decides everything about the JVMs of one node.
@@ -78,7 +79,8 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    /// A supervisor whose services begin to wait for their start at once. It adopts services that an earlier supervisor left running.
+    /// A supervisor whose services begin to wait for their start at once. It adopts services that an earlier supervisor
+    /// left running.
     pub fn new(policy: Policy, past: &FoundRuns, now: Moment, rng: Rng) -> Supervisor {
         let (actions, next_run, others) = (VecDeque::new(), policy.first_run, Machines::new(now, &policy.others));
         let mut out = Context { policy, actions, rng, next_run, asks: 0, late: Duration::ZERO };
@@ -246,8 +248,8 @@ impl Supervisor {
 
     /// The process of `run` is gone. The supervisor closes its sessions at once, so that other nodes take over.
     fn handle_death(&mut self, now: Moment, role: Role, run: RunId) {
-        // A broker that was asked to stop closes its ZooKeeper session itself, and its last log lines say so. KRaft controllers do not learn from the
-        // broker that it has exited.
+        // A broker that was asked to stop closes its ZooKeeper session itself, and its last log lines say so. KRaft
+        // controllers do not learn from the broker that it has exited.
         let is_orderly_stop =
             self.jvms[role].stopping_run().is_some_and(|stopping| stopping.killed.is_none() && stopping.hang.is_none());
         if role == Role::Kafka && is_orderly_stop && self.jvms.quorum() != Role::Controller {
@@ -263,8 +265,9 @@ impl Supervisor {
 
     /// The process of `run` exited, or could not be created.
     fn handle_end(&mut self, now: Moment, role: Role, run: RunId, end: Result<(ExitStatus, Evidence), SpawnFailure>) {
-        // A broker that did not log a complete stop may not have closed its session. If kafka-node told the broker that its session had expired, the
-        // broker did not close it. KRaft controllers never learn from the broker that it has exited.
+        // A broker that did not log a complete stop may not have closed its session. If kafka-node told the broker that
+        // its session had expired, the broker did not close it. KRaft controllers never learn from the broker that it
+        // has exited.
         let expired = self.leaving.stop().is_some_and(|stop| stop.quorum == Quorum::GivenUp { expires_session: true });
         let uses_zookeeper = self.jvms.quorum() != Role::Controller;
         let closed = uses_zookeeper && !expired && matches!(&end, Ok((_, evidence)) if evidence.said_stopped);
@@ -281,7 +284,8 @@ impl Supervisor {
         }
     }
 
-    /// The supervisor's own loop woke up too late. Responses that it missed meanwhile do not count as silence of a service.
+    /// The supervisor's own loop woke up too late. Responses that it missed meanwhile do not count as silence of a
+    /// service.
     fn note_lateness(&mut self, now: Moment) {
         let late = self.poll_timeout().map_or(Duration::ZERO, |due| now.since(due));
         if late >= LATE_TOLERANCE {
@@ -330,7 +334,8 @@ impl Supervisor {
         }
     }
 
-    /// Whether to restart a service that exited. During a stop, the quorum member is restarted as long as Kafka needs it.
+    /// Whether to restart a service that exited. During a stop, the quorum member is restarted as long as Kafka needs
+    /// it.
     fn wanted(&self, role: Role) -> bool {
         self.leaving.stop().is_none_or(|stop| {
             role != Role::Kafka && !self.jvms.broker().is_down() && !matches!(stop.quorum, Quorum::GivenUp { .. })
@@ -365,10 +370,11 @@ impl Supervisor {
     }
 }
 
-/// The quorum as this node sees it: from its own server, and from polls of the other members if its own server cannot tell.
+/// The quorum as this node sees it: from its own server, and from polls of the other members if its own server cannot
+/// tell.
 impl Supervisor {
-    /// Polls the other quorum members while this node's own server is not serving. A node without a server polls them while it waits for a quorum,
-    /// while it stops, and while its broker does not respond.
+    /// Polls the other quorum members while this node's own server is not serving. A node without a server polls them
+    /// while it waits for a quorum, while it stops, and while its broker does not respond.
     pub(super) fn tick_ensemble(&mut self, now: Moment) {
         let has_member = self.out.policy.roles.member();
         let service = if has_member { self.jvms.member() } else { self.jvms.broker() };
@@ -407,8 +413,9 @@ impl Supervisor {
 
     /// Whether there is a quorum that a broker can start on. One of these is enough:
     /// - This node's own server is serving.
-    /// - Another member is serving, and this node has no server, or its server has not joined the others for [`LOCAL_QUORUM_PATIENCE`]. That time
-    ///   begins when the others start serving: before that, there was no quorum to join.
+    /// - Another member is serving, and this node has no server, or its server has not joined the others for
+    ///   [`LOCAL_QUORUM_PATIENCE`]. That time begins when the others start serving: before that, there was no quorum to
+    ///   join.
     /// - This node has no server, and its broker is ready.
     pub(super) fn quorum(&self, now: Moment) -> bool {
         let fresh = self.ensemble_view_is_fresh(now);

@@ -1,4 +1,5 @@
-//! The settings that `runtime` passes to a new supervisor, and the supervisor's fixed time limits and thresholds, each with its reason.
+//! The settings that `runtime` passes to a new supervisor, and the supervisor's fixed time limits and thresholds, each
+//! with its reason.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ pub struct Policy {
     pub advertised: String,
     /// What this cluster's quorum consists of: ZooKeeper servers, or KRaft controllers.
     pub quorum: Role,
-    /// The quorum member that this node runs besides `quorum` while the cluster migrates from ZooKeeper to KRaft. The broker does not need it.
+    /// The quorum member that this node runs besides `quorum` while the cluster migrates from ZooKeeper to KRaft. The
+    /// broker does not need it.
     pub other_member: Option<Role>,
     /// Every other voting member of the quorum, in the configuration's order.
     pub peers: Vec<NodeName>,
@@ -64,7 +66,8 @@ pub const BACKOFF: [Duration; 8] = [
 ];
 /// The longest backoff; also used after a failure that a restart cannot fix.
 pub const BACKOFF_CAP: Duration = Duration::from_secs(60);
-/// A service that was ready for this long restarts without backoff. Backoff is for services that crash before they are ready, or soon after.
+/// A service that was ready for this long restarts without backoff. Backoff is for services that crash before they are
+/// ready, or soon after.
 pub const BACKOFF_RESET: Duration = Duration::from_secs(10);
 /// Backoff varies randomly by up to this many percent either way, so that nodes do not restart at the same time.
 pub const JITTER_PERCENT: u64 = 10;
@@ -83,23 +86,24 @@ pub const ENSEMBLE_INTERVAL: Duration = Duration::from_secs(2);
 pub const PREFLIGHT_VALID: Duration = Duration::from_secs(30);
 /// Time between reads of the ISRs once the broker is in sync. Before that, they are read at the probe interval.
 pub const IN_SYNC_INTERVAL: Duration = Duration::from_secs(10);
-/// How long the controller may take to send the cluster's metadata to a newly registered broker. It needs less than a second, unless it cannot
-/// connect to the broker.
+/// How long the controller may take to send the cluster's metadata to a newly registered broker. It needs less than a
+/// second, unless it cannot connect to the broker.
 pub const LISTED_WITHIN: Duration = Duration::from_secs(5);
 /// Time between polls of the progress of a start or stop.
 pub const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// If the registration could not be read for this long (while there is a quorum), the broker starts anyway: it refuses a second registration itself,
-/// so the worst case is one exit with code 1.
+/// If the registration could not be read for this long (while there is a quorum), the broker starts anyway: it refuses
+/// a second registration itself, so the worst case is one exit with code 1.
 pub const REGISTRATION_PATIENCE: Duration = Duration::from_secs(60);
-/// A registration seen for this long was not left behind by a crashed broker: Kafka 2.6's session timeout is 18 s, and the largest that a ZooKeeper
-/// with tickTime 2000 grants is 40 s.
+/// A registration seen for this long was not left behind by a crashed broker: Kafka 2.6's session timeout is 18 s, and
+/// the largest that a ZooKeeper with tickTime 2000 grants is 40 s.
 pub const REGISTRATION_TAKEN_AFTER: Duration = Duration::from_secs(60);
 /// How long Kafka waits for this node's own ZooKeeper while other servers are already serving.
 pub const LOCAL_QUORUM_PATIENCE: Duration = Duration::from_secs(60);
 
-/// How long a broker may take to exit after it has closed its logs: stopping its quotas takes 2.4 s. If its ZooKeeper session expires at that very
-/// moment, Kafka 2.6 waits forever for its own controller, which has already stopped (`ZooKeeperClient.close`).
+/// How long a broker may take to exit after it has closed its logs: stopping its quotas takes 2.4 s. If its ZooKeeper
+/// session expires at that very moment, Kafka 2.6 waits forever for its own controller, which has already stopped
+/// (`ZooKeeperClient.close`).
 pub const CLOSED_GRACE: Duration = Duration::from_secs(5);
 /// A broker that is starting delays a stop. After this long without progress the broker gets SIGTERM.
 pub const DEFER_PATIENCE: Duration = Duration::from_secs(30);
@@ -107,23 +111,26 @@ pub const DEFER_PATIENCE: Duration = Duration::from_secs(30);
 pub const PROLONG_IF_WITHIN: Duration = Duration::from_secs(15);
 /// How much the grace period is extended at a time.
 pub const PROLONG_BY: Duration = Duration::from_secs(30);
-/// ZooKeeper's time from SIGTERM to SIGKILL, or `[stop] grace` if that is shorter. ZooKeeper has no shutdown hook and exits at once, but flushing to
-/// a slow disk may take this long.
+/// ZooKeeper's time from SIGTERM to SIGKILL, or `[stop] grace` if that is shorter. ZooKeeper has no shutdown hook and
+/// exits at once, but flushing to a slow disk may take this long.
 pub const ZOOKEEPER_GRACE: Duration = Duration::from_secs(30);
-/// A broker that stops without a quorum hangs. The supervisor helps it to exit after this long if too few quorum members respond to elect a leader,
-/// and after [`QUORUMLESS`] if they could elect one.
+/// A broker that stops without a quorum hangs. The supervisor helps it to exit after this long if too few quorum
+/// members respond to elect a leader, and after [`QUORUMLESS`] if they could elect one.
 pub const STOP_QUORUMLESS: Duration = Duration::from_secs(3);
-/// If a ZooKeeper server has not been serving for this long, the cluster does without it: a start and an election take 2 to 5 s.
+/// If a ZooKeeper server has not been serving for this long, the cluster does without it: a start and an election take
+/// 2 to 5 s.
 pub const QUORUMLESS: Duration = Duration::from_secs(15);
 /// Time between queries whether the machine goes down, while the node stops. Each one runs `systemctl`.
 pub const SHUTDOWN_INTERVAL: Duration = Duration::from_secs(3);
 /// SIGKILL is repeated after this long: a process in an uninterruptible wait exits only when the wait ends.
 pub const KILL_AGAIN: Duration = Duration::from_secs(30);
 
-/// A registration that is read this soon after a broker opened its listener is the broker's own, whatever its output says: the broker registered
-/// before that, and ZooKeeper expires no session sooner (two ticks). A registration that is read later may belong to another broker with the same id.
+/// A registration that is read this soon after a broker opened its listener is the broker's own, whatever its output
+/// says: the broker registered before that, and ZooKeeper expires no session sooner (two ticks). A registration that is
+/// read later may belong to another broker with the same id.
 pub const SESSION_PROOF: Duration = Duration::from_secs(4);
-/// Time between attempts to close the session of a dead run. During the first [`FENCE_EAGER`] they are five times as frequent.
+/// Time between attempts to close the session of a dead run. During the first [`FENCE_EAGER`] they are five times as
+/// frequent.
 pub const FENCE_AGAIN: Duration = Duration::from_secs(1);
 /// See [`FENCE_AGAIN`].
 pub const FENCE_EAGER: Duration = Duration::from_secs(3);
@@ -175,7 +182,8 @@ pub const CHALLENGE_AGAIN: Duration = Duration::from_secs(10);
 pub const OUTAGE_FRESH: Duration = Duration::from_secs(2);
 /// A machine that went missing this long ago is not fenced: ZooKeeper grants no longer session with tickTime 2000.
 pub const OUTAGE_LIMIT: Duration = Duration::from_secs(40);
-/// In a large cluster [`WITNESS_INTERVAL`] grows by this much for each node, so that a node reads 25 presences a second.
+/// In a large cluster [`WITNESS_INTERVAL`] grows by this much for each node, so that a node reads 25 presences a
+/// second.
 pub const WITNESS_SPACING: Duration = Duration::from_millis(40);
 /// Time between reads of the other nodes' reports while this node waits for them to confirm that a machine is dead.
 pub const WITNESS_INTERVAL: Duration = Duration::from_millis(300);
@@ -192,12 +200,13 @@ pub const LATE_TOLERANCE: Duration = Duration::from_millis(500);
 pub const COLLECTING_LIMIT: Duration = Duration::from_secs(30);
 /// This many seconds of running time cancel one second of garbage collection pauses (jvmquake's default).
 pub const COLLECTING_WEIGHT: u32 = 5;
-/// A heap that is this full after a collection, in percent, is too small for its contents. If the heap has free space, the pauses come from forced
-/// collections and are no reason to restart the JVM.
+/// A heap that is this full after a collection, in percent, is too small for its contents. If the heap has free space,
+/// the pauses come from forced collections and are no reason to restart the JVM.
 pub const HEAP_FULL_PERCENT: u64 = 85;
 /// Time between the thread dump and the signal that stops the JVM.
 pub const DUMP_TIME: Duration = Duration::from_secs(2);
-/// An answer about the restart token is ignored if its request is older than this. The session that holds the token survives longer without contact: 10 s.
+/// An answer about the restart token is ignored if its request is older than this. The session that holds the token
+/// survives longer without contact: 10 s.
 pub const TOKEN_FRESH: Duration = Duration::from_secs(2);
 /// Time between attempts to acquire the restart token.
 pub const TOKEN_AGAIN: Duration = Duration::from_secs(2);
@@ -208,8 +217,9 @@ pub const TOKEN_LIMIT: Duration = Duration::from_secs(600);
 
 /// Time between reads of the documents that the supervisors of the cluster share.
 pub const SHARED_INTERVAL: Duration = Duration::from_secs(5);
-/// Replaces [`SHARED_INTERVAL`] in KRaft mode, where the documents are in a Kafka topic and each read starts a process. While another node holds the
-/// lock, or after a failed read, the interval is [`LOCK_AGAIN`], because a change is likely soon.
+/// Replaces [`SHARED_INTERVAL`] in KRaft mode, where the documents are in a Kafka topic and each read starts a process.
+/// While another node holds the lock, or after a failed read, the interval is [`LOCK_AGAIN`], because a change is
+/// likely soon.
 pub const TOPIC_INTERVAL: Duration = Duration::from_secs(10);
 /// Time between safety checks after a denial: each check starts a process and reads the state of the whole cluster.
 pub const SAFETY_INTERVAL: Duration = Duration::from_secs(5);
@@ -223,7 +233,8 @@ pub const RETURN_LIMIT: Duration = Duration::from_secs(1800);
 
 /// Storage traffic that counts as progress of a start or stop, in bytes since the last poll that was evaluated.
 pub const PROGRESS_BYTES: u64 = 64 * 1024;
-/// CPU use that counts as progress, in percent of one core since the last poll: reconnecting to a lost quorum takes about 1 %.
+/// CPU use that counts as progress, in percent of one core since the last poll: reconnecting to a lost quorum takes
+/// about 1 %.
 pub const PROGRESS_CPU_PERCENT: u32 = 5;
 
 impl Policy {

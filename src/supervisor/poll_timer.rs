@@ -1,5 +1,6 @@
-//! A timer for a repeated request: when the next one is due, whether a reply is pending, and which reply counts. The timer is a field of the state
-//! that polls, and is dropped with that state. This file also computes the backoff before `service` restarts a JVM.
+//! A timer for a repeated request: when the next one is due, whether a reply is pending, and which reply counts. The
+//! timer is a field of the state that polls, and is dropped with that state. This file also computes the backoff before
+//! `service` restarts a JVM.
 
 use std::time::Duration;
 
@@ -55,8 +56,8 @@ impl PollTimer {
         PollTimer { when: When::Due(at), ..PollTimer::default() }
     }
 
-    /// Whether to send a request now. For requests without a number: the id of the run identifies their reply. After `Due` and `TimedOut` the request
-    /// counts as sent.
+    /// Whether to send a request now. For requests without a number: the id of the run identifies their reply. After
+    /// `Due` and `TimedOut` the request counts as sent.
     #[must_use]
     pub(super) fn poll(&mut self, now: Moment) -> Poll {
         let due = match self.when {
@@ -73,7 +74,8 @@ impl PollTimer {
         self.extension = limit.saturating_sub(PROBE_LIMIT);
     }
 
-    /// The pause after a read of the whole cluster whose reply has just arrived: `interval`, or longer after a slow read.
+    /// The pause after a read of the whole cluster whose reply has just arrived: `interval`, or longer after a slow
+    /// read.
     pub(super) fn paced(&self, now: Moment, interval: Duration) -> Duration {
         let took = self.sent_at().map_or(Duration::ZERO, |at| now.since(at));
         interval.max((took * PAUSE_PER_READ).min(LONGEST_PAUSE))
@@ -140,7 +142,8 @@ impl PollTimer {
         self.bring_forward(at);
     }
 
-    /// Moves the next request forward to `at`, if it was due later. Does nothing if the timer is idle or a reply is pending.
+    /// Moves the next request forward to `at`, if it was due later. Does nothing if the timer is idle or a reply is
+    /// pending.
     pub(super) fn bring_forward(&mut self, at: Moment) {
         if let When::Due(later) = &mut self.when {
             *later = at.min(*later);
@@ -155,8 +158,9 @@ impl PollTimer {
     }
 }
 
-/// The next time for a poll that repeats every `interval`. All polls with the same interval are due at the same instant, so that an idle node wakes
-/// up once for all of them. The result is between half and one and a half intervals away.
+/// The next time for a poll that repeats every `interval`. All polls with the same interval are due at the same
+/// instant, so that an idle node wakes up once for all of them. The result is between half and one and a half intervals
+/// away.
 pub(super) fn next_aligned(now: Moment, interval: Duration) -> Moment {
     let nanos = interval.as_nanos().max(1);
     let elapsed = Duration::from_nanos(u64::try_from(now.since_origin().as_nanos() % nanos).unwrap_or(0));

@@ -1,6 +1,6 @@
-//! This node's step in a rolling restart, and reboots that a user requested: what the node checks and records before it goes down, and after it is
-//! back. A step is one node's restart, reload or reboot. `cluster_sync` calls this file with the shared plan of the rolling restart. The gate is the
-//! safety check that `down_request` runs.
+//! This node's step in a rolling restart, and reboots that a user requested: what the node checks and records before it
+//! goes down, and after it is back. A step is one node's restart, reload or reboot. `cluster_sync` calls this file with
+//! the shared plan of the rolling restart. The gate is the safety check that `down_request` runs.
 //!
 //! # States and events of a step
 //! ```text
@@ -10,9 +10,12 @@
 //!   '--- Record(Done) <--- healthy for `settle` --- Finish, read by the next supervisor or after the boot
 //! ```
 //! # Invariants
-//! - If the beginning of a step could not be recorded, the node asks the gate again, because the gate's earlier permission is outdated.
-//! - A step is recorded as begun before the node goes down, and as done only after the node has been healthy for `settle` afterwards.
-//! - If a step was begun but the node did not go down, whatever crashed in between, the node repeats it once, and only once.
+//! - If the beginning of a step could not be recorded, the node asks the gate again, because the gate's earlier
+//!   permission is outdated.
+//! - A step is recorded as begun before the node goes down, and as done only after the node has been healthy for
+//!   `settle` afterwards.
+//! - If a step was begun but the node did not go down, whatever crashed in between, the node repeats it once, and only
+//!   once.
 //! - A step that has happened is not repeated, however often the supervisor is replaced afterwards.
 
 use crate::model::{
@@ -29,7 +32,8 @@ use super::poll_timer::PollTimer;
 use super::service::Service;
 use super::stop::After;
 
-/// This node's step, as far as this supervisor is working on it. While the node asks the gate, the step is the purpose of a [`DownRequest`].
+/// This node's step, as far as this supervisor is working on it. While the node asks the gate, the step is the purpose
+/// of a [`DownRequest`].
 #[derive(Debug)]
 pub(super) struct RollStep {
     /// The id of the rolling restart; empty for a reboot that a user requested.
@@ -73,8 +77,8 @@ impl Comeback {
         Comeback { progressed: now, last_poll: None, fewest_behind: u32::MAX }
     }
 
-    /// Handles a poll of the counters of `run`. Only the broker's first run counts: one that keeps crashing repeats the same
-    /// work. CPU time does not count, because a broker uses it whether it catches up or not.
+    /// Handles a poll of the counters of `run`. Only the broker's first run counts: one that keeps crashing repeats the
+    /// same work. CPU time does not count, because a broker uses it whether it catches up or not.
     pub(super) fn look(&mut self, now: Moment, kafka: &Service, run: RunId, progress: Progress) {
         let Some(live) = kafka.live().filter(|live| live.run.id == run && kafka.starts == 1) else { return };
         let Some((at, before)) = self.last_poll.replace((now, progress)) else { return };
@@ -96,7 +100,8 @@ impl Supervisor {
     pub(super) fn follow_roll(&mut self, now: Moment) {
         self.advance_step(now);
         let (Leaving::Staying, Some(shared)) = (&self.leaving, &self.cluster.shared) else { return };
-        // While there is an order to stop all nodes, the gate allows everything. An old order would let every node go down at once.
+        // While there is an order to stop all nodes, the gate allows everything. An old order would let every node go
+        // down at once.
         if shared.cluster_stop.is_some() {
             return;
         }
@@ -120,8 +125,8 @@ impl Supervisor {
                     RollVerb::Reload => false,
                 };
                 let result = if has_not_happened && tries > 1 {
-                    // A crash of the supervisor can explain one repetition. A node that goes down again and again is worse than a rolling restart
-                    // that stops.
+                    // A crash of the supervisor can explain one repetition. A node that goes down again and again is
+                    // worse than a rolling restart that stops.
                     Some(StepResult::Failed(format!(
                         "the node tried {tries} times to {verb}, but kept running; check journalctl -u kafka-node on the node"
                     )))
@@ -183,8 +188,8 @@ impl Supervisor {
         }
     }
 
-    /// Asks the gate from `at` on whether this node may begin its step. If the node asked before, the beginning of the step could not be recorded, or
-    /// may not have been, and the gate's permission is outdated.
+    /// Asks the gate from `at` on whether this node may begin its step. If the node asked before, the beginning of the
+    /// step could not be recorded, or may not have been, and the gate's permission is outdated.
     fn request_step(&mut self, at: Moment) {
         let Some(RollStep { id, verb, .. }) = self.leaving.step() else { return };
         let purpose = Purpose::Step { roll: id.clone(), verb: *verb };
@@ -224,8 +229,8 @@ impl Supervisor {
                     RollVerb::Reboot => self.out.act(Action::Reboot),
                 };
             }
-            // The rolling restart was paused, ended or replaced in the meantime. The node releases the lock once it is healthy. If an earlier
-            // supervisor began this step, it would be repeated forever, so it counts as failed.
+            // The rolling restart was paused, ended or replaced in the meantime. The node releases the lock once it is
+            // healthy. If an earlier supervisor began this step, it would be repeated forever, so it counts as failed.
             (MarkOutcome::Refused(failure), StepResult::Began) => {
                 *stage = Stage::Record(StepResult::Failed(failure), PollTimer::due(now));
                 return;

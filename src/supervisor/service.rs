@@ -1,4 +1,5 @@
-//! One supervised service: its states, its runs (one for each JVM process), and the backoff between them. All services in `jvms` have the same states.
+//! One supervised service: its states, its runs (one for each JVM process), and the backoff between them. All services
+//! in `jvms` have the same states.
 //!
 //! ```text
 //!            +----------------------------- backoff over ------------------------------+
@@ -8,8 +9,8 @@
 //!            |          +-- stop, hang --> Stopping (SIGTERM, then SIGKILL) --(exited)--> Down, or Backoff
 //!            +--- stop --> Down
 //! ```
-//! Timers are fields of the state that armed them, so leaving the state clears them. `waiting.rs`, `living.rs` and `stop.rs` implement the states
-//! Waiting, Running and Stopping.
+//! Timers are fields of the state that armed them, so leaving the state clears them. `waiting.rs`, `living.rs` and
+//! `stop.rs` implement the states Waiting, Running and Stopping.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -58,24 +59,27 @@ pub(super) struct Run {
     pub(super) pid: Option<i32>,
     /// When the supervisor requested its start.
     pub(super) born: Moment,
-    /// When ZooKeeper first responded, or the broker was first ready. Before that, the run never counts as hung, and a SIGTERM does not lead to a
-    /// controlled shutdown.
+    /// When ZooKeeper first responded, or the broker was first ready. Before that, the run never counts as hung, and a
+    /// SIGTERM does not lead to a controlled shutdown.
     pub(super) served: Option<Moment>,
     /// The ZooKeeper sessions that certainly belong to this broker; see `FoundRun::sessions`.
     pub(super) sessions: Vec<SessionId>,
-    /// The session that held the broker's registration when it was last read. Closing another session moves no leaderships: an authorizer has a
-    /// session too.
+    /// The session that held the broker's registration when it was last read. Closing another session moves no
+    /// leaderships: an authorizer has a session too.
     registered: Option<SessionId>,
-    /// The broker logs its sessions. Then no other evidence counts: another broker with the same id could have taken over the registration.
+    /// The broker logs its sessions. Then no other evidence counts: another broker with the same id could have taken
+    /// over the registration.
     logs_sessions: bool,
-    /// The controllers were told that this broker shuts down, or may have been told. They keep this run out of every ISR from then on.
+    /// The controllers were told that this broker shuts down, or may have been told. They keep this run out of every
+    /// ISR from then on.
     pub(super) shutdown_announced: bool,
     /// The process is gone, but it is not known yet how it exited.
     dead: bool,
 }
 
 impl Run {
-    /// The broker logged this session. Returns `true` if the session is new: a client logs its session again each time it reconnects.
+    /// The broker logged this session. Returns `true` if the session is new: a client logs its session again each time
+    /// it reconnects.
     pub(super) fn name_session(&mut self, session: SessionId) -> bool {
         self.logs_sessions = true;
         let new = !self.sessions.contains(&session);
@@ -85,9 +89,9 @@ impl Run {
         new
     }
 
-    /// This session holds the registration of the broker's id. If the broker logs its sessions, the session belongs to this run only if it was
-    /// logged; otherwise `proof` decides. Returns the session that held the registration before, and whether the list has changed; `None` if the
-    /// session does not belong to this run.
+    /// This session holds the registration of the broker's id. If the broker logs its sessions, the session belongs to
+    /// this run only if it was logged; otherwise `proof` decides. Returns the session that held the registration
+    /// before, and whether the list has changed; `None` if the session does not belong to this run.
     pub(super) fn register(&mut self, session: SessionId, proof: bool) -> Option<(Option<SessionId>, bool)> {
         let belongs_to_run = if self.logs_sessions { self.sessions.contains(&session) } else { proof };
         belongs_to_run.then(|| {
@@ -102,14 +106,16 @@ impl Run {
         self.registered.or(self.sessions.last().copied())
     }
 
-    /// Whether exit code 143 of a KRaft broker is a clean stop only if the broker's log says so. A broker that gets SIGTERM during its startup exits
-    /// with 143 as well, but leaves its logs open (`BrokerServer.shutdown` does nothing unless STARTED, Kafka 4.3.1). A broker that was ready, and
-    /// whose log4j file hides such lines, needs no proof.
+    /// Whether exit code 143 of a KRaft broker is a clean stop only if the broker's log says so. A broker that gets
+    /// SIGTERM during its startup exits with 143 as well, but leaves its logs open (`BrokerServer.shutdown` does
+    /// nothing unless STARTED, Kafka 4.3.1). A broker that was ready, and whose log4j file hides such lines, needs no
+    /// proof.
     fn must_log_stop(&self) -> bool {
         self.logs_sessions || self.served.is_none()
     }
 
-    /// Marks the process as gone. Returns the sessions that it left open, which the supervisor must close; `None` if its death was already known.
+    /// Marks the process as gone. Returns the sessions that it left open, which the supervisor must close; `None` if
+    /// its death was already known.
     pub(super) fn die(&mut self) -> Option<Vec<SessionId>> {
         self.registered = None;
         let is_new = !std::mem::replace(&mut self.dead, true);
@@ -162,8 +168,8 @@ impl Context {
 }
 
 impl Service {
-    /// A service that waits for its start, or that adopts the run of an earlier supervisor. A service that this node does not have is permanently
-    /// down.
+    /// A service that waits for its start, or that adopts the run of an earlier supervisor. A service that this node
+    /// does not have is permanently down.
     pub(super) fn new(roles: Roles, now: Moment, past: &FoundRuns, out: &mut Context) -> Service {
         let role = roles.name();
         let mut service = Service {
@@ -269,7 +275,8 @@ impl Service {
         self.since = now;
     }
 
-    /// Starts a new run. `previous_session` is a session that held the broker's registration before, so it cannot belong to this run.
+    /// Starts a new run. `previous_session` is a session that held the broker's registration before, so it cannot
+    /// belong to this run.
     pub(super) fn spawn(&mut self, now: Moment, previous_session: Option<SessionId>, out: &mut Context) {
         let (role, run) = (self.role(), out.next_run);
         out.next_run = run.next();
@@ -297,14 +304,16 @@ impl Service {
         let role = self.role();
         let Some(current) = self.run_mut(run).filter(|current| current.pid.is_none()) else { return };
         current.pid = Some(pid);
-        // Otherwise the run is already stopping: the stop overtook this event, and the signal was already ordered for this run.
+        // Otherwise the run is already stopping: the stop overtook this event, and the signal was already ordered for
+        // this run.
         if let Some(live) = self.live_run(run) {
             live.begin_probing(now, now + EAGER_INTERVAL);
             out.say(Notice::Spawned { role, run, pid });
         }
     }
 
-    /// The process of `run` exited, or could not be created. `wanted`: start the service again. Returns the run; `None` if the event is outdated.
+    /// The process of `run` exited, or could not be created. `wanted`: start the service again. Returns the run; `None`
+    /// if the event is outdated.
     pub(super) fn handle_end(
         &mut self,
         now: Moment,
@@ -349,8 +358,8 @@ impl Service {
         }
     }
 
-    /// Does what is due. `quorum`: there is a quorum, so a broker can start and stop. `is_fencing`: a session of the last run is being closed, which
-    /// removes its registration.
+    /// Does what is due. `quorum`: there is a quorum, so a broker can start and stop. `is_fencing`: a session of the
+    /// last run is being closed, which removes its registration.
     pub(super) fn tick(&mut self, now: Moment, quorum: bool, is_fencing: bool, out: &mut Context) {
         if matches!(&self.state, State::Backoff { until, .. } if *until <= now) {
             self.enter(now, State::Waiting(Wait::new(now)));

@@ -1,5 +1,6 @@
 //! Whether the machine goes down while the node stops. Neither SIGTERM nor the unit's state tells, and a shutdown can
-//! begin in the middle of a stop, so the supervisor asks systemd until it exits. Only a stop in a shutdown has a time limit.
+//! begin in the middle of a stop, so the supervisor asks systemd until it exits. Only a stop in a shutdown has a time
+//! limit.
 
 use crate::model::{Moment, SystemOutcome};
 

@@ -1,5 +1,5 @@
-//! The supervisor as users see it: the node's own state, what the services wait for, and the status line, all made from the same facts. `runtime`
-//! calls [`Supervisor::view`] for `status`, `why` and systemd's STATUS=.
+//! The supervisor as users see it: the node's own state, what the services wait for, and the status line, all made from
+//! the same facts. `runtime` calls [`Supervisor::view`] for `status`, `why` and systemd's STATUS=.
 
 use crate::model::{
     BrokerReadiness, InSyncOutcome, Intervention, Moment, NodeName, NodeState, Notice, Partitions, QuorumAnswer,
@@ -247,7 +247,8 @@ impl Supervisor {
         (!roles.member() || self.jvms.member().ready().is_some()) && (!roles.kafka || broker)
     }
 
-    /// Whether the node is moving towards readiness: a process is starting, or the checks before a start are in progress.
+    /// Whether the node is moving towards readiness: a process is starting, or the checks before a start are in
+    /// progress.
     fn under_way(&self) -> bool {
         let member = match &self.jvms.member().state {
             State::Waiting(wait) => wait.blockers.is_empty(),

@@ -1,10 +1,13 @@
-//! The stop of the node: first Kafka (delayed while it starts or recovers), then ZooKeeper, then the supervisor exits. The node does not wait for other
-//! nodes, except for those whose kafka-node is too old to stop a broker without a quorum.
-//! `node` passes the stop request in; the gate (the safety check in `down_request`) may delay it. This file also stops single JVMs: SIGTERM, a grace
-//! period that is extended while the stop progresses (`kill_timer`), then SIGKILL, which is repeated.
+//! The stop of the node: first Kafka (delayed while it starts or recovers), then ZooKeeper, then the supervisor exits.
+//! The node does not wait for other nodes, except for those whose kafka-node is too old to stop a broker without a
+//! quorum.
+//! `node` passes the stop request in; the gate (the safety check in `down_request`) may delay it. This file also stops
+//! single JVMs: SIGTERM, a grace period that is extended while the stop progresses (`kill_timer`), then SIGKILL, which
+//! is repeated.
 //!
-//! A broker that stops without a quorum hangs until it is killed, or until something on the client port of a ZooKeeper server tells it that its
-//! session has expired (ADR 11). In that case ZooKeeper stops first, and kafka-node responds in its place.
+//! A broker that stops without a quorum hangs until it is killed, or until something on the client port of a ZooKeeper
+//! server tells it that its session has expired (ADR 11). In that case ZooKeeper stops first, and kafka-node responds
+//! in its place.
 
 use std::time::Duration;
 
@@ -56,8 +59,8 @@ pub(super) enum Quorum {
     There,
     /// There has been none since this moment, and a broker is stopping.
     Missing(Moment),
-    /// The supervisor no longer waits for a quorum: this node's ZooKeeper stops and stays down. `expires_session` is set once kafka-node listens
-    /// in its place, and tells the broker that its session has expired.
+    /// The supervisor no longer waits for a quorum: this node's ZooKeeper stops and stays down. `expires_session` is
+    /// set once kafka-node listens in its place, and tells the broker that its session has expired.
     GivenUp { expires_session: bool },
 }
 
@@ -104,8 +107,8 @@ impl Supervisor {
         }
     }
 
-    /// The cluster does not need this node now: no broker is running here, and no ZooKeeper server that is serving or was serving a moment ago. A
-    /// server that has just started may be the one that the others need for their quorum.
+    /// The cluster does not need this node now: no broker is running here, and no ZooKeeper server that is serving or
+    /// was serving a moment ago. A server that has just started may be the one that the others need for their quorum.
     pub(super) fn serves_nothing(&self, now: Moment) -> bool {
         let lost = self.local_unready.is_some_and(|since| now.since(since) >= QUORUMLESS);
         self.jvms.broker().live().is_none() && (lost || self.jvms.member().live().is_none())
@@ -164,23 +167,24 @@ impl Supervisor {
         }
     }
 
-    /// Nodes that are stopping too, and whose kafka-node is too old to stop a broker without a quorum. This node's ZooKeeper keeps running for their
-    /// brokers.
+    /// Nodes that are stopping too, and whose kafka-node is too old to stop a broker without a quorum. This node's
+    /// ZooKeeper keeps running for their brokers.
     pub(super) fn older_nodes(&self, now: Moment) -> Vec<NodeName> {
         let stays = self.stays_until().is_some_and(|until| now < until) && self.jvms.member().ready().is_some();
         let witnesses = self.cluster.shared.iter().filter(|_| stays).flat_map(|shared| &shared.witnesses);
         witnesses.filter(|witness| witness.needs_quorum).map(|witness| witness.node.clone()).collect()
     }
 
-    /// Until when ZooKeeper keeps running at most for the brokers of [`Supervisor::older_nodes`]; `None` until this node's own broker has stopped,
-    /// and after a second stop request.
+    /// Until when ZooKeeper keeps running at most for the brokers of [`Supervisor::older_nodes`]; `None` until this
+    /// node's own broker has stopped, and after a second stop request.
     fn stays_until(&self) -> Option<Moment> {
         self.leaving.stop().filter(|stop| !stop.no_waits && self.jvms.broker().is_down())?;
         Some(self.end_of_wait(self.jvms.broker().since))
     }
 
     /// When a wait within the stop ends that began at `since`: after one grace period, or when the machine's shutdown
-    /// leaves no more time. All waits of a power-off share one short limit: they also delay the sync of the file systems.
+    /// leaves no more time. All waits of a power-off share one short limit: they also delay the sync of the file
+    /// systems.
     fn end_of_wait(&self, since: Moment) -> Moment {
         let mut end = since + self.out.policy.grace;
         if let Some(requested) = self.shutdown.requested.filter(|_| self.shutdown.powers_off) {
@@ -214,7 +218,8 @@ impl Supervisor {
         self.jvms.broker_mut().terminate(now, reason, grace, &mut self.out);
     }
 
-    /// Restarts the adopted controller, which was started for an earlier phase of a migration. The previous supervisor has acquired the maintenance lock.
+    /// Restarts the adopted controller, which was started for an earlier phase of a migration. The previous supervisor
+    /// has acquired the maintenance lock.
     pub fn restart_controller(&mut self, now: Moment) {
         if self.jvms.quorum() == Role::Controller {
             let grace = self.out.policy.zookeeper_grace();
@@ -229,7 +234,8 @@ impl Supervisor {
         self.jvms.member_mut().terminate(now, SignalReason::Stop, grace, &mut self.out);
     }
 
-    /// If a stopping broker has had no quorum for a while, helps it to exit. If the quorum returns first, the normal stop continues.
+    /// If a stopping broker has had no quorum for a while, helps it to exit. If the quorum returns first, the normal
+    /// stop continues.
     fn stop_without_quorum(&mut self, now: Moment) {
         let (missing, patience) = (self.misses_quorum(now), self.quorum_patience());
         let (Some(stop), Some(run)) = (self.leaving.stop_mut(), self.jvms.broker().run().map(|run| run.id)) else {
@@ -255,7 +261,8 @@ impl Supervisor {
         }
     }
 
-    /// Whether a broker that got SIGTERM for this stop has no quorum: neither this node's ZooKeeper server is serving, nor another one.
+    /// Whether a broker that got SIGTERM for this stop has no quorum: neither this node's ZooKeeper server is serving,
+    /// nor another one.
     fn misses_quorum(&self, now: Moment) -> bool {
         let stops = self
             .jvms
@@ -320,7 +327,8 @@ impl StoppingRun {
 }
 
 impl Service {
-    /// Sends SIGTERM to the current run, if it is running. The run gets `grace` to exit, and more while it makes progress.
+    /// Sends SIGTERM to the current run, if it is running. The run gets `grace` to exit, and more while it makes
+    /// progress.
     pub(super) fn terminate(&mut self, now: Moment, reason: SignalReason, grace: Duration, out: &mut Context) {
         let hang = if let SignalReason::Health(kind) = reason { Some(kind) } else { None };
         let Some(run) = self.begin_stopping(now, hang, grace) else { return };

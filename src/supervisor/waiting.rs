@@ -1,5 +1,6 @@
-//! The state `Waiting` of a service, which `Service::tick` drives. Before its start, a service waits for a successful preflight check of the machine.
-//! Kafka also waits for a quorum, and then until there is no registration under `/brokers/ids/N`, because the broker would exit with NodeExists.
+//! The state `Waiting` of a service, which `Service::tick` drives. Before its start, a service waits for a successful
+//! preflight check of the machine. Kafka also waits for a quorum, and then until there is no registration under
+//! `/brokers/ids/N`, because the broker would exit with NodeExists.
 
 use crate::model::{Moment, Notice, PreflightOutcome, RegistrationOutcome, Role, SessionId, WaitReason};
 
@@ -12,14 +13,15 @@ use super::service::{Context, Service, State};
 #[derive(Debug)]
 pub(super) struct Wait {
     pub(super) preflight: PollTimer,
-    /// When the last preflight check succeeded; `None` before the first one, and after a failure. A quorum member starts at once after a success.
+    /// When the last preflight check succeeded; `None` before the first one, and after a failure. A quorum member
+    /// starts at once after a success.
     passed_at: Option<Moment>,
     /// What blocks the start, according to the last preflight check.
     pub(super) blockers: Vec<WaitReason>,
     /// Polls the registration. Idle without a quorum, and before the first successful preflight check.
     pub(super) registration: PollTimer,
-    /// The last result of `registration`, and since when it has been the same. `None` if there is no result since the last loss of the quorum, and if
-    /// the result was that there is no registration.
+    /// The last result of `registration`, and since when it has been the same. `None` if there is no result since the
+    /// last loss of the quorum, and if the result was that there is no registration.
     pub(super) registration_seen: Option<(Moment, RegistrationOutcome)>,
     /// The last session that held the registration: it cannot belong to the next run.
     previous_session: Option<SessionId>,
@@ -41,8 +43,8 @@ impl Wait {
         }
     }
 
-    /// Sends the probes that are due, and announces new reasons. `is_fencing`: a session of the last run is being closed, which removes its
-    /// registration.
+    /// Sends the probes that are due, and announces new reasons. `is_fencing`: a session of the last run is being
+    /// closed, which removes its registration.
     pub(super) fn tick(&mut self, now: Moment, role: Role, quorum: bool, is_fencing: bool, out: &mut Context) {
         if !quorum {
             // Without a quorum, the registration as last read is worthless.

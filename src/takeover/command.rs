@@ -1,7 +1,8 @@
-//! Parses a Java command line into a [`Jvm`], the description of a service that kafka-node did not start. `running` and `import::unit` call it.
+//! Parses a Java command line into a [`Jvm`], the description of a service that kafka-node did not start. `running` and
+//! `import::unit` call it.
 //!
-//! A JVM is identified by its main class. So it does not matter whether a unit, an init script, supervisord or a shell started it, with a stock
-//! script, a vendor's script or no script.
+//! A JVM is identified by its main class. So it does not matter whether a unit, an init script, supervisord or a shell
+//! started it, with a stock script, a vendor's script or no script.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,8 +26,8 @@ pub struct Jvm {
     pub pid: i32,
     /// Start time in clock ticks since boot. Together with the pid, it identifies the process.
     pub start_time: u64,
-    /// The absolute path of `java`. The path on the command line is preferred, because it may be a link that stays valid after an update. If that
-    /// path is relative, this is the kernel's path of the program.
+    /// The absolute path of `java`. The path on the command line is preferred, because it may be a link that stays
+    /// valid after an update. If that path is relative, this is the kernel's path of the program.
     pub program: PathBuf,
     /// Java's options in their original order, without the class path.
     pub args: Vec<String>,
@@ -79,7 +80,8 @@ impl fmt::Display for ServiceManager {
     }
 }
 
-/// Main classes of both services, including those of vendors. If a JVM has another main class, its properties file identifies the service.
+/// Main classes of both services, including those of vendors. If a JVM has another main class, its properties file
+/// identifies the service.
 const MAIN_CLASSES: [(&str, Role); 5] = [
     ("kafka.Kafka", Role::Kafka),
     // Confluent's packages before 6.0.
@@ -105,8 +107,8 @@ pub(super) const WITH_VALUE: [&str; 9] = [
 pub(super) const JSVC: [&str; 2] = ["jsvc", "jsvc.exec"];
 
 impl Jvm {
-    /// Returns the JVM that a command line starts in `directory`, if it is one of the services. The main class identifies the service; for any other
-    /// class, the properties file does.
+    /// Returns the JVM that a command line starts in `directory`, if it is one of the services. The main class
+    /// identifies the service; for any other class, the properties file does.
     pub(super) fn recognized(
         words: &[String],
         directory: &Path,
@@ -127,7 +129,8 @@ impl Jvm {
         Jvm::parse(words, (at, role), directory, environment)
     }
 
-    /// Parses a command line whose main class is at the index `main`. Fields that are not on the command line stay empty.
+    /// Parses a command line whose main class is at the index `main`. Fields that are not on the command line stay
+    /// empty.
     fn parse(
         words: &[String],
         (main, role): (usize, Role),
@@ -237,7 +240,8 @@ pub(super) fn main_role(class: &str) -> Option<Role> {
     MAIN_CLASSES.iter().find(|(name, _)| *name == class).map(|(_, role)| *role)
 }
 
-/// Replaces each argument file (`@FILE`) in a Java command line with its content. Java expands no such files after the main class.
+/// Replaces each argument file (`@FILE`) in a Java command line with its content. Java expands no such files after the
+/// main class.
 fn with_argument_files(words: &[String], directory: &Path, read: ReadFile<'_>) -> Vec<String> {
     let is_java = words.first().is_some_and(|word| Path::new(word).ends_with("java"));
     let main = words.iter().position(|word| main_role(word).is_some()).unwrap_or(words.len());
@@ -259,7 +263,8 @@ fn role_of_properties(text: &str) -> Option<Role> {
     is_broker.then_some(Role::Kafka).or(is_member.then_some(Role::ZooKeeper))
 }
 
-/// Converts a path to an absolute path, relative to `directory`, and removes the `..` that scripts leave in it (`/opt/kafka/bin/../libs`).
+/// Converts a path to an absolute path, relative to `directory`, and removes the `..` that scripts leave in it
+/// (`/opt/kafka/bin/../libs`).
 pub(super) fn absolute(directory: &Path, path: &str) -> PathBuf {
     let mut absolute = PathBuf::new();
     for part in directory.join(path).components() {

@@ -1,6 +1,8 @@
-//! Moves a node that was set up by hand to kafka-node, and back: `import` writes the configuration, `takeover` replaces the running services.
+//! Moves a node that was set up by hand to kafka-node, and back: `import` writes the configuration, `takeover` replaces
+//! the running services.
 //!
-//! A file in this folder has no side effects, unless its first lines list them. The command line and exit codes are in `cli`.
+//! A file in this folder has no side effects, unless its first lines list them. The command line and exit codes are in
+//! `cli`.
 
 pub mod command;
 pub mod import;

@@ -1,4 +1,5 @@
-//! Finds the ZooKeeper and Kafka JVMs that run on this machine, and reads their settings from `/proc/PID`, for `import` and `takeover`.
+//! Finds the ZooKeeper and Kafka JVMs that run on this machine, and reads their settings from `/proc/PID`, for `import`
+//! and `takeover`.
 //!
 //! Only the properties file distinguishes a controller from a broker. All other properties are read by `import`.
 //!
@@ -25,10 +26,12 @@ const SUPERVISORS: [&str; 6] = ["supervisord", "runsv", "s6-supervise", "supervi
 /// Units in which a login shell or a script runs. These units do not restart a JVM that was started there.
 const LOGIN_UNITS: [&str; 8] = ["user@", "ssh", "cron", "atd", "rc-local", "getty@", "serial-getty@", "ambari-agent"];
 
-/// Returns every JVM of the two services, in the order of their pids. `root` is `/`, or the root of a similar directory tree.
+/// Returns every JVM of the two services, in the order of their pids. `root` is `/`, or the root of a similar directory
+/// tree.
 ///
 /// # Errors
-/// The file of a JVM that cannot be read: an ordinary user may read only a few files about the processes of other users.
+/// The file of a JVM that cannot be read: an ordinary user may read only a few files about the processes of other
+/// users.
 pub fn jvms(root: &Path) -> Result<Vec<Jvm>, String> {
     let mut jvms = pids(&root.join("proc"))
         .into_iter()
@@ -96,13 +99,13 @@ fn jvm(root: &Path, pid: i32) -> Result<Option<Jvm>, String> {
         manager,
         ..jvm
     };
-    // An exiting process loses its files in `/proc` one by one, the command line among the first. So discard the result if the command line has
-    // changed.
+    // An exiting process loses its files in `/proc` one by one, the command line among the first. So discard the result
+    // if the command line has changed.
     Ok(Some(jvm.with_role(root)).filter(|_| command_line(&at("")).is_ok_and(|now| now == command)))
 }
 
-/// Completes the arguments of a JVM whose command line the kernel truncates before the main class. If the JVM seems to be one of the services, the
-/// missing arguments are taken from its unit.
+/// Completes the arguments of a JVM whose command line the kernel truncates before the main class. If the JVM seems to
+/// be one of the services, the missing arguments are taken from its unit.
 fn complete_words(root: &Path, pid: i32, command: &[u8]) -> Result<Option<Vec<String>>, String> {
     let mut words = strings(command);
     let is_java = words.first().is_some_and(|word| word.rsplit('/').next() == Some("java"));
@@ -118,7 +121,8 @@ fn complete_words(root: &Path, pid: i32, command: &[u8]) -> Result<Option<Vec<St
         ));
     };
     let Some(jvm) = started_by(root, &name) else { return Ok(None) };
-    // The last argument is truncated. That is usually the class path, the longest argument, so drop everything from it on.
+    // The last argument is truncated. That is usually the class path, the longest argument, so drop everything from it
+    // on.
     let complete = words.iter().position(|word| WITH_VALUE.contains(&word.as_str())).unwrap_or(words.len() - 1);
     words.truncate(complete);
     words.extend(Jvm { args: Vec::new(), ..jvm }.arguments());
@@ -162,7 +166,8 @@ fn exhibitor(root: &Path) -> Option<String> {
 }
 
 impl Jvm {
-    /// Sets the role to controller if the properties file below `root` says so, because brokers and controllers have the same main class.
+    /// Sets the role to controller if the properties file below `root` says so, because brokers and controllers have
+    /// the same main class.
     pub(super) fn with_role(mut self, root: &Path) -> Jvm {
         let text = read_text(root, &below(root, &self.properties)).unwrap_or_default();
         if effective(&self, text.as_bytes()).get("process.roles").is_some_and(|roles| roles == "controller") {

@@ -1,4 +1,5 @@
-//! Reads files for `import` and `running` below a directory `root`, which is `/` or holds a copy of another machine's files.
+//! Reads files for `import` and `running` below a directory `root`, which is `/` or holds a copy of another machine's
+//! files.
 //!
 //! Effects: reads files.
 

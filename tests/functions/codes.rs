@@ -1,7 +1,7 @@
 //! The stable codes in the source of `src/model`, in their order.
 
-/// The codes that the function `code` of the type `of` returns. Its match is exhaustive, so its arms have all codes there are, apart from those of
-/// another type.
+/// The codes that the function `code` of the type `of` returns. Its match is exhaustive, so its arms have all codes
+/// there are, apart from those of another type.
 pub fn codes_of<'a>(source: &'a str, of: &str) -> Vec<&'a str> {
     let methods = source.split(&format!("\nimpl {of} {{")).nth(1).expect("the type has methods");
     let function = methods.split("pub fn code(").nth(1).and_then(|rest| rest.split("\n    }\n").next());

@@ -1,4 +1,5 @@
-//! The rate limit between logged records and written entries, compared with a model of journald's limit and with a simple count.
+//! The rate limit between logged records and written entries, compared with a model of journald's limit and with a
+//! simple count.
 //!
 //! Times are arguments, so minutes of log floods take milliseconds.
 
@@ -330,8 +331,8 @@ fn entries_of_kafka_node_wait_for_one_batch_at_most_and_keep_their_order() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
 
-    /// The limit: no window of journald may contain more than its burst, except for kafka-node's own entries and for what `close` must write at once
-    /// (the open folds and one entry per origin).
+    /// The limit: no window of journald may contain more than its burst, except for kafka-node's own entries and for
+    /// what `close` must write at once (the open folds and one entry per origin).
     #[test]
     fn no_window_of_journald_holds_more_than_its_burst_and_every_record_is_accounted_for(
         steps in proptest::collection::vec(model::step(), 1..400),

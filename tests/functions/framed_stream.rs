@@ -1,5 +1,5 @@
-//! Converts a log in Kafka's stock layout to the stream that the same records produce in kafka-node's layout. Only for tests. It parses the layout
-//! with its own code, independent of kafka-node's.
+//! Converts a log in Kafka's stock layout to the stream that the same records produce in kafka-node's layout. Only for
+//! tests. It parses the layout with its own code, independent of kafka-node's.
 
 /// The first line of a record in the stock layout: `[date] LEVEL rest`.
 fn head(line: &str) -> Option<(&str, &str, &str)> {
@@ -9,8 +9,9 @@ fn head(line: &str) -> Option<(&str, &str, &str)> {
     (known && date.len() == 23 && date.starts_with("20")).then_some((date, level, rest))
 }
 
-/// Frames each record of `log`. Lines that belong to no record stay unchanged. The message of a record ends with ` (logger)`. Below it is its stack
-/// trace: lines up to the next record that start with an exception, a frame or a cause.
+/// Frames each record of `log`. Lines that belong to no record stay unchanged. The message of a record ends with
+/// ` (logger)`. Below it is its stack trace: lines up to the next record that start with an exception, a frame or a
+/// cause.
 pub fn framed(log: &str) -> String {
     let lines: Vec<&str> = log.lines().collect();
     let mut stream = String::new();
@@ -30,7 +31,8 @@ pub fn framed(log: &str) -> String {
             message.push(next);
             at += 1;
         }
-        // Some samples were cut before the logger, or lack the first line of a stack trace. Such a record stays unchanged.
+        // Some samples were cut before the logger, or lack the first line of a stack trace. Such a record stays
+        // unchanged.
         let torn = lines.get(at).is_some_and(|next| next.starts_with('\t'));
         if torn || !ends_with_logger(message[message.len() - 1]) {
             stream.push_str(line);

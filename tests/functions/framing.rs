@@ -1,7 +1,7 @@
 //! `logs::Framer` from outside: recorded and hand-written streams, and properties of any stream.
 //!
-//! `tests/functions/framing/*.txt` were recorded: log4j 1.2.17 with the rendered layout, and ZooKeeper 3.5.8 with it on OpenJDK 11.0.32.1 with a requested
-//! thread dump (paths changed).
+//! `tests/functions/framing/*.txt` were recorded: log4j 1.2.17 with the rendered layout, and ZooKeeper 3.5.8 with it on
+//! OpenJDK 11.0.32.1 with a requested thread dump (paths changed).
 
 mod any_stream;
 mod stream;

@@ -1,5 +1,6 @@
-//! The maintenance lock while the shared documents move from ZooKeeper to the topic: two nodes try to acquire it, and two others move the documents, in
-//! every possible order of their requests. Each request is atomic, as in ZooKeeper and in the topic. The rules are those of `cluster::store::handover`.
+//! The maintenance lock while the shared documents move from ZooKeeper to the topic: two nodes try to acquire it, and
+//! two others move the documents, in every possible order of their requests. Each request is atomic, as in ZooKeeper
+//! and in the topic. The rules are those of `cluster::store::handover`.
 
 use std::collections::HashSet;
 
@@ -146,7 +147,8 @@ fn a_node_that_reads_the_marker_first_would_break_this() {
     assert!(try_all(First::Marker).is_err());
 }
 
-/// The restart token, which is not copied, while the documents move. Each token is a new znode, so there is no version to write on.
+/// The restart token, which is not copied, while the documents move. Each token is a new znode, so there is no version
+/// to write on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct TokenWorld {
     marker: Marker,
@@ -174,7 +176,8 @@ enum Taker {
 }
 
 impl TokenWorld {
-    /// The world after the next request of participant `at`; `None` if it has ended. `checks` is the rule that is tested.
+    /// The world after the next request of participant `at`; `None` if it has ended. `checks` is the rule that is
+    /// tested.
     fn after(&self, at: Node, checks: bool) -> Option<TokenWorld> {
         let mut world = self.clone();
         let next = match (self.participants[at], self.marker) {

@@ -1,7 +1,7 @@
 //! The performance counters of JVMs: files of real brokers, files with wrong content, and files of another kind.
 //!
-//! `tests/functions/hsperf/` contains the files of Kafka 2.6.0 on Java 11 and 17 (G1, heap of 320 MB), idle and in the middle of a full collection (a class
-//! histogram was requested). Only the paths in its strings were shortened.
+//! `tests/functions/hsperf/` contains the files of Kafka 2.6.0 on Java 11 and 17 (G1, heap of 320 MB), idle and in the
+//! middle of a full collection (a class histogram was requested). Only the paths in its strings were shortened.
 
 use std::fs;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};

@@ -275,7 +275,8 @@ fn unreadable_files_are_reported() {
     set(SERVER, 0o000);
     tree.write("proc/5/cmdline", "java\0kafka.Kafka\0/opt/kafka/config/server.properties\0");
     tree.write("proc/5/environ", "");
-    // Root can read the file anyway. In that case run the command as another user, with a copy of the program that this user may execute.
+    // Root can read the file anyway. In that case run the command as another user, with a copy of the program that this
+    // user may execute.
     let as_nobody = fs::read(tree.at(SERVER)).is_ok();
     let ended = tree.import_as(as_nobody, &[]);
     let words = format!("error: TREE/{SERVER} cannot be read: permission denied; run import as root\n");

@@ -1,5 +1,5 @@
-//! The output of real JVMs (`tests/functions/recorded/README.md`), cut at random places, compared with a listing of its records: priority, logger, thread,
-//! number of lines, exception, first line of the message.
+//! The output of real JVMs (`tests/functions/recorded/README.md`), cut at random places, compared with a listing of its
+//! records: priority, logger, thread, number of lines, exception, first line of the message.
 //!
 //! `UPDATE=1 cargo test --test functions recorded` rewrites the listings.
 

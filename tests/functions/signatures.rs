@@ -1,7 +1,8 @@
-//! The table of known problems, tested with the output of JVMs: `tests/functions/signatures/CODE.txt`, or `CODE--WHERE.txt` for another sample.
+//! The table of known problems, tested with the output of JVMs: `tests/functions/signatures/CODE.txt`, or
+//! `CODE--WHERE.txt` for another sample.
 //!
-//! The first line of a sample names the service, and says whether the output comes from a real JVM or was written after its source code.
-//! `clean--*.txt` are complete runs that ended without a problem.
+//! The first line of a sample names the service, and says whether the output comes from a real JVM or was written after
+//! its source code. `clean--*.txt` are complete runs that ended without a problem.
 
 use std::fs;
 use std::path::Path;

@@ -1,8 +1,8 @@
-//! `tests/functions/states.md`: the effect of each event in each state of the Kafka service. The test generates the page with the real supervisor, so it is
-//! always current.
+//! `tests/functions/states.md`: the effect of each event in each state of the Kafka service. The test generates the
+//! page with the real supervisor, so it is always current.
 //!
-//! A script of events brings a new supervisor into each state. Then the test applies one more event and notes the effect. `UPDATE=1 cargo test --test
-//! states` rewrites the page; review its diff like code.
+//! A script of events brings a new supervisor into each state. Then the test applies one more event and notes the
+//! effect. `UPDATE=1 cargo test --test states` rewrites the page; review its diff like code.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -286,7 +286,8 @@ const EVENTS: [Told; 19] = [
     ("10 min pass", |d| d.pass(Duration::from_secs(600))),
 ];
 
-/// The effect of an event: the new state if it changed, and the actions and notices. Probes are left out, because they are periodic.
+/// The effect of an event: the new state if it changed, and the actions and notices. Probes are left out, because they
+/// are periodic.
 fn outcome(driver: &Driver, before: ServiceState) -> String {
     let mut text = String::new();
     if driver.state() != before {

@@ -1,6 +1,8 @@
-//! The structure of the source tree: folders import in one direction, files without effects have none, and tests do not sleep.
+//! The structure of the source tree: folders import in one direction, files without effects have none, and tests do not
+//! sleep.
 //!
-//! Each rule is a function from a file to its complaints, and has a test with a bad sample. Panics, wildcard arms and unsafe code are left to clippy.
+//! Each rule is a function from a file to its complaints, and has a test with a bad sample. Panics, wildcard arms and
+//! unsafe code are left to clippy.
 
 use std::fs;
 use std::path::Path;
@@ -33,7 +35,8 @@ const FOLDERS: &[&str] = &[
     "cli",
 ];
 
-/// What a pure file may not mention. The addresses of `std::net` are only numbers and are allowed, but its sockets are not.
+/// What a pure file may not mention. The addresses of `std::net` are only numbers and are allowed, but its sockets are
+/// not.
 const EFFECTS: &[&str] = &[
     "std::fs",
     "std::process",
@@ -63,7 +66,8 @@ const EFFECTS: &[&str] = &[
 ];
 const NOT_IN_PURE: &[&str] = &["HashMap", "HashSet", "async fn", "async move", "thread_local!", "static mut"];
 
-/// A shorter sleep is the interval of a polling loop; a longer one is a fixed wait, which makes a test slow and unreliable.
+/// A shorter sleep is the interval of a polling loop; a longer one is a fixed wait, which makes a test slow and
+/// unreliable.
 const LONGEST_POLL_MS: u64 = 50;
 
 /// A file of `src` or `tests`.
@@ -83,7 +87,8 @@ impl Source {
         Source { path: path.to_owned(), text: text.to_owned(), code: blank(without_tests) }
     }
 
-    /// A file that declares no effects may not use clocks, files, sockets, processes, the environment, threads or async code.
+    /// A file that declares no effects may not use clocks, files, sockets, processes, the environment, threads or async
+    /// code.
     fn is_pure(&self) -> bool {
         !gives_reason(&self.text)
     }

@@ -1,5 +1,5 @@
-//! Checks the unit files against the directives that systemd 219 knows. A directive that it rejects, or interprets differently, would otherwise fail
-//! only on CentOS 7, at boot.
+//! Checks the unit files against the directives that systemd 219 knows. A directive that it rejects, or interprets
+//! differently, would otherwise fail only on CentOS 7, at boot.
 
 use std::path::Path;
 
@@ -78,12 +78,14 @@ const KNOWN_TO_219: &[Allowed] = &[
     timer("Unit", 0, "by name"),
 ];
 
-/// Directives that 219 knows but that its unit must not contain. They imply NoNewPrivileges= for a service with User=. Then SELinux allows no change
-/// of domain before Linux 4.14, and the JVMs would run in init_t, where they may not execute compiled code.
+/// Directives that 219 knows but that its unit must not contain. They imply NoNewPrivileges= for a service with User=.
+/// Then SELinux allows no change of domain before Linux 4.14, and the JVMs would run in init_t, where they may not
+/// execute compiled code.
 const NO_NEW_PRIVILEGES: [&str; 4] =
     ["NoNewPrivileges", "RestrictAddressFamilies", "SystemCallArchitectures", "SystemCallErrorNumber"];
 
-/// Directives that 219 does not know and that its unit does not contain, with the reason why the unit works without them.
+/// Directives that 219 does not know and that its unit does not contain, with the reason why the unit works without
+/// them.
 const UNKNOWN_TO_219: &[Allowed] = &[
     service("SystemCallFilter", 231, "its groups: no capability for any of these calls"),
     service("OOMPolicy", 243, "before it the unit went on after a kill for memory anyway"),
@@ -168,7 +170,8 @@ fn the_kernels_log_can_be_read_and_every_terminal_written() {
 #[test]
 fn the_service_changes_its_selinux_domain_on_centos_7() {
     for Directive { name, .. } in directives_of("kafka-node.service") {
-        // The settings for which systemd 219 to 257 set NoNewPrivileges (`core/execute.c`, `context_has_no_new_privileges`).
+        // The settings for which systemd 219 to 257 set NoNewPrivileges (`core/execute.c`,
+        // `context_has_no_new_privileges`).
         let implies =
             ["SystemCall", "Restrict", "NoNewPrivileges", "PrivateDevices", "ProtectKernel", "LockPersonality"];
         assert!(!implies.iter().any(|start| name.starts_with(start)), "{name}");
@@ -204,7 +207,8 @@ fn the_promises_of_the_unit_hold() {
     assert_eq!(value_of("NotifyAccess"), "main");
     assert_eq!(value_of("KillMode"), "process");
     assert_eq!(value_of("Restart"), "always");
-    // The exit codes for an invalid configuration, and for a stop that an operator requested. The second one is also a success.
+    // The exit codes for an invalid configuration, and for a stop that an operator requested. The second one is also a
+    // success.
     assert_eq!(value_of("RestartPreventExitStatus"), "78 3");
     assert_eq!(value_of("SuccessExitStatus"), "143 3");
     assert_eq!(value_of("StartLimitInterval"), "0");

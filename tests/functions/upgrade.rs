@@ -1,4 +1,5 @@
-//! The decisions of an upgrade one by one: plans as text, the tasks of each stage, and what is refused. `tests/sim/upgrade.rs` runs them together.
+//! The decisions of an upgrade one by one: plans as text, the tasks of each stage, and what is refused.
+//! `tests/sim/upgrade.rs` runs them together.
 
 use kafka_node::cluster::documents::roll::RollState;
 use kafka_node::model::{MigrationPhase, NodeName, Release, UpgradeWork};

@@ -1,4 +1,5 @@
-//! Whole clusters with real supervisors, one at a time: here with ZooKeeper 3.5.8 and Kafka 2.6.0, in `kraft` with Kafka 4. All others are in `long`.
+//! Whole clusters with real supervisors, one at a time: here with ZooKeeper 3.5.8 and Kafka 2.6.0, in `kraft` with
+//! Kafka 4. All others are in `long`.
 
 mod bed;
 mod claims;
@@ -69,8 +70,8 @@ fn three_nodes_started_in_reverse_order_serve_prove_it_and_stop_cleanly() {
     assert!(proof.status.success(), "verify failed:\n{said}");
     stop_all_cleanly(&mut bed, &[1, 2, 3]);
     assert_nothing_left(&bed);
-    // Start the same nodes again with the same data, all at the same time, to show that the clean stop does not depend on a new cluster. The first
-    // node has a valid class data archive; the others have an invalid file in its place.
+    // Start the same nodes again with the same data, all at the same time, to show that the clean stop does not depend
+    // on a new cluster. The first node has a valid class data archive; the others have an invalid file in its place.
     let warm = bed.command(1).arg("warm").output().expect("kafka-node warm");
     assert!(warm.status.success(), "{}", String::from_utf8_lossy(&warm.stderr));
     let archive = std::fs::read(archive_of_kafka(&bed, 1, "jsa")).expect("an archive");

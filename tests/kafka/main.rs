@@ -1,6 +1,7 @@
 //! Real ZooKeeper servers, brokers and controllers on loopback addresses.
 //!
-//! `cargo test` leaves this program out. `cargo xtask test` downloads Kafka and Java and runs it; the tests in `cluster::long` run with `--long`.
+//! `cargo test` leaves this program out. `cargo xtask test` downloads Kafka and Java and runs it; the tests in
+//! `cluster::long` run with `--long`.
 
 #[allow(dead_code)] // each test program needs a part of it
 #[path = "../support/builder.rs"]

@@ -1,5 +1,5 @@
-//! What real releases say about a plan. Every property that kafka-node writes exists in the release that reads it: Kafka ignores a property that it does
-//! not know, so a removed or misspelt one would silently lose its effect.
+//! What real releases say about a plan. Every property that kafka-node writes exists in the release that reads it:
+//! Kafka ignores a property that it does not know, so a removed or misspelt one would silently lose its effect.
 
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;

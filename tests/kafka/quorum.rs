@@ -1,8 +1,8 @@
-//! Controllers and brokers of Kafka 4.4.0 without ZooKeeper, used by `client::kafka::quorum`: find the leader, report a dead broker, find the leader after
-//! the old one died. The same cluster stores the documents that nodes share.
+//! Controllers and brokers of Kafka 4.4.0 without ZooKeeper, used by `client::kafka::quorum`: find the leader, report a
+//! dead broker, find the leader after the old one died. The same cluster stores the documents that nodes share.
 //!
-//! Each JVM is the child of a shell that reads from a pipe, and only the test process has the other end. When the test process ends for any reason,
-//! the pipe closes and the shell kills the JVM.
+//! Each JVM is the child of a shell that reads from a pipe, and only the test process has the other end. When the test
+//! process ends for any reason, the pipe closes and the shell kills the JVM.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -70,7 +70,8 @@ impl Jvm {
         fs::write(data.join("meta.properties"), identity).expect("its identity");
         let listeners: Vec<String> =
             roles.split(',').map(|role| format!("{}://127.0.61.{id}:{}", role.to_uppercase(), port(role))).collect();
-        // The controllers fence a dead broker when its session times out. The timeout is long here, so that only kafka-node can be faster.
+        // The controllers fence a dead broker when its session times out. The timeout is long here, so that only
+        // kafka-node can be faster.
         let text = format!(
             "process.roles={roles}\nnode.id={id}\nlisteners={}\ncontroller.listener.names=CONTROLLER\n\
              listener.security.protocol.map=CONTROLLER:PLAINTEXT,BROKER:PLAINTEXT\ninter.broker.listener.name=BROKER\n\

@@ -1,6 +1,8 @@
-//! Connections of kafka-node to a real broker with TLS and SASL: each kind of store and login that works, and the sentence for each that does not.
+//! Connections of kafka-node to a real broker with TLS and SASL: each kind of store and login that works, and the
+//! sentence for each that does not.
 //!
-//! One broker of Kafka 2.6.0 has a listener for each case. Its certificates are made by `openssl` and `keytool`, as an operator would.
+//! One broker of Kafka 2.6.0 has a listener for each case. Its certificates are made by `openssl` and `keytool`, as an
+//! operator would.
 
 mod broker;
 
@@ -325,7 +327,8 @@ fn a_store_that_only_the_controller_uses_blocks_a_restart_too() {
 static OF_KAFKA: [Acl; 2] =
     [Acl::new_const(Permission::ALL, "auth", ""), Acl::new_const(Permission::READ, "world", "anyone")];
 
-/// With `zookeeper.set.acl`, kafka-node acts with the rights of Kafka's ZooKeeper user, and gives its own znodes the same protection.
+/// With `zookeeper.set.acl`, kafka-node acts with the rights of Kafka's ZooKeeper user, and gives its own znodes the
+/// same protection.
 #[tokio::test]
 async fn a_crashed_broker_is_unregistered_with_kafka_s_rights_only() {
     let server = server();

@@ -1,7 +1,7 @@
 //! JVMs of real servers for the tests of one binary.
 //!
-//! Each is the child of a shell that reads from a pipe, and only the test process has the other end. When the test process ends for any reason, the
-//! pipe closes, and the shell kills the JVM by its pid.
+//! Each is the child of a shell that reads from a pipe, and only the test process has the other end. When the test
+//! process ends for any reason, the pipe closes, and the shell kills the JVM by its pid.
 
 use std::fs;
 use std::os::unix::process::CommandExt;
@@ -9,7 +9,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// The arguments are the directory, `java` and its arguments. The code after `read` runs when the test process has ended.
+/// The arguments are the directory, `java` and its arguments. The code after `read` runs when the test process has
+/// ended.
 const SHELL: &str = r#"dir=$1; shift; "$@" </dev/null & pid=$!; read -r _; kill -9 $pid; wait $pid"#;
 
 pub fn provided(variable: &str) -> String {
@@ -25,7 +26,8 @@ pub fn libs() -> String {
     format!("{}/libs/*", provided("KAFKA_NODE_TEST_KAFKA_HOME"))
 }
 
-/// Starts a server of Kafka 2.6.0 on Java 11, and waits until `serves`. With `removes`, the shell removes `dir` at the end.
+/// Starts a server of Kafka 2.6.0 on Java 11, and waits until `serves`. With `removes`, the shell removes `dir` at the
+/// end.
 pub fn start(
     (dir, removes): (&Path, bool),
     name: &str,

@@ -1,5 +1,5 @@
-//! Runs whose supervisor has died, with real processes: pipes that remain open, runs that the next supervisor did not start, and a supervisor that
-//! executes its own program again.
+//! Runs whose supervisor has died, with real processes: pipes that remain open, runs that the next supervisor did not
+//! start, and a supervisor that executes its own program again.
 
 use std::fs;
 use std::io::{BufRead, BufReader, ErrorKind, Write};
@@ -18,7 +18,8 @@ use tokio::io::AsyncReadExt;
 
 use crate::guard::{Guard, PATIENCE, end_of, example, is_running, run, state_of, until, wait_channel};
 
-/// Writes 1,000 lines, waits for the file `go`, writes 2,000 more, creates the file `said`, and exits when the file `end` exists.
+/// Writes 1,000 lines, waits for the file `go`, writes 2,000 more, creates the file `said`, and exits when the file
+/// `end` exists.
 const TALKER: &str = "i=0; say() { while [ $i -lt $1 ]; do echo line $i; i=$((i+1)); done; }; \
     till() { while [ ! -e $1 ]; do sleep 0.01; done; }; say 1000; till go; say 3000; touch said; till end; exit 7";
 
@@ -93,7 +94,8 @@ fn an_adopted_jvm_gets_signals_and_its_exit_is_noticed_at_once() {
         let (text, closed) = reading.await.expect("the drain");
         assert_eq!(String::from_utf8_lossy(&text), "term\n");
         println!("its end was seen {:?} after that of its pipe", seen.saturating_duration_since(closed));
-        // By now the pid may belong to another process. That process must get no signal, and the result must stay the same.
+        // By now the pid may belong to another process. That process must get no signal, and the result must stay the
+        // same.
         adopted.0.terminate();
         adopted.0.dump();
         adopted.0.kill_group();
@@ -152,7 +154,8 @@ fn a_process_with_a_reused_pid_is_not_adopted() {
 fn a_jvm_without_a_recorded_pid_is_found_by_its_process_tag() {
     let node = Node::new();
     run(async {
-        // Child processes of the run inherit its tag, but must not be mistaken for it: one in its process group, and one (setsid) outside.
+        // Child processes of the run inherit its tag, but must not be mistaken for it: one in its process group, and
+        // one (setsid) outside.
         let script = "sleep 600 & setsid sleep 600 & echo $! >child; while [ ! -e go ]; do sleep 0.01; done; kill %2";
         let mut orphan = node.orphan("unrecorded", script);
         let away = PidGuard(node.pid_in("child").await);
@@ -184,7 +187,8 @@ fn a_sweep_stops_an_unrecorded_jvm_and_keeps_runs_with_a_session() {
         orphan.die();
         let file = node.path().join("runs");
         let text = fs::read_to_string(&file).expect("the record");
-        // A run with a recorded session, an ended run whose session must still be closed, and a run whose process does not exist.
+        // A run with a recorded session, an ended run whose session must still be closed, and a run whose process does
+        // not exist.
         let ended = "run role=kafka run=1 pid=77 start=1 boot=x session=0x7 ended=1";
         let bare = text.lines().last().expect("a line").replace("run=1a2c", "run=1a2d");
         fs::write(&file, format!("{} session=0x8\n{ended}\n{bare}\n", text.trim_end())).expect("written");

@@ -1,4 +1,5 @@
-//! Shared code of the tests with real processes: wait for a condition, read the state of a process, and stop what a failing test left running.
+//! Shared code of the tests with real processes: wait for a condition, read the state of a process, and stop what a
+//! failing test left running.
 
 use std::fs;
 use std::future::Future;

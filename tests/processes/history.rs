@@ -1,6 +1,8 @@
-//! The history: an entry as a line, its files after power cuts, on full disks and after rotation, and the entries of a real node.
+//! The history: an entry as a line, its files after power cuts, on full disks and after rotation, and the entries of a
+//! real node.
 //!
-//! The lock of the node prevents a second writer, as `tests/processes/run.rs` shows. Here the test is only that the second one leaves the history unchanged.
+//! The lock of the node prevents a second writer, as `tests/processes/run.rs` shows. Here the test is only that the
+//! second one leaves the history unchanged.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,4 +1,5 @@
-//! `kafka-node logs` with a fake journalctl that records its arguments: what an operator types, and the resulting command.
+//! `kafka-node logs` with a fake journalctl that records its arguments: what an operator types, and the resulting
+//! command.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +15,8 @@ fn machine() -> TempDir {
     }
     fs::write(dir.path().join("journal/0123/system.journal"), "").expect("written");
     let script = "#!/bin/sh\nprintf '<%s>' \"$@\"\necho\nexit 7\n";
-    // Another process writes the file: a child of another test's thread could inherit our descriptor and make the program "busy".
+    // Another process writes the file: a child of another test's thread could inherit our descriptor and make the
+    // program "busy".
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", "printf %s \"$1\" > \"$2\" && chmod 755 \"$2\"", "sh", script]);
     assert!(shell.arg(dir.path().join("bin/journalctl")).status().expect("sh runs").success());

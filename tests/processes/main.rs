@@ -1,4 +1,5 @@
-//! The program and its parts with real processes, pipes and sockets. A script takes the place of the JVM, so these tests need nothing but cargo.
+//! The program and its parts with real processes, pipes and sockets. A script takes the place of the JVM, so these
+//! tests need nothing but cargo.
 
 mod adoption;
 mod cli;

@@ -1,5 +1,5 @@
-//! The log thread and the notify thread from outside: a child process with its own environment and stderr. The test takes the role of systemd, of a
-//! reader, or of a reader that does not read.
+//! The log thread and the notify thread from outside: a child process with its own environment and stderr. The test
+//! takes the role of systemd, of a reader, or of a reader that does not read.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{SocketAddr, UnixDatagram};

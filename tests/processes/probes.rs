@@ -1,7 +1,7 @@
 //! The probers with small servers that misbehave: incomplete frames, garbage, silence, huge lengths, wrong ids, resets.
 //!
-//! The name of each test is the fault. Every probe must end within its limit and report the right fault. No test waits for a fixed time, only for a
-//! result. The parsers have their own unit tests, and other tests use real servers.
+//! The name of each test is the fault. Every probe must end within its limit and report the right fault. No test waits
+//! for a fixed time, only for a result. The parsers have their own unit tests, and other tests use real servers.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -230,8 +230,8 @@ fn of_two_controllers_that_lead_the_later_elected_one_counts() {
     });
 }
 
-/// Replies of brokers with the topics `open` and `shut`, two partitions each. `User:ANONYMOUS` may describe the cluster and `open`. It asks for both,
-/// and for `gone`.
+/// Replies of brokers with the topics `open` and `shut`, two partitions each. `User:ANONYMOUS` may describe the cluster
+/// and `open`. It asks for both, and for `gone`.
 mod rights {
     use super::*;
 

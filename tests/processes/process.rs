@@ -1,5 +1,5 @@
-//! Real processes: process groups, reaping, signals, pipes, files and the sweep, with fake JVMs that misbehave. A simulation cannot prove how the
-//! kernel behaves.
+//! Real processes: process groups, reaping, signals, pipes, files and the sweep, with fake JVMs that misbehave. A
+//! simulation cannot prove how the kernel behaves.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -47,7 +47,8 @@ fn a_jvm_exits_with_143_on_sigterm_and_gets_no_signal_after_that() {
         running.0.terminate();
         assert_eq!(end_of(&mut running).await, ExitStatus::Code(143));
         assert!(!Path::new(&format!("/proc/{}", running.0.id.pid)).exists(), "it was not reaped");
-        // By now the pid may belong to another process. The signals must not reach it, and the result must stay the same.
+        // By now the pid may belong to another process. The signals must not reach it, and the result must stay the
+        // same.
         running.0.terminate();
         running.0.kill_group();
         assert_eq!(end_of(&mut running).await, ExitStatus::Code(143));
@@ -143,7 +144,8 @@ fn a_flood_blocks_in_a_full_pipe_and_is_complete_when_it_is_drained() {
 
 #[test]
 fn a_pipe_holds_500_kb_without_a_reader() {
-    // 90 bytes a line and its number: what a broker in trouble writes in half a minute, or 2,000 partitions in a recovery.
+    // 90 bytes a line and its number: what a broker in trouble writes in half a minute, or 2,000 partitions in a
+    // recovery.
     const LINES: u64 = 5_400;
     const LEAST: usize = 500_000;
     let home = Home::new(Role::Kafka, &format!("flood {LINES}\nexit 0 0\nrefuse"));
@@ -223,7 +225,8 @@ fn the_child_has_three_descriptors_a_clean_mask_and_leads_its_group() {
         mask & !(0b11 << 31)
     };
     assert_eq!(mask(&status, "SigBlk"), 0, "blocked signals");
-    // This test ignores SIGPIPE, as every Rust program does. Signals that the parent of the test ignored are passed on too.
+    // This test ignores SIGPIPE, as every Rust program does. Signals that the parent of the test ignored are passed on
+    // too.
     const SIGPIPE: u64 = 1 << 12;
     let own: Vec<String> =
         fs::read_to_string("/proc/self/status").expect("own status").lines().map(str::to_owned).collect();

@@ -1,4 +1,5 @@
-//! The whole supervisor as a process, with fake JVMs: what an operator sees when services start, crash, hang or have to wait.
+//! The whole supervisor as a process, with fake JVMs: what an operator sees when services start, crash, hang or have to
+//! wait.
 //!
 //! Each test waits for conditions, shows the last status if one is not met, and stops its processes even if it fails.
 

@@ -1,4 +1,5 @@
-//! `kafka-node setup`: its steps for machines in many states, and their execution below another root, with fake programs instead of those that would change this machine.
+//! `kafka-node setup`: its steps for machines in many states, and their execution below another root, with fake
+//! programs instead of those that would change this machine.
 
 mod machine;
 mod release;

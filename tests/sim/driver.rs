@@ -1,4 +1,5 @@
-//! The layer between the world and the real supervisor. With a [`Flaw`], it changes events and actions as a bug would (`mutants.rs`).
+//! The layer between the world and the real supervisor. With a [`Flaw`], it changes events and actions as a bug would
+//! (`mutants.rs`).
 
 use std::collections::VecDeque;
 

@@ -1,12 +1,14 @@
-//! The model ensemble: its members, the network between them, the leader, and the sessions that hold `/brokers/ids/N` and `/controller`.
+//! The model ensemble: its members, the network between them, the leader, and the sessions that hold `/brokers/ids/N`
+//! and `/controller`.
 //!
-//! A quorum is a majority of the members that have joined and can reach each other. It exists after an election; members that join later are ready
-//! once they have synced. A session expires 18 s after its owner was last connected, but only while there is a leader. A new leader extends every
-//! session by another 18 s.
+//! A quorum is a majority of the members that have joined and can reach each other. It exists after an election;
+//! members that join later are ready once they have synced. A session expires 18 s after its owner was last connected,
+//! but only while there is a leader. A new leader extends every session by another 18 s.
 //!
-//! Controllers work in the same way, with 5 s. There a session is the epoch of a registration, and `/brokers/ids/N` exists while the broker is not
-//! fenced. A fenced broker that reconnects keeps its epoch. The next run of a broker can register only after the controllers have not heard from the
-//! previous run for 5 s, whether that was fenced or stopped cleanly (Kafka 4).
+//! Controllers work in the same way, with 5 s. There a session is the epoch of a registration, and `/brokers/ids/N`
+//! exists while the broker is not fenced. A fenced broker that reconnects keeps its epoch. The next run of a broker can
+//! register only after the controllers have not heard from the previous run for 5 s, whether that was fenced or stopped
+//! cleanly (Kafka 4).
 
 use kafka_node::model::{Role, RunId};
 
@@ -120,7 +122,8 @@ impl Ensemble {
         self.registrations[node].is_none() && now >= self.barred[node]
     }
 
-    /// Returns `true` if a broker that waits for a quorum gets a session. With ZooKeeper, it learns only when it registers that its id is in use.
+    /// Returns `true` if a broker that waits for a quorum gets a session. With ZooKeeper, it learns only when it
+    /// registers that its id is in use.
     pub fn lets_in(&self, node: usize, now: Time) -> bool {
         self.connected(node) && (self.quorum == Role::ZooKeeper || self.is_free(node, now))
     }
@@ -255,7 +258,8 @@ impl Ensemble {
         follows
     }
 
-    /// The election of `epoch` ends, unless a newer one has started. The candidates are tried downwards from the node below `first`.
+    /// The election of `epoch` ends, unless a newer one has started. The candidates are tried downwards from the node
+    /// below `first`.
     pub fn elected(&mut self, epoch: u32, first: usize, now: Time) -> Consequences {
         if !self.electing || epoch != self.epoch {
             return Consequences::default();

@@ -1,5 +1,5 @@
-//! Checks health restarts against the real state of the JVMs, which only the world knows: whether a restart is justified, and whether a justified
-//! restart comes in time.
+//! Checks health restarts against the real state of the JVMs, which only the world knows: whether a restart is
+//! justified, and whether a justified restart comes in time.
 
 use kafka_node::model::{HangKind, Role, RunId};
 use kafka_node::supervisor::policy;
@@ -54,7 +54,8 @@ impl World {
         let shutdown_announced = self.nodes[node].record.entry(run).is_some_and(|entry| entry.shutdown_announced);
         let truth = JvmHealth { shutdown_announced, ..JvmHealth::of(jvm, now) };
         hold!(no_health_restart_begins_in_a_stop(observer));
-        // If messages are unreliable, the supervisor may have received a timeout but not the later responses. It cannot know better.
+        // If messages are unreliable, the supervisor may have received a timeout but not the later responses. It cannot
+        // know better.
         let reply_faults = self.schedule.reply_faults;
         let told = reply_faults.lost + reply_faults.late > 0
             && observer.run_with_id(role, run).is_some_and(|current| current.unanswered);
@@ -150,7 +151,8 @@ impl World {
         if current.terminated.is_some() || current.killed.is_some() || self.stage == Stage::Stopping {
             return Ok(());
         }
-        // In KRaft mode the hung broker may lead the topic with the token. Then the supervisor waits for the minute of its node.
+        // In KRaft mode the hung broker may lead the topic with the token. Then the supervisor waits for the minute of
+        // its node.
         let minutes = if self.is_kraft() && self.nodes.len() > 1 { self.nodes.len() as Time * MIN } else { 0 };
         let judging = 3 * self.schedule.probe_interval / 2 + 5 * SEC + to_time(policy::DUMP_TIME) + 4 * SEC + minutes;
         let collecting = 2 * to_time(policy::COLLECTING_LIMIT) + 2 * to_time(policy::HEALTH_INTERVAL);
@@ -168,7 +170,8 @@ impl World {
             hold!(a_hung_broker_is_restarted_in_bounded_time(hanging.hang, self.now - since(hanging.since), bound));
         } else if let (None, Some(lost)) = (hanging, jvm.unregistered) {
             let bound = SLOW_AFTER + judging + HANG_AFTER;
-            // Before that, the broker could not register; and during an election, no supervisor can read that its registration is missing.
+            // Before that, the broker could not register; and during an election, no supervisor can read that its
+            // registration is missing.
             let lost = lost.max(jvm.hanging.map_or(0, |hanging| hanging.until)).max(self.ensemble.led_since());
             hold!(an_unregistered_broker_is_restarted_in_bounded_time(self.now - since(lost), bound));
         } else if let (None, Some(shutdown_announced)) = (hanging, jvm.shutdown_announced) {

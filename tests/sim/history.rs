@@ -1,5 +1,5 @@
-//! The history of a maintenance schedule: when each node was healthy, and how it got the permission to go down. The invariants in
-//! `invariants/cluster.rs` use these records, and are called from here.
+//! The history of a maintenance schedule: when each node was healthy, and how it got the permission to go down. The
+//! invariants in `invariants/cluster.rs` use these records, and are called from here.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,8 @@ pub struct Permission {
     /// The time of the first stop request, and whether that stop needs the safety check.
     pub requested: Option<Time>,
     pub needs_check: bool,
-    /// The supervisor may skip the safety check: after a second request, after the time limit, for a cluster stop, or if the machine stays up.
+    /// The supervisor may skip the safety check: after a second request, after the time limit, for a cluster stop, or
+    /// if the machine stays up.
     pub exempt: bool,
     /// The number of the last request of each kind. Replies to earlier ones are ignored.
     shared_ask: u64,
@@ -259,8 +260,8 @@ impl World {
                     (permission.begun, *leaving) = (true, Some(!ordered));
                     hold!(no_node_goes_down_on_an_old_safety_check(permission, self.now));
                 }
-                // With an order to stop all nodes, a stop needs no further permission. A step of a rolling restart does, unless the order is so new
-                // that the node has not read it yet.
+                // With an order to stop all nodes, a stop needs no further permission. A step of a rolling restart
+                // does, unless the order is so new that the node has not read it yet.
                 let order = self.store.cluster_stop;
                 let unread = order.is_some() && permission.first_read.and_then(|(_, first)| first) != order;
                 if !ordered || (matches!(kind, DownKind::Roll(_)) && !unread) {

@@ -1,4 +1,5 @@
-//! The model JVMs: the phases of a process and its counters. `processes.rs` contains the transitions between the phases.
+//! The model JVMs: the phases of a process and its counters. `processes.rs` contains the transitions between the
+//! phases.
 
 use kafka_node::model::{ExitStatus, JvmCounters, ProcessState, Progress, RunId};
 

@@ -1,7 +1,7 @@
 //! Simulation: the real `Supervisor` of one to five nodes with model JVMs and a model ensemble, in virtual time.
 //!
-//! One seed is one schedule: a cluster, its faults, the recovery until all nodes are ready, and sometimes a stop of all nodes. No test sleeps, and
-//! the same seed always produces the same events.
+//! One seed is one schedule: a cluster, its faults, the recovery until all nodes are ready, and sometimes a stop of all
+//! nodes. No test sleeps, and the same seed always produces the same events.
 //!
 //! # States of the models
 //! ```text
@@ -25,35 +25,42 @@
 //! replica:    in sync -> (its broker stops or loses its registration, unless it is the last one) -> behind -> in sync
 //! ```
 //! # Events
-//! - JVMs: deaths by signals and exit codes; stops that hang with and without progress; all kinds of hangs, of one JVM and of all brokers at once;
-//!   brokers that lose their registration permanently; processes that cannot be started; findings before a start.
-//! - Supervisors: killed, frozen, reloaded, killed between two actions; an event loop that is delayed; one or two stop requests.
-//! - Machines and network: partitions, power cuts, frozen machines, clocks that differ, a second broker with the same id, reused pids.
-//! - The watchdog: switched off; hangs that repeat beyond its budget; lookups that fail; a broker with the only in-sync replica.
-//! - Messages: slow, lost, late (about runs that ended long ago), duplicated, or with a wrong report of a failure; a ZooKeeper session that cannot be
-//!   opened; brokers that log their session late or never.
-//! - Operators, in maintenance schedules: stops, reboots, reloads, rolling restarts, cluster stops, reassignments, deleted documents.
+//! - JVMs: deaths by signals and exit codes; stops that hang with and without progress; all kinds of hangs, of one JVM
+//!   and of all brokers at once; brokers that lose their registration permanently; processes that cannot be started;
+//!   findings before a start.
+//! - Supervisors: killed, frozen, reloaded, killed between two actions; an event loop that is delayed; one or two stop
+//!   requests.
+//! - Machines and network: partitions, power cuts, frozen machines, clocks that differ, a second broker with the same
+//!   id, reused pids.
+//! - The watchdog: switched off; hangs that repeat beyond its budget; lookups that fail; a broker with the only in-sync
+//!   replica.
+//! - Messages: slow, lost, late (about runs that ended long ago), duplicated, or with a wrong report of a failure; a
+//!   ZooKeeper session that cannot be opened; brokers that log their session late or never.
+//! - Operators, in maintenance schedules: stops, reboots, reloads, rolling restarts, cluster stops, reassignments,
+//!   deleted documents.
 //!
 //! # Invariants
-//! Each invariant is a function in `invariants/` whose name is the sentence. The invariants use records that are independent of the supervisor:
-//! `observer.rs` for each supervisor, `history.rs` for the cluster. `health.rs` and `requests.rs` contain what only the world knows. `mutants.rs`
-//! contains supervisors with one flaw each, to show that the invariants can fail.
+//! Each invariant is a function in `invariants/` whose name is the sentence. The invariants use records that are
+//! independent of the supervisor: `observer.rs` for each supervisor, `history.rs` for the cluster. `health.rs` and
+//! `requests.rs` contain what only the world knows. `mutants.rs` contains supervisors with one flaw each, to show that
+//! the invariants can fail.
 //!
 //! # What is not simulated
-//! - Maintenance schedules have three or five nodes with ZooKeeper, and no hung JVMs. The other schedules have no topics, no safety check before a
-//!   stop, and no replies to the probes of other machines.
-//! - If no supervisor saw a run ready, and the run then hangs forever, the supervisor never restarts it, because it may recover. The world ends such
-//!   hangs when the faults are over.
-//! - In KRaft mode, no supervisor sees a broker vanish together with its machine, no other broker removes a broker from the list, and the model does
-//!   not use that Kafka 3.9 lets a fenced broker return immediately.
-//! - If messages are unreliable, a timeout that is reported late counts against a JVM even if its later responses were lost. Real probes reply once
-//!   and in time.
+//! - Maintenance schedules have three or five nodes with ZooKeeper, and no hung JVMs. The other schedules have no
+//!   topics, no safety check before a stop, and no replies to the probes of other machines.
+//! - If no supervisor saw a run ready, and the run then hangs forever, the supervisor never restarts it, because it may
+//!   recover. The world ends such hangs when the faults are over.
+//! - In KRaft mode, no supervisor sees a broker vanish together with its machine, no other broker removes a broker from
+//!   the list, and the model does not use that Kafka 3.9 lets a fenced broker return immediately.
+//! - If messages are unreliable, a timeout that is reported late counts against a JVM even if its later responses were
+//!   lost. Real probes reply once and in time.
 //! - The effect of a signal on a pid that no longer belongs to the run: `tests/processes/process.rs` covers it.
 //!
 //! # Replay
-//! `KAFKA_NODE_SIM_SEED=n cargo test --test sim replay -- --nocapture` prints all events of a seed. `KAFKA_NODE_SIM_SCHEDULES=n` sets how many seeds
-//! `schedules` runs, `KAFKA_NODE_SIM_MAINTENANCE=n` how many `maintenance_schedules` runs; `KAFKA_NODE_SIM_FIRST=n` skips the first n seeds of each.
-//! A seed that broke an invariant is added to `regressions/` in the commit with the fix.
+//! `KAFKA_NODE_SIM_SEED=n cargo test --test sim replay --
+//! --nocapture` prints all events of a seed. `KAFKA_NODE_SIM_SCHEDULES=n` sets how many seeds `schedules` runs, `KAFKA_NODE_SIM_MAINTENANCE=n` how many `maintenance_schedules` runs; `KAFKA_NODE_SIM_FIRST=n`
+//! skips the first n seeds of each. A seed that broke an invariant is added to `regressions/` in the commit with the
+//! fix.
 
 mod clock;
 mod driver;
@@ -88,7 +95,8 @@ use crate::invariants::Broken;
 use crate::schedule::{FIRST_MAINTENANCE_SEED, Kind, Schedule};
 use crate::world::{Counts, Trace, World};
 
-/// The two services of a node in the models. `Role::ZooKeeper` also means a controller where the quorum consists of controllers: see [`slot`].
+/// The two services of a node in the models. `Role::ZooKeeper` also means a controller where the quorum consists of
+/// controllers: see [`slot`].
 const ROLES: [Role; 2] = [Role::ZooKeeper, Role::Kafka];
 
 /// The index of a service on its node. A node has at most one quorum member, of either kind, and one broker.
@@ -208,7 +216,8 @@ fn replay() {
     assert!(end.is_ok(), "seed {seed} broke an invariant");
 }
 
-/// Counts the seeds that break each invariant and prints the first ones, for work on the model. It asserts nothing beyond `schedules`.
+/// Counts the seeds that break each invariant and prints the first ones, for work on the model. It asserts nothing
+/// beyond `schedules`.
 #[test]
 fn survey() {
     let Some(number) = from_environment("KAFKA_NODE_SIM_SURVEY") else { return };

@@ -16,8 +16,9 @@ use crate::{run, slot};
 /// The number of schedules within which a flaw must be caught.
 const SEEDS: u64 = 4000;
 
-/// Seeds that are tried first, because each catches a flaw that only one schedule in hundreds catches. After a change to the models they may catch
-/// nothing; the search is only slower then. `--show-output` prints the seed that caught each flaw.
+/// Seeds that are tried first, because each catches a flaw that only one schedule in hundreds catches. After a change
+/// to the models they may catch nothing; the search is only slower then. `--show-output` prints the seed that caught
+/// each flaw.
 const PROMISING: [u64; 0] = [];
 const PROMISING_MAINTENANCE: [u64; 0] = [];
 

@@ -1,4 +1,5 @@
-//! Records what a supervisor was told and what it did. The invariants use only these records, not the supervisor's own state.
+//! Records what a supervisor was told and what it did. The invariants use only these records, not the supervisor's own
+//! state.
 //!
 //! Each supervisor process has its own observer. It contains only numbers and flags, so that it costs almost nothing.
 
@@ -107,7 +108,8 @@ pub struct Observer {
     /// The supervisor announced that it started the broker without reading the registration.
     pub started_unread: bool,
     awaited: [Option<(u64, Time)>; KINDS],
-    /// For each kind of request: the start of the current window and the requests in it. `most_asked` is the highest number within a second.
+    /// For each kind of request: the start of the current window and the requests in it. `most_asked` is the highest
+    /// number within a second.
     asked: [(Time, u32); KINDS],
     pub most_asked: u32,
     /// A description of a probe that was sent too early.
@@ -250,7 +252,8 @@ impl Observer {
         self.run(role).filter(|current| current.run == run)
     }
 
-    /// Returns `true` for a message that must not change anything: about an ended run, or a reply to an earlier request.
+    /// Returns `true` for a message that must not change anything: about an ended run, or a reply to an earlier
+    /// request.
     pub fn is_old(&self, event: &Event) -> bool {
         let (role, run) = match *event {
             Event::Registration { ask, .. } => return ask != self.registration.ask,
@@ -297,8 +300,8 @@ impl Observer {
                 let said = evidence.said_stopped;
                 let asked =
                     self.run(role).is_some_and(|current| current.terminated.is_some() && current.health.is_none());
-                // The exit status of an adopted run is unknown. A ZooKeeper server cannot stop uncleanly, and a broker logs when its shutdown is
-                // complete.
+                // The exit status of an adopted run is unknown. A ZooKeeper server cannot stop uncleanly, and a broker
+                // logs when its shutdown is complete.
                 let clean = match status {
                     // A KRaft broker that is stopped during its startup exits with the same code as after a clean stop.
                     ExitStatus::Code(143) if role == Role::Kafka && self.quorum == Role::Controller => {
@@ -370,7 +373,8 @@ impl Observer {
         }
     }
 
-    /// During a stop, a ZooKeeper that exits while Kafka is still running is started again, and its exit does not count.
+    /// During a stop, a ZooKeeper that exits while Kafka is still running is started again, and its exit does not
+    /// count.
     pub fn kafka_needs(&self, role: Role) -> bool {
         role != Role::Kafka && self.run(Role::Kafka).is_some() && !self.quorum_given_up
     }
@@ -492,13 +496,15 @@ impl Observer {
         None
     }
 
-    /// Handles a notice in its order among the actions: it may end a state, and then the requests of that state no longer count.
+    /// Handles a notice in its order among the actions: it may end a state, and then the requests of that state no
+    /// longer count.
     pub fn note_notice_in_order(&mut self, now: Time, notice: &Notice) {
         match notice {
             // `history.rs` checks whether such a stop may begin.
             Notice::Node { state: NodeState::Stopping } if self.gated => (self.stopping, self.stop_at) = (true, now),
             Notice::ClusterStop { .. } if self.gated => self.stops = self.stops.max(1),
-            // A request belongs to the state that sent it. When the state ends, the next state may send the request again.
+            // A request belongs to the state that sent it. When the state ends, the next state may send the request
+            // again.
             Notice::NotReady { role: Role::Kafka, .. } => self.awaited[6] = None,
             Notice::MemberReady { .. } | Notice::Starts { role: Role::Kafka, .. } => self.awaited[3] = None,
             Notice::Terminates { .. } | Notice::Kills { .. } | Notice::HangPassed { .. } => self.awaited[3] = None,

@@ -1,4 +1,5 @@
-//! What operators and systemd do in a maintenance schedule: stops, reboots, rolling restarts, and the repairs after the last fault.
+//! What operators and systemd do in a maintenance schedule: stops, reboots, rolling restarts, and the repairs after the
+//! last fault.
 
 use kafka_node::cluster::documents::roll::{RollDoc, RollState, StepState};
 use kafka_node::cluster::safety::verdict;
@@ -51,7 +52,8 @@ pub struct Machine {
     pub broken: bool,
     /// Until then the machine has no network.
     pub isolated: Time,
-    /// The supervisor was connected to the ZooKeeper server of a machine that vanished, and has a new connection from then on.
+    /// The supervisor was connected to the ZooKeeper server of a machine that vanished, and has a new connection from
+    /// then on.
     pub reconnects: Time,
 }
 
@@ -111,7 +113,8 @@ impl World {
         self.write(Document::Roll, &changed.render());
     }
 
-    /// Sometimes causes an unplanned fault right after an action of this node, so that faults hit the middle of a stop or of a rolling restart.
+    /// Sometimes causes an unplanned fault right after an action of this node, so that faults hit the middle of a stop
+    /// or of a rolling restart.
     pub fn maybe_interrupt(&mut self, node: usize) {
         let possible = self.stage == Stage::Faults && self.interruptions < MAX_INTERRUPTIONS;
         if possible && self.schedule.interrupts > 0 && self.rng.chance(self.schedule.interrupts) {
@@ -135,14 +138,16 @@ impl World {
         }
     }
 
-    /// The machine loses its power or its network. The other nodes must close the session of its broker, if its presence names that session.
+    /// The machine loses its power or its network. The other nodes must close the session of its broker, if its
+    /// presence names that session.
     pub fn machine_vanishes(&mut self, node: usize) {
         for other in self.others(node) {
             if self.rng.chance(33) {
                 self.nodes[other].machine.reconnects = self.now + between(&mut self.rng, 2 * SEC, 3 * SEC);
             }
         }
-        // If the supervisor died just before, its presence is about to expire too. Then the broker's session expires without help.
+        // If the supervisor died just before, its presence is about to expire too. Then the broker's session expires
+        // without help.
         let znode = self.store.presences[node].as_ref().filter(|znode| znode.instance == self.nodes[node].instance);
         if let Some(SessionId(session)) = znode.and_then(|znode| znode.presence.session) {
             // A supervisor that was connected to this machine's server can challenge only after it has reconnected.

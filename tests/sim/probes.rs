@@ -232,14 +232,15 @@ impl World {
         InSyncOutcome::Seen(Partitions { replicas: 10, behind, leads: 4, ..Partitions::default() })
     }
 
-    /// In KRaft mode, a broker that was fenced because the controllers did not hear from it does not know that. Until it reconnects, it answers with
-    /// the last metadata that it received.
+    /// In KRaft mode, a broker that was fenced because the controllers did not hear from it does not know that. Until
+    /// it reconnects, it answers with the last metadata that it received.
     pub fn is_unaware(&self, node: usize) -> bool {
         let able = |jvm: &Jvm| jvm.phase == Phase::Serves && !jvm.gives_up && !jvm.is_silent(self.now);
         self.is_kraft() && self.broker(node).is_some_and(able)
     }
 
-    /// In KRaft mode the registration is not read: a new broker itself waits until the controllers have forgotten its previous run.
+    /// In KRaft mode the registration is not read: a new broker itself waits until the controllers have forgotten its
+    /// previous run.
     fn registration(&self, node: usize) -> RegistrationOutcome {
         if self.is_kraft() {
             return RegistrationOutcome::Absent;

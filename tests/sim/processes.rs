@@ -180,8 +180,8 @@ impl World {
         }
     }
 
-    /// Tells the controllers that the broker will shut down, then sends SIGTERM. If the supervisor dies in between, the broker keeps running but is
-    /// in no ISR.
+    /// Tells the controllers that the broker will shut down, then sends SIGTERM. If the supervisor dies in between, the
+    /// broker keeps running but is in no ISR.
     pub fn announce_shutdown(&mut self, node: usize, run: RunId, health: bool) {
         let (instance, lasts) = (self.nodes[node].instance, between(&mut self.rng, MS, 3 * SEC));
         let now = self.now;
@@ -244,7 +244,8 @@ impl World {
         Ok(())
     }
 
-    /// A running broker whose session expired registers with a new one. If another broker has taken its id, it gives up permanently.
+    /// A running broker whose session expired registers with a new one. If another broker has taken its id, it gives up
+    /// permanently.
     pub fn reregister(&mut self, node: usize, run: RunId) {
         let now = self.now;
         let Some(jvm) = self.broker(node) else { return };
@@ -289,7 +290,8 @@ impl World {
         }
     }
 
-    /// A broker on another machine with the id of this node registers when the id is free, and leaves when its time is over.
+    /// A broker on another machine with the id of this node registers when the id is free, and leaves when its time is
+    /// over.
     pub fn duplicate(&mut self, node: usize) {
         let wants = self.now < self.nodes[node].duplicate;
         let holds = self.ensemble.registrations[node].is_some_and(|r| r.elsewhere);
@@ -452,7 +454,8 @@ impl World {
         }
     }
 
-    /// A broker that hangs in its stop gives up its controlled shutdown, because kafka-node answers in place of the node's ZooKeeper.
+    /// A broker that hangs in its stop gives up its controlled shutdown, because kafka-node answers in place of the
+    /// node's ZooKeeper.
     pub fn expire(&mut self, node: usize, run: RunId) {
         let left = between(&mut self.rng, 4 * SEC, 6 * SEC);
         let answered = self.nodes[node].jvms[slot(Role::ZooKeeper)].is_none() && !self.ensemble.connected(node);
@@ -524,7 +527,8 @@ impl World {
         self.log(node, || format!("   {role} {} exited: {status}", jvm.pid));
         let said = jvm.phase == Phase::Stops && status == JVM_TERMINATED;
         if self.nodes[node].alive.is_some() {
-            // An adopted run is not a child of this supervisor, which sees only the end of its pipe, not its exit status.
+            // An adopted run is not a child of this supervisor, which sees only the end of its pipe, not its exit
+            // status.
             let ours = jvm.parent == self.nodes[node].instance;
             let status = if ours { status } else { ExitStatus::Unseen };
             let most = if ours { 5 * MS } else { 200 * MS };

@@ -1,7 +1,7 @@
 //! The run record on a node's disk. When a supervisor dies, the next one knows only what is written there.
 //!
-//! The supervisor records a start before it starts the process, the pid and start time immediately after that, and each fact after the action that
-//! caused it. A pid alone proves nothing, because another process may have it by now.
+//! The supervisor records a start before it starts the process, the pid and start time immediately after that, and each
+//! fact after the action that caused it. A pid alone proves nothing, because another process may have it by now.
 
 use kafka_node::model::{Role, RunId, SessionId};
 use kafka_node::supervisor::{FoundRun, FoundRuns, Liveness, RunFact};

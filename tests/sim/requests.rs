@@ -1,9 +1,11 @@
-//! The writing requests of a supervisor to ZooKeeper: to close a broker's session, and to acquire or release the restart token.
+//! The writing requests of a supervisor to ZooKeeper: to close a broker's session, and to acquire or release the
+//! restart token.
 //!
 //! A request that was sent before its supervisor died may still be executed.
 //!
-//! In KRaft mode the token is a record in a topic. It remains after its holder has died, for at most eleven minutes, and the holder tries only once
-//! to release it. If the topic cannot be written to, each node has the token in its own minute.
+//! In KRaft mode the token is a record in a topic. It remains after its holder has died, for at most eleven minutes,
+//! and the holder tries only once to release it. If the topic cannot be written to, each node has the token in its own
+//! minute.
 
 use kafka_node::model::{BrokerReadiness, FenceOutcome, Role, ServiceState, TokenOutcome};
 use kafka_node::supervisor::{Event, NodeView};
@@ -59,8 +61,8 @@ impl World {
         self.ensemble.connected(node) && self.now >= self.nodes[node].no_session
     }
 
-    /// Returns `true` if the supervisors can write shared data. In KRaft mode this needs a majority of the brokers, including the first one, which
-    /// leads the topic.
+    /// Returns `true` if the supervisors can write shared data. In KRaft mode this needs a majority of the brokers,
+    /// including the first one, which leads the topic.
     pub fn shares(&self, node: usize) -> bool {
         if !self.is_kraft() || !self.session_is_up(node) {
             return self.session_is_up(node);
@@ -71,7 +73,8 @@ impl World {
         answer.clone().count() * 2 > all && answer.min() == leader
     }
 
-    /// The node that has the token by its time slot, as `node` calculates it. No node acquires the token at the end of its own minute.
+    /// The node that has the token by its time slot, as `node` calculates it. No node acquires the token at the end of
+    /// its own minute.
     fn by_the_clock(&self, node: usize) -> usize {
         let whose = |at: Time| (at / MIN) as usize % self.nodes.len();
         if whose(self.now) == node { whose(self.now + 10 * SEC) } else { whose(self.now) }

@@ -1,4 +1,5 @@
-//! A schedule: everything that a seed decides before the simulation starts. Random decisions during the run come from the same seed.
+//! A schedule: everything that a seed decides before the simulation starts. Random decisions during the run come from
+//! the same seed.
 
 use kafka_node::config::Gate;
 use kafka_node::model::{ReadinessLevel, Rng, Role, Roles, RollVerb};
@@ -10,7 +11,8 @@ use crate::operator::Operation;
 use crate::store::Document;
 use crate::topics::Topics;
 
-/// All seeds from this one on are maintenance schedules. They are much longer than the others, so tests choose the number of each.
+/// All seeds from this one on are maintenance schedules. They are much longer than the others, so tests choose the
+/// number of each.
 pub const FIRST_MAINTENANCE_SEED: u64 = 1_000_000_000;
 
 /// The kind of a schedule.
@@ -28,7 +30,8 @@ pub enum Kind {
     SupervisorDeaths,
     /// All kinds of faults.
     Faults,
-    /// Operators stop, reboot and roll a cluster with topics and a safety check. In half of these schedules, faults interrupt them.
+    /// Operators stop, reboot and roll a cluster with topics and a safety check. In half of these schedules, faults
+    /// interrupt them.
     Maintenance,
 }
 

@@ -1,4 +1,5 @@
-//! The faults and the end of a schedule: first a time with faults, then recovery until all nodes are ready, then a quiet time, then perhaps a stop.
+//! The faults and the end of a schedule: first a time with faults, then recovery until all nodes are ready, then a
+//! quiet time, then perhaps a stop.
 
 use kafka_node::model::{ExitStatus, ReadinessLevel, Role, StopCause};
 use kafka_node::supervisor::Event;
@@ -216,7 +217,8 @@ impl World {
         self.after(if self.is_maintenance() { 10 * SEC } else { SEC }, Task::CheckStage);
     }
 
-    /// Ends a hang, except for a permanent one that the supervisor must fix: it must know that the run has been ready before.
+    /// Ends a hang, except for a permanent one that the supervisor must fix: it must know that the run has been ready
+    /// before.
     fn end_hang_unless_supervisor_must(&mut self, node: usize, role: Role) {
         let now = self.now;
         let stopping = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.observer.stopping);

@@ -1,7 +1,8 @@
-//! The shared documents in ZooKeeper (maintenance lock, rolling restart, cluster stop, presences), and the requests of a node that goes down.
+//! The shared documents in ZooKeeper (maintenance lock, rolling restart, cluster stop, presences), and the requests of
+//! a node that goes down.
 //!
-//! The lock, the rolling restart and the safety check are the real ones of `kafka_node::cluster`. A document is written only if its version is
-//! unchanged, and a write can arrive after its sender has died.
+//! The lock, the rolling restart and the safety check are the real ones of `kafka_node::cluster`. A document is written
+//! only if its version is unchanged, and a write can arrive after its sender has died.
 
 use kafka_node::cluster::documents::identity::PresenceSeen;
 use kafka_node::cluster::documents::lock::{Holder, LockDoc};

@@ -1,7 +1,7 @@
 //! The restart of supervisors: how they end while their JVMs keep running, and what the next supervisor learns.
 //!
-//! When a supervisor dies, everything in its memory is lost, including actions that it had not executed yet. The record on disk and the lines in the
-//! pipes remain. No process observes the exit of a JVM until the next supervisor starts.
+//! When a supervisor dies, everything in its memory is lost, including actions that it had not executed yet. The record
+//! on disk and the lines in the pipes remain. No process observes the exit of a JVM until the next supervisor starts.
 
 use kafka_node::model::{ExitStatus, Rng, Role, RunId, SessionId};
 use kafka_node::supervisor::{Action, Event, FoundRuns, Liveness, Policy, Probe};
@@ -121,7 +121,8 @@ impl World {
         let soon = between(&mut self.rng, 100 * MS, 3 * SEC);
         // Maintenance schedules also let the next supervisor adopt JVMs in the middle of their stop.
         if stopping && !(self.is_maintenance() && self.rng.chance(70)) {
-            // The unit was stopping: systemd kills the remaining processes, and an operator starts the unit again later.
+            // The unit was stopping: systemd kills the remaining processes, and an operator starts the unit again
+            // later.
             for role in self.roles() {
                 self.exit_within(node, role, ExitStatus::Signal(9), 2 * SEC);
             }
@@ -141,7 +142,8 @@ impl World {
         instance + 1
     }
 
-    /// The number of actions that a supervisor still executes if it dies in the middle of this batch; `None` if it does not die.
+    /// The number of actions that a supervisor still executes if it dies in the middle of this batch; `None` if it does
+    /// not die.
     pub fn cut(&mut self, node: usize, batch: &[Action]) -> Option<usize> {
         let matters = |action: &Action| match action {
             Action::Probe(Probe::Fence { .. } | Probe::Token { .. }) => true,
@@ -155,8 +157,8 @@ impl World {
         Some(self.rng.below(batch.len() as u64 + 1) as usize)
     }
 
-    /// Returns `true` if the broker was told to stop, and so closes its session itself. Then the supervisor can wait until it has read the last log
-    /// lines.
+    /// Returns `true` if the broker was told to stop, and so closes its session itself. Then the supervisor can wait
+    /// until it has read the last log lines.
     pub fn closes_its_session(&self, node: usize) -> bool {
         let current = self.nodes[node].alive.as_ref().and_then(|alive| alive.observer.run(Role::Kafka));
         !self.is_kraft()

@@ -40,7 +40,8 @@ impl Topics {
         self.replicate(ready, 0);
     }
 
-    /// Elects missing leaders among the `ready` brokers. Brokers that have `caught_up` join the ISR of each partition that has a leader.
+    /// Elects missing leaders among the `ready` brokers. Brokers that have `caught_up` join the ISR of each partition
+    /// that has a leader.
     pub fn replicate(&mut self, ready: Mask, caught_up: Mask) {
         for topic in &mut self.0 {
             topic.leader = topic.leader.or_else(|| nodes_of(topic.in_sync & ready).next());
@@ -62,7 +63,8 @@ impl Topics {
         Partitions { replicas, leads, behind: replicas - count(|it| it.in_sync), ..Partitions::default() }
     }
 
-    /// Returns `true` if a partition would have too few in-sync replicas without this node. Partitions that can never have enough do not count.
+    /// Returns `true` if a partition would have too few in-sync replicas without this node. Partitions that can never
+    /// have enough do not count.
     pub fn need(&self, node: usize) -> bool {
         self.0.iter().filter(|topic| topic.replicas & bit(node) != 0).any(|topic| {
             let factor = topic.replicas.count_ones();

@@ -1,8 +1,10 @@
-//! Simulates upgrades of Kafka: nodes do their tasks one at a time in random order, machines fail between any two, and operators pause, resume, abort and return. Some
-//! upgrades migrate the cluster from ZooKeeper to KRaft. After each event the invariants must hold.
+//! Simulates upgrades of Kafka: nodes do their tasks one at a time in random order, machines fail between any two, and
+//! operators pause, resume, abort and return. Some upgrades migrate the cluster from ZooKeeper to KRaft. After each
+//! event the invariants must hold.
 //!
-//! The documents and all decisions are the real ones: `upgrade::work::planning`, `upgrade::work::tasks`, `upgrade::stages` and the rules of a rolling restart.
-//! `cluster` models only what a task does and what brokers and controllers report.
+//! The documents and all decisions are the real ones: `upgrade::work::planning`, `upgrade::work::tasks`,
+//! `upgrade::stages` and the rules of a rolling restart. `cluster` models only what a task does and what brokers and
+//! controllers report.
 //!
 //! Not simulated: an operator's command is one event.
 

@@ -1,8 +1,10 @@
-//! The simulated world: a queue of future events, the nodes with their supervisors, and the loop that advances the virtual time.
+//! The simulated world: a queue of future events, the nodes with their supervisors, and the loop that advances the
+//! virtual time.
 //!
-//! Other files contain the model JVMs (`processes.rs`), the probes (`probes.rs`), the requests to ZooKeeper (`requests.rs`), the restart of
-//! supervisors (`supervisors.rs`), the checks of health restarts (`health.rs`), the faults and the end of a schedule (`stages.rs`).
-//! Maintenance schedules add operators (`operator.rs`), the shared documents (`store.rs`) and topics (`topics.rs`).
+//! Other files contain the model JVMs (`processes.rs`), the probes (`probes.rs`), the requests to ZooKeeper
+//! (`requests.rs`), the restart of supervisors (`supervisors.rs`), the checks of health restarts (`health.rs`), the
+//! faults and the end of a schedule (`stages.rs`). Maintenance schedules add operators (`operator.rs`), the shared
+//! documents (`store.rs`) and topics (`topics.rs`).
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BinaryHeap, VecDeque};
@@ -80,7 +82,8 @@ pub enum Task {
     Unanswered { node: usize, role: Role, run: RunId, asked: (u32, Time) },
     /// The broker logs the id of its session.
     LogSession { node: usize, run: RunId, session: i64 },
-    /// SIGTERM is sent to a broker after the controllers were told about its shutdown, if the same supervisor is still running.
+    /// SIGTERM is sent to a broker after the controllers were told about its shutdown, if the same supervisor is still
+    /// running.
     Sigterm { node: usize, instance: u32, run: RunId },
     /// A broker on another machine with the id of this node tries to register, or leaves.
     Duplicate { node: usize },
@@ -184,7 +187,8 @@ pub struct Node {
     /// Since when nothing has disturbed the node; and since when nothing has disturbed its supervisor either.
     pub calm: Option<Time>,
     pub supervised: Option<Time>,
-    /// The time of the SIGTERM that stops the broker, and the work that the broker had left then. `None` if a JVM of the node hangs.
+    /// The time of the SIGTERM that stops the broker, and the work that the broker had left then. `None` if a JVM of
+    /// the node hangs.
     pub stopping: Option<(Time, Time)>,
     /// Since when the clients of this node cannot reach a quorum leader.
     pub quorum_lost: Option<Time>,
@@ -752,8 +756,8 @@ impl World {
         Some((alive.supervisor.view(self.local(node)), alive))
     }
 
-    /// The maximum age of the information behind `ready`. A silent service counts as ready until `hang_after`, a lost reply is noticed after twice
-    /// the limit, and the registration is read less often than the listener is probed.
+    /// The maximum age of the information behind `ready`. A silent service counts as ready until `hang_after`, a lost
+    /// reply is noticed after twice the limit, and the registration is read less often than the listener is probed.
     fn staleness(&self) -> Time {
         let late = if self.schedule.reply_faults.late + self.schedule.reply_faults.twice > 0 { 60 * SEC } else { 0 };
         45 * SEC + late + self.schedule.probe_interval
@@ -762,7 +766,8 @@ impl World {
     fn truth(&self, node: usize) -> Truth {
         let duplicated = self.ensemble.registrations[node].is_some_and(|there| there.elsewhere);
         let serves = |role: Role| match self.nodes[node].lost[slot(role)] {
-            // A supervisor cannot distinguish the registration of another broker with this id from its own, and its own broker responds.
+            // A supervisor cannot distinguish the registration of another broker with this id from its own, and its own
+            // broker responds.
             _ if role == Role::Kafka && (duplicated || self.stops_unseen(node) || self.is_unaware(node)) => Serves::Yes,
             _ if self.served[slot(role)] & bit(node) != 0 => Serves::Yes,
             // The supervisor could not notice what happened while it was frozen.
@@ -795,7 +800,8 @@ impl World {
         self.served = serve;
     }
 
-    /// Pids are reused quickly, so that the pid of a dead run may belong to another process before the next supervisor looks at it.
+    /// Pids are reused quickly, so that the pid of a dead run may belong to another process before the next supervisor
+    /// looks at it.
     pub fn next_pid(&mut self, node: usize) -> i32 {
         let this = &mut self.nodes[node];
         loop {

@@ -1,4 +1,5 @@
-//! Configurations from texts, and hand-written facts: a typical three-node cluster, and small changes to it. The file format has its own tests.
+//! Configurations from texts, and hand-written facts: a typical three-node cluster, and small changes to it. The file
+//! format has its own tests.
 
 use kafka_node::config::{self, Config, JvmOption, Property};
 use kafka_node::plan::{HostFacts, Java, KafkaInstall};

@@ -1,12 +1,14 @@
 //! A fake JVM for tests, installed as `<fake home>/bin/java`. A script tells it which faults to simulate.
 //!
-//! The main class in its arguments (QuorumPeerMain or kafka.Kafka) decides its role. It reads `script-zookeeper` or `script-kafka` next to the
-//! rendered properties, else in `<fake home>`. Without a script it behaves like a healthy JVM: it listens, answers, and exits with code 143 on
-//! SIGTERM. Tests can wait for the files `mark-<role>-<event>` next to the properties: `started` (contains the pid), `listening`, `term` (SIGTERM
-//! received), `forked` (contains the pid of the grandchild), `flooded` (all lines written).
+//! The main class in its arguments (QuorumPeerMain or kafka.Kafka) decides its role. It reads `script-zookeeper` or
+//! `script-kafka` next to the rendered properties, else in `<fake home>`. Without a script it behaves like a healthy
+//! JVM: it listens, answers, and exits with code 143 on SIGTERM. Tests can wait for the files `mark-<role>-<event>`
+//! next to the properties: `started` (contains the pid), `listening`, `term` (SIGTERM received), `forked` (contains the
+//! pid of the grandchild), `flooded` (all lines written).
 //!
 //! A script has one behaviour per line; times are in milliseconds:
-//! - `serve leader|follower|standalone AFTER`: listens at once. Answers `srvr` with "not currently serving" until AFTER, then with the mode.
+//! - `serve leader|follower|standalone AFTER`: listens at once. Answers `srvr` with "not currently serving" until
+//!   AFTER, then with the mode.
 //! - `serve-then-not MODE MS`: answers with the mode at once, and with "not currently serving" after MS.
 //! - `garbage`: answers everything with bytes of no known protocol.
 //! - `hang`: accepts connections but never answers. `refuse`: never listens.

@@ -1,10 +1,11 @@
-//! The two processes that tests/system/journald.rs runs in its own mount namespace: `send` logs with the production code, and `hold` starts journald as
-//! systemd does.
+//! The two processes that tests/system/journald.rs runs in its own mount namespace: `send` logs with the production
+//! code, and `hold` starts journald as systemd does.
 //!
-//! Both read commands from stdin, answer each with one line on stdout, and exit at the end of stdin. Commands of `send`: `full` (an entry with every
-//! field), `own` (an entry of kafka-node itself), `text PRIORITY BYTES TAG`, `stream N PACE_US TAG` (N numbered INFO entries; the answer is the
-//! longest time for which one of them blocked the caller), `flush MS`. Commands of `hold`: `start JOURNALD` (answers with the pid), `reap` (waits
-//! until journald exits).
+//! Both read commands from stdin, answer each with one line on stdout, and exit at the end of stdin. Commands of
+//! `send`: `full` (an entry with every field), `own` (an entry of kafka-node itself), `text PRIORITY BYTES TAG`,
+//! `stream N PACE_US TAG` (N numbered INFO entries; the answer is the longest time for which one of them blocked the
+//! caller), `flush MS`. Commands of `hold`: `start JOURNALD` (answers with the pid), `reap` (waits until journald
+//! exits).
 
 use std::io::{BufRead, Write};
 use std::os::fd::OwnedFd;
@@ -129,7 +130,8 @@ fn kafka(priority: Priority, text: String) -> Entry {
     Entry { origin: Origin::Kafka, run: Some(RunId(7)), ..Entry::own(priority, text) }
 }
 
-/// A text of `bytes` bytes that starts with `tag`. Its lines have 100 bytes, each with its number, so that the test finds lost and duplicate parts.
+/// A text of `bytes` bytes that starts with `tag`. Its lines have 100 bytes, each with its number, so that the test
+/// finds lost and duplicate parts.
 fn text(tag: &str, bytes: u64) -> String {
     let mut text = format!("{tag}\n");
     let mut line = 0;
@@ -158,8 +160,8 @@ fn full() -> Entry {
     }
 }
 
-/// The parent of journald. With a socket it acts like systemd, which keeps the socket open while journald is down. Without one, journald creates its
-/// own.
+/// The parent of journald. With a socket it acts like systemd, which keeps the socket open while journald is down.
+/// Without one, journald creates its own.
 struct Holder {
     socket: Option<UnixDatagram>,
     journald: Option<Child>,
@@ -169,7 +171,8 @@ impl Holder {
     fn new(held: bool) -> std::io::Result<Holder> {
         let socket = if held { Some(UnixDatagram::bind(SOCKET)?) } else { None };
         if let Some(socket) = &socket {
-            // Like systemd's socket unit. With this option, messages that arrive before journald is up also contain the sender's credentials.
+            // Like systemd's socket unit. With this option, messages that arrive before journald is up also contain the
+            // sender's credentials.
             setsockopt(socket, sockopt::PassCred, &true)?;
         }
         Ok(Holder { socket, journald: None })

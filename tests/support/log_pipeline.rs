@@ -1,10 +1,12 @@
-//! The supervisor's handling of one JVM's output, for `cargo xtask bench logs`: the program reads lines from a pipe on stdin, frames them, passes
-//! them to the evidence watches and to the log thread, on the same runtime as the supervisor.
+//! The supervisor's handling of one JVM's output, for `cargo xtask bench logs`: the program reads lines from a pipe on
+//! stdin, frames them, passes them to the evidence watches and to the log thread, on the same runtime as the
+//! supervisor.
 //!
-//! The log goes to stderr, or to journald with `--journal`. With `--paced` the program reads no faster than the log thread writes, so that no entry
-//! is folded or dropped. Only the benchmark needs this; the supervisor never waits. At the end of the pipe it prints one line of `key=number`: `said
-//! entries folded dropped` (records), `cpu_us` (all threads), `reading_us` (this thread), `wall_us`, all measured from the first byte to the last
-//! entry, and `hwm_kb` (VmHWM).
+//! The log goes to stderr, or to journald with `--journal`. With `--paced` the program reads no faster than the log
+//! thread writes, so that no entry is folded or dropped. Only the benchmark needs this; the supervisor never waits. At
+//! the end of the pipe it prints one line of `key=number`: `said entries folded dropped` (records), `cpu_us` (all
+//! threads), `reading_us` (this thread), `wall_us`, all measured from the first byte to the last entry, and `hwm_kb`
+//! (VmHWM).
 
 use std::io;
 use std::os::fd::AsFd;

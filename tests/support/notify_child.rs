@@ -1,9 +1,10 @@
-//! A process with its own log thread and notify thread, controlled by commands on stdin. Environment and stderr belong to a whole process, so each
-//! test of `notify` starts its own.
+//! A process with its own log thread and notify thread, controlled by commands on stdin. Environment and stderr belong
+//! to a whole process, so each test of `notify` starts its own.
 //!
-//! It answers each command with a line on stdout that contains the duration in milliseconds, so that a test finds a call that blocks. Commands:
-//! `ready`, `stopping`, `status TEXT`, `statuses N`, `beat` (the event loop runs from now on), `stand` (the event loop hangs), `log N` (N lines of
-//! kafka), `error TEXT`, `flush MS`, `finish MS`. The process exits at the end of stdin.
+//! It answers each command with a line on stdout that contains the duration in milliseconds, so that a test finds a
+//! call that blocks. Commands: `ready`, `stopping`, `status TEXT`, `statuses N`, `beat` (the event loop runs from now
+//! on), `stand` (the event loop hangs), `log N` (N lines of kafka), `error TEXT`, `flush MS`, `finish MS`. The process
+//! exits at the end of stdin.
 
 use std::io::{BufRead, Write};
 use std::sync::Arc;

@@ -1,10 +1,13 @@
-//! A minimal supervisor that dies or executes its own program again on command. Tests of adoption need a supervisor that is not the test process.
+//! A minimal supervisor that dies or executes its own program again on command. Tests of adoption need a supervisor
+//! that is not the test process.
 //!
-//! `orphan made|unrecorded STATE_DIR RUN SCRIPT` starts a shell with this script as a run of Kafka and answers with its pid. With `unrecorded`, the
-//! pid is not written to the run record. `orphan again STATE_DIR` starts nothing and answers `again`. Then it executes the commands on its stdin and
-//! answers each with a line: `take N` (reads N bytes of the run's stdout), `rest TEXT` (saves it as an unfinished line), `adopt` (adopts the first
-//! recorded run), `ends` (the number of reading ends of its pipe that are open here), `drain` (reads stdout to its end), `terminate`, `wait`, `exec`
-//! (executes itself as `again`). There is no answer to `die` (SIGKILL). It exits at the end of stdin, and for no other reason.
+//! `orphan made|unrecorded STATE_DIR RUN SCRIPT` starts a shell with this script as a run of Kafka and answers with its
+//! pid. With `unrecorded`, the pid is not written to the run record. `orphan again STATE_DIR` starts nothing and
+//! answers `again`. Then it executes the commands on its stdin and answers each with a line: `take N` (reads N bytes of
+//! the run's stdout), `rest TEXT` (saves it as an unfinished line), `adopt` (adopts the first recorded run), `ends`
+//! (the number of reading ends of its pipe that are open here), `drain` (reads stdout to its end), `terminate`, `wait`,
+//! `exec` (executes itself as `again`). There is no answer to `die` (SIGKILL). It exits at the end of stdin, and for no
+//! other reason.
 
 use std::io::{BufRead, Write};
 use std::os::unix::process::CommandExt;
@@ -24,8 +27,8 @@ fn main() {
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let _inside = runtime.enter();
-    // A shell ignores SIGQUIT in processes that it starts with `&`, and all their children inherit that. With a handler here, the children can trap
-    // the signal.
+    // A shell ignores SIGQUIT in processes that it starts with `&`, and all their children inherit that. With a handler
+    // here, the children can trap the signal.
     let _quit = signal(SignalKind::quit()).expect("a handler");
     let state_dir = Path::new(args[2]);
     let mut running = match args[1] {

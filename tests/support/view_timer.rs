@@ -1,8 +1,9 @@
-//! Measures the time and memory that the safety check needs on a running cluster: `view-timer CONFIG NODE [ROUNDS]`. To prepare a cluster for the
-//! measurement, `view-timer CONFIG NODE make TOPICS PARTITIONS REPLICAS` only creates topics with this number of partitions each.
+//! Measures the time and memory that the safety check needs on a running cluster: `view-timer CONFIG NODE [ROUNDS]`. To
+//! prepare a cluster for the measurement, `view-timer CONFIG NODE make TOPICS PARTITIONS REPLICAS` only creates topics
+//! with this number of partitions each.
 //!
-//! Prints a line for each round (seconds to gather and to judge the facts, and what was found), and at the end the peak of resident memory. It is run
-//! manually and is not a test.
+//! Prints a line for each round (seconds to gather and to judge the facts, and what was found), and at the end the peak
+//! of resident memory. It is run manually and is not a test.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! The proof of JVM options: fake JVMs test the cache and the messages, and every real Java on this machine tests the result.
+//! The proof of JVM options: fake JVMs test the cache and the messages, and every real Java on this machine tests the
+//! result.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -31,7 +32,8 @@ fn fake(directory: &Path, script: &str) -> Java {
     let home = directory.join("java");
     fs::create_dir_all(home.join("bin")).expect("its directory");
     let text = format!("#!/bin/sh\necho run >> {}\n{script}\n", directory.join("runs").display());
-    // Another process writes the file: a child of another test's thread could inherit our descriptor and make the program "busy".
+    // Another process writes the file: a child of another test's thread could inherit our descriptor and make the
+    // program "busy".
     let mut shell = Command::new("sh");
     shell.args(["-c", "printf %s \"$1\" > \"$2\" && chmod 755 \"$2\"", "sh", &text]).arg(home.join("bin/java"));
     assert!(shell.status().expect("sh runs").success());

@@ -1,5 +1,5 @@
-//! A real journald in its own mount namespace, and the entries that arrive from the log thread. A separate process sends them with the production
-//! code.
+//! A real journald in its own mount namespace, and the entries that arrive from the log thread. A separate process
+//! sends them with the production code.
 
 mod bed;
 mod catalog;
@@ -164,7 +164,8 @@ fn errors_are_kept_in_a_flood_of_info() {
 
 #[test]
 fn every_error_is_kept_or_counted_where_journald_is_older_than_its_limits() {
-    // As after the installation of the package on CentOS 7: the file says 20000, but the running journald still allows 1000.
+    // As after the installation of the package on CentOS 7: the file says 20000, but the running journald still allows
+    // 1000.
     let settings = "RateLimitIntervalSec=30s\nRateLimitBurst=1000";
     let mut bed = Bed::new(&Conditions { settings, ..Conditions::default() });
     bed.start_journald();

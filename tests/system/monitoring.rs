@@ -1,5 +1,5 @@
-//! `config/monitoring`: Prometheus' own tool checks the alert rules and simulates each alert; and every metric in the rules and in the dashboard
-//! exists.
+//! `config/monitoring`: Prometheus' own tool checks the alert rules and simulates each alert; and every metric in the
+//! rules and in the dashboard exists.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,6 +1,6 @@
-//! The package, built with the same rpmbuild command line as `cargo xtask rpm`, with a small file instead of the binary. `tests/system/rpm/*.txt` contain
-//! its file list with modes and owners, its scriptlets, its requirements and its compression (`UPDATE=1` rewrites them). The scriptlets are run with
-//! stubs.
+//! The package, built with the same rpmbuild command line as `cargo xtask rpm`, with a small file instead of the
+//! binary. `tests/system/rpm/*.txt` contain its file list with modes and owners, its scriptlets, its requirements and
+//! its compression (`UPDATE=1` rewrites them). The scriptlets are run with stubs.
 
 #[path = "../../xtask/src/rpm/pack.rs"]
 mod pack;

@@ -1,5 +1,6 @@
-//! The real command, as root in its own mount namespace: `/opt`, `/data`, `/var`, `/run` and `/etc` are tmpfs there, and the user is created in a
-//! copy of the real `/etc`, as the package does. The machine outside is unchanged afterwards.
+//! The real command, as root in its own mount namespace: `/opt`, `/data`, `/var`, `/run` and `/etc` are tmpfs there,
+//! and the user is created in a copy of the real `/etc`, as the package does. The machine outside is unchanged
+//! afterwards.
 //!
 //! The namespace ends with its last process, which is the one that `unshare` runs.
 

@@ -6,7 +6,8 @@ use std::process::{Command, Output};
 
 use tempfile::TempDir;
 
-/// The maximum exposure that `systemd-analyze security` may report. Kafka's stock units have 9.2, and this unit without its hardening has 6.3.
+/// The maximum exposure that `systemd-analyze security` may report. Kafka's stock units have 9.2, and this unit without
+/// its hardening has 6.3.
 const MOST_EXPOSURE: f64 = 3.5;
 const UNITS: [&str; 4] =
     ["kafka-node.service", "kafka-node-reboot.service", "kafka-node-reboot.path", "kafka-node-reboot.timer"];

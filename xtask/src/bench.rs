@@ -1,5 +1,5 @@
-//! `cargo xtask bench`: prints measurements and the load of the machine. No benchmark fails because of a figure, since the result would be random on
-//! a busy machine.
+//! `cargo xtask bench`: prints measurements and the load of the machine. No benchmark fails because of a figure, since
+//! the result would be random on a busy machine.
 
 mod faults;
 mod logs;
@@ -24,7 +24,8 @@ use crate::load::{Load, Logins, PARTITIONS, TOPIC, Tools};
 use crate::process;
 use crate::task::{KAFKA_4, Task, sleep};
 
-/// One node with the heap sizes of the stock scripts. It has its own loopback address, so that a demo can run at the same time.
+/// One node with the heap sizes of the stock scripts. It has its own loopback address, so that a demo can run at the
+/// same time.
 const ONE_NODE: ClusterSpec<'_> =
     ClusterSpec { addresses: &[Ipv4Addr::new(127, 0, 20, 1)], heaps: ("512m", "1g"), properties: &[], more: "" };
 
@@ -53,13 +54,16 @@ pub enum Figure {
         #[arg(long)]
         secured: bool,
     },
-    /// Kill, freeze and partition brokers, supervisors and ZooKeeper under load: write gaps, recovery times, lost records
+    /// Kill, freeze and partition brokers, supervisors and ZooKeeper under load: write gaps, recovery times, lost
+    /// records
     Faults(faults::Options),
-    /// Slow disks, lost names, split networks and more, under kafka-node and under plain Kafka, side by side (needs root)
+    /// Slow disks, lost names, split networks and more, under kafka-node and under plain Kafka, side by side (needs
+    /// root)
     Stress(stress::Options),
     /// A rolling restart under load: gaps between acknowledged writes and between received records, lost records
     Roll(roll::Options),
-    /// The path of a JVM's log line to the journal: CPU per line, a flood, and a real journald compared with other senders
+    /// The path of a JVM's log line to the journal: CPU per line, a flood, and a real journald compared with other
+    /// senders
     Logs(logs::Options),
     /// The size of the release binary
     Size,
@@ -85,7 +89,8 @@ pub fn run(task: &Task, figure: &Figure) -> Result<()> {
     }
 }
 
-/// Runs the simulation's own benchmark, which prints `sim: N events, S s, R events/s`. The name of the test may precede it on the line.
+/// Runs the simulation's own benchmark, which prints `sim: N events, S s, R events/s`. The name of the test may precede
+/// it on the line.
 fn sim(task: &Task) -> Result<()> {
     task.print("sim: building the simulation, optimised, and running it");
     let mut command = cargo(task, &["test", "--profile", "fast", "--package", "kafka-node", "--test", "sim"]);
@@ -112,7 +117,8 @@ fn idle(task: &Task, seconds: u64, java: u32, kraft: bool, secured: bool) -> Res
         let pid = cluster.nodes[0].pid();
         let watched = cluster.await_ready().and_then(|()| {
             task.print(format!("idle: both JVMs are ready; measuring pid {pid} for {seconds} s"));
-            // Wait until the work of the startup is finished. Child processes count too, such as the JVMs that make the class data archives.
+            // Wait until the work of the startup is finished. Child processes count too, such as the JVMs that make the
+            // class data archives.
             let warmed = cluster.run_command(0, 300, &["warm"])?;
             ensure!(warmed.status.success(), "`kafka-node warm` exited ({}): {}", warmed.status, warmed.summary());
             sleep(Duration::from_secs(10))?;
@@ -159,8 +165,8 @@ struct LoadOptions {
 }
 
 impl LoadOptions {
-    /// Starts three nodes according to `spec`, a producer with these settings and this number of consumers. Calls `work` when all replicas are in
-    /// sync.
+    /// Starts three nodes according to `spec`, a producer with these settings and this number of consumers. Calls
+    /// `work` when all replicas are in sync.
     fn under_load(
         &self,
         task: &Task,

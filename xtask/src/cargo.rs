@@ -17,7 +17,8 @@ const SIZE_LIMIT: u64 = 11 * 1024 * 1024;
 pub fn cargo(task: &Task, args: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")));
     command.args(args).current_dir(&task.root);
-    // `cargo run` has set these for xtask. If they differ from the last build, cargo builds ring again, and all crates that depend on it.
+    // `cargo run` has set these for xtask. If they differ from the last build, cargo builds ring again, and all crates
+    // that depend on it.
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
             command.env_remove(name);
@@ -41,7 +42,8 @@ fn build(task: &Task, what: &[&str], profile: &str, program: &str) -> Result<Pat
     task.print(format!("build: {program} in the profile {profile}"));
     let cargo_name = if profile == "debug" { "dev" } else { profile };
     let mut command = cargo(task, &["build", "--package", "kafka-node", "--profile", cargo_name]);
-    // Without debug information and incremental state the first build is faster. The libraries are the same as those of the tests.
+    // Without debug information and incremental state the first build is faster. The libraries are the same as those of
+    // the tests.
     for setting in ["debug", "incremental"].iter().filter(|_| program == "kafka-node") {
         command.args(["--config", &format!("profile.dev.package.kafka-node.{setting}=false")]);
     }

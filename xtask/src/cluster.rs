@@ -1,5 +1,6 @@
-//! kafka-node processes on this machine, for the demo and the benchmarks. Each node has its own loopback address with the production ports; all share
-//! one configuration file. The tasks query them with kafka-node's own commands and stop them with SIGTERM.
+//! kafka-node processes on this machine, for the demo and the benchmarks. Each node has its own loopback address with
+//! the production ports; all share one configuration file. The tasks query them with kafka-node's own commands and stop
+//! them with SIGTERM.
 
 pub mod secured;
 pub mod wire;
@@ -28,8 +29,8 @@ pub const STOP_LIMIT: Duration = Duration::from_secs(120);
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 /// The production ports: ZooKeeper's client, peer and election port, Kafka's, the controller's, and Kafka's with TLS.
 const PORTS: [u16; 6] = [2181, 2888, 3888, 9092, 9093, secured::PORT];
-/// Variables that systemd sets for a service. If this task itself runs in a service, a node must not report that service as ready, nor inherit its
-/// watchdog.
+/// Variables that systemd sets for a service. If this task itself runs in a service, a node must not report that
+/// service as ready, nor inherit its watchdog.
 pub const SYSTEMD_VARIABLES: [&str; 6] =
     ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_FDS", "LISTEN_PID", "KAFKA_NODE_NAME"];
 
@@ -110,7 +111,8 @@ impl Cluster {
         process::spawn_into(&mut command, files::append(log)?)
     }
 
-    /// Starts the supervisor of a node again after it has exited, as systemd would: with the same command and the same log.
+    /// Starts the supervisor of a node again after it has exited, as systemd would: with the same command and the same
+    /// log.
     pub fn start_again(&mut self, n: usize) -> Result<Instant> {
         let begun = Instant::now();
         self.nodes[n].child = self.run(&self.nodes[n].name, &self.nodes[n].log)?;
@@ -125,7 +127,8 @@ impl Cluster {
         process::capture(command.args(["--node", &self.nodes[n].name]).args(words))
     }
 
-    /// Queries the status of a node. Returns `None` if the node does not respond, and fails if its supervisor has exited.
+    /// Queries the status of a node. Returns `None` if the node does not respond, and fails if its supervisor has
+    /// exited.
     pub fn status(&mut self, n: usize) -> Result<Option<Status>> {
         let seen = Status::read(&self.run_command(n, 5, &["status", "--json"])?.out);
         if seen.is_some() {
@@ -143,7 +146,8 @@ impl Cluster {
         all.map(|n| self.status(n)?.with_context(|| format!("node {} does not respond to `status`", n + 1))).collect()
     }
 
-    /// The metadata of the cluster and of the benchmark's topic, from the first broker that responds. `except` is not queried.
+    /// The metadata of the cluster and of the benchmark's topic, from the first broker that responds. `except` is not
+    /// queried.
     pub fn metadata(&self, except: Option<usize>) -> Option<Metadata> {
         let asked = self.nodes.iter().enumerate().filter(|(n, _)| Some(*n) != except);
         asked.map(|(_, node)| node.address).find_map(|address| wire::metadata(address, Some(TOPIC)))
@@ -172,7 +176,8 @@ impl Cluster {
         waited.map_err(|failure| self.with_diagnostics(&failure))
     }
 
-    /// Follows the restart of a broker until the broker and the topic are in sync or the limit has passed. `old` is the JVM that must exit first.
+    /// Follows the restart of a broker until the broker and the topic are in sync or the limit has passed. `old` is the
+    /// JVM that must exit first.
     pub fn watch(&mut self, n: usize, begun: Instant, old: Option<ProcessId>, limit: Duration) -> Result<Recovery> {
         let (address, id) = (self.nodes[n].address, self.nodes[n].id);
         let gone = time_until(begun, limit, || Ok(!old.is_some_and(ProcessId::alive)))?.filter(|_| old.is_some());
@@ -200,7 +205,8 @@ impl Cluster {
         ends.into_iter().collect()
     }
 
-    /// Stops all nodes after some work with them. If the work failed, the error includes the status and the log of each node.
+    /// Stops all nodes after some work with them. If the work failed, the error includes the status and the log of each
+    /// node.
     pub fn stop_after<T>(&mut self, task: &Task, done: Result<T>) -> Result<T> {
         let done = done.map_err(|failure| self.with_diagnostics(&failure));
         task.print("SIGTERM to all nodes at the same time");
@@ -289,7 +295,8 @@ impl Status {
         self.0["node"]["status"].as_str().unwrap_or_default()
     }
 
-    /// Returns `true` if the status line differs from an earlier one in more than its numbers. A time that only advances is no change.
+    /// Returns `true` if the status line differs from an earlier one in more than its numbers. A time that only
+    /// advances is no change.
     pub fn is_news(&self, earlier: Option<&Self>) -> bool {
         earlier.is_none_or(|earlier| !without_numbers(earlier.line()).eq(without_numbers(self.line())))
     }
@@ -354,15 +361,16 @@ allow_temporary = true
     text
 }
 
-/// Creates a directory in the cache for running nodes. It cannot be in `/tmp`: kafka-node refuses data there, because a clean-up of old files would
-/// delete it.
+/// Creates a directory in the cache for running nodes. It cannot be in `/tmp`: kafka-node refuses data there, because a
+/// clean-up of old files would delete it.
 pub fn make_run_dir(task: &Task, name: &str) -> Result<PathBuf> {
     process::adopt_orphans()?;
     let dir = task.cache.join(format!("{name}-{}", std::process::id()));
     files::make_dir(&dir).map(|()| dir)
 }
 
-/// Stops leftover processes and removes the directory. If `keep` is set, first copies the logs to a directory of that name in the cache.
+/// Stops leftover processes and removes the directory. If `keep` is set, first copies the logs to a directory of that
+/// name in the cache.
 pub fn clear_run_dir(task: &Task, dir: &Path, keep: Option<&str>) -> Result<()> {
     let swept = process::stop_leftovers();
     if let Some(name) = keep {
@@ -379,8 +387,8 @@ pub fn clear_run_dir(task: &Task, dir: &Path, keep: Option<&str>) -> Result<()> 
     swept
 }
 
-/// Runs `work` with a new directory. Afterwards always stops leftover processes and removes the directory. Keeps the logs if `keep_logs` is set or
-/// `work` fails.
+/// Runs `work` with a new directory. Afterwards always stops leftover processes and removes the directory. Keeps the
+/// logs if `keep_logs` is set or `work` fails.
 pub fn within<T>(task: &Task, name: &str, keep_logs: bool, work: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
     let dir = make_run_dir(task, name)?;
     let done = work(&dir);

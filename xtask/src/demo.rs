@@ -1,6 +1,6 @@
-//! `cargo xtask demo`: starts three nodes on 127.0.0.1, .2 and .3 with the production ports and one configuration file, prints their status as they
-//! start, runs `kafka-node verify`, stops them cleanly and removes everything. The demo uses only commands that an operator uses: `run`, `status`,
-//! `verify`.
+//! `cargo xtask demo`: starts three nodes on 127.0.0.1, .2 and .3 with the production ports and one configuration file,
+//! prints their status as they start, runs `kafka-node verify`, stops them cleanly and removes everything. The demo
+//! uses only commands that an operator uses: `run`, `status`, `verify`.
 
 mod upgrade;
 
@@ -52,7 +52,8 @@ pub struct Options {
 }
 
 pub fn run(task: &Task, options: &Options) -> Result<()> {
-    // A demo removes its directory when it ends. If one exists, the demo was started with `--keep`, or its task was killed.
+    // A demo removes its directory when it ends. If one exists, the demo was started with `--keep`, or its task was
+    // killed.
     if let Some(dir) = files::entries(&task.cache)?.into_iter().find(|path| is_demo(path)) {
         if options.stop {
             return stop(task, &dir);

@@ -1,6 +1,7 @@
-//! Downloads what cargo cannot: Kafka and ZooKeeper as jars with Maven, Java from the distribution or conda-forge, zig as a wheel with pip. Every
-//! download is verified. If a program is missing on this machine, the task installs it with the package manager when it runs as root; otherwise the
-//! error names the command to run. Nothing happens if everything exists.
+//! Downloads what cargo cannot: Kafka and ZooKeeper as jars with Maven, Java from the distribution or conda-forge, zig
+//! as a wheel with pip. Every download is verified. If a program is missing on this machine, the task installs it with
+//! the package manager when it runs as root; otherwise the error names the command to run. Nothing happens if
+//! everything exists.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -29,7 +30,8 @@ impl Fetched {
     }
 }
 
-/// Kafka with the Java in JAVA_HOME, else with an installed Java 11 or 17, else with a downloaded Java 11. Kafka 2.6 runs on both.
+/// Kafka with the Java in JAVA_HOME, else with an installed Java 11 or 17, else with a downloaded Java 11. Kafka 2.6
+/// runs on both.
 pub fn fetch(task: &Task) -> Result<Fetched> {
     let chosen = std::env::var_os("JAVA_HOME").filter(|home| !home.is_empty()).map(PathBuf::from);
     let found = chosen.or_else(|| [11, 17].into_iter().find_map(installed_java));
@@ -48,8 +50,8 @@ pub fn fetch_for(task: &Task, major: u32) -> Result<Fetched> {
     Ok(Fetched { kafka_home: jars(task, "kafka", KAFKA)?, java_home: java(task, major)? })
 }
 
-/// The home directory of a Java with this major version. Sources in this order: installed on this machine, the distribution's package, conda-forge, a
-/// wheel.
+/// The home directory of a Java with this major version. Sources in this order: installed on this machine, the
+/// distribution's package, conda-forge, a wheel.
 pub fn java(task: &Task, major: u32) -> Result<PathBuf> {
     if let Some(home) = installed_java(major) {
         return Ok(home);
@@ -97,13 +99,14 @@ fn installed_java(major: u32) -> Option<PathBuf> {
     files::entries("/usr/lib/jvm").unwrap_or_default().into_iter().find(is_it)
 }
 
-/// Creates the archive of the JDK's classes, which an installed Java already has. Without it every JVM starts more slowly.
+/// Creates the archive of the JDK's classes, which an installed Java already has. Without it every JVM starts more
+/// slowly.
 fn archive_classes(task: &Task, home: &Path) -> Result<()> {
     process::run_logged(Command::new(home.join("bin/java")).arg("-Xshare:dump"), &task.log("java"))
 }
 
-/// Kafka's test tools of the same release. They go on the class path before Kafka's own jars, and have their own directory so that no broker loads
-/// them.
+/// Kafka's test tools of the same release. They go on the class path before Kafka's own jars, and have their own
+/// directory so that no broker loads them.
 pub fn test_tools(task: &Task) -> Result<PathBuf> {
     jars(task, "kafka-tools", KAFKA)
 }
@@ -133,8 +136,8 @@ fn jars(task: &Task, name: &str, release: &str) -> Result<PathBuf> {
         let mut mvn = Command::new("mvn");
         // Java's optimising compiler would take a processor from the build that runs at the same time.
         mvn.env("MAVEN_OPTS", format!("-XX:TieredStopAtLevel=1 {}", std::env::var("MAVEN_OPTS").unwrap_or_default()));
-        // Maven runs on its own Java, which trusts the certificates of this machine. Maven itself rejects a jar whose checksum differs from the
-        // repository's; our own checksums are verified afterwards.
+        // Maven runs on its own Java, which trusts the certificates of this machine. Maven itself rejects a jar whose
+        // checksum differs from the repository's; our own checksums are verified afterwards.
         mvn.args(["--batch-mode", "--no-transfer-progress", "--strict-checksums"])
             .arg("org.apache.maven.plugins:maven-dependency-plugin:copy-dependencies")
             .arg(format!("-DoutputDirectory={}", tree.join("libs").display()))
@@ -164,8 +167,8 @@ fn verify(home: &Path, sums: &Path) -> Result<()> {
         .map(|_| ())
 }
 
-/// Creates something in a temporary directory of the cache and moves it to `place` when it is complete. `make` returns the path to move. If another
-/// task created `place` meanwhile, that copy is used.
+/// Creates something in a temporary directory of the cache and moves it to `place` when it is complete. `make` returns
+/// the path to move. If another task created `place` meanwhile, that copy is used.
 pub fn make(task: &Task, what: &str, place: &Path, make: impl FnOnce(&Path) -> Result<PathBuf>) -> Result<()> {
     let begun = Instant::now();
     let name = place.file_name().unwrap_or_default().to_string_lossy();
@@ -210,8 +213,8 @@ pub fn zig(task: &Task) -> Result<Zig> {
     Ok(zig)
 }
 
-/// The path of a Prometheus program (`prometheus`, `promtool`): from PATH, else from Debian's package. The package is unpacked and not installed,
-/// because installing it would start a server.
+/// The path of a Prometheus program (`prometheus`, `promtool`): from PATH, else from Debian's package. The package is
+/// unpacked and not installed, because installing it would start a server.
 pub fn prometheus(task: &Task, program: &str) -> Result<PathBuf> {
     if let Some(path) = process::on_path(program) {
         return Ok(path);
@@ -261,7 +264,8 @@ pub const GROFF: Program = ("groff", "groff-base", "groff-base");
 /// This package contains journald and systemd-analyze. Installing it does not change how the machine boots.
 pub const JOURNALCTL: Program = ("journalctl", "systemd", "systemd");
 
-/// Checks that programs are installed. Installs the missing ones when the task runs as root; otherwise the error names the command to run.
+/// Checks that programs are installed. Installs the missing ones when the task runs as root; otherwise the error names
+/// the command to run.
 pub fn programs(task: &Task, wanted: &[Program], why: &str) -> Result<()> {
     let missing = wanted.iter().filter(|(program, ..)| process::on_path(program).is_none());
     let missing: Vec<Program> = missing.copied().collect();

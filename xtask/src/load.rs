@@ -1,6 +1,6 @@
-//! The client load for all benchmarks and tests of faults, rolling restarts and lost machines: Kafka's own VerifiableProducer with acks=all, and a
-//! consumer group of VerifiableConsumers. Each client prints a line with a timestamp for every record. At the end the topic is read back and compared
-//! with the acknowledged records.
+//! The client load for all benchmarks and tests of faults, rolling restarts and lost machines: Kafka's own
+//! VerifiableProducer with acks=all, and a consumer group of VerifiableConsumers. Each client prints a line with a
+//! timestamp for every record. At the end the topic is read back and compared with the acknowledged records.
 
 pub mod records;
 
@@ -29,7 +29,8 @@ pub const GROUP: &str = "roll";
 pub const PARTITIONS: usize = 6;
 /// The number of consumers in the group.
 pub const MEMBERS: usize = 2;
-/// A producer with the default settings of Kafka's client. Only `retries` must be set, because VerifiableProducer changes its default to 0.
+/// A producer with the default settings of Kafka's client. Only `retries` must be set, because VerifiableProducer
+/// changes its default to 0.
 pub const PLAIN: &str = "retries=2147483647\n";
 /// An idempotent producer that never gives up a record. The reason is next to each setting.
 pub const IDEMPOTENT: &str = "\
@@ -45,12 +46,13 @@ request.timeout.ms=5000
 metadata.max.age.ms=30000
 ";
 
-/// The number of different record keys. murmur2 distributes the keys 0 to 6 over all six partitions, so each partition gets at least every seventh
-/// record.
+/// The number of different record keys. murmur2 distributes the keys 0 to 6 over all six partitions, so each partition
+/// gets at least every seventh record.
 const KEYS: &str = "7";
 /// The maximum time until the clients have records of all partitions.
 const START_LIMIT: Duration = Duration::from_secs(180);
-/// The maximum time until a client has finished its last records and exited, and until the consumer group has received everything.
+/// The maximum time until a client has finished its last records and exited, and until the consumer group has received
+/// everything.
 const FINISH_LIMIT: Duration = Duration::from_secs(60);
 /// The quiet time before a measurement, whose longest gaps are the noise; and the time after it, which still counts.
 const QUIET: Duration = Duration::from_secs(5);
@@ -58,7 +60,8 @@ pub const AFTER: Duration = Duration::from_secs(3);
 /// The maximum number of lost records and of gaps that are printed.
 const SHOWN: usize = 5;
 
-/// The effect of an operation on the clients. Gaps are in seconds: over all partitions, and of the partition that waited longest.
+/// The effect of an operation on the clients. Gaps are in seconds: over all partitions, and of the partition that
+/// waited longest.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Cost {
     pub took: Duration,
@@ -93,8 +96,8 @@ pub struct Load {
 }
 
 impl Load {
-    /// Starts the clients on an existing topic. Waits until every partition is written to and, if there is a consumer group, read. `await_in_sync`
-    /// must wait until all replicas are in sync.
+    /// Starts the clients on an existing topic. Waits until every partition is written to and, if there is a consumer
+    /// group, read. `await_in_sync` must wait until all replicas are in sync.
     pub fn begin(
         tools: Tools,
         throughput: u32,
@@ -105,7 +108,8 @@ impl Load {
         await_in_sync()?;
         let Self { tools, mut clients, .. } = Self::produce(tools, throughput, settings)?;
         let login = tools.logins.as_ref().map_or("", |logins| &logins.application);
-        // The defaults of Kafka 2.6's consumer. VerifiableConsumer has others: manual commits and a session timeout of 30 s.
+        // The defaults of Kafka 2.6's consumer. VerifiableConsumer has others: manual commits and a session timeout of
+        // 30 s.
         let consumer = ["--group-id", GROUP, "--verbose", "--enable-autocommit", "--session-timeout", "10000"];
         let config = tools.dir.join("consumer.properties").display().to_string();
         files::write(&config, login)?;
@@ -234,8 +238,8 @@ impl Load {
         caught_up.map(|_| ())
     }
 
-    /// Prints the longest gaps with their start time, so that they can be compared with the other messages. Returns the longest gap over all
-    /// partitions, and that of a single partition.
+    /// Prints the longest gaps with their start time, so that they can be compared with the other messages. Returns the
+    /// longest gap over all partitions, and that of a single partition.
     fn show_gaps(&self, task: &Task, what: &str, records: &Records, to: u64) -> (f64, f64) {
         let both =
             |gaps: &[Gap]| (longest(gaps, |of| of.is_none()).seconds(), longest(gaps, |of| of.is_some()).seconds());
@@ -399,7 +403,8 @@ impl Tools {
         process::output(self.command(main).args(args))
     }
 
-    /// The arguments that let a tool log in; none for a PLAINTEXT listener. Each tool has another name for the `option`.
+    /// The arguments that let a tool log in; none for a PLAINTEXT listener. Each tool has another name for the
+    /// `option`.
     pub fn login(&self, option: &str) -> Result<Vec<String>> {
         let Some(logins) = &self.logins else { return Ok(Vec::new()) };
         let file = self.dir.join("admin.properties");
@@ -413,7 +418,8 @@ impl Tools {
         process::run_logged(self.command(main).args(args).args(login), &self.dir.join("tools.log"))
     }
 
-    /// Creates a topic with [`PARTITIONS`] partitions on three brokers, each of which leads the same number. `min.insync.replicas` is 2.
+    /// Creates a topic with [`PARTITIONS`] partitions on three brokers, each of which leads the same number.
+    /// `min.insync.replicas` is 2.
     pub fn create_topic(&self, topic: &str, more: &[&str]) -> Result<()> {
         let [a, b, c] = [self.first, self.first + 1, self.first + 2];
         let assignment = vec![format!("{a}:{b}:{c},{b}:{c}:{a},{c}:{a}:{b}"); PARTITIONS / 3].join(",");
@@ -435,8 +441,8 @@ impl Tools {
         self.admin("kafka.admin.LeaderElectionCommand", &args)
     }
 
-    /// Reads [`TOPIC`] from its start until no record arrives for ten seconds, and returns all values. On a busy machine the consumer may need
-    /// longer than that for its first record.
+    /// Reads [`TOPIC`] from its start until no record arrives for ten seconds, and returns all values. On a busy
+    /// machine the consumer may need longer than that for its first record.
     fn read_back(&self) -> Result<Vec<u64>> {
         let values = self.read_until_quiet("10000")?;
         if values.is_empty() { self.read_until_quiet("60000") } else { Ok(values) }

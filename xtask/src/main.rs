@@ -1,5 +1,5 @@
-//! The project's own commands: `cargo xtask demo | test | bench | rpm | testbed`. This file defines the command line. No code of xtask is part of the
-//! kafka-node binary.
+//! The project's own commands: `cargo xtask demo | test | bench | rpm | testbed`. This file defines the command line.
+//! No code of xtask is part of the kafka-node binary.
 
 mod bench;
 mod cargo;
@@ -34,14 +34,16 @@ enum Command {
     Demo(demo::Options),
     /// Run format, lints, tests, two real clusters and the simulations; with --long, the other real clusters
     Test(suite::Options),
-    /// Print figures: startup time compared with the stock command lines, idle cost, size, simulation speed, faults, logs
+    /// Print figures: startup time compared with the stock command lines, idle cost, size, simulation speed, faults,
+    /// logs
     Bench {
         #[command(subcommand)]
         figure: bench::Figure,
     },
     /// Build the package for CentOS 7, EL8 and EL9, and print what it requires
     Rpm(rpm::Options),
-    /// Run three nodes with systemd in containers on this machine: boot, install, power off, partition, test (needs root)
+    /// Run three nodes with systemd in containers on this machine: boot, install, power off, partition, test (needs
+    /// root)
     Testbed(testbed::Options),
 }
 

@@ -1,7 +1,7 @@
 //! Processes on this machine: runs commands, reads `/proc`, and stops everything that a task started.
 //!
-//! A task makes itself the reaper of orphaned descendants (prctl(2), PR_SET_CHILD_SUBREAPER; Linux 3.4). When a supervisor dies, its JVMs become
-//! children of the task, so the task can find and stop them.
+//! A task makes itself the reaper of orphaned descendants (prctl(2), PR_SET_CHILD_SUBREAPER; Linux 3.4). When a
+//! supervisor dies, its JVMs become children of the task, so the task can find and stop them.
 
 use std::fs;
 use std::io::Write;
@@ -201,8 +201,8 @@ pub fn age(pid: u32) -> Option<Duration> {
     stat(pid).map(|stat| now.saturating_sub(ticks(stat.id.start)))
 }
 
-/// The CPU time of a running process with all its threads, including exited ones, plus that of the children that it has waited for. The clock of the
-/// process is exact; `stat` counts in ticks of 10 ms.
+/// The CPU time of a running process with all its threads, including exited ones, plus that of the children that it has
+/// waited for. The clock of the process is exact; `stat` counts in ticks of 10 ms.
 pub fn cpu_time(pid: u32) -> Duration {
     let clock = i32::try_from(pid).ok().and_then(|pid| clock_getcpuclockid(Pid::from_raw(pid)).ok());
     let own = clock.and_then(|clock: ClockId| clock_gettime(clock).ok()).map_or(Duration::ZERO, Duration::from);
@@ -245,8 +245,8 @@ pub fn adopt_orphans() -> Result<()> {
     nix::sys::prctl::set_child_subreaper(true).context("become the reaper of orphans")
 }
 
-/// The descendants of this task that are still running. The function also reaps dead children, so call it only after waiting for every child whose
-/// exit status is needed.
+/// The descendants of this task that are still running. The function also reaps dead children, so call it only after
+/// waiting for every child whose exit status is needed.
 fn live_descendants() -> Vec<Stat> {
     while waitpid(Pid::from_raw(-1), Some(WaitPidFlag::WNOHANG)).is_ok_and(|status| status != WaitStatus::StillAlive) {}
     descendants(std::process::id()).into_iter().filter(|stat| stat.state != 'Z').collect()
@@ -266,7 +266,8 @@ pub fn stop_leftovers() -> Result<()> {
     Ok(())
 }
 
-/// Stops processes: SIGTERM, then SIGKILL after the timeout. Does not reap them, because the exit status belongs to the code that started the child.
+/// Stops processes: SIGTERM, then SIGKILL after the timeout. Does not reap them, because the exit status belongs to the
+/// code that started the child.
 pub fn stop_all(identities: &[ProcessId]) {
     for signal in [Signal::SIGTERM, Signal::SIGKILL] {
         for identity in identities {

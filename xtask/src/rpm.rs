@@ -1,5 +1,5 @@
-//! `cargo xtask rpm`: builds the package for CentOS 7, EL8 and EL9 with a binary that runs on glibc 2.17. Prints the path, the size and the
-//! requirements of the package.
+//! `cargo xtask rpm`: builds the package for CentOS 7, EL8 and EL9 with a binary that runs on glibc 2.17. Prints the
+//! path, the size and the requirements of the package.
 
 pub mod pack;
 
@@ -126,8 +126,9 @@ fn newest_glibc(binary: &Path) -> Result<String> {
     check_versions(&process::output(&mut readelf)?)
 }
 
-/// Does the same from the output of readelf. The symbol table contains `symbol@GLIBC_2.30`; the version table contains `GLIBC_2.30` alone. The loader
-/// checks the version table first, so a version there is enough to fail, whatever the symbol.
+/// Does the same from the output of readelf. The symbol table contains `symbol@GLIBC_2.30`; the version table contains
+/// `GLIBC_2.30` alone. The loader checks the version table first, so a version there is enough to fail, whatever the
+/// symbol.
 fn check_versions(said: &str) -> Result<String> {
     let needed = said.split_whitespace().filter(|word| !word.starts_with('('));
     let needed = needed.filter_map(|word| Some((numbers(word.split_once("GLIBC_")?.1), word)));

@@ -1,6 +1,6 @@
-//! `cargo xtask test`: the one test command. `.ci/run` calls it twice, the second time with `--long`. It runs all steps even if one fails, so that a formatting error does not hide a
-//! failing test, and prints the time of each step and a summary. It downloads what a step needs; if that is impossible, the step fails and names what
-//! is missing.
+//! `cargo xtask test`: the one test command. `.ci/run` calls it twice, the second time with `--long`. It runs all steps
+//! even if one fails, so that a formatting error does not hide a failing test, and prints the time of each step and a
+//! summary. It downloads what a step needs; if that is impossible, the step fails and names what is missing.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
@@ -53,7 +53,8 @@ enum Step {
     Sim,
     /// The other real clusters (runs only if named, or with --long)
     Long,
-    /// Build the release binary and check its size (runs only if named: it takes minutes, and `cargo xtask rpm` builds it too)
+    /// Build the release binary and check its size (runs only if named: it takes minutes, and `cargo xtask rpm` builds
+    /// it too)
     Size,
     /// One node under systemd in a container: start, kill -9, stop (needs root; runs only if named)
     Bed,
@@ -73,8 +74,8 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     })
 }
 
-/// Runs all steps in order, even if one fails. Prints the time of each step and a summary. `command` is the command line that the summary suggests
-/// for repeating a failed step.
+/// Runs all steps in order, even if one fails. Prints the time of each step and a summary. `command` is the command
+/// line that the summary suggests for repeating a failed step.
 pub fn run_all<T>(
     task: &Task,
     command: &str,
@@ -124,8 +125,8 @@ fn perform(task: &Task, step: Step, all: bool) -> Result<String> {
         }
         Step::Test => {
             let programs = fetch_all(task)?;
-            // `cargo test` does not build the examples when tests are named, but the tests run the examples as child processes. Built
-            // together, the targets keep all cores busy.
+            // `cargo test` does not build the examples when tests are named, but the tests run the examples as child
+            // processes. Built together, the targets keep all cores busy.
             process::run(&mut cargo(task, &["test", "--workspace", "--no-run"]))?;
             let mut command = cargo(task, &["test", "--workspace", "--no-fail-fast", "--lib", "--bin", "xtask"]);
             return counted(command.args(QUICK.iter().flat_map(|test| ["--test", test])).envs(programs), None);
@@ -172,8 +173,9 @@ fn add_component(subcommand: &str, component: &str) {
     }
 }
 
-/// The command that builds and runs the simulations, at the lowest priority. Only what they call is optimised: the libraries are those of the other tests, and the
-/// feature `program` is off. Without debug assertions the simulations run their full number of schedules.
+/// The command that builds and runs the simulations, at the lowest priority. Only what they call is optimised: the
+/// libraries are those of the other tests, and the feature `program` is off. Without debug assertions the simulations
+/// run their full number of schedules.
 fn simulations(task: &Task) -> Command {
     let cargo = cargo(task, &["test", "--workspace", "--no-default-features", "--test", "sim"]);
     let mut command = Command::new("nice");
@@ -188,8 +190,8 @@ fn simulations(task: &Task) -> Command {
     command
 }
 
-/// Runs `cargo test`, passes its output through line by line, and adds up its "test result:" lines. Also runs `next`, a build for the next step,
-/// which reports its errors.
+/// Runs `cargo test`, passes its output through line by line, and adds up its "test result:" lines. Also runs `next`, a
+/// build for the next step, which reports its errors.
 fn counted(command: &mut Command, next: Option<&mut Command>) -> Result<String> {
     let mut child = process::spawn(command.stdout(Stdio::piped()))?;
     let stdout = child.stdout.take().context("cargo has no stdout")?;

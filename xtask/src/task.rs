@@ -1,5 +1,5 @@
-//! What every task uses: paths, progress messages with a timestamp, interruption by signals, and waiting for a condition. Errors are text for the
-//! user; no code depends on their kind.
+//! What every task uses: paths, progress messages with a timestamp, interruption by signals, and waiting for a
+//! condition. Errors are text for the user; no code depends on their kind.
 
 use std::env;
 use std::io::Write;
@@ -38,8 +38,8 @@ pub struct Task {
 }
 
 impl Task {
-    /// Finds the paths and starts the clock. SIGINT, SIGTERM and SIGHUP no longer kill the process: the task ends at its next wait, so that it can
-    /// stop the processes that it started.
+    /// Finds the paths and starts the clock. SIGINT, SIGTERM and SIGHUP no longer kill the process: the task ends at
+    /// its next wait, so that it can stop the processes that it started.
     pub fn begin() -> Result<Self> {
         for signal in [SIGINT, SIGTERM, SIGHUP] {
             signal_hook::flag::register(signal, Arc::clone(&INTERRUPTED))?;
@@ -72,8 +72,8 @@ impl Task {
     }
 }
 
-/// `$KAFKA_NODE_CACHE`, else `$XDG_CACHE_HOME/kafka-node`, else `~/.cache/kafka-node`. An empty or relative value counts as unset, as the XDG
-/// specification says.
+/// `$KAFKA_NODE_CACHE`, else `$XDG_CACHE_HOME/kafka-node`, else `~/.cache/kafka-node`. An empty or relative value
+/// counts as unset, as the XDG specification says.
 fn cache_from(var: impl Fn(&str) -> Option<PathBuf>) -> Result<PathBuf> {
     let set = |name: &str| var(name).filter(|path| path.is_absolute());
     set("KAFKA_NODE_CACHE")

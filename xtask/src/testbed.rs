@@ -1,5 +1,5 @@
-//! `cargo xtask testbed`: three nodes on this machine, as realistic as containers allow: systemd as PID 1, own host names, addresses and disks, and
-//! simulated power cuts. This file defines the subcommands and what each does.
+//! `cargo xtask testbed`: three nodes on this machine, as realistic as containers allow: systemd as PID 1, own host
+//! names, addresses and disks, and simulated power cuts. This file defines the subcommands and what each does.
 
 mod bed;
 mod cgroup;
@@ -213,8 +213,8 @@ fn recreate(bed: &Bed<'_>) -> Result<()> {
     up(bed)
 }
 
-/// Stops all nodes within this time limit, and removes their network. Any node may have left files: a scenario may have added one, or the settings of
-/// the bed were never written.
+/// Stops all nodes within this time limit, and removes their network. Any node may have left files: a scenario may have
+/// added one, or the settings of the bed were never written.
 fn clear(bed: &Bed<'_>, timeout: Duration, keep_disks: bool) -> Result<()> {
     let bed = &bed.with_nodes(bed::MOST_NODES);
     bed.on_all_nodes(|node| {

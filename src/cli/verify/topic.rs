@@ -1,8 +1,9 @@
-//! The test topic of `verify`: created through one broker, described through another, written through each leader of a partition, read through all other
-//! brokers, compared, and deleted.
+//! The test topic of `verify`: created through one broker, described through another, written through each leader of a
+//! partition, read through all other brokers, compared, and deleted.
 //!
-//! Its name has 64 random bits, and an existing topic is never used. A record can be written only through the leader of a partition, and read only
-//! through a broker with a replica. With more than three brokers, the output lists those that were not tested.
+//! Its name has 64 random bits, and an existing topic is never used. A record can be written only through the leader of
+//! a partition, and read only through a broker with a replica. With more than three brokers, the output lists those
+//! that were not tested.
 //!
 //! Effects: creates, writes, reads and deletes that topic; the clock; reads `/dev/urandom` for its name.
 
@@ -48,7 +49,8 @@ impl Verifier<'_> {
         let topic =
             NewTopic { name: &name, partitions: partitions as i32, replicas: replicas as i16, configs: &CONFIGS };
         let created = self.retry(PATIENCE, async |this| this.create_once(via, &topic).await).await;
-        let named = created.as_ref().ok().filter(|_| self.config.uses_zookeeper()); // with KRaft, the metadata names any broker as the controller
+        // with KRaft, the metadata names any broker as the controller
+        let named = created.as_ref().ok().filter(|_| self.config.uses_zookeeper());
         let controller = named.map(|controller| format!(", controller {controller}")).unwrap_or_default();
         let through = &self.brokers[via].name;
         let text = format!(
@@ -79,8 +81,8 @@ impl Verifier<'_> {
         Err(if has_moved { Failure::Temporary(error.to_string()) } else { Failure::Permanent(error.to_string()) })
     }
 
-    /// Describes the topic through another broker, and waits until all replicas are in sync. Returns the partitions in any case: those with a leader can
-    /// still be tested.
+    /// Describes the topic through another broker, and waits until all replicas are in sync. Returns the partitions in
+    /// any case: those with a leader can still be tested.
     pub(super) async fn describe_topic(&mut self, topic: &str) -> Vec<PartitionSeen> {
         self.stage = "describing the topic";
         let Some(via) = self.other_broker() else { return Vec::new() };
@@ -195,8 +197,8 @@ impl Verifier<'_> {
         self.check("consumed", &text, same);
     }
 
-    /// Fetches until `count` records have arrived. A follower may still have an old high watermark, so retry if there are no records, or if the offset is
-    /// out of range.
+    /// Fetches until `count` records have arrived. A follower may still have an old high watermark, so retry if there
+    /// are no records, or if the offset is out of range.
     async fn read_back(
         &mut self,
         at: usize,

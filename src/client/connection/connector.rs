@@ -1,7 +1,8 @@
-//! Opens connections to brokers, controllers and ZooKeeper servers as the configuration says: TCP, then the TLS handshake, then the login. The clients in this
-//! folder connect through it.
+//! Opens connections to brokers, controllers and ZooKeeper servers as the configuration says: TCP, then the TLS
+//! handshake, then the login. The clients in this folder connect through it.
 //!
-//! The key store and the trust store are read at the first connection, and again after a file has changed. They are read in a thread, because a disk can hang.
+//! The key store and the trust store are read at the first connection, and again after a file has changed. They are
+//! read in a thread, because a disk can hang.
 //!
 //! Effects: TCP connections to brokers; reads stores, a JAAS file and a properties file.
 
@@ -83,10 +84,11 @@ type Stamp = Option<(SystemTime, u64)>;
 pub(crate) enum Target {
     /// A broker that is known by its advertised address.
     Any,
-    /// The broker on this node. It may be reached by an address that its certificate does not have. The certificate in its own key store is sufficient
-    /// proof, even if it has expired.
+    /// The broker on this node. It may be reached by an address that its certificate does not have. The certificate in
+    /// its own key store is sufficient proof, even if it has expired.
     Own,
-    /// Usually the broker on this node, only to see whether it responds: without login, and whatever its certificate is.
+    /// Usually the broker on this node, only to see whether it responds: without login, and whatever its certificate
+    /// is.
     OwnWithoutLogin,
 }
 
@@ -96,7 +98,8 @@ impl Connector {
         Connector(None)
     }
 
-    /// For the listener that kafka-node uses according to the configuration. A node without a broker uses the properties of the first broker.
+    /// For the listener that kafka-node uses according to the configuration. A node without a broker uses the
+    /// properties of the first broker.
     pub fn of(config: &Config) -> Connector {
         let listener = config.own_or_first_broker().and_then(Node::client_listener);
         listener.map_or_else(Connector::plain, |listener| Connector::to_listener(config, listener))
@@ -130,7 +133,8 @@ impl Connector {
         Connector(Some(Arc::new(secured)))
     }
 
-    /// For the listener of the controllers, with the certificate and login of this node's controller, or else of its broker.
+    /// For the listener of the controllers, with the certificate and login of this node's controller, or else of its
+    /// broker.
     pub fn to_controllers(config: &Config) -> Connector {
         let (node, listener) = (config.this_node(), &config.controller.listener);
         if listener.protocol == "PLAINTEXT" {
@@ -210,7 +214,8 @@ impl Connector {
     }
 }
 
-/// The bind address of this node's loopback listener. Fails for any other address, so that its password is never sent to another machine.
+/// The bind address of this node's loopback listener. Fails for any other address, so that its password is never sent
+/// to another machine.
 fn on_loopback(listener: &Listener, address: &str) -> Result<String, AccessError> {
     match [&listener.bind, &listener.advertised].iter().any(|at| at.to_string() == address) {
         true => Ok(listener.bind.to_string()),

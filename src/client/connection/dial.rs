@@ -1,6 +1,8 @@
-//! Opens a TCP connection for `connector`, or returns the reason why it cannot. A [`Link`] is such a connection, with or without TLS.
+//! Opens a TCP connection for `connector`, or returns the reason why it cannot. A [`Link`] is such a connection, with
+//! or without TLS.
 //!
-//! Absent on purpose: a time limit, which applies to a whole exchange, so the caller sets it; and TLS and logins (`connector`).
+//! Absent on purpose: a time limit, which applies to a whole exchange, so the caller sets it; and TLS and logins
+//! (`connector`).
 //!
 //! Effects: opens TCP connections.
 
@@ -74,7 +76,8 @@ pub async fn connect(address: &str) -> Result<TcpStream, NoConnection> {
     for address in resolved {
         match TcpStream::connect(address).await {
             Ok(stream) => {
-                // A request is one small write, and the caller waits for the reply. Nagle's algorithm would only delay it.
+                // A request is one small write, and the caller waits for the reply. Nagle's algorithm would only delay
+                // it.
                 let _ = stream.set_nodelay(true);
                 return Ok(stream);
             }

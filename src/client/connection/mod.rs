@@ -1,4 +1,5 @@
-//! One connection to a server: name lookup, TCP, the TLS handshake, the login, and the frames of Kafka's protocol. Start reading at `connector`.
+//! One connection to a server: name lookup, TCP, the TLS handshake, the login, and the frames of Kafka's protocol.
+//! Start reading at `connector`.
 
 pub mod connector;
 pub(crate) mod dial;

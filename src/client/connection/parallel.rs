@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use tokio::task::JoinSet;
 
-/// Runs all requests concurrently and returns their results in order; `None` for a request whose code panicked. Cancelled with the caller.
+/// Runs all requests concurrently and returns their results in order; `None` for a request whose code panicked.
+/// Cancelled with the caller.
 pub async fn in_parallel<T: Send + 'static>(
     requests: impl Iterator<Item = impl Future<Output = T> + Send + 'static>,
 ) -> Vec<Option<T>> {

@@ -1,4 +1,5 @@
-//! Logs in to a broker by SASL, for `connector`: first the mechanism (SaslHandshake), then its messages (SaslAuthenticate).
+//! Logs in to a broker by SASL, for `connector`: first the mechanism (SaslHandshake), then its messages
+//! (SaslAuthenticate).
 //!
 //! Brokers from 2.2 to 4.4 support the versions used here.
 //!

@@ -1,7 +1,8 @@
-//! Kafka's network protocol for the probes in this folder: writes a request, receives the complete reply, and reads it field by field.
+//! Kafka's network protocol for the probes in this folder: writes a request, receives the complete reply, and reads it
+//! field by field.
 //!
-//! A reply is received completely, up to a size limit, before it is parsed. Memory is never allocated by a length that came over the network. That is
-//! why `kafka-protocol` is not used here.
+//! A reply is received completely, up to a size limit, before it is parsed. Memory is never allocated by a length that
+//! came over the network. That is why `kafka-protocol` is not used here.
 //!
 //! Effects: reads from TCP connections and writes to them.
 
@@ -38,8 +39,8 @@ impl From<AccessError> for Failure {
     }
 }
 
-/// Sends a request and returns the complete reply, which has at most `cap` bytes after its length. The buffer grows with the data that arrives, not
-/// with the announced length.
+/// Sends a request and returns the complete reply, which has at most `cap` bytes after its length. The buffer grows
+/// with the data that arrives, not with the announced length.
 pub async fn exchange(link: &mut Link, request: &[u8], cap: i32) -> Result<Vec<u8>, Failure> {
     let sent = match link.stream.write_all(request).await {
         Ok(()) => link.stream.flush().await,
@@ -64,7 +65,8 @@ pub async fn exchange(link: &mut Link, request: &[u8], cap: i32) -> Result<Vec<u
     Ok(reply)
 }
 
-/// A complete request with version 1 of the header. For a flexible version of `key`, `body` begins with the tagged fields of the header (0 for none).
+/// A complete request with version 1 of the header. For a flexible version of `key`, `body` begins with the tagged
+/// fields of the header (0 for none).
 pub fn request((key, version): (i16, i16), correlation: i32, body: &[u8]) -> Vec<u8> {
     let numbers = [key.to_be_bytes(), version.to_be_bytes()].concat();
     let content = [&numbers, &correlation.to_be_bytes()[..], &text(CLIENT), body].concat();
@@ -77,7 +79,8 @@ pub fn text(text: impl AsRef<[u8]>) -> Vec<u8> {
     [&(text.len() as i16).to_be_bytes(), text].concat()
 }
 
-/// Whether `received` is a complete reply, including its length. The error says why it can never become a reply of at most `cap` bytes.
+/// Whether `received` is a complete reply, including its length. The error says why it can never become a reply of at
+/// most `cap` bytes.
 pub fn is_whole(received: &[u8], cap: i32) -> Result<bool, String> {
     let Some((length, content)) = received.split_first_chunk() else { return Ok(false) };
     match i32::from_be_bytes(*length) {

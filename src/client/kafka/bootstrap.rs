@@ -115,13 +115,13 @@ async fn first(
     None
 }
 
-/// The remaining time divided by this number is the time limit for the first reply: first for the brokers on other nodes, then for the one on this
-/// node.
+/// The remaining time divided by this number is the time limit for the first reply: first for the brokers on other
+/// nodes, then for the one on this node.
 pub(crate) const FIRST_REPLY_DIVISOR: u32 = 4;
 
-/// Connects to the first broker on another node that responds, or else to the broker of this node. In a KRaft cluster each broker answers from its
-/// own copy of the metadata, even if it no longer receives updates. So in that case only brokers are used whose copy is up to date according to the
-/// controllers.
+/// Connects to the first broker on another node that responds, or else to the broker of this node. In a KRaft cluster
+/// each broker answers from its own copy of the metadata, even if it no longer receives updates. So in that case only
+/// brokers are used whose copy is up to date according to the controllers.
 pub(crate) async fn connect(config: &Config, deadline: Deadline) -> Result<BrokerClient, String> {
     if config.uses_zookeeper() {
         return connect_to_any(config, deadline, |_| true).await;

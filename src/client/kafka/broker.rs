@@ -1,8 +1,9 @@
-//! A connection to one broker: limits the size of replies, negotiates versions with ApiVersions, applies a time limit to every call, and returns
-//! errors that name the broker and the API. The requests themselves are in `requests`.
+//! A connection to one broker: limits the size of replies, negotiates versions with ApiVersions, applies a time limit
+//! to every call, and returns errors that name the broker and the API. The requests themselves are in `requests`.
 //!
-//! `kafka-protocol` allocates memory by lengths that it reads from the network, so a malicious broker can crash this process. Therefore it is only
-//! used in the process of a command (`verify`, `can-reboot`), never in the supervisor, whose probes use `wire`.
+//! `kafka-protocol` allocates memory by lengths that it reads from the network, so a malicious broker can crash this
+//! process. Therefore it is only used in the process of a command (`verify`, `can-reboot`), never in the supervisor,
+//! whose probes use `wire`.
 //!
 //! Effects: TCP connections to brokers.
 
@@ -89,7 +90,8 @@ impl KafkaError {
     }
 }
 
-/// A client for one broker. It connects at the first call, and again after a call that failed because of the connection.
+/// A client for one broker. It connects at the first call, and again after a call that failed because of the
+/// connection.
 #[derive(Debug)]
 pub struct BrokerClient {
     address: String,
@@ -135,10 +137,11 @@ impl BrokerClient {
         Ok(())
     }
 
-    /// Sends one request and returns the reply, in the highest version that both sides support, within `limit` in total.
+    /// Sends one request and returns the reply, in the highest version that both sides support, within `limit` in
+    /// total.
     ///
-    /// The caller names the type of the reply. The crate has a trait that derives it from the request, but that trait requires the server side of
-    /// every message to be compiled.
+    /// The caller names the type of the reply. The crate has a trait that derives it from the request, but that trait
+    /// requires the server side of every message to be compiled.
     pub(crate) async fn call<A: Decodable + HeaderVersion>(
         &mut self,
         api: Api,
@@ -165,7 +168,8 @@ impl BrokerClient {
         KafkaError { address: self.address.clone(), api: api.0, kind }
     }
 
-    /// The connection is moved out of `self` during the call. So if the call fails, or is dropped after its time limit, the connection is closed.
+    /// The connection is moved out of `self` during the call. So if the call fails, or is dropped after its time limit,
+    /// the connection is closed.
     async fn exchange<A: Decodable + HeaderVersion>(
         &mut self,
         api: Api,

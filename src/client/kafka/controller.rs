@@ -1,6 +1,5 @@
-//! The connection to one KRaft controller, for `quorum`. With TLS or SASL it stays open between requests, because a handshake for each probe would cost both
-//! sides
-//! many times as much as the probe.
+//! The connection to one KRaft controller, for `quorum`. With TLS or SASL it stays open between requests, because a
+//! handshake for each probe would cost both sides many times as much as the probe.
 //!
 //! Absent on purpose: the requests themselves (`quorum`), and the caller's time limit.
 //!
@@ -26,9 +25,9 @@ const REPLY_CAP: i32 = 64 * 1024;
 const TURN_LIMIT: Duration = Duration::from_secs(5);
 
 thread_local! {
-    /// The controllers of the last configuration, if they use TLS or SASL. Four parts of a safety check ask each controller, and share one handshake this way.
-    /// A
-    /// connection works only in the event loop that has opened it, so threads do not share them.
+    /// The controllers of the last configuration, if they use TLS or SASL. Four parts of a safety check ask each
+    /// controller, and share one handshake this way. A connection works only in the event loop that has opened it, so
+    /// threads do not share them.
     static LAST: RefCell<Option<(Config, Vec<Controller>)>> = const { RefCell::new(None) };
 }
 
@@ -81,8 +80,8 @@ impl Controller {
         self.connector.user()
     }
 
-    /// Sends a request that does no harm if it arrives twice, and returns the complete reply. The request owns the connection meanwhile, so a caller
-    /// that gives up closes it, and no later request reads the late reply.
+    /// Sends a request that does no harm if it arrives twice, and returns the complete reply. The request owns the
+    /// connection meanwhile, so a caller that gives up closes it, and no later request reads the late reply.
     pub(crate) async fn send(&self, request: &[u8]) -> Result<Vec<u8>, Failure> {
         let idle = self.idle().take();
         // A failure here says nothing about the controller: it may have restarted since the last request.
@@ -94,10 +93,11 @@ impl Controller {
         self.send_on(self.connector.connect(&self.address, self.target).await?, request).await
     }
 
-    /// As [`Controller::send`], for requests that the controller answers at once. They wait for each other, which is faster than another handshake.
+    /// As [`Controller::send`], for requests that the controller answers at once. They wait for each other, which is
+    /// faster than another handshake.
     ///
-    /// If the caller gives up, the request continues, and the next one finds the connection open. Otherwise each timeout would add a handshake to a
-    /// controller that is already too busy for the first one.
+    /// If the caller gives up, the request continues, and the next one finds the connection open. Otherwise each
+    /// timeout would add a handshake to a controller that is already too busy for the first one.
     pub(crate) async fn send_in_turn(&self, request: &[u8]) -> Result<Vec<u8>, Failure> {
         if !self.connector.is_secured() {
             return self.send(request).await;

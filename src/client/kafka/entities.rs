@@ -1,5 +1,6 @@
-//! The quotas and logins that a cluster stores: what `kafka-configs.sh` calls the entities user, client-id and ip. During a migration to KRaft, `inventory`
-//! reads them from ZooKeeper's data and from a broker, so that they can be compared.
+//! The quotas and logins that a cluster stores: what `kafka-configs.sh` calls the entities user, client-id and ip.
+//! During a migration to KRaft, `inventory` reads them from ZooKeeper's data and from a broker, so that they can be
+//! compared.
 //!
 //! Effects: sends requests to a broker.
 

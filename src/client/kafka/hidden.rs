@@ -1,8 +1,9 @@
 //! Checks whether a broker's authorizer hides topics from kafka-node. `snapshot` and `prober` call it.
 //!
-//! A Metadata reply for all topics omits, without an error, each topic that the client may not describe (`KafkaApis.getTopicMetadata`, 2.6 to 4.4).
-//! But the log directories of a broker list every partition that it has, whatever the ACLs of the topics are. If Metadata requests a hidden topic by
-//! name, the broker refuses; for a deleted topic it returns "unknown".
+//! A Metadata reply for all topics omits, without an error, each topic that the client may not describe
+//! (`KafkaApis.getTopicMetadata`, 2.6 to 4.4). But the log directories of a broker list every partition that it has,
+//! whatever the ACLs of the topics are. If Metadata requests a hidden topic by name, the broker refuses; for a deleted
+//! topic it returns "unknown".
 //!
 //! Absent on purpose: the consequences of a hidden topic (`cluster::safety::snapshot` and `cluster::watch::isr`).
 //!
@@ -20,20 +21,22 @@ use crate::model::{Fields, Hidden};
 
 use super::prober::{ALL_TOPICS, DESCRIBE_LOG_DIRS, log_dirs};
 
-/// All releases from 2.0 to 4.4 support this version. Since v4, a Metadata request can forbid the broker to create topics.
+/// All releases from 2.0 to 4.4 support this version. Since v4, a Metadata request can forbid the broker to create
+/// topics.
 const METADATA: (i16, i16) = (3, 4);
 /// The same limit as for a Metadata reply with all topics.
 const REPLY_CAP: i32 = 32 * 1024 * 1024;
 // An error code from Kafka's `Errors`.
 const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 
-/// A topic that does not exist. A client that may describe all topics gets the reply "unknown", every other client is refused.
+/// A topic that does not exist. A client that may describe all topics gets the reply "unknown", every other client is
+/// refused.
 pub(crate) const NONEXISTENT_TOPIC: &str = "no-such-topic.kafka-node";
 /// How ACLs name all topics.
 const ANY_TOPIC: &str = "*";
 
-/// Which of the partitions on the broker at `address` (`host:port`) are hidden, within `limit` in total. `replicas` is the number of partitions that
-/// Metadata lists for this broker. `None` if all of them are visible.
+/// Which of the partitions on the broker at `address` (`host:port`) are hidden, within `limit` in total. `replicas` is
+/// the number of partitions that Metadata lists for this broker. `None` if all of them are visible.
 ///
 /// # Errors
 /// The reason why the broker gave no usable reply, as text.

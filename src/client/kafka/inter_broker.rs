@@ -1,8 +1,9 @@
-//! Reads which inter-broker protocol the brokers on the other nodes use. `jvm::inter_broker`, `cli::check` and `upgrade::work` call it.
+//! Reads which inter-broker protocol the brokers on the other nodes use. `jvm::inter_broker`, `cli::check` and
+//! `upgrade::work` call it.
 //!
-//! Kafka 2.6 to 3.9, the last release with ZooKeeper, support the versions of both requests: ApiVersions v0 returns the requests that a broker
-//! supports, and DescribeConfigs v1 returns its configuration. If brokers have an authorizer, DescribeConfigs needs a permission; ApiVersions needs
-//! none.
+//! Kafka 2.6 to 3.9, the last release with ZooKeeper, support the versions of both requests: ApiVersions v0 returns the
+//! requests that a broker supports, and DescribeConfigs v1 returns its configuration. If brokers have an authorizer,
+//! DescribeConfigs needs a permission; ApiVersions needs none.
 //!
 //! Effects: sends requests to brokers.
 
@@ -77,7 +78,8 @@ async fn ask_broker(
     if target == Target::OwnWithoutLogin {
         return Ok(BrokerProtocol::new(fetch, leader_and_isr, None));
     }
-    // A broker that does not return its configuration, because a permission is missing, is judged by its supported requests alone.
+    // A broker that does not return its configuration, because a permission is missing, is judged by its supported
+    // requests alone.
     let reply = exchange(&mut link, &request(DESCRIBE_CONFIGS, 2, &describe_request(broker)), CAP).await;
     let configured = reply.ok().and_then(|reply| property(&reply, 2).ok().flatten());
     Ok(BrokerProtocol::new(fetch, leader_and_isr, configured.and_then(|text| InterBroker::read(&text))))

@@ -1,6 +1,8 @@
 //! Requests to brokers and controllers.
 //!
-//! There are two clients. Commands and child processes use `broker` and `requests`, which are built on the crate kafka-protocol. That crate allocates memory by lengths from the network, so the supervisor itself uses `prober`, `quorum` and `hidden`, which read replies field by field.
+//! There are two clients. Commands and child processes use `broker` and `requests`, which are built on the crate
+//! kafka-protocol. That crate allocates memory by lengths from the network, so the supervisor itself uses `prober`,
+//! `quorum` and `hidden`, which read replies field by field.
 
 pub(crate) mod bootstrap;
 pub mod broker;

@@ -1,12 +1,14 @@
-//! Checks whether this node's broker responds and whether it is in sync: ApiVersions once for each connection, Metadata each time. `runtime::probes` calls it.
+//! Checks whether this node's broker responds and whether it is in sync: ApiVersions once for each connection, Metadata
+//! each time. `runtime::probes` calls it.
 //!
 //! If a probe gets no reply within its limit, its connection is closed; `liveness` gives it a long one.
 //! The message formats are those in `clients/src/main/resources/common/message` of Kafka 2.6.
 //!
-//! If the listener uses SASL, the login happens once for each connection. If the broker rejects it, or its certificate is invalid, the broker still
-//! responds: it replies to ApiVersions before the login.
+//! If the listener uses SASL, the login happens once for each connection. If the broker rejects it, or its certificate
+//! is invalid, the broker still responds: it replies to ApiVersions before the login.
 //!
-//! Absent on purpose: a second connection while the first one works. A reply is sufficient proof that the broker responds.
+//! Absent on purpose: a second connection while the first one works. A reply is sufficient proof that the broker
+//! responds.
 //!
 //! Effects: TCP connections to this node's broker.
 
@@ -46,7 +48,8 @@ pub struct BrokerProber {
 }
 
 impl Connector {
-    /// A prober for the broker `prober` on this node, which listens at `address` (`host:port`). It connects at the first probe.
+    /// A prober for the broker `prober` on this node, which listens at `address` (`host:port`). It connects at the
+    /// first probe.
     pub fn prober(&self, address: String, broker: BrokerId) -> BrokerProber {
         let connector = self.clone();
         let (link, access_failure, behind) = (None, None, Vec::new());
@@ -77,7 +80,8 @@ impl BrokerProber {
 
     /// Whether the broker responds, within `limit` in total.
     ///
-    /// After a probe that failed or timed out, its connection is not used again. So a half-open connection makes only one probe fail.
+    /// After a probe that failed or timed out, its connection is not used again. So a half-open connection makes only
+    /// one probe fail.
     pub async fn probe(&mut self, limit: Duration) -> BrokerOutcome {
         self.accepted = false;
         match tokio::time::timeout(limit, self.liveness()).await {
@@ -99,7 +103,8 @@ impl BrokerProber {
                 "the broker sent no complete reply within {} s; if this continues, see the broker's log",
                 limit.as_secs_f64()
             )),
-            // The controller sends a broker the list of brokers and all partitions in one request. Before that request, there is nothing to count.
+            // The controller sends a broker the list of brokers and all partitions in one request. Before that request,
+            // there is nothing to count.
             Ok(Ok(parsed)) if !parsed.lists_me => {
                 InSyncOutcome::Unreadable("the broker has not received the cluster's metadata yet".into())
             }
@@ -111,8 +116,8 @@ impl BrokerProber {
         }
     }
 
-    /// The log directories that the broker has taken offline, within `limit`. `None` if the broker does not return them: with ACLs, the client needs
-    /// Describe on the cluster. Uses the connection of the last successful probe.
+    /// The log directories that the broker has taken offline, within `limit`. `None` if the broker does not return
+    /// them: with ACLs, the client needs Describe on the cluster. Uses the connection of the last successful probe.
     pub async fn offline_directories(&mut self, limit: Duration) -> Option<Vec<String>> {
         let mut link = self.link.take()?;
         let correlation = self.next_correlation();
@@ -123,8 +128,8 @@ impl BrokerProber {
         directories.map(|found| found.offline)
     }
 
-    /// The partitions that the broker hides from kafka-node, within `limit`; `None` if there are none, or without a reply. `replicas` is the number of
-    /// visible ones. Uses the connection of the last successful probe.
+    /// The partitions that the broker hides from kafka-node, within `limit`; `None` if there are none, or without a
+    /// reply. `replicas` is the number of visible ones. Uses the connection of the last successful probe.
     pub(crate) async fn hidden(&mut self, replicas: u32, limit: Duration) -> Option<Hidden> {
         let mut link = self.link.take()?;
         let hidden = tokio::time::timeout(limit, hidden_on(&mut link, replicas)).await.ok()?.ok()?;
@@ -139,8 +144,9 @@ impl BrokerProber {
         }
     }
 
-    /// Whether the broker replies to ApiVersions, for which it requires no login. Without Metadata it is unknown whether the broker lists itself. So
-    /// assume that it does: the configuration of kafka-node must not stop a broker that works.
+    /// Whether the broker replies to ApiVersions, for which it requires no login. Without Metadata it is unknown
+    /// whether the broker lists itself. So assume that it does: the configuration of kafka-node must not stop a broker
+    /// that works.
     async fn responds_without_login(&mut self) -> Result<Metadata, Failure> {
         let responds = Metadata { lists_me: true, controller: -1, ..Metadata::default() };
         let correlation = self.next_correlation();
@@ -156,13 +162,13 @@ impl BrokerProber {
         }
     }
 
-    /// Sends one Metadata request. `link` is moved out of `self` for that time, so a caller that drops this future after a timeout also closes the
-    /// connection.
+    /// Sends one Metadata request. `link` is moved out of `self` for that time, so a caller that drops this future
+    /// after a timeout also closes the connection.
     async fn metadata(&mut self, topics: i32, cap: i32) -> Result<Metadata, Failure> {
         if let Some(link) = self.link.take().filter(|link| !link.is_outdated()) {
             match self.ask(link, topics, cap).await {
-                // The connection was closed after the last probe, by a restart or by the broker's connections.max.idle.ms. That says nothing about
-                // the broker's current state.
+                // The connection was closed after the last probe, by a restart or by the broker's
+                // connections.max.idle.ms. That says nothing about the broker's current state.
                 Err(Failure::Broken(_)) => {}
                 other => return other,
             }
@@ -216,15 +222,16 @@ impl BrokerProber {
     }
 }
 
-/// API keys and versions that every broker from 2.6 to 4.4 supports. ApiVersions v0 and Metadata v1 are older than the flexible encodings, and
-/// Metadata v1 is the first version that can request no topics at all.
+/// API keys and versions that every broker from 2.6 to 4.4 supports. ApiVersions v0 and Metadata v1 are older than the
+/// flexible encodings, and Metadata v1 is the first version that can request no topics at all.
 pub(crate) const API_VERSIONS: (i16, i16) = (18, 0);
 const METADATA: (i16, i16) = (3, 1);
 /// Supported by Kafka 1.0 to 4.4.
 pub(crate) const DESCRIBE_LOG_DIRS: (i16, i16) = (35, 1);
 const STORAGE_ERROR: i16 = 56;
 
-/// The number of topics in a Metadata or DescribeLogDirs request: 0 requests only what is not about topics, -1 requests all topics.
+/// The number of topics in a Metadata or DescribeLogDirs request: 0 requests only what is not about topics, -1 requests
+/// all topics.
 const ZERO_TOPICS: i32 = 0;
 pub(crate) const ALL_TOPICS: i32 = -1;
 
@@ -304,8 +311,8 @@ pub(crate) struct LogDirs<'a> {
     pub partitions: u32,
 }
 
-/// Parses a complete reply to DescribeLogDirs. Every broker has at least one directory, so an empty list means that the client may not describe the
-/// cluster; then the result is `None`.
+/// Parses a complete reply to DescribeLogDirs. Every broker has at least one directory, so an empty list means that the
+/// client may not describe the cluster; then the result is `None`.
 pub(crate) fn log_dirs(reply: &[u8], correlation: i32) -> Result<Option<LogDirs<'_>>, String> {
     let mut fields = Fields::of(reply, correlation)?;
     fields.int("the throttle time")?;
@@ -432,7 +439,8 @@ mod tests {
             "the reply has the correlation id 6 instead of 7; check which process listens on this port"
         );
         assert_eq!(with(8, -2), "invalid length -2 of the list of brokers");
-        // With one broker fewer than there are, the parser takes its id and host for the controller and a number of topics.
+        // With one broker fewer than there are, the parser takes its id and host for the controller and a number of
+        // topics.
         assert_eq!(with(8, 2), "the reply ends before a topic's name is complete");
         assert_eq!(metadata(&LIVENESS[..14], ASKED, 1).unwrap_err(), "the reply ends before a broker's id is complete");
         let longer = [LIVENESS, &[0]].concat();

@@ -1,9 +1,10 @@
-//! Asks KRaft controllers which of them leads, and reports a crashed broker or leader to them, so that they need not wait for their own timeouts. `controllers`
-//! calls it for the supervisor, `snapshot` for the safety check.
+//! Asks KRaft controllers which of them leads, and reports a crashed broker or leader to them, so that they need not
+//! wait for their own timeouts. `controllers` calls it for the supervisor, `snapshot` for the safety check.
 //!
-//! To fence a broker, kafka-node sends a heartbeat in the name of that broker. To end the epoch of a crashed leader, it sends the request that a
-//! leader sends when it resigns. Both requests name an epoch that no later process has, so a late or repeated request changes nothing. Requests go to the
-//! controllers' own ports. All releases from 3.3 to 4.4 support the versions used here, so versions are not negotiated.
+//! To fence a broker, kafka-node sends a heartbeat in the name of that broker. To end the epoch of a crashed leader, it
+//! sends the request that a leader sends when it resigns. Both requests name an epoch that no later process has, so a
+//! late or repeated request changes nothing. Requests go to the controllers' own ports. All releases from 3.3 to 4.4
+//! support the versions used here, so versions are not negotiated.
 //!
 //! Absent on purpose: the proof that a process is dead. The caller must have it.
 //!
@@ -24,7 +25,8 @@ use crate::model::{BrokerId, FenceOutcome, Fields, QuorumAnswer, QuorumRole, Rol
 
 pub use super::controller::Controller;
 
-/// API keys and versions. DescribeQuorum v1 is the first version that returns times; EndQuorumEpoch v0 is the only one that needs no directory ids.
+/// API keys and versions. DescribeQuorum v1 is the first version that returns times; EndQuorumEpoch v0 is the only one
+/// that needs no directory ids.
 const DESCRIBE_QUORUM: (i16, i16) = (55, 1);
 const BROKER_HEARTBEAT: (i16, i16) = (63, 0);
 const END_QUORUM_EPOCH: (i16, i16) = (54, 0);
@@ -41,14 +43,15 @@ const STALE_BROKER_EPOCH: i16 = 77;
 /// A connection carries one request at a time, and is closed if the reply does not arrive.
 const CORRELATION: i32 = 1;
 
-/// A replica that has not had the leader's whole log for this long does not follow it. This is twice `controller.quorum.fetch.timeout.ms`, after which a
-/// controller would look for another leader, so a pause for garbage collection does not count.
+/// A replica that has not had the leader's whole log for this long does not follow it. This is twice
+/// `controller.quorum.fetch.timeout.ms`, after which a controller would look for another leader, so a pause for garbage
+/// collection does not count.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(4);
 /// The time limit of one exchange out of several: the controller may be on the machine that has failed.
 const EXCHANGE_LIMIT: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// After one controller reports that it leads, the others have this long to report a later epoch. A leader that is cut off from the others still
-/// reports for some seconds that it leads, but it cannot commit anything.
+/// After one controller reports that it leads, the others have this long to report a later epoch. A leader that is cut
+/// off from the others still reports for some seconds that it leads, but it cannot commit anything.
 const LATER_EPOCH: Duration = Duration::from_millis(100);
 
 /// The reply of one controller to DescribeQuorum.
@@ -57,7 +60,8 @@ pub enum ControllerOutcome {
     Leads(QuorumSeen),
     /// This controller does not lead. Another one does, or there is no leader.
     Follows,
-    /// The controller runs, but the TLS handshake or the login failed, or kafka-node has no permission; the text says which.
+    /// The controller runs, but the TLS handshake or the login failed, or kafka-node has no permission; the text says
+    /// which.
     NoAccess(String),
     Refused,
     /// No complete reply within the time limit.
@@ -96,7 +100,8 @@ impl QuorumSeen {
 
 /// Asks a controller whether it leads, within `limit` in total.
 pub async fn probe(controller: &Controller, limit: Duration) -> ControllerOutcome {
-    // The zeros at the end are the partition's index (4 bytes) and the empty tagged fields of partition, topic and request (3 bytes).
+    // The zeros at the end are the partition's index (4 bytes) and the empty tagged fields of partition, topic and
+    // request (3 bytes).
     let body = [&[0, 2, METADATA.len() as u8 + 1], &METADATA[..], &[2, 0, 0, 0, 0, 0, 0, 0]].concat();
     match timeout(limit, controller.send_in_turn(&request(DESCRIBE_QUORUM, CORRELATION, &body))).await {
         Ok(Ok(reply)) => match parse_quorum(&reply).unwrap_or_else(ControllerOutcome::Invalid) {
@@ -124,8 +129,9 @@ pub async fn probe_all(controllers: &[Controller], limit: Duration) -> Vec<(i32,
     controllers.iter().map(|controller| controller.id).zip(outcomes).collect()
 }
 
-/// Fences a crashed or frozen broker, within `limit`: the active controller removes it from ISRs and moves its partition leaders. `epoch` is the
-/// broker epoch of the crashed or frozen process. After [`FenceOutcome::Failed`] the broker may be fenced or not, and the caller may try again.
+/// Fences a crashed or frozen broker, within `limit`: the active controller removes it from ISRs and moves its
+/// partition leaders. `epoch` is the broker epoch of the crashed or frozen process. After [`FenceOutcome::Failed`] the
+/// broker may be fenced or not, and the caller may try again.
 pub async fn fence(controllers: &[Controller], broker: BrokerId, epoch: i64, limit: Duration) -> FenceOutcome {
     let (mut fenced, mut last_error) = (false, String::from("no response in time"));
     let done = timeout(limit, async {
@@ -139,7 +145,8 @@ pub async fn fence(controllers: &[Controller], broker: BrokerId, epoch: i64, lim
                 Err(error) => FenceOutcome::Failed(error),
             };
             match outcome {
-                // The last heartbeat of the broker itself may have arrived later and unfenced it, so the request is sent twice.
+                // The last heartbeat of the broker itself may have arrived later and unfenced it, so the request is
+                // sent twice.
                 FenceOutcome::Closed if !fenced => fenced = true,
                 FenceOutcome::AlreadyClosed if fenced => return FenceOutcome::Closed,
                 FenceOutcome::Failed(reason) => last_error = reason,
@@ -163,9 +170,9 @@ pub async fn keep_fenced(controllers: &[Controller], broker: BrokerId, epoch: i6
     let _ = timeout(time, repeat).await;
 }
 
-/// Makes the active controller move the partition leaders of a running broker to other brokers. The broker would do that itself in its controlled
-/// shutdown, but without a quorum it would wait 5 minutes. Returns when the broker leads no partition. Gives up after `patience` without a valid
-/// reply, and at the latest after `limit`.
+/// Makes the active controller move the partition leaders of a running broker to other brokers. The broker would do
+/// that itself in its controlled shutdown, but without a quorum it would wait 5 minutes. Returns when the broker leads
+/// no partition. Gives up after `patience` without a valid reply, and at the latest after `limit`.
 ///
 /// # Errors
 /// The reason why the broker may still lead partitions, as text.
@@ -195,8 +202,9 @@ pub async fn announce_shutdown(
     }
 }
 
-/// Reports to the other voters that the leader `crashed` of `epoch` has exited, within `limit`. They then elect a new leader at once and do not wait for
-/// their fetch timeout. They become candidates in the order of `controllers`, so the controller with the longest log should be first.
+/// Reports to the other voters that the leader `crashed` of `epoch` has exited, within `limit`. They then elect a new
+/// leader at once and do not wait for their fetch timeout. They become candidates in the order of `controllers`, so the
+/// controller with the longest log should be first.
 pub async fn end_epoch(
     controllers: &[Controller],
     cluster_id: &str,
@@ -207,7 +215,8 @@ pub async fn end_epoch(
     let others: Vec<&Controller> = controllers.iter().filter(|controller| controller.id != crashed).collect();
     let mut body = text(cluster_id);
     body.extend([&1_i32.to_be_bytes(), &text(METADATA)[..], &1_i32.to_be_bytes(), &[0; 4]].concat());
-    // All voters receive the same list of successors. If each voter were first in its own list, the votes would be split.
+    // All voters receive the same list of successors. If each voter were first in its own list, the votes would be
+    // split.
     let numbers = [crashed, epoch, others.len() as i32].into_iter().chain(others.iter().map(|other| other.id));
     body.extend(numbers.flat_map(i32::to_be_bytes));
     let mut requests = JoinSet::new();
@@ -230,8 +239,8 @@ pub async fn end_epoch(
     Err(replies.into_iter().filter_map(Result::err).collect::<Vec<_>>().join("; "))
 }
 
-/// What the leader reports. If two controllers report that they lead, the one with the later epoch counts. A leader that has not committed anything
-/// yet does not count.
+/// What the leader reports. If two controllers report that they lead, the one with the later epoch counts. A leader
+/// that has not committed anything yet does not count.
 pub fn active(outcomes: &[(i32, ControllerOutcome)]) -> Option<&QuorumSeen> {
     let leads = outcomes.iter().filter_map(|(_, outcome)| match outcome {
         ControllerOutcome::Leads(quorum) if quorum.high_watermark >= 0 => Some(quorum),
@@ -291,9 +300,8 @@ enum HeartbeatRequest {
     ShutDown,
 }
 
-/// Sends a heartbeat, and returns the three flags of the reply: is caught up, is fenced, should shut down. `None` if the controller knows no broker with this
-/// id,
-/// or if the broker has registered again with a later epoch.
+/// Sends a heartbeat, and returns the three flags of the reply: is caught up, is fenced, should shut down. `None` if
+/// the controller knows no broker with this id, or if the broker has registered again with a later epoch.
 async fn heartbeat(
     controllers: &[Controller],
     broker: BrokerId,
@@ -311,8 +319,8 @@ async fn heartbeat_to(
     request: HeartbeatRequest,
 ) -> Result<Option<[u8; 3]>, String> {
     let flags = [u8::from(request == HeartbeatRequest::Fence), u8::from(request == HeartbeatRequest::ShutDown)];
-    // Request: no tagged fields; broker id; broker epoch; metadata offset, which matters only for a broker that wants to be unfenced; the two
-    // flags of `request`; no tagged fields.
+    // Request: no tagged fields; broker id; broker epoch; metadata offset, which matters only for a broker that wants
+    // to be unfenced; the two flags of `request`; no tagged fields.
     let body = [&[0], &broker.0.to_be_bytes()[..], &epoch.to_be_bytes(), &0_i64.to_be_bytes(), &flags, &[0]].concat();
     match timeout(EXCHANGE_LIMIT, ask(leader, BROKER_HEARTBEAT, &body)).await {
         Ok(Ok(reply)) => parse_heartbeat(&reply),
@@ -369,7 +377,8 @@ fn parse_quorum(reply: &[u8]) -> Result<ControllerOutcome, String> {
     Ok(ControllerOutcome::Leads(QuorumSeen { leader, epoch, high_watermark, voters, observers }))
 }
 
-/// For each replica: its id, the end offset of its log, and when it last had the whole log of the leader (in milliseconds, -1 if unknown).
+/// For each replica: its id, the end offset of its log, and when it last had the whole log of the leader (in
+/// milliseconds, -1 if unknown).
 fn replicas(fields: &mut Fields<'_>, what: &str) -> Result<Vec<(i32, i64, i64)>, String> {
     let mut replicas = Vec::new();
     for _ in 0..fields.compact(what)? {

@@ -1,7 +1,8 @@
-//! The requests that commands send to brokers through a `broker::BrokerClient`: cluster and topic metadata, creating and deleting topics, records,
-//! reassignments, and the election of preferred leaders.
+//! The requests that commands send to brokers through a `broker::BrokerClient`: cluster and topic metadata, creating
+//! and deleting topics, records, reassignments, and the election of preferred leaders.
 //!
-//! All brokers from Kafka 2.6 to 4.4 support one of the versions used here, except for UpdateFeatures, which only clusters without ZooKeeper need.
+//! All brokers from Kafka 2.6 to 4.4 support one of the versions used here, except for UpdateFeatures, which only
+//! clusters without ZooKeeper need.
 //!
 //! Effects: sends requests to brokers, and changes topics; the wall clock for the time of a record.
 
@@ -58,8 +59,9 @@ const UPDATE_FEATURES: Api = (ApiKey::UpdateFeatures, 1, 2);
 const UPGRADE: i8 = 1;
 const PRODUCE: Api = (ApiKey::Produce, 3, 7);
 const ACKS_ALL: i16 = -1;
-/// Only v11: the request then has a rack, so the broker treats kafka-node as a client that may read from a follower (KIP-392). In Kafka 2.6,
-/// `fetchOnlyFromLeader` in ReplicaManager is false for a consumer with client metadata, and KafkaApis creates that metadata since v11.
+/// Only v11: the request then has a rack, so the broker treats kafka-node as a client that may read from a follower
+/// (KIP-392). In Kafka 2.6, `fetchOnlyFromLeader` in ReplicaManager is false for a consumer with client metadata, and
+/// KafkaApis creates that metadata since v11.
 const FETCH: Api = (ApiKey::Fetch, 11, 11);
 /// The replica id of a fetch request by a consumer.
 const CONSUMER: i32 = -1;
@@ -96,8 +98,8 @@ pub struct NewTopic<'a> {
     pub configs: &'a [(&'static str, &'static str)],
 }
 
-/// Without this setting, the partition leader compresses each batch with the broker's own `compression.type`, and kafka-node cannot read compressed
-/// records.
+/// Without this setting, the partition leader compresses each batch with the broker's own `compression.type`, and
+/// kafka-node cannot read compressed records.
 pub const UNCOMPRESSED: (&str, &str) = ("compression.type", "uncompressed");
 
 pub type Reassigning = BTreeMap<String, BTreeSet<i32>>;
@@ -124,7 +126,8 @@ impl ClusterMetadata {
 }
 
 impl BrokerClient {
-    /// Reads the metadata of the cluster and of these topics, or of all topics if `topics` is `None`. Never creates a topic.
+    /// Reads the metadata of the cluster and of these topics, or of all topics if `topics` is `None`. Never creates a
+    /// topic.
     pub async fn metadata(&mut self, topics: Option<&[&str]>, limit: Duration) -> Result<ClusterMetadata, KafkaError> {
         let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let request = api::MetadataRequest::default()
@@ -189,8 +192,8 @@ impl BrokerClient {
         self.check_code(DELETE_TOPICS, result.error_code, None)
     }
 
-    /// Reads some configuration keys of these topics. If a topic does not set a key, the value is the broker's default. Topics that the broker omits
-    /// are omitted.
+    /// Reads some configuration keys of these topics. If a topic does not set a key, the value is the broker's default.
+    /// Topics that the broker omits are omitted.
     pub async fn topic_configs(
         &mut self,
         topics: &[String],
@@ -239,7 +242,8 @@ impl BrokerClient {
         Ok(features.map(|feature| (feature.name.as_str().to_owned(), feature.max_version_level)).collect())
     }
 
-    /// Whether this broker or controller takes part in a migration from ZooKeeper to KRaft. A broker without ZooKeeper does not.
+    /// Whether this broker or controller takes part in a migration from ZooKeeper to KRaft. A broker without ZooKeeper
+    /// does not.
     pub async fn is_migrating(&mut self, limit: Duration) -> Result<bool, KafkaError> {
         Ok(self.api_versions(limit).await?.zk_migration_ready)
     }
@@ -281,15 +285,16 @@ impl BrokerClient {
         Ok(topics.collect())
     }
 
-    /// Elects the preferred replicas of these partitions as leaders; only the controller can do this. Returns how many of them lead, or the error if
-    /// none does.
+    /// Elects the preferred replicas of these partitions as leaders; only the controller can do this. Returns how many
+    /// of them lead, or the error if none does.
     pub async fn elect_preferred(&mut self, partitions: &[(&str, i32)], limit: Duration) -> Result<usize, KafkaError> {
         let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         partitions.iter().for_each(|(topic, index)| topics.entry(topic).or_default().push(*index));
         let topics = topics.into_iter().map(|(topic, partitions)| {
             TopicPartitions::default().with_topic(topic_name(topic)).with_partitions(partitions)
         });
-        // The broker gets less time than this function waits, so that its own error message arrives if the election takes too long.
+        // The broker gets less time than this function waits, so that its own error message arrives if the election
+        // takes too long.
         let request = api::ElectLeadersRequest::default()
             .with_election_type(PREFERRED)
             .with_topic_partitions(Some(topics.collect()))
@@ -310,7 +315,8 @@ impl BrokerClient {
         }
     }
 
-    /// Writes records to a partition that this broker leads. All in-sync replicas must acknowledge them. Returns the offset of the first record.
+    /// Writes records to a partition that this broker leads. All in-sync replicas must acknowledge them. Returns the
+    /// offset of the first record.
     pub async fn produce(
         &mut self,
         topic: &str,
@@ -330,8 +336,8 @@ impl BrokerClient {
         Ok(result.base_offset)
     }
 
-    /// Reads from a partition of which this broker has a replica, as leader or follower, beginning at `offset`. If there is no record yet, the broker
-    /// waits up to `wait` for one.
+    /// Reads from a partition of which this broker has a replica, as leader or follower, beginning at `offset`. If
+    /// there is no record yet, the broker waits up to `wait` for one.
     pub async fn fetch(
         &mut self,
         topic: &str,
@@ -423,7 +429,8 @@ fn millis(duration: Duration) -> i32 {
 const LATEST_TIME: Range<usize> = 35..43;
 const LENGTH: Range<usize> = 8..12;
 
-/// Byte positions in a record batch: the base offset, the attributes (with the compression type), and the last offset delta.
+/// Byte positions in a record batch: the base offset, the attributes (with the compression type), and the last offset
+/// delta.
 const FIRST_OFFSET: Range<usize> = 0..8;
 const ATTRIBUTES: Range<usize> = 21..23;
 const LAST_OFFSET_DELTA: Range<usize> = 23..27;
@@ -439,7 +446,8 @@ fn is_compressed(batch: &Bytes) -> bool {
     batch.get(ATTRIBUTES).is_some_and(|attributes| attributes[1] & 7 != 0)
 }
 
-/// Splits off the first batch. If a reply reaches its maximum size, its last batch is incomplete; the next fetch returns that batch again.
+/// Splits off the first batch. If a reply reaches its maximum size, its last batch is incomplete; the next fetch
+/// returns that batch again.
 fn first_batch(batches: &mut Bytes) -> Option<Bytes> {
     let length = u32::from_be_bytes(batches.get(LENGTH)?.try_into().ok()?);
     let end = usize::try_from(length).ok()?.checked_add(LENGTH.end)?;
@@ -457,8 +465,8 @@ fn batch(records: &[KeyValue]) -> Result<Bytes, String> {
         producer_epoch: NO_PRODUCER_EPOCH,
         timestamp_type: TimestampType::Creation,
         offset: offset.into(),
-        // The encoder puts records into one batch only if their sequence numbers increase with their offsets; the batch gets the sequence of its
-        // first record. Brokers refuse several batches in one request (InvalidRecord).
+        // The encoder puts records into one batch only if their sequence numbers increase with their offsets; the batch
+        // gets the sequence of its first record. Brokers refuse several batches in one request (InvalidRecord).
         sequence: NO_SEQUENCE.wrapping_add(offset),
         timestamp: now.as_millis() as i64,
         key: Some(Bytes::copy_from_slice(key)),

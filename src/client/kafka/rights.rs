@@ -87,7 +87,8 @@ impl DeniedRights {
 }
 
 impl BrokerClient {
-    /// The rights that kafka-node lacks, within `limit`; `None` if it has all of them, or if the cluster has no authorizer.
+    /// The rights that kafka-node lacks, within `limit`; `None` if it has all of them, or if the cluster has no
+    /// authorizer.
     pub async fn denied_rights(&mut self, limit: Duration) -> Result<Option<DeniedRights>, KafkaError> {
         let topic = TopicName(StrBytes::from_static_str(NONEXISTENT_TOPIC));
         let request = MetadataRequest::default()

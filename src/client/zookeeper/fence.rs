@@ -1,16 +1,17 @@
-//! Closes the ZooKeeper session of a crashed broker, and stops a broker that waits for a lost quorum by reporting to it that its session has expired.
-//! Both use ZooKeeper's own protocol. `runtime::probes` calls them.
+//! Closes the ZooKeeper session of a crashed broker, and stops a broker that waits for a lost quorum by reporting to it
+//! that its session has expired. Both use ZooKeeper's own protocol. `runtime::probes` calls them.
 //!
-//! To fence a broker, kafka-node closes its session. ZooKeeper would do the same later, when the session expires: it deletes all ephemeral znodes of
-//! that broker at once. A session id can recur only after a reboot of the server that assigned it, so a late or repeated request cannot affect the next
-//! broker process (ADR 12).
+//! To fence a broker, kafka-node closes its session. ZooKeeper would do the same later, when the session expires: it
+//! deletes all ephemeral znodes of that broker at once. A session id can recur only after a reboot of the server that
+//! assigned it, so a late or repeated request cannot affect the next broker process (ADR 12).
 //!
-//! If Kafka protects its znodes with ACLs, kafka-node uses only rights that it has: it deletes the registration of a crashed broker as Kafka's own
-//! ZooKeeper user. The session of a broker that still runs then expires after its timeout.
+//! If Kafka protects its znodes with ACLs, kafka-node uses only rights that it has: it deletes the registration of a
+//! crashed broker as Kafka's own ZooKeeper user. The session of a broker that still runs then expires after its
+//! timeout.
 //!
-//! A broker that stops without a quorum hangs until a ZooKeeper server reports that its session has expired. Then it gives up its controlled
-//! shutdown, closes its logs and exits (ADR 11). kafka-node sends that report from the address of this node's own ZooKeeper server, which has already
-//! stopped.
+//! A broker that stops without a quorum hangs until a ZooKeeper server reports that its session has expired. Then it
+//! gives up its controlled shutdown, closes its logs and exits (ADR 11). kafka-node sends that report from the address
+//! of this node's own ZooKeeper server, which has already stopped.
 //!
 //! Effects: TCP connections to ZooKeeper servers; listens on the port of a server that has stopped.
 
@@ -33,8 +34,8 @@ use super::session::{IDS, ZooKeeperSession};
 
 /// The time limit for one server, after which the next one is tried: the server may be on the machine that has failed.
 const SERVER_LIMIT: Duration = Duration::from_millis(500);
-/// How often all servers are tried. A client that takes over a session closes the connection of the previous client. That client may be another node
-/// that also wants to close the session, or the broker itself, if it is still running.
+/// How often all servers are tried. A client that takes over a session closes the connection of the previous client.
+/// That client may be another node that also wants to close the session, or the broker itself, if it is still running.
 const ROUNDS: u32 = 4;
 
 /// The server that stopped may release its port a moment later.
@@ -49,14 +50,16 @@ const HARMLESS: [i32; 3] = [11, 100, 101]; // ping, auth, setWatches
 const CLOSE_SESSION: i32 = -11;
 const NO_NODE: i32 = -101;
 const NO_AUTH: i32 = -102;
-/// `SESSIONCLOSEDREQUIRESASLAUTH`: a client without a login may open a session, but every request in it is refused, even the one that closes it.
+/// `SESSIONCLOSEDREQUIRESASLAUTH`: a client without a login may open a session, but every request in it is refused,
+/// even the one that closes it.
 const LOGIN_REQUIRED: i32 = -124;
 
 /// A reply has at least its header, and at most a few dozen bytes.
 const REPLY_LENGTHS: RangeInclusive<u32> = 16..=1024;
 
 impl ZooKeeperSession {
-    /// Closes `session`, within `limit`. After [`FenceOutcome::Failed`] the session may be closed or not, and the caller may try again.
+    /// Closes `session`, within `limit`. After [`FenceOutcome::Failed`] the session may be closed or not, and the
+    /// caller may try again.
     pub async fn fence(&self, session: SessionId, limit: Duration) -> FenceOutcome {
         let closed = timeout(limit, async {
             let (mut errors, mut sent) = (Vec::new(), false);
@@ -89,8 +92,8 @@ impl ZooKeeperSession {
 const CONTROLLER: &str = "/controller";
 
 impl ZooKeeperSession {
-    /// For a cluster with ACLs: deletes what a crashed broker has registered, with the rights of Kafka's own ZooKeeper user. The broker's process must
-    /// have exited, because a running broker would not register again.
+    /// For a cluster with ACLs: deletes what a crashed broker has registered, with the rights of Kafka's own ZooKeeper
+    /// user. The broker's process must have exited, because a running broker would not register again.
     pub async fn unregister(&self, broker: BrokerId, session: SessionId, limit: Duration) -> FenceOutcome {
         let registration = format!("{IDS}/{broker}");
         let paths = [registration.as_str(), CONTROLLER];
@@ -121,9 +124,9 @@ impl ZooKeeperSession {
 
 /// Takes over the session on one server and closes it. A server without a quorum closes the connection without a reply.
 ///
-/// The `zookeeper-client` crate cannot take over the session of another client, so the two requests are written here, as defined in ZooKeeper's
-/// `zookeeper.jute`: numbers are big-endian, and each request, reply and buffer begins with its length. Both requests are sent at once, so that they
-/// are processed before another client takes over the session.
+/// The `zookeeper-client` crate cannot take over the session of another client, so the two requests are written here,
+/// as defined in ZooKeeper's `zookeeper.jute`: numbers are big-endian, and each request, reply and buffer begins with
+/// its length. Both requests are sent at once, so that they are processed before another client takes over the session.
 async fn close_session(server: &str, session: SessionId) -> io::Result<FenceOutcome> {
     let (version, last_seen, lifetime, read_only) = (0_i32, 0_i64, 1_i32, [0]);
     let mut connect = [version.to_be_bytes().as_slice(), &last_seen.to_be_bytes(), &lifetime.to_be_bytes()].concat();
@@ -151,8 +154,8 @@ async fn close_session(server: &str, session: SessionId) -> io::Result<FenceOutc
     }
 }
 
-/// The password of the session. ZooKeeper derives it from the session id alone, as the first bytes of `java.util.Random` (`SessionTrackerImpl` and
-/// `ZooKeeperServer.generatePasswd`, the same from 3.4 to 3.9).
+/// The password of the session. ZooKeeper derives it from the session id alone, as the first bytes of
+/// `java.util.Random` (`SessionTrackerImpl` and `ZooKeeperServer.generatePasswd`, the same from 3.4 to 3.9).
 fn password(session: SessionId) -> [u8; 16] {
     const SECRET: i64 = 0xB341_5C00;
     const MULTIPLIER: u64 = 0x5_DEEC_E66D;
@@ -167,11 +170,12 @@ fn password(session: SessionId) -> [u8; 16] {
     password
 }
 
-/// Reports to the process `prober`, in the place of the ZooKeeper server at `address` (`host:port`), that its session has expired. Returns only if it
-/// cannot listen there.
+/// Reports to the process `prober`, in the place of the ZooKeeper server at `address` (`host:port`), that its session
+/// has expired. Returns only if it cannot listen there.
 ///
-/// The broker then opens a new session, reads znodes, and tries to become the controller. So every read gets the reply "no node" and every write "not
-/// authorized", never a success. Other processes get no reply, because they would believe it too.
+/// The broker then opens a new session, reads znodes, and tries to become the controller. So every read gets the reply
+/// "no node" and every write "not authorized", never a success. Other processes get no reply, because they would
+/// believe it too.
 pub async fn report_expired_session(address: &str, broker: i32) -> io::Error {
     let until = Deadline::after(BIND_LIMIT);
     let listener = loop {
@@ -199,7 +203,8 @@ async fn handle_client(mut stream: TcpStream) -> io::Result<()> {
         stream.write_u32(bytes.len() as u32).await?;
         stream.write_all(&bytes).await?;
         if last {
-            // Read what the broker has sent in the meantime. Otherwise the kernel sends a reset, which could arrive before the reply is read.
+            // Read what the broker has sent in the meantime. Otherwise the kernel sends a reset, which could arrive
+            // before the reply is read.
             stream.shutdown().await?;
             return copy(&mut stream.take(MAX_PACKET.into()), &mut sink()).await.map(|_| ());
         }
@@ -219,8 +224,9 @@ async fn packet(stream: &mut TcpStream, lengths: RangeInclusive<u32>) -> io::Res
     Ok(bytes)
 }
 
-/// Creates the `ConnectResponse` (protocol, timeout, session, password, read-only) for a `ConnectRequest` (protocol, last zxid, timeout, session,
-/// password), and returns whether to close the connection afterwards. A timeout of 0 means that the session has expired.
+/// Creates the `ConnectResponse` (protocol, timeout, session, password, read-only) for a `ConnectRequest` (protocol,
+/// last zxid, timeout, session, password), and returns whether to close the connection afterwards. A timeout of 0 means
+/// that the session has expired.
 fn connect_reply(request: &[u8]) -> Option<(Vec<u8>, bool)> {
     let (timeout, session) = (request.get(12..16)?, request.get(16..24)?);
     let has_session = session != [0; 8];
@@ -229,7 +235,8 @@ fn connect_reply(request: &[u8]) -> Option<(Vec<u8>, bool)> {
     Some((response, has_session))
 }
 
-/// Creates the `ReplyHeader` (number, zxid, error) for a `RequestHeader` (number, kind), and returns whether to close the connection afterwards.
+/// Creates the `ReplyHeader` (number, zxid, error) for a `RequestHeader` (number, kind), and returns whether to close
+/// the connection afterwards.
 fn request_reply(request: &[u8]) -> Option<(Vec<u8>, bool)> {
     let (number, kind) = (request.get(..4)?, i32::from_be_bytes(request.get(4..8)?.try_into().ok()?));
     let error = match kind {

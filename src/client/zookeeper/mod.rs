@@ -1,4 +1,5 @@
-//! Requests to ZooKeeper: kafka-node's own `session`, the state of a server (`srvr`), and closing the session of a crashed broker (`fence`).
+//! Requests to ZooKeeper: kafka-node's own `session`, the state of a server (`srvr`), and closing the session of a
+//! crashed broker (`fence`).
 
 pub mod fence;
 pub mod session;

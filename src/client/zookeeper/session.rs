@@ -1,12 +1,13 @@
-//! kafka-node's own ZooKeeper session: opened for the first request, and opened again after it was lost. `store`, `runtime::probes` and commands use it. Only
-//! this file and the files next to it that write znodes use the `zookeeper-client` crate.
+//! kafka-node's own ZooKeeper session: opened for the first request, and opened again after it was lost. `store`,
+//! `runtime::probes` and commands use it. Only this file and the files next to it that write znodes use the
+//! `zookeeper-client` crate.
 //!
 //! How the crate (0.11.2) behaves, and what follows from it:
 //! - After its session has expired, a client cannot be used again. The next request opens a new session.
-//! - A request that timed out here may still be sent, up to 7/5 of the session timeout later. So every write names the version that was read, or
-//!   creates an ephemeral znode of this session: then a late or repeated write does no harm.
-//! - Its sockets and timers run on a thread of `async-io`, and names are resolved on short-lived threads of `blocking`. The event loop never blocks,
-//!   at the cost of one thread that sleeps.
+//! - A request that timed out here may still be sent, up to 7/5 of the session timeout later. So every write names the
+//!   version that was read, or creates an ephemeral znode of this session: then a late or repeated write does no harm.
+//! - Its sockets and timers run on a thread of `async-io`, and names are resolved on short-lived threads of `blocking`.
+//!   The event loop never blocks, at the cost of one thread that sleeps.
 //!
 //! Effects: a session with ZooKeeper, and the clock for its time limits.
 
@@ -35,11 +36,11 @@ use super::znode::{PERSISTENT, protect};
 
 /// The requested session timeout. Servers grant it if it is between 2 and 20 of their ticks (4 to 40 s by default).
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
-/// If a server sends nothing for this long, the client tries another one: a machine that has failed does not refuse connections. The crate sends a
-/// ping after 3/8 of this time.
+/// If a server sends nothing for this long, the client tries another one: a machine that has failed does not refuse
+/// connections. The crate sends a ping after 3/8 of this time.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long the client tries only this node's own server before it tries the others. After an election the own server is ready again at once, but one
-/// of the others may be on the machine whose failure caused the election.
+/// How long the client tries only this node's own server before it tries the others. After an election the own server
+/// is ready again at once, but one of the others may be on the machine whose failure caused the election.
 const OWN_SERVER_LIMIT: Duration = Duration::from_secs(3);
 pub(crate) const IDS: &str = "/brokers/ids";
 
@@ -97,7 +98,8 @@ pub enum ZooKeeperError {
 /// The error of steps that [`ZooKeeperSession::ask_with`] runs.
 pub(crate) trait StepError: From<ZooKeeperError> {
     fn is_session_closed(&self) -> bool;
-    /// The same error of a second try. It must not claim that nothing was written, because the first try may have written something.
+    /// The same error of a second try. It must not claim that nothing was written, because the first try may have
+    /// written something.
     fn of_second_try(self) -> Self;
 }
 
@@ -276,8 +278,8 @@ impl ZooKeeperSession {
         }
     }
 
-    /// Closes the session, which deletes its ephemeral znodes. Waits until a server confirms this, but not longer than the session would last without a
-    /// server: after a migration there is none any more.
+    /// Closes the session, which deletes its ephemeral znodes. Waits until a server confirms this, but not longer than
+    /// the session would last without a server: after a migration there is none any more.
     pub async fn close(&self) {
         let Some(OpenSession { client, companion, .. }) = self.client.lock().await.take() else { return };
         drop(companion);
@@ -295,8 +297,8 @@ impl ZooKeeperSession {
         }
     }
 
-    /// Runs `steps` with the session, and opens one if there is none, all within `limit`. `steps` may run twice, the second time on a new session.
-    /// After a timeout, the last request may still be executed.
+    /// Runs `steps` with the session, and opens one if there is none, all within `limit`. `steps` may run twice, the
+    /// second time on a new session. After a timeout, the last request may still be executed.
     pub(crate) async fn ask<T, F>(&self, limit: Duration, steps: impl Fn(Client) -> F) -> Result<T, ZooKeeperError>
     where
         F: Future<Output = Result<T, ZooKeeperError>>,
@@ -379,8 +381,8 @@ impl ZooKeeperSession {
         Err(ZooKeeperError::NotSent(handshake.unwrap_or(refusal)))
     }
 
-    /// A client that uses the chroot as its root. Kafka creates that znode when its first broker starts for the first time, but a supervisor may
-    /// connect earlier.
+    /// A client that uses the chroot as its root. Kafka creates that znode when its first broker starts for the first
+    /// time, but a supervisor may connect earlier.
     async fn below_chroot(&self, client: Client) -> Result<Client, ZooKeeperError> {
         if self.chroot.is_empty() {
             return Ok(client);

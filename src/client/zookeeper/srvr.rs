@@ -1,7 +1,8 @@
-//! Sends `srvr` to a ZooKeeper server and evaluates the reply. `runtime::probes` calls it for the supervisor, `snapshot` for the safety check.
+//! Sends `srvr` to a ZooKeeper server and evaluates the reply. `runtime::probes` calls it for the supervisor,
+//! `snapshot` for the safety check.
 //!
-//! Absent on purpose: all other four-letter words, because since 3.5.8 a server allows only `srvr` by default; retries and time limits, which belong
-//! to `supervisor`.
+//! Absent on purpose: all other four-letter words, because since 3.5.8 a server allows only `srvr` by default; retries
+//! and time limits, which belong to `supervisor`.
 //!
 //! Effects: TCP connections to ZooKeeper servers.
 
@@ -21,7 +22,8 @@ const NOT_SERVING: &[u8] = b"This ZooKeeper instance is not currently serving re
 /// The end of the reply of a server that does not allow `srvr` (NIOServerCnxn and NettyServerCnxn of 3.5).
 const NOT_ALLOWED: &[u8] = b"is not executed because it is not in the whitelist.";
 const MODE: &[u8] = b"Mode: ";
-/// The text before the last transaction id that the server knows, in hexadecimal (`SrvrCommand` of 3.5; in the line before the mode).
+/// The text before the last transaction id that the server knows, in hexadecimal (`SrvrCommand` of 3.5; in the line
+/// before the mode).
 const ZXID: &[u8] = b"Zxid: 0x";
 
 /// Reads the state of the server at `address` (`host:port`), within `limit` in total.
@@ -29,7 +31,8 @@ pub async fn probe(address: &str, limit: Duration) -> QuorumAnswer {
     survey(&Connector::plain(), address, limit).await.0
 }
 
-/// As [`probe`], with the last transaction id that the server knows, if the reply contains it: 32 bits of epoch, 32 bits of counter.
+/// As [`probe`], with the last transaction id that the server knows, if the reply contains it: 32 bits of epoch, 32
+/// bits of counter.
 pub async fn survey(connector: &Connector, address: &str, limit: Duration) -> (QuorumAnswer, Option<u64>) {
     match tokio::time::timeout(limit, exchange(connector, address)).await {
         Ok(Ok(reply)) => (parse(&reply), zxid(&reply)),
@@ -40,8 +43,8 @@ pub async fn survey(connector: &Connector, address: &str, limit: Duration) -> (Q
 
 /// Returns the whole reply, or the reason why there is none.
 ///
-/// No newline is sent after `srvr`: the server closes the connection without reading it, and the reset that follows can overtake the reply (18 of 180
-/// replies were empty for this reason, `docs/facts.md`).
+/// No newline is sent after `srvr`: the server closes the connection without reading it, and the reset that follows can
+/// overtake the reply (18 of 180 replies were empty for this reason, `docs/facts.md`).
 async fn exchange(connector: &Connector, address: &str) -> Result<Vec<u8>, QuorumAnswer> {
     let link = connector.connect_to_zookeeper(address).await.map_err(|failure| match failure {
         NoConnection::Refused => QuorumAnswer::Refused,
@@ -58,7 +61,8 @@ async fn exchange(connector: &Connector, address: &str) -> Result<Vec<u8>, Quoru
             Err(QuorumAnswer::Invalid(format!("the reply to srvr has more than {REPLY_CAP} bytes")))
         }
         Ok(_) => Ok(reply),
-        // The connection was reset after the reply. Evaluate what arrived before; its lines show whether it is complete.
+        // The connection was reset after the reply. Evaluate what arrived before; its lines show whether it is
+        // complete.
         Err(error) if matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof) => Ok(reply),
         Err(error) => Err(QuorumAnswer::Invalid(format!("cannot read the reply to srvr: {error}"))),
     }
@@ -66,8 +70,9 @@ async fn exchange(connector: &Connector, address: &str) -> Result<Vec<u8>, Quoru
 
 /// Evaluates a reply to `srvr` that was read to the end of the stream.
 ///
-/// An empty reply, or one that ends before its `Mode:` line is complete, says nothing about the quorum, and is no silence
-/// either: a server that has reached its `maxClientCnxns`, or that shuts down, closes the connection without a reply.
+/// An empty reply, or one that ends before its `Mode:` line is complete, says nothing about the quorum, and is no
+/// silence either: a server that has reached its `maxClientCnxns`, or that shuts down, closes the connection without a
+/// reply.
 fn parse(reply: &[u8]) -> QuorumAnswer {
     if reply.is_empty() {
         return closed_early();

@@ -1,8 +1,9 @@
-//! Connections to the secure client port of ZooKeeper, with the key store and trust store that the broker uses for it (`zookeeper.ssl.*`).
+//! Connections to the secure client port of ZooKeeper, with the key store and trust store that the broker uses for it
+//! (`zookeeper.ssl.*`).
 //!
-//! `zookeeper-client` opens its own sockets, and its TLS needs aws-lc, which does not link for glibc 2.17. So a session (`session`) connects to a tunnel on
-//! the
-//! loopback address, which adds TLS. A tunnel serves only this process, because it shows the broker's certificate.
+//! `zookeeper-client` opens its own sockets, and its TLS needs aws-lc, which does not link for glibc 2.17. So a session
+//! (`session`) connects to a tunnel on the loopback address, which adds TLS. A tunnel serves only this process, because
+//! it shows the broker's certificate.
 //!
 //! Effects: listens on the loopback address, and connects to ZooKeeper servers.
 

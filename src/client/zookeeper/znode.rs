@@ -23,11 +23,13 @@ const OPEN: Acls<'static> = Acls::anyone_all();
 
 pub(crate) const PERSISTENT: CreateOptions<'static> = CreateMode::Persistent.with_acls(OPEN);
 
-/// Only Kafka's own ZooKeeper user may write, and every client may read, as for the znodes that Kafka creates with `zookeeper.set.acl`.
+/// Only Kafka's own ZooKeeper user may write, and every client may read, as for the znodes that Kafka creates with
+/// `zookeeper.set.acl`.
 static PROTECTED: [Acl; 2] =
     [Acl::new_const(Permission::ALL, "auth", ""), Acl::new_const(Permission::READ, "world", "anyone")];
 
-/// Znodes that are requested at once. With 1,000 pending requests a server stops reading from its clients, the brokers included.
+/// Znodes that are requested at once. With 1,000 pending requests a server stops reading from its clients, the brokers
+/// included.
 pub(crate) const AT_ONCE: usize = 200;
 
 #[derive(Clone, Debug)]
@@ -42,7 +44,8 @@ pub(crate) fn created(mode: CreateMode, protects: bool) -> CreateOptions<'static
     mode.with_acls(if protects { Acls::new(&PROTECTED) } else { OPEN })
 }
 
-/// Protects the znodes that were created before `zookeeper.set.acl`. A znode that another user has protected stays as it is.
+/// Protects the znodes that were created before `zookeeper.set.acl`. A znode that another user has protected stays as
+/// it is.
 pub(crate) async fn protect(client: &Client) {
     for path in [HOME, NODES, ALIVE, LOCK, ROLL, UPGRADE, WATCHDOG] {
         if let Ok((acls, _)) = client.get_acl(path).await

@@ -1,6 +1,8 @@
-//! Compares the configurations of two nodes by the fingerprints (hashes) that the nodes publish. `verdict` and `cli::cluster_status` call it.
+//! Compares the configurations of two nodes by the fingerprints (hashes) that the nodes publish. `verdict` and
+//! `cli::cluster_status` call it.
 
-/// `None` if the fingerprints were created in different ways, for example by the first release and a later one. Then they cannot be compared.
+/// `None` if the fingerprints were created in different ways, for example by the first release and a later one. Then
+/// they cannot be compared.
 pub fn is_same_configuration(one: &str, other: &str) -> Option<bool> {
     let scheme = |fingerprint: &str| fingerprint.split_once('-').map(|(scheme, _)| scheme.to_owned());
     (scheme(one) == scheme(other)).then_some(one == other)

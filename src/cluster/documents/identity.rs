@@ -1,5 +1,5 @@
-//! The identity of this node, and its "presence": one line of JSON with that identity and the state of the node, which its supervisor publishes for the other
-//! nodes. `znodes` and `topic` store the presences.
+//! The identity of this node, and its "presence": one line of JSON with that identity and the state of the node, which
+//! its supervisor publishes for the other nodes. `znodes` and `topic` store the presences.
 //!
 //! Effects: reads the ids of machine and boot, writes the marker file of a boot.
 
@@ -31,7 +31,8 @@ const BOOT_MARKER: &str = "boot-id";
 pub struct NodeIdentity {
     #[serde(skip)]
     pub node: NodeName,
-    /// The id of the machine. Several nodes can share a machine, so machine and node together identify a holder of the lock.
+    /// The id of the machine. Several nodes can share a machine, so machine and node together identify a holder of the
+    /// lock.
     pub machine: String,
     pub boot: String,
     /// Identifies one start of the supervisor. The caller chooses the value.
@@ -57,9 +58,9 @@ impl NodeIdentity {
 
 /// Identifies the current boot: the kernel's boot id and a random id in `runtime_dir`, which is empty after a boot.
 ///
-/// In a container, the kernel's id is that of the host if `/proc` was mounted again, as `ProtectProc=` in the kafka-node unit does. Then a reboot
-/// would not be noticed and would be repeated (seen on systemd-nspawn). If the file cannot be created, for example because a user without permission
-/// runs a command, only the kernel's id is used.
+/// In a container, the kernel's id is that of the host if `/proc` was mounted again, as `ProtectProc=` in the
+/// kafka-node unit does. Then a reboot would not be noticed and would be repeated (seen on systemd-nspawn). If the file
+/// cannot be created, for example because a user without permission runs a command, only the kernel's id is used.
 fn boot(runtime_dir: &Path) -> Result<String, String> {
     let kernel = boot_id().map_err(|error| error.to_string())?;
     let marker_file = runtime_dir.join(BOOT_MARKER);
@@ -126,11 +127,13 @@ pub struct OnlineNode {
     pub seen: PresenceSeen,
 }
 
-/// Reads two facts from the presence of another node: which machines it cannot reach, and whether its broker is stopping and needs the quorum for that.
-/// Only an old kafka-node needs the quorum to stop its broker. A presence that cannot be parsed reports neither.
+/// Reads two facts from the presence of another node: which machines it cannot reach, and whether its broker is
+/// stopping and needs the quorum for that. Only an old kafka-node needs the quorum to stop its broker. A presence that
+/// cannot be parsed reports neither.
 pub(crate) fn witness(node: NodeName, data: &[u8], all_nodes_stop: bool) -> Witness {
     let presence: Presence = json::parse(data, "the presence").unwrap_or_default();
-    // Every release that can stop a broker without a quorum publishes the list of silent machines, even if the list is empty.
+    // Every release that can stop a broker without a quorum publishes the list of silent machines, even if the list is
+    // empty.
     let is_old_kafka_node = json::parse(data, "the presence").is_ok_and(|SilentField { silent }| silent.is_none());
     let needs_quorum = is_old_kafka_node && (all_nodes_stop || presence.status == Presence::STOPPING);
     Witness { node, session: presence.session, silent: presence.silent, needs_quorum }
@@ -146,8 +149,8 @@ pub(crate) fn age(now: i64, mtime: i64) -> Duration {
     Duration::from_millis(u64::try_from(now.saturating_sub(mtime)).unwrap_or(0))
 }
 
-/// What a node publishes about itself. `since` is when its state began, in milliseconds since 1970. Only the topic needs it, because a node repeats its
-/// record there; a znode is written only when the state changes.
+/// What a node publishes about itself. `since` is when its state began, in milliseconds since 1970. Only the topic
+/// needs it, because a node repeats its record there; a znode is written only when the state changes.
 pub(crate) fn presence_json(identity: &NodeIdentity, presence: &Presence, since: Option<i64>) -> String {
     #[derive(Serialize)]
     struct Line<'a> {

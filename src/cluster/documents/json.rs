@@ -1,5 +1,5 @@
-//! Parses and renders the JSON documents that the nodes of a cluster share (`lock`, `roll`, `document`, `identity`). Any client may have written the JSON, so
-//! this file limits sizes and cleans texts.
+//! Parses and renders the JSON documents that the nodes of a cluster share (`lock`, `roll`, `document`, `identity`).
+//! Any client may have written the JSON, so this file limits sizes and cleans texts.
 //!
 //! Unknown fields are ignored, because a later release may have written them.
 
@@ -35,7 +35,8 @@ struct Versioned<'a, T> {
     document: &'a T,
 }
 
-/// Renders a document as one line of JSON, with the format version. Texts are truncated and cleaned in the same way as by [`parse`].
+/// Renders a document as one line of JSON, with the format version. Texts are truncated and cleaned in the same way as
+/// by [`parse`].
 pub fn render(document: &impl Serialize) -> String {
     // Serializing strings, numbers and lists cannot fail.
     let mut value = serde_json::to_value(Versioned { v: VERSION, document }).unwrap_or_default();

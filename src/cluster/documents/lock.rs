@@ -1,9 +1,9 @@
-//! The maintenance lock, which a node holds while it may be down, so that no second node goes down: its JSON document, and the rules for acquiring and
-//! releasing it.
+//! The maintenance lock, which a node holds while it may be down, so that no second node goes down: its JSON document,
+//! and the rules for acquiring and releasing it.
 //!
-//! The rules are those of Fedora CoreOS's FleetLock protocol: acquiring the lock twice has the same effect as acquiring it once, and a reboot does not release
-//! it. The holder
-//! releases it when it is healthy again. For a machine that will not return, a person can release it.
+//! The rules are those of Fedora CoreOS's FleetLock protocol: acquiring the lock twice has the same effect as acquiring
+//! it once, and a reboot does not release it. The holder releases it when it is healthy again. For a machine that will
+//! not return, a person can release it.
 //!
 //! `store` stores the document, with a compare-and-swap that makes concurrent changes safe.
 
@@ -19,8 +19,8 @@ use super::json::{self, ParseError, check_length, check_name};
 const MAX_HOLDERS: usize = 64;
 const WHAT: &str = "the maintenance lock";
 
-/// A holder of the lock, identified by machine and node together: several nodes can share a machine, and a cloned machine has the same machine-id as
-/// the original.
+/// A holder of the lock, identified by machine and node together: several nodes can share a machine, and a cloned
+/// machine has the same machine-id as the original.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Holder {
@@ -31,7 +31,8 @@ pub struct Holder {
     pub reason: String,
     /// The id of the rolling restart for which the lock was acquired; empty if there is none.
     pub roll: String,
-    /// When the lock was acquired, as RFC 3339 in UTC by the holder's clock. Only shown to people, never used in a calculation.
+    /// When the lock was acquired, as RFC 3339 in UTC by the holder's clock. Only shown to people, never used in a
+    /// calculation.
     pub since: String,
     /// Who requested the lock: a person or the supervisor.
     pub by: String,
@@ -50,7 +51,8 @@ impl LockDoc {
         LockDoc { slots: 1, holders: Vec::new() }
     }
 
-    /// Parses the document; an empty document is a free lock. The error says what is wrong. In that case the document must not be overwritten.
+    /// Parses the document; an empty document is a free lock. The error says what is wrong. In that case the document
+    /// must not be overwritten.
     pub fn parse(bytes: &[u8]) -> Result<LockDoc, ParseError> {
         if bytes.is_empty() {
             return Ok(LockDoc::free());
@@ -77,8 +79,8 @@ impl LockDoc {
         json::render(self)
     }
 
-    /// Returns the entry of this node on this machine if it holds the lock, and `None` if it does not but could acquire it. The error names the nodes
-    /// that hold the lock instead.
+    /// Returns the entry of this node on this machine if it holds the lock, and `None` if it does not but could acquire
+    /// it. The error names the nodes that hold the lock instead.
     ///
     /// If there are more holders than slots, because a person has reduced `slots`, the earliest holders keep the lock.
     pub fn held_by(&self, machine: Option<&str>, node: &str) -> Result<Option<&Holder>, String> {
@@ -92,7 +94,8 @@ impl LockDoc {
         }
     }
 
-    /// Returns the new document in which `asking` holds the lock, or `None` if nothing changes. The error names the nodes that hold it instead.
+    /// Returns the new document in which `asking` holds the lock, or `None` if nothing changes. The error names the
+    /// nodes that hold it instead.
     ///
     /// If `asking` already holds the lock, its entry is updated; `since` is kept if the reason is the same.
     pub fn take(&self, asking: &Holder) -> Result<Option<LockDoc>, String> {
@@ -110,8 +113,8 @@ impl LockDoc {
         Ok(Some(doc))
     }
 
-    /// Returns the document without this holder, and the removed entry; `None` if the node does not hold the lock. Without `machine` only the node's
-    /// name is compared: for a machine that will not return.
+    /// Returns the document without this holder, and the removed entry; `None` if the node does not hold the lock.
+    /// Without `machine` only the node's name is compared: for a machine that will not return.
     pub fn release(&self, machine: Option<&str>, node: &NodeName) -> Option<(LockDoc, Holder)> {
         let (released, holders): (Vec<Holder>, Vec<Holder>) =
             self.holders.iter().cloned().partition(|holder| holder.is(machine, node.as_str()));
@@ -212,7 +215,8 @@ mod tests {
         assert_eq!(doc, held(&[holder(1, "reboot")]));
         let taken = doc.take(&holder(2, "reboot"));
         assert_eq!(taken, Err("kafkanode1 (reboot, since 2026-01-01T02:00:01Z)".to_owned()));
-        // Another node on the same machine is a different holder, and so is a node with the same name on another machine.
+        // Another node on the same machine is a different holder, and so is a node with the same name on another
+        // machine.
         for other in [
             Holder { node: "kafkanode9".to_owned(), ..holder(1, "reboot") },
             Holder { machine: "m9".to_owned(), ..holder(1, "reboot") },

@@ -1,4 +1,5 @@
-//! What the nodes agree on, and the rules for changing it: the maintenance lock, the rolling restart, and the state that each node publishes.
+//! What the nodes agree on, and the rules for changing it: the maintenance lock, the rolling restart, and the state
+//! that each node publishes.
 
 pub(crate) mod fingerprint;
 pub mod identity;

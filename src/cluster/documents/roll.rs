@@ -1,9 +1,9 @@
-//! A rolling restart ("roll"): the JSON document that all nodes share, with the order of the nodes and their progress, and the rules for changing it. A "step"
-//! is the restart, reboot or reload of one node.
+//! A rolling restart ("roll"): the JSON document that all nodes share, with the order of the nodes and their progress,
+//! and the rules for changing it. A "step" is the restart, reboot or reload of one node.
 //!
-//! Every supervisor reads the document, performs its own step when its turn comes, and records only its own result. The turn of a node comes when all
-//! nodes before it are done. So a node that fails, or never reports that it is done, stops the roll for all nodes after it. `supervisor` performs the
-//! step; `store` writes the document safely.
+//! Every supervisor reads the document, performs its own step when its turn comes, and records only its own result. The
+//! turn of a node comes when all nodes before it are done. So a node that fails, or never reports that it is done,
+//! stops the roll for all nodes after it. `supervisor` performs the step; `store` writes the document safely.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -42,7 +42,8 @@ pub enum RollState {
     /// A person ended the roll before its last node.
     #[error("aborted by {by}")]
     Aborted { by: String },
-    /// A node could not perform its step; `reason` is its error message. No further node starts until the roll is resumed; it can also be aborted.
+    /// A node could not perform its step; `reason` is its error message. No further node starts until the roll is
+    /// resumed; it can also be aborted.
     #[error("stopped at {node}: {reason}")]
     Stopped {
         node: String,
@@ -69,13 +70,14 @@ pub struct Step {
 pub enum StepState {
     /// The turn of this node has not come yet, or it has come but the node has not started.
     Waiting,
-    /// The node went down for its step and has not reported yet that it is healthy again. `boot` and `life` identify the boot and the start of the
-    /// supervisor that began the step.
+    /// The node went down for its step and has not reported yet that it is healthy again. `boot` and `life` identify
+    /// the boot and the start of the supervisor that began the step.
     Began {
         boot: String,
         life: String,
         at: String,
-        /// How often the step was started. It is started again if an earlier supervisor did not complete it. 1 if the field is missing.
+        /// How often the step was started. It is started again if an earlier supervisor did not complete it. 1 if the
+        /// field is missing.
         #[serde(default = "first")]
         tries: u32,
     },
@@ -95,7 +97,8 @@ pub enum StepState {
 }
 
 impl RollDoc {
-    /// Parses the document; the error says what is wrong. An empty document is an error, so the caller must check for that first.
+    /// Parses the document; the error says what is wrong. An empty document is an error, so the caller must check for
+    /// that first.
     pub fn parse(bytes: &[u8]) -> Result<RollDoc, ParseError> {
         let doc: RollDoc = json::parse(bytes, WHAT)?;
         check_name(&doc.id, "id", WHAT)?;
@@ -184,8 +187,8 @@ impl RollDoc {
         }
     }
 
-    /// Returns the document with the `result` of `node` in the roll `id`, or the same document if the result is already recorded. The error says
-    /// why the result may not be recorded.
+    /// Returns the document with the `result` of `node` in the roll `id`, or the same document if the result is already
+    /// recorded. The error says why the result may not be recorded.
     pub fn record(
         &self,
         node: &NodeName,
@@ -303,7 +306,8 @@ impl RollDoc {
         self.steps.iter().filter(|step| matches!(step.state, StepState::Done { .. })).count()
     }
 
-    /// The roll as lines of text: a summary, the progress, and each node. `now` is RFC 3339 in UTC and is used to show ages.
+    /// The roll as lines of text: a summary, the progress, and each node. `now` is RFC 3339 in UTC and is used to show
+    /// ages.
     pub fn lines(&self, now: &str) -> Vec<String> {
         let because = if self.because.is_empty() { String::new() } else { format!(": {}", self.because) };
         let nodes = if self.steps.len() == 1 { "node" } else { "nodes" };
@@ -366,11 +370,12 @@ impl RollDoc {
     }
 }
 
-/// The lowest id that a run can have if it was started after the supervisor `life`, which began its step at the time `at`.
+/// The lowest id that a run can have if it was started after the supervisor `life`, which began its step at the time
+/// `at`.
 ///
-/// `life` is that supervisor's first run id in hexadecimal, and run ids count up by one from the time at which a supervisor starts, in
-/// milliseconds. So its own runs have ids below `at`, and those of its successors have higher ones. If the clock was set back in
-/// between, `life` is the better bound: a successor starts more than a second later.
+/// `life` is that supervisor's first run id in hexadecimal, and run ids count up by one from the time at which a
+/// supervisor starts, in milliseconds. So its own runs have ids below `at`, and those of its successors have higher
+/// ones. If the clock was set back in between, `life` is the better bound: a successor starts more than a second later.
 fn new_runs_from(life: &str, at: &str) -> Option<u64> {
     let at = u64::try_from(since_1970(at)?.as_millis()).ok()?;
     Some(at.max(u64::from_str_radix(life, 16).ok()?.saturating_add(1000)))

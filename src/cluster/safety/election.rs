@@ -1,4 +1,5 @@
-//! Gives this node's broker back the leadership of the partitions whose preferred replica it is. Runs in a short-lived process.
+//! Gives this node's broker back the leadership of the partitions whose preferred replica it is. Runs in a short-lived
+//! process.
 //!
 //! Effects: sends requests to brokers and ZooKeeper servers; the clock for time limits.
 
@@ -16,19 +17,20 @@ use crate::machine::deadline::Deadline;
 use super::snapshot::{ask_controller, correct_isrs, hidden_topics};
 use super::zookeeper_topics;
 
-/// How many partitions get a new leader at a time. A broker needs 10 to 130 ms to become the leader of one partition, and handles them one after the
-/// other. Until then, clients cannot write to these partitions.
+/// How many partitions get a new leader at a time. A broker needs 10 to 130 ms to become the leader of one partition,
+/// and handles them one after the other. Until then, clients cannot write to these partitions.
 pub(crate) const ELECTED_AT_ONCE: usize = 4;
 /// If a new leader is not ready after this time, continue with the next partitions.
 pub(crate) const NEW_LEADER_LIMIT: Duration = Duration::from_secs(2);
 /// The pause between two checks whether the new leader is ready.
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
 
-/// Makes this node's broker the leader of the partitions whose preferred replica it is, a few at a time, as far as `limit`
-/// allows. A node does this after it was down. Returns how many partitions got a new leader: none if the operator has
-/// forbidden that.
+/// Makes this node's broker the leader of the partitions whose preferred replica it is, a few at a time, as far as
+/// `limit` allows. A node does this after it was down. Returns how many partitions got a new leader: none if the
+/// operator has forbidden that.
 ///
-/// Partitions whose preferred replica is not in sync keep their leader. Returns an error only if partitions needed a new leader and none got one.
+/// Partitions whose preferred replica is not in sync keep their leader. Returns an error only if partitions needed a
+/// new leader and none got one.
 pub async fn elect_preferred(config: &Config, limit: Duration) -> Result<usize, String> {
     if !config.rebalances_leaders() {
         return Ok(0);

@@ -1,9 +1,9 @@
 //! The failover check: decides whether other brokers can take over the partitions of this node's broker, before the
 //! watchdog fences or restarts it. `snapshot::check_failover` collects the input.
 //!
-//! It differs from the safety check (`verdict`) because the broker is in trouble already. The quorum and
-//! partitions whose ISR lacks this broker do not matter. A partition with too few replicas does: planned maintenance may
-//! accept its outage, but an automatic action must not cause one.
+//! It differs from the safety check (`verdict`) because the broker is in trouble already. The quorum and partitions
+//! whose ISR lacks this broker do not matter. A partition with too few replicas does: planned maintenance may accept
+//! its outage, but an automatic action must not cause one.
 
 use crate::model::{BrokerId, Counted, Denial, FailoverOutcome, MOST_NAMED};
 

@@ -1,4 +1,5 @@
-//! Whether a node may stop: `snapshot` reads the cluster, `verdict` decides, and `permission` adds the maintenance lock. `election` gives the leaders back afterwards.
+//! Whether a node may stop: `snapshot` reads the cluster, `verdict` decides, and `permission` adds the maintenance
+//! lock. `election` gives the leaders back afterwards.
 
 pub mod election;
 pub(crate) mod failover;

@@ -1,5 +1,5 @@
-//! The safety check from beginning to end, and how a command gets the permission to stop this node if no supervisor runs: check, acquire the maintenance lock, check
-//! again. `supervisor::down_request` does the same as a state machine.
+//! The safety check from beginning to end, and how a command gets the permission to stop this node if no supervisor
+//! runs: check, acquire the maintenance lock, check again. `supervisor::down_request` does the same as a state machine.
 //!
 //! Effects: asks brokers and quorum members; reads and writes the maintenance lock.
 
@@ -15,8 +15,9 @@ use crate::model::{Denial, SafetyRemark, TokenOutcome};
 use super::snapshot::read_snapshot;
 use super::verdict::{SafetyPolicy, Verdict, judge};
 
-/// Runs the safety check within `limit`: whether this node can go down, or power off with `powers_off`. A maintenance lock of another node is a denial.
-/// The lock of `me` is not; without `me`, a lock with this node's name counts as its own.
+/// Runs the safety check within `limit`: whether this node can go down, or power off with `powers_off`. A maintenance
+/// lock of another node is a denial. The lock of `me` is not; without `me`, a lock with this node's name counts as its
+/// own.
 pub async fn check_safety(
     config: &Config,
     store: &Store,
@@ -53,8 +54,9 @@ impl<'a> Permission<'a> {
         Permission { store, me, may_have_lock: Cell::new(false) }
     }
 
-    /// Runs `check`, acquires the lock and runs `check` again, because another node may have gone down in between. `denied` makes the error for a lock
-    /// that was not acquired. After an error, or if the node stays up, the caller calls [`Permission::release`].
+    /// Runs `check`, acquires the lock and runs `check` again, because another node may have gone down in between.
+    /// `denied` makes the error for a lock that was not acquired. After an error, or if the node stays up, the caller
+    /// calls [`Permission::release`].
     pub async fn acquire<E>(
         &self,
         reason: &str,

@@ -1,13 +1,16 @@
-//! Collects the state of the cluster for the safety check (`verdict`), in parallel: topics, `min.insync.replicas` and reassignments from one broker and the
-//! controller; the state of each quorum member from the member itself (`srvr` for ZooKeeper, DescribeQuorum for controllers); and what brokers and supervisors
-//! have registered. `cli::can_reboot` and other commands call it.
+//! Collects the state of the cluster for the safety check (`verdict`), in parallel: topics, `min.insync.replicas` and
+//! reassignments from one broker and the controller; the state of each quorum member from the member itself (`srvr` for
+//! ZooKeeper, DescribeQuorum for controllers); and what brokers and supervisors have registered. `cli::can_reboot` and
+//! other commands call it.
 //!
-//! If something cannot be read, a text is added to `unread` and everything else is still read. A node that is down is not such a gap: an unregistered
-//! broker, a silent quorum member and an absent supervisor are results. Topics that an authorizer hides are a gap. Registered brokers that are not in
-//! the configuration are ignored: they do not block a stop, and their replicas count like any others.
+//! If something cannot be read, a text is added to `unread` and everything else is still read. A node that is down is
+//! not such a gap: an unregistered broker, a silent quorum member and an absent supervisor are results. Topics that an
+//! authorizer hides are a gap. Registered brokers that are not in the configuration are ignored: they do not block a
+//! stop, and their replicas count like any others.
 //!
-//! The topics are read from a broker on another node if one responds: the node to be stopped is this one, and its own broker may be cut off from the
-//! cluster. All of this runs in the short-lived process of a command, like everything that uses `broker`.
+//! The topics are read from a broker on another node if one responds: the node to be stopped is this one, and its own
+//! broker may be cut off from the cluster. All of this runs in the short-lived process of a command, like everything
+//! that uses `broker`.
 //!
 //! Effects: sends requests to brokers, ZooKeeper servers and controllers; the clock for time limits.
 
@@ -35,7 +38,8 @@ use super::failover::judge_failover;
 use super::verdict::{BrokerSeen, ClusterSnapshot, MemberSeen, MemberState, NodeSeen, TopicSeen};
 use super::zookeeper_topics;
 
-/// The time limit for the reply of a quorum member. The reply needs no quorum and normally arrives within a millisecond.
+/// The time limit for the reply of a quorum member. The reply needs no quorum and normally arrives within a
+/// millisecond.
 const MEMBER_LIMIT: Duration = Duration::from_secs(3);
 /// The time limit for the list of brokers and supervisors, which does not grow with the number of partitions.
 const REGISTERED_LIMIT: Duration = Duration::from_secs(20);
@@ -66,7 +70,8 @@ pub async fn read_snapshot(config: &Config, limit: Duration) -> ClusterSnapshot 
     view.members = members;
     match registered {
         Ok(mut registered) => {
-            // Brokers that use controllers are not registered in ZooKeeper, where the shared documents still are during a migration.
+            // Brokers that use controllers are not registered in ZooKeeper, where the shared documents still are during
+            // a migration.
             if has_controllers {
                 registered.brokers = live;
             }
@@ -75,7 +80,8 @@ pub async fn read_snapshot(config: &Config, limit: Duration) -> ClusterSnapshot 
         Err(error) => {
             let home = if config.uses_controllers() { TOPIC } else { "ZooKeeper" };
             view.unread.push(format!("cannot list the brokers and nodes registered in {home}: {error}"));
-            // It is unknown which brokers are registered. Count all of them as registered; the text above reports the problem.
+            // It is unknown which brokers are registered. Count all of them as registered; the text above reports the
+            // problem.
             view.brokers = brokers(config, |_| true);
         }
     }
@@ -103,7 +109,8 @@ pub async fn check_failover(config: &Config, store: &Store, limit: Duration) -> 
     judge_failover(&view, broker, &lagging)
 }
 
-/// The configuration whose quorum decides about brokers and topics. During a migration that is the controllers, as soon as one of them is active.
+/// The configuration whose quorum decides about brokers and topics. During a migration that is the controllers, as soon
+/// as one of them is active.
 async fn deciding(config: &Config) -> &Config {
     let Some(other) = config.other_member().filter(|_| config.phase() == Some(MigrationPhase::Copying)) else {
         return config;
@@ -139,8 +146,8 @@ fn brokers(config: &Config, registered: impl Fn(BrokerId) -> bool) -> Vec<Broker
     config.nodes_with(Role::Kafka).map(broker_of).collect()
 }
 
-/// The state of each quorum member, in the order of the configuration. While a cluster migrates, both quorums are needed, and a node counts with the
-/// worse one of its members.
+/// The state of each quorum member, in the order of the configuration. While a cluster migrates, both quorums are
+/// needed, and a node counts with the worse one of its members.
 async fn members(config: &Config, limit: Duration) -> Vec<MemberSeen> {
     let is_needed = |_: &&Config| config.phase() < Some(MigrationPhase::Finalized);
     let Some(other) = config.other_member().filter(is_needed) else { return members_of(config, limit).await };
@@ -293,8 +300,8 @@ impl Failed {
 
 type MinInsync = BTreeMap<String, Result<u32, KafkaError>>;
 
-/// Reads `min.insync.replicas` of all topics from the broker of `client`, in batches over several connections. Topics that the broker omits are
-/// omitted.
+/// Reads `min.insync.replicas` of all topics from the broker of `client`, in batches over several connections. Topics
+/// that the broker omits are omitted.
 pub(crate) async fn min_insync(client: &BrokerClient, cluster: &ClusterMetadata, deadline: Deadline) -> MinInsync {
     let topics: Vec<String> = cluster.topics.keys().cloned().collect();
     let mut connections = JoinSet::new();
@@ -325,8 +332,8 @@ async fn read_min_insync(mut client: BrokerClient, batches: Vec<Vec<String>>, de
     by_topic
 }
 
-/// Whether an authorizer hides topics, as text. Each broker reports which partitions it has. The broker of this node is asked only if it is the only
-/// one: it may hang, and other brokers have the same partitions.
+/// Whether an authorizer hides topics, as text. Each broker reports which partitions it has. The broker of this node is
+/// asked only if it is the only one: it may hang, and other brokers have the same partitions.
 pub(crate) async fn hidden_topics(
     connector: &Connector,
     cluster: &ClusterMetadata,
@@ -381,8 +388,8 @@ async fn reassigning(
     ask_controller(connector, cluster.controller_address(), deadline, ask).await
 }
 
-/// Sends a request to the controller at this address. If that broker is no longer the controller, it names the current one, and the request is
-/// repeated there once.
+/// Sends a request to the controller at this address. If that broker is no longer the controller, it names the current
+/// one, and the request is repeated there once.
 pub(crate) async fn ask_controller<T>(
     connector: &Connector,
     address: Option<String>,

@@ -1,8 +1,9 @@
-//! The safety check (the "gate"): decides whether it is safe to stop one node of the cluster. Also decides in which order a rolling restart takes the nodes.
+//! The safety check (the "gate"): decides whether it is safe to stop one node of the cluster. Also decides in which
+//! order a rolling restart takes the nodes.
 //!
-//! `cluster::safety::snapshot` collects the input; `can-reboot --json` passes the verdict to the supervisor that runs it. Brokers and partitions, quorum members,
-//! and supervisors are checked separately, so that an operator sees all reasons at once. Which other nodes are down on purpose is not checked here:
-//! the maintenance lock tells that.
+//! `cluster::safety::snapshot` collects the input; `can-reboot --json` passes the verdict to the supervisor that runs
+//! it. Brokers and partitions, quorum members, and supervisors are checked separately, so that an operator sees all
+//! reasons at once. Which other nodes are down on purpose is not checked here: the maintenance lock tells that.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +19,8 @@ use crate::model::{
     SafetyRemark,
 };
 
-/// The longest text accepted from the child process: ten partitions with topic names of 249 characters, and some reserve.
+/// The longest text accepted from the child process: ten partitions with topic names of 249 characters, and some
+/// reserve.
 const LONGEST_SENTENCE: usize = 8 * 1024;
 const VERDICT: &str = "the result of the safety check";
 
@@ -32,13 +34,15 @@ pub struct ClusterSnapshot {
     pub topics: Vec<TopicSeen>,
     /// All quorum members (ZooKeeper servers or controllers), in the order of the configuration, including this node.
     pub members: Vec<MemberSeen>,
-    /// All other nodes of the configuration, in the order of the configuration, with the state that their supervisors publish.
+    /// All other nodes of the configuration, in the order of the configuration, with the state that their supervisors
+    /// publish.
     pub nodes: Vec<NodeSeen>,
     /// The current order to stop all nodes, as text.
     pub cluster_stop: Option<String>,
     /// Damaged shared documents on which the safety of a stop does not depend, one text for each.
     pub damaged: Vec<String>,
-    /// What could not be read, one text for each item. If there is any, it is not safe to stop a node, whatever the rest of the view says.
+    /// What could not be read, one text for each item. If there is any, it is not safe to stop a node, whatever the
+    /// rest of the view says.
     pub unread: Vec<String>,
 }
 
@@ -67,7 +71,8 @@ pub struct MemberSeen {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
-    /// `zxid` is the last transaction that the server knows: 32 bits of epoch and 32 bits of counter. `None` if the reply has none.
+    /// `zxid` is the last transaction that the server knows: 32 bits of epoch and 32 bits of counter. `None` if the
+    /// reply has none.
     Serving { role: QuorumRole, zxid: Option<u64> },
     /// The member responds, but does not serve clients.
     NotServing,
@@ -174,7 +179,8 @@ impl Verdict {
     }
 }
 
-/// Parses the output of [`Verdict::json`], with or without the newline at its end. A contradictory verdict is an error, so the node must not stop.
+/// Parses the output of [`Verdict::json`], with or without the newline at its end. A contradictory verdict is an error,
+/// so the node must not stop.
 pub fn outcome_from_json(bytes: &[u8]) -> Result<SafetyOutcome, ParseError> {
     let VerdictJson { allowed, denials, remarks, .. } = json::parse_plain(bytes, VERDICT, LONGEST_SENTENCE)?;
     match (allowed, denials.is_empty()) {
@@ -187,15 +193,16 @@ pub fn outcome_from_json(bytes: &[u8]) -> Result<SafetyOutcome, ParseError> {
     }
 }
 
-/// How many transactions a member may be behind. Followers respond a moment before or after the leader, and a busy ensemble commits a few hundred
-/// transactions a second in the meantime. A member that still loads a snapshot is further behind, or in another epoch.
+/// How many transactions a member may be behind. Followers respond a moment before or after the leader, and a busy
+/// ensemble commits a few hundred transactions a second in the meantime. A member that still loads a snapshot is
+/// further behind, or in another epoch.
 const MOST_BEHIND: u32 = 1_000;
 
 /// Decides whether it is safe to stop the node of `policy`.
 ///
-/// If something could not be read, the answer is no, but everything else is still checked. With an order to stop all nodes the answer is always yes:
-/// the person who gave the order has decided. The answer is also yes if all machines are powering off, for example in a power cut: then no other node
-/// needs this one.
+/// If something could not be read, the answer is no, but everything else is still checked. With an order to stop all
+/// nodes the answer is always yes: the person who gave the order has decided. The answer is also yes if all machines
+/// are powering off, for example in a power cut: then no other node needs this one.
 pub fn judge(view: &ClusterSnapshot, policy: &SafetyPolicy) -> Verdict {
     if let Some(order) = &view.cluster_stop {
         return Verdict { denials: vec![], remarks: vec![SafetyRemark::ClusterStop { text: order.clone() }] };
@@ -220,9 +227,9 @@ pub fn judge(view: &ClusterSnapshot, policy: &SafetyPolicy) -> Verdict {
     verdict
 }
 
-/// Checks brokers and partitions: how many in-sync replicas each partition would have without this node, and whether all replicas on other nodes are
-/// in sync. This node's own replicas may be out of sync, because an unhealthy node restarts first. Leaders do not matter: a controlled shutdown moves
-/// them.
+/// Checks brokers and partitions: how many in-sync replicas each partition would have without this node, and whether
+/// all replicas on other nodes are in sync. This node's own replicas may be out of sync, because an unhealthy node
+/// restarts first. Leaders do not matter: a controlled shutdown moves them.
 fn brokers(view: &ClusterSnapshot, policy: &SafetyPolicy, verdict: &mut Verdict) {
     let missing = |broker: &&BrokerSeen| broker.node != policy.node && !broker.registered;
     let nodes: Vec<NodeName> = view.brokers.iter().filter(missing).map(|broker| broker.node.clone()).collect();
@@ -248,13 +255,14 @@ fn brokers(view: &ClusterSnapshot, policy: &SafetyPolicy, verdict: &mut Verdict)
             let left: BTreeSet<&BrokerId> =
                 in_sync.iter().filter(|broker| !is_ours(broker) && replicas.contains(broker)).collect();
             let (replicas, left) = (count(&replicas), count(&left));
-            // With Kafka's default `min.insync.replicas` of 1, a topic with three replicas could otherwise drop to one copy, and only luck would make
-            // it complete again.
+            // With Kafka's default `min.insync.replicas` of 1, a topic with three replicas could otherwise drop to one
+            // copy, and only luck would make it complete again.
             let floor = topic.min_insync.max(replicas / 2 + 1);
             let needed = floor.saturating_add(policy.headroom);
             if replicas - 1 < floor {
-                // This partition can never meet the requirement. Without this exception, topics with one or two replicas, or with min.insync.replicas
-                // equal to the number of replicas, would block every reboot forever.
+                // This partition can never meet the requirement. Without this exception, topics with one or two
+                // replicas, or with min.insync.replicas equal to the number of replicas, would block every reboot
+                // forever.
                 no_spare.add(named());
             } else if left < needed {
                 under_min_isr.add(format!("{} ({left} left, {needed} needed)", named()));
@@ -281,9 +289,9 @@ fn count(brokers: &BTreeSet<&BrokerId>) -> u32 {
 
 /// Checks the quorum: whether the other members keep a majority, and whether all of them follow the leader.
 ///
-/// The view has the reply of each member itself, because a leader notices late that a follower has stopped. A member that does not respond counts as
-/// down. That alone does not block the stop while the others have a majority, because an ensemble of five tolerates it. This node's own member may be
-/// the unhealthy one.
+/// The view has the reply of each member itself, because a leader notices late that a follower has stopped. A member
+/// that does not respond counts as down. That alone does not block the stop while the others have a majority, because
+/// an ensemble of five tolerates it. This node's own member may be the unhealthy one.
 fn ensemble(view: &ClusterSnapshot, policy: &SafetyPolicy, verdict: &mut Verdict) {
     let voters: Vec<&MemberSeen> =
         view.members.iter().filter(|it| it.votes && it.state.role() != Some(QuorumRole::Observer)).collect();
@@ -302,8 +310,8 @@ fn ensemble(view: &ClusterSnapshot, policy: &SafetyPolicy, verdict: &mut Verdict
         (false, true) => verdict.denials.push(Denial::NoSpareMember { members }),
         (false, false) => verdict.remarks.push(SafetyRemark::NoSpareMember { members }),
     }
-    // A quorum of one or two members always loses its majority without this node. In that case all other members must be up, so that the quorum
-    // returns as soon as this node does.
+    // A quorum of one or two members always loses its majority without this node. In that case all other members must
+    // be up, so that the quorum returns as soon as this node does.
     let needed = if can_lose_one { members / 2 + 1 } else { others().count() };
     // A standalone server has no vote in the configured ensemble.
     let serves = |state: &MemberState| matches!(state.role(), Some(QuorumRole::Leader | QuorumRole::Follower));
@@ -363,11 +371,12 @@ fn supervisors(others: &[&NodeSeen], policy: &SafetyPolicy, verdict: &mut Verdic
     }
 }
 
-/// The order of a rolling restart for `nodes`, which are in the order of the configuration, with the reason for each position.
+/// The order of a rolling restart for `nodes`, which are in the order of the configuration, with the reason for each
+/// position.
 ///
-/// Unhealthy nodes are first: the cluster already runs without them, and no other node may stop while a node is unhealthy. The node with the active
-/// controller is last, so that the controller moves only once and not with every restart. For the same reason the leader of the ZooKeeper quorum is
-/// just before it.
+/// Unhealthy nodes are first: the cluster already runs without them, and no other node may stop while a node is
+/// unhealthy. The node with the active controller is last, so that the controller moves only once and not with every
+/// restart. For the same reason the leader of the ZooKeeper quorum is just before it.
 pub fn order(view: &ClusterSnapshot, nodes: &[NodeName]) -> Vec<(NodeName, String)> {
     let mut placed: Vec<_> = nodes.iter().map(|node| (rank_and_reason(view, node), node.clone())).collect();
     // The sort is stable: nodes with the same rank stay in the order of the configuration.

@@ -1,7 +1,9 @@
-//! Reads the topics from ZooKeeper and elects preferred leaders through it, for nodes that can log in only to their own broker.
+//! Reads the topics from ZooKeeper and elects preferred leaders through it, for nodes that can log in only to their own
+//! broker.
 //!
-//! That broker may be cut off from the controller, so its metadata proves nothing. It is asked only for `min.insync.replicas`, which it reads from
-//! ZooKeeper for each request. Whatever cannot be read is an error, so the safety check refuses.
+//! That broker may be cut off from the controller, so its metadata proves nothing. It is asked only for
+//! `min.insync.replicas`, which it reads from ZooKeeper for each request. Whatever cannot be read is an error, so the
+//! safety check refuses.
 //!
 //! Effects: reads and writes ZooKeeper, and sends requests to the broker of this node; the clock for time limits.
 
@@ -29,7 +31,8 @@ use super::verdict::{ClusterSnapshot, TopicSeen};
 const TOPICS: &str = "/brokers/topics";
 /// The controller elects the preferred leaders of the partitions in this znode, and then deletes it.
 const ELECTION: &str = "/admin/preferred_replica_election";
-/// The pause between two checks whether an election is complete. It also gives the new leaders time before the next election.
+/// The pause between two checks whether an election is complete. It also gives the new leaders time before the next
+/// election.
 const ELECTION_PAUSE: Duration = Duration::from_millis(100);
 
 /// `/brokers/topics/NAME`: replicas by partition.

@@ -1,14 +1,14 @@
-//! How a cluster without ZooKeeper agrees on its shared documents (maintenance lock, rolling restart and others, see `store`). `topic` reads a log of claims
-//! from Kafka; this file finds the current version of each document in it.
+//! How a cluster without ZooKeeper agrees on its shared documents (maintenance lock, rolling restart and others, see
+//! `store`). `topic` reads a log of claims from Kafka; this file finds the current version of each document in it.
 //!
-//! A claim is a record with the key `PATH/VERSION/NONCE` and a complete new document as its value. To change a document, a node reads the log, writes
-//! a claim for the version after the current one, and reads the log up to its own record. If several nodes claim the same version, the first claim in
-//! the log wins, and every reader comes to the same result. This is a compare-and-swap, decided by the order of a log that a majority of its replicas
-//! has.
+//! A claim is a record with the key `PATH/VERSION/NONCE` and a complete new document as its value. To change a
+//! document, a node reads the log, writes a claim for the version after the current one, and reads the log up to its
+//! own record. If several nodes claim the same version, the first claim in the log wins, and every reader comes to the
+//! same result. This is a compare-and-swap, decided by the order of a log that a majority of its replicas has.
 //!
 //! # Invariants
-//! - A node claims a version only after it has read that the previous version is current. So the highest version is the current one, whatever was
-//!   removed below it.
+//! - A node claims a version only after it has read that the previous version is current. So the highest version is the
+//!   current one, whatever was removed below it.
 //! - Only claims below the current one are ever removed, so a claim that lost can never look like the winner.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -151,8 +151,8 @@ mod tests {
     }
 
     proptest! {
-        /// Each document contains the names of the previous version. So a name that is missing at the end belongs to a winner that was lost, and two
-        /// winners of the same version would each lose the other's name.
+        /// Each document contains the names of the previous version. So a name that is missing at the end belongs to a
+        /// winner that was lost, and two winners of the same version would each lose the other's name.
         #[test]
         fn no_version_has_two_winners_and_no_winner_is_forgotten(steps in proptest::collection::vec(step(), 0..200)) {
             let (mut log, mut writers, mut late) = (Vec::new(), vec![Writer::default(); 3], Vec::new());

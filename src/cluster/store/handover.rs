@@ -1,18 +1,22 @@
-//! Moves the shared documents (maintenance lock, rolling restart, upgrade and watchdog, see `store`) from ZooKeeper to a Kafka topic during a migration to KRaft. No
-//! document is lost, and no lock is held in both places. `upgrade::work` begins the move, and `store` completes an interrupted one.
+//! Moves the shared documents (maintenance lock, rolling restart, upgrade and watchdog, see `store`) from ZooKeeper to
+//! a Kafka topic during a migration to KRaft. No document is lost, and no lock is held in both places. `upgrade::work`
+//! begins the move, and `store` completes an interrupted one.
 //!
 //! # How
 //! 1. A node creates the znode [`MOVED`]. From now on the documents in ZooKeeper may only be deleted.
-//! 2. It writes each document again without a change, and copies what it has written to the topic, if the topic does not have the document yet.
+//! 2. It writes each document again without a change, and copies what it has written to the topic, if the topic does
+//!    not have the document yet.
 //! 3. It writes [`DONE`] into [`MOVED`]. From now on the documents are in the topic.
 //!
-//! A node that changes a document reads first the document, then [`MOVED`], and writes on the version of the document that it read. So if it saw no
-//! [`MOVED`], it read the document before step 1. Then its write either comes before step 2 and is copied, or it fails, because step 2 changed the
-//! version. Several nodes can do these steps at the same time, and repeat them: they copy the same text.
+//! A node that changes a document reads first the document, then [`MOVED`], and writes on the version of the document
+//! that it read. So if it saw no [`MOVED`], it read the document before step 1. Then its write either comes before step
+//! 2 and is copied, or it fails, because step 2 changed the version. Several nodes can do these steps at the same time,
+//! and repeat them: they copy the same text.
 //!
-//! The restart token and an order to stop all nodes are not copied: the move waits until there is none. Each of them is a new znode, so there is no version
-//! to write on. A node that has created one therefore reads [`MOVED`] again, and deletes the znode if the move has begun. So either that node sees
-//! [`MOVED`], or the node that moves the documents sees the znode.
+//! The restart token and an order to stop all nodes are not copied: the move waits until there is none. Each of them is
+//! a new znode, so there is no version to write on. A node that has created one therefore reads [`MOVED`] again, and
+//! deletes the znode if the move has begun. So either that node sees [`MOVED`], or the node that moves the documents
+//! sees the znode.
 //!
 //! Effects: reads and writes ZooKeeper and the topic.
 
@@ -85,7 +89,8 @@ async fn check_no_token_or_stop(client: &Client) -> Result<(), StoreError> {
 }
 
 impl ZooKeeperSession {
-    /// Sends the request, unless an earlier one has found out that the documents are in the topic: ZooKeeper may not run any more.
+    /// Sends the request, unless an earlier one has found out that the documents are in the topic: ZooKeeper may not
+    /// run any more.
     pub(crate) async fn unless_moved<T>(
         &self,
         request: impl Future<Output = Result<T, StoreError>>,

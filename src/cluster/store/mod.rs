@@ -1,13 +1,17 @@
-//! The "documents" (small JSON texts) that all nodes share: maintenance lock, rolling restart, upgrade, cluster stop, restart token and switch of the watchdog. `runtime::share` and
-//! the commands read and change them through a [`Store`]; `lock`, `roll` and `document` define what they contain.
+//! The "documents" (small JSON texts) that all nodes share: maintenance lock, rolling restart, upgrade, cluster stop,
+//! restart token and switch of the watchdog. `runtime::share` and the commands read and change them through a
+//! [`Store`]; `lock`, `roll` and `document` define what they contain.
 //!
-//! They are stored in ZooKeeper (`znodes`), or in a Kafka topic if the cluster has no ZooKeeper (`topic`). Both have the same three operations:
-//! - `change`: read one document, and write a new one if no other node has changed it since. This is a compare-and-swap with retries.
+//! They are stored in ZooKeeper (`znodes`), or in a Kafka topic if the cluster has no ZooKeeper (`topic`). Both have
+//! the same three operations:
+//! - `change`: read one document, and write a new one if no other node has changed it since. This is a compare-and-swap
+//!   with retries.
 //! - `announce`: publish this node's state (its "presence"), and read the documents that a supervisor follows.
 //! - `registered`: read which supervisors and brokers are online.
 //!
-//! A document that cannot be parsed disables only what depends on it, until an operator replaces it (`repair`). Documents
-//! are persistent: they survive sessions, reboots and the node that wrote them. Only the restart token expires.
+//! A document that cannot be parsed disables only what depends on it, until an operator replaces it (`repair`).
+//! Documents are persistent: they survive sessions, reboots and the node that wrote them. Only the restart token
+//! expires.
 //!
 //! Effects: reads and writes ZooKeeper or the topic; the clock for the time in a document.
 
@@ -44,10 +48,11 @@ use repair::remedy;
 use stop_order::cluster_stop;
 use topic::Topic;
 
-/// The order to stop all nodes. It remains until it is withdrawn, also while nodes reboot. A node obeys each order once, by its number, so an old
-/// order does not prevent a node from starting again.
+/// The order to stop all nodes. It remains until it is withdrawn, also while nodes reboot. A node obeys each order
+/// once, by its number, so an old order does not prevent a node from starting again.
 pub(crate) const CLUSTER_STOP: &str = "/kafka-node/power-down";
-/// The restart token: a node acquires it before it restarts an unhealthy service, so that only one node at a time does so.
+/// The restart token: a node acquires it before it restarts an unhealthy service, so that only one node at a time does
+/// so.
 pub(crate) const TOKEN: &str = "/kafka-node/restart";
 /// Timeout of one request to the store of shared documents.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -86,7 +91,8 @@ pub(crate) struct Registered {
     pub cluster_stop: Document,
 }
 
-/// Why a document could not be read or changed. The change may have been made, unless the error [is a refusal](StoreError::is_refusal).
+/// Why a document could not be read or changed. The change may have been made, unless the error [is a
+/// refusal](StoreError::is_refusal).
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum StoreError {
     /// The znode or its parent does not exist.
@@ -123,7 +129,8 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Describes the failed change of a shared document. If the reply was lost, the change (`done`) may have happened nevertheless.
+    /// Describes the failed change of a shared document. If the reply was lost, the change (`done`) may have happened
+    /// nevertheless.
     pub fn describe(&self, done: &str) -> String {
         match self.is_refusal() {
             true => format!("nothing was changed: {self}"),
@@ -176,7 +183,8 @@ impl StepError for StoreError {
     }
 }
 
-/// The document of a long procedure whose steps are rolling restarts, such as an upgrade of Kafka. The store knows no more of it than this.
+/// The document of a long procedure whose steps are rolling restarts, such as an upgrade of Kafka. The store knows no
+/// more of it than this.
 pub trait Procedure: Clone + Default + PartialEq {
     const PATH: &'static str;
 
@@ -224,10 +232,11 @@ impl Store {
         }
     }
 
-    /// Acquires the lock for this node, within `limit`. `reason` is a text for people, `roll` is the id of the rolling restart (empty for none). If
-    /// the same node on the same machine already holds the lock, the entry is updated.
+    /// Acquires the lock for this node, within `limit`. `reason` is a text for people, `roll` is the id of the rolling
+    /// restart (empty for none). If the same node on the same machine already holds the lock, the entry is updated.
     ///
-    /// After [`TokenOutcome::Unreadable`] the node may hold the lock, and a lock does not expire. The caller must try again or release it.
+    /// After [`TokenOutcome::Unreadable`] the node may hold the lock, and a lock does not expire. The caller must try
+    /// again or release it.
     pub async fn take_lock(&self, identity: &NodeIdentity, reason: &str, roll: &str, limit: Duration) -> TokenOutcome {
         let holder = Holder {
             machine: identity.machine.clone(),
@@ -256,8 +265,8 @@ impl Store {
         self.change_parsed(limit, LOCK, LockDoc::parse, |doc| Ok((None, doc.clone()))).await
     }
 
-    /// Removes the lock of `node`, on whatever machine, within `limit`: for a machine that will not return. Returns the previous holder. The person
-    /// who does this (`by`) must give a reason (`because`); both are logged.
+    /// Removes the lock of `node`, on whatever machine, within `limit`: for a machine that will not return. Returns the
+    /// previous holder. The person who does this (`by`) must give a reason (`because`); both are logged.
     pub async fn force_release(
         &self,
         node: &NodeName,
@@ -279,7 +288,8 @@ impl Store {
         Ok(holder)
     }
 
-    /// Records the result of this node's step in the roll `id`, within `limit`. Succeeds if the result is already recorded.
+    /// Records the result of this node's step in the roll `id`, within `limit`. Succeeds if the result is already
+    /// recorded.
     pub async fn mark_roll(
         &self,
         identity: &NodeIdentity,
@@ -304,14 +314,14 @@ impl Store {
         self.change_parsed(limit, ROLL, RollDoc::parse_optional, |doc| Ok((None, doc.clone()))).await
     }
 
-    /// Starts a roll, within `limit`, unless another one is in progress. After any error except a refusal, the roll may have started: compare its id
-    /// with the result of [`Store::read_roll`].
+    /// Starts a roll, within `limit`, unless another one is in progress. After any error except a refusal, the roll may
+    /// have started: compare its id with the result of [`Store::read_roll`].
     pub async fn begin_roll(&self, roll: RollDoc, limit: Duration) -> Result<(), StoreError> {
         self.with_roll(limit, |last| roll.begin_after(last)).await.map(drop)
     }
 
-    /// Replaces the roll by the result of `change`, within `limit`, and returns it. If another node writes at the same time, `change` is called again
-    /// with the new document.
+    /// Replaces the roll by the result of `change`, within `limit`, and returns it. If another node writes at the same
+    /// time, `change` is called again with the new document.
     pub async fn change_roll(
         &self,
         limit: Duration,
@@ -338,8 +348,8 @@ impl Store {
         self.change_parsed(limit, P::PATH, P::parse, |doc| Ok((None, doc.clone()))).await
     }
 
-    /// Replaces the document of a procedure by the result of `change`, within `limit`, and returns it. If another node writes at the same time, `change` is called
-    /// again with the new document.
+    /// Replaces the document of a procedure by the result of `change`, within `limit`, and returns it. If another node
+    /// writes at the same time, `change` is called again with the new document.
     pub async fn edit<P: Procedure>(
         &self,
         limit: Duration,
@@ -354,8 +364,9 @@ impl Store {
 
     /// Acquires the restart token for `holder`, within `limit`. No node gets it while the watchdog is off on all nodes.
     ///
-    /// A token of the same node is replaced: only one supervisor runs a node, so that token belongs to this supervisor, to an earlier one or to a lost
-    /// session. After [`TokenOutcome::Unreadable`] the node may hold the token, until it expires, or until it is acquired again or released.
+    /// A token of the same node is replaced: only one supervisor runs a node, so that token belongs to this supervisor,
+    /// to an earlier one or to a lost session. After [`TokenOutcome::Unreadable`] the node may hold the token, until it
+    /// expires, or until it is acquired again or released.
     pub async fn take_token(&self, holder: &NodeName, reason: &str, limit: Duration) -> TokenOutcome {
         let line = render_token(holder, reason);
         let take = |current: &Document| {
@@ -421,8 +432,8 @@ impl Store {
         }
     }
 
-    /// Whether the documents are in the topic, after a request to ZooKeeper has failed with `error`. Completes the move if it has begun: the node that
-    /// began it may have crashed, and no document can be read before.
+    /// Whether the documents are in the topic, after a request to ZooKeeper has failed with `error`. Completes the move
+    /// if it has begun: the node that began it may have crashed, and no document can be read before.
     async fn is_in_topic(&self, error: &StoreError, limit: Duration) -> Result<bool, StoreError> {
         if *error == StoreError::Moving {
             self.move_to_topic(limit).await?;
@@ -430,8 +441,8 @@ impl Store {
         Ok(matches!(error, StoreError::Moved | StoreError::Moving))
     }
 
-    /// The supervisors that are online, sorted by node name, within `limit`. If the entry of a supervisor cannot be parsed, its place has the error
-    /// text.
+    /// The supervisors that are online, sorted by node name, within `limit`. If the entry of a supervisor cannot be
+    /// parsed, its place has the error text.
     pub async fn presences(&self, limit: Duration) -> Result<Vec<Result<OnlineNode, String>>, StoreError> {
         let registered = self.registered(limit).await?;
         Ok(registered.online.into_iter().map(|(_, node)| node).collect())
@@ -460,8 +471,9 @@ impl Store {
         self.change(limit, path, edit).await
     }
 
-    /// Changes the document at `path`, within `limit`. `edit` receives the current document and returns the new text (`None`: no change; empty: no
-    /// document) and the result of this call. If another node writes at the same time, `edit` is called again with the new document.
+    /// Changes the document at `path`, within `limit`. `edit` receives the current document and returns the new text
+    /// (`None`: no change; empty: no document) and the result of this call. If another node writes at the same time,
+    /// `edit` is called again with the new document.
     pub(crate) async fn change<T>(
         &self,
         limit: Duration,

@@ -1,5 +1,6 @@
 //! Replaces a shared document that is damaged, for `lock reset`, `roll reset`, `upgrade reset` and
-//! `stop --cluster --withdraw`. No supervisor does this: only an operator can know that the lost content does not matter.
+//! `stop --cluster --withdraw`. No supervisor does this: only an operator can know that the lost content does not
+//! matter.
 //!
 //! A document that is intact, or that a later kafka-node has written, is never replaced.
 //!

@@ -1,12 +1,13 @@
-//! Stores the shared documents (maintenance lock and others) for `store` in a cluster without ZooKeeper, in a compacted topic. Its first partition is the log
-//! of changes that `cluster::store::claims` evaluates; its second partition contains the state that each supervisor publishes (its "presence").
+//! Stores the shared documents (maintenance lock and others) for `store` in a cluster without ZooKeeper, in a compacted
+//! topic. Its first partition is the log of changes that `cluster::store::claims` evaluates; its second partition
+//! contains the state that each supervisor publishes (its "presence").
 //!
-//! The first node that does not find the topic creates it. All in-sync replicas, which are a majority, write each record to disk. So a written record
-//! is permanent, and a former leader that does not know about its successor cannot confirm a write. All ages are by the clock of the partition
-//! leader.
+//! The first node that does not find the topic creates it. All in-sync replicas, which are a majority, write each
+//! record to disk. So a written record is permanent, and a former leader that does not know about its successor cannot
+//! confirm a write. All ages are by the clock of the partition leader.
 //!
-//! Absent on purpose: a permanent connection. All of this runs in short-lived processes, like everything that uses `broker`: a supervisor starts a
-//! child process for it.
+//! Absent on purpose: a permanent connection. All of this runs in short-lived processes, like everything that uses
+//! `broker`: a supervisor starts a child process for it.
 //!
 //! Effects: reads and writes a Kafka topic; the clock for time limits.
 
@@ -35,13 +36,16 @@ pub(crate) const TOPIC: &str = "__kafka_node";
 const DOCUMENTS: i32 = 0;
 const PRESENCES: i32 = 1;
 const MAX_REPLICAS: usize = 3;
-/// The key of a record that is written only to read the log up to it and to learn the current time. No node or document has this name.
+/// The key of a record that is written only to read the log up to it and to learn the current time. No node or document
+/// has this name.
 const NOW: &str = ".now";
 /// The pause between two tries: leaders move, and a new topic is not available at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// A supervisor that has written nothing for this long is offline. This is three times the interval between two presence records.
+/// A supervisor that has written nothing for this long is offline. This is three times the interval between two
+/// presence records.
 const PRESENCE_LASTS: Duration = Duration::from_secs(30);
-/// How many records to read back when looking for presences: several times what the nodes of a large cluster write within [`PRESENCE_LASTS`].
+/// How many records to read back when looking for presences: several times what the nodes of a large cluster write
+/// within [`PRESENCE_LASTS`].
 const RECENT: i64 = 500;
 /// A restart token that is older has expired: its holder renews it every few minutes, so the holder must have crashed.
 const TOKEN_LASTS: Duration = Duration::from_secs(660);
@@ -154,8 +158,9 @@ impl Topic {
         Ok(answer)
     }
 
-    /// Reads the documents without writing a record first, so they may be old. That is sufficient here: a node that bases a decision on them writes
-    /// first. The reports of other nodes about unreachable machines are not needed: controllers fence a silent broker themselves.
+    /// Reads the documents without writing a record first, so they may be old. That is sufficient here: a node that
+    /// bases a decision on them writes first. The reports of other nodes about unreachable machines are not needed:
+    /// controllers fence a silent broker themselves.
     pub(crate) async fn announce(
         &self,
         me: &NodeIdentity,
@@ -167,7 +172,8 @@ impl Topic {
         let [lock, roll, cluster_stop, upgrade, watchdog] =
             [LOCK, ROLL, CLUSTER_STOP, UPGRADE, WATCHDOG].map(|path| Document::from(claims.current(path)));
         match write_presence(&leaders, me, presence).await {
-            // This node must see the order to stop all nodes even if brokers that already stopped for it make the write fail.
+            // This node must see the order to stop all nodes even if brokers that already stopped for it make the write
+            // fail.
             Err(error) if cluster_stop.number.is_none() => Err(error),
             Ok(()) | Err(_) => {
                 Ok(FollowedDocuments { lock, roll, cluster_stop, upgrade, watchdog, others: Vec::new() })
@@ -188,7 +194,8 @@ impl Topic {
         let claims = Claims::fold(&leaders.log(DOCUMENTS)?.read(0, -1).await?);
         let [lock, cluster_stop] = [LOCK, CLUSTER_STOP].map(|path| Document::from(claims.current(path)));
         let online = match self.online_nodes(&leaders).await {
-            // With an order to stop all nodes the other supervisors do not matter, and too few brokers may be left for a write.
+            // With an order to stop all nodes the other supervisors do not matter, and too few brokers may be left for
+            // a write.
             Err(_) if cluster_stop.number.is_some() => Vec::new(),
             online => online?,
         };
@@ -215,7 +222,8 @@ impl Topic {
     async fn find(&self, deadline: Deadline) -> Result<Leaders, StoreError> {
         let client = match connect(&self.config, deadline).await {
             Ok(client) => Ok(client),
-            // Writing to the topic needs no controller, and a broker that does not lead the partition refuses the write.
+            // Writing to the topic needs no controller, and a broker that does not lead the partition refuses the
+            // write.
             Err(_) => connect_to_any(&self.config, deadline, |_| true).await,
         };
         let mut client = client.map_err(StoreError::NotSent)?;
@@ -231,7 +239,8 @@ impl Topic {
         }
     }
 
-    /// The replication factor follows from the configured brokers. While too few of them are up, Kafka refuses to create the topic.
+    /// The replication factor follows from the configured brokers. While too few of them are up, Kafka refuses to
+    /// create the topic.
     async fn create(&self, client: &mut BrokerClient, deadline: Deadline) -> Result<Leaders, StoreError> {
         let replicas = self.config.nodes_with(Role::Kafka).take(MAX_REPLICAS).count();
         let configs = [
@@ -241,7 +250,8 @@ impl Topic {
             ("message.timestamp.type", "LogAppendTime"),
             UNCOMPRESSED,
             ("segment.ms", "86400000"),
-            // Kafka acknowledges other records before they are on disk, so a power failure of all nodes would lose the lock or the plan of an upgrade.
+            // Kafka acknowledges other records before they are on disk, so a power failure of all nodes would lose the
+            // lock or the plan of an upgrade.
             ("flush.messages", "1"),
         ];
         let replicas = i16::try_from(replicas).unwrap_or(1);
@@ -293,7 +303,8 @@ impl PartitionLog {
         self.client.produce(TOPIC, self.partition, &[record], self.deadline.left()).await
     }
 
-    /// Appends a record and reads the log from offset `from` up to this record. Returns the records and the time at which the record was appended.
+    /// Appends a record and reads the log from offset `from` up to this record. Returns the records and the time at
+    /// which the record was appended.
     async fn append(&mut self, key: &str, value: &str, from: i64) -> Result<(Vec<Entry>, i64), KafkaError> {
         let offset = self.write(key, value).await?;
         let entries = self.read(from, offset).await?;
@@ -303,8 +314,9 @@ impl PartitionLog {
 
     /// Reads from offset `from` to the end of the log, which must be after offset `last`.
     ///
-    /// Compressed records are skipped. A topic that an earlier kafka-node created can contain them; that release could not read them either, so it
-    /// never based a decision on them. If the record at `last` is compressed, this function changes the topic so that later records are not.
+    /// Compressed records are skipped. A topic that an earlier kafka-node created can contain them; that release could
+    /// not read them either, so it never based a decision on them. If the record at `last` is compressed, this function
+    /// changes the topic so that later records are not.
     async fn read(&mut self, from: i64, last: i64) -> Result<Vec<Entry>, KafkaError> {
         let (mut next, mut entries, mut has_last) = (from, Vec::new(), last < from);
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();

@@ -1,7 +1,7 @@
 //! The shared document that switches the watchdog off on all nodes (`kafka-node watchdog off --cluster`).
 //!
-//! A document that cannot be parsed counts as off: an operator may have meant that, and without the watchdog a cluster is
-//! no worse than plain Kafka.
+//! A document that cannot be parsed counts as off: an operator may have meant that, and without the watchdog a cluster
+//! is no worse than plain Kafka.
 //!
 //! Effects: reads and writes ZooKeeper or the topic.
 

@@ -1,15 +1,18 @@
-//! Stores the shared documents (maintenance lock and others) and the state that each supervisor publishes (its "presence") as znodes under `/kafka-node`.
-//! `store` calls the functions of [`ZooKeeperSession`] in this file.
+//! Stores the shared documents (maintenance lock and others) and the state that each supervisor publishes (its
+//! "presence") as znodes under `/kafka-node`. `store` calls the functions of [`ZooKeeperSession`] in this file.
 //!
-//! - Lock, roll, upgrade and watchdog are persistent znodes, written on the version that was read. Each is first created empty, so its version 0 never has content. If a
-//!   person deletes the znode and it is created again, ZooKeeper therefore refuses a write that is based on a version from before the deletion.
-//! - The order to stop all nodes is a new znode each time, because the number of an order is the transaction that created the znode (`czxid`).
+//! - Lock, roll, upgrade and watchdog are persistent znodes, written on the version that was read. Each is first
+//!   created empty, so its version 0 never has content. If a person deletes the znode and it is created again,
+//!   ZooKeeper therefore refuses a write that is based on a version from before the deletion.
+//! - The order to stop all nodes is a new znode each time, because the number of an order is the transaction that
+//!   created the znode (`czxid`).
 //! - The restart token is an ephemeral znode: if its holder crashes, the token expires with the session.
-//! - A presence is an ephemeral znode at `/kafka-node/nodes/NAME`. It is written only when it changes, so the age of the znode shows how long the state
-//!   has been the same. If an earlier session of the same node left a presence, it is replaced and its age starts again, because it is unknown whether
-//!   the node was healthy in between.
-//! - No transaction of several operations creates a znode. While an ensemble is being upgraded, a server of ZooKeeper 3.5 skips such a transaction
-//!   without an error if a newer leader has logged it, and from then on its data differs from that of the other servers.
+//! - A presence is an ephemeral znode at `/kafka-node/nodes/NAME`. It is written only when it changes, so the age of
+//!   the znode shows how long the state has been the same. If an earlier session of the same node left a presence, it
+//!   is replaced and its age starts again, because it is unknown whether the node was healthy in between.
+//! - No transaction of several operations creates a znode. While an ensemble is being upgraded, a server of ZooKeeper
+//!   3.5 skips such a transaction without an error if a newer leader has logged it, and from then on its data differs
+//!   from that of the other servers.
 //!
 //! Effects: reads and writes ZooKeeper.
 
@@ -46,7 +49,8 @@ impl ZooKeeperSession {
     ) -> Result<T, StoreError> {
         let edit = &edit;
         let changed = self.retry(limit, path, |client| async move {
-            // All requests are sent at once. Without `sync`, a server that lags behind would return an old document, or none.
+            // All requests are sent at once. Without `sync`, a server that lags behind would return an old document, or
+            // none.
             let (synced, home, current) = (client.sync(path), client.check_stat(HOME), read(&client, path));
             let moved = has_moved(&client); // must be read after the document, see `handover`
             synced.await?;
@@ -66,8 +70,8 @@ impl ZooKeeperSession {
         changed.await
     }
 
-    /// As long as nothing changes, this costs one round trip with eight requests and no write. The presence exists as long as this session. If this
-    /// fails, the old presence may still be there.
+    /// As long as nothing changes, this costs one round trip with eight requests and no write. The presence exists as
+    /// long as this session. If this fails, the old presence may still be there.
     pub(crate) async fn announce(
         &self,
         me: &NodeIdentity,
@@ -125,7 +129,8 @@ impl ZooKeeperSession {
         registered.await
     }
 
-    /// Runs `attempt` within `limit`. It reads the znode at `path` and writes on the version that it read. If another node was faster, it runs again.
+    /// Runs `attempt` within `limit`. It reads the znode at `path` and writes on the version that it read. If another
+    /// node was faster, it runs again.
     async fn retry<T, F>(&self, limit: Duration, path: &str, attempt: impl Fn(Client) -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
@@ -146,7 +151,8 @@ impl ZooKeeperSession {
     }
 }
 
-/// Writes the document if no other node has changed it since it was read. `current` is its znode and `home` is [`HOME`], read before it.
+/// Writes the document if no other node has changed it since it was read. `current` is its znode and `home` is
+/// [`HOME`], read before it.
 async fn write(
     client: &Client,
     path: &str,
@@ -173,8 +179,8 @@ async fn write(
         make(client, HOME, protects).await?;
         return Err(StoreError::Conflict);
     };
-    // Each new znode starts at version 0, so its version does not show whether it was replaced. Every change therefore first writes HOME, on the version
-    // that was read before the znode.
+    // Each new znode starts at version 0, so its version does not show whether it was replaced. Every change therefore
+    // first writes HOME, on the version that was read before the znode.
     if let Some(stat) = current {
         let mut writer = client.new_multi_writer();
         writer.add_set_data(HOME, b"", Some(home.version))?;
@@ -268,7 +274,8 @@ async fn presences(client: &Client) -> Result<Vec<(NodeName, Znode)>, StoreError
     Ok(existing)
 }
 
-/// The current time by the clock of ZooKeeper's leader, in milliseconds since 1970. All ages are calculated with this clock. [`NODES`] must exist.
+/// The current time by the clock of ZooKeeper's leader, in milliseconds since 1970. All ages are calculated with this
+/// clock. [`NODES`] must exist.
 async fn now(client: &Client) -> Result<i64, Error> {
     let clock = format!("{NODES}/.clock-{:x}", client.session_id().0);
     // All requests are sent at once. Only a write returns the leader's time, whichever server receives it.

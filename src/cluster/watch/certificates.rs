@@ -1,9 +1,10 @@
-//! The certificates of this node's broker and controller: what their key stores contain, what they serve, and how they load a new certificate without a
-//! restart. `cli::check` and `runtime::certificates` call it.
+//! The certificates of this node's broker and controller: what their key stores contain, what they serve, and how they
+//! load a new certificate without a restart. `cli::check` and `runtime::certificates` call it.
 //!
-//! Kafka reads a key store again when `ssl.keystore.location` of the listener is set to the same path. The reply proves nothing, because Kafka 4.4 reports
-//! no error for a store that it cannot load. So kafka-node examines the store first, and a handshake shows the result. The broker also saves the setting, which
-//! would override its configuration file at the next start, so it is deleted at once.
+//! Kafka reads a key store again when `ssl.keystore.location` of the listener is set to the same path. The reply proves
+//! nothing, because Kafka 4.4 reports no error for a store that it cannot load. So kafka-node examines the store first,
+//! and a handshake shows the result. The broker also saves the setting, which would override its configuration file at
+//! the next start, so it is deleted at once.
 //!
 //! Effects: reads stores; TLS handshakes with the broker, and changes to its configuration; the clock.
 
@@ -66,7 +67,8 @@ impl ListenerCertificate {
         if self.role == Role::Controller { "controller" } else { "broker" }
     }
 
-    /// Whether the broker can work with the certificate. One without the advertised name may be intended: clients can turn the check of names off.
+    /// Whether the broker can work with the certificate. One without the advertised name may be intended: clients can
+    /// turn the check of names off.
     pub fn is_usable(&self) -> bool {
         matches!(self.problem, None | Some(AccessError::WrongName { .. }))
     }
@@ -167,13 +169,15 @@ impl ListenerSettings {
     }
 }
 
-/// The certificates in the listener's trust store. Empty if there is none: a listener for clients without certificates needs none.
+/// The certificates in the listener's trust store. Empty if there is none: a listener for clients without certificates
+/// needs none.
 fn trusted(settings: &Settings<'_>) -> Vec<CertificateDer<'static>> {
     let trust = settings.store("truststore").ok().flatten().filter(|it| matches!(it.content, StoreContent::File(_)));
     trust.and_then(|trust| store(&trust, &mut read_file).ok()).unwrap_or_default().trusted
 }
 
-/// The certificate that the broker serves at this address. With an `identity` the handshake also succeeds if the broker requires a client certificate.
+/// The certificate that the broker serves at this address. With an `identity` the handshake also succeeds if the broker
+/// requires a client certificate.
 async fn served(address: &str, identity: Option<&Identity>) -> Option<CertificateDer<'static>> {
     let (client, shown) = tls::observer(identity).ok()?;
     let (host, _) = address.rsplit_once(':')?;
@@ -187,7 +191,8 @@ async fn served(address: &str, identity: Option<&Identity>) -> Option<Certificat
     shown.get().cloned()
 }
 
-/// Lets the broker or controller on this node load the certificate in the key store of a listener. Returns after a handshake has shown the new certificate.
+/// Lets the broker or controller on this node load the certificate in the key store of a listener. Returns after a
+/// handshake has shown the new certificate.
 ///
 /// # Errors
 /// What went wrong, and what the operator can do.

@@ -1,4 +1,5 @@
-//! Does for a KRaft cluster what `runtime::probes` otherwise does with ZooKeeper: reads the state of the quorum, and fences a crashed broker.
+//! Does for a KRaft cluster what `runtime::probes` otherwise does with ZooKeeper: reads the state of the quorum, and
+//! fences a crashed broker.
 //!
 //! `runtime::share` exchanges the data that supervisors share, such as the maintenance lock.
 //!
@@ -32,12 +33,14 @@ use super::liveness::LATE_LIMIT;
 
 /// Used instead of a controller id if there is none.
 const NO_CONTROLLER: i32 = -1;
-/// The time limit for controllers on other nodes. It is short, so that a failed machine does not make this node's own controller look silent.
+/// The time limit for controllers on other nodes. It is short, so that a failed machine does not make this node's own
+/// controller look silent.
 const OTHERS_LIMIT: Duration = Duration::from_secs(1);
 
 /// How long brokers may need to follow a newly elected controller, and the pause between two checks.
 const FOLLOWS_WITHIN: Duration = Duration::from_secs(3);
-/// The longest time that the move of the leaders delays SIGTERM, however long `[stop] grace` is: Kafka's own limit for it.
+/// The longest time that the move of the leaders delays SIGTERM, however long `[stop] grace` is: Kafka's own limit for
+/// it.
 const ANNOUNCE_LIMIT: Duration = Duration::from_secs(300);
 const CHECK_PAUSE: Duration = Duration::from_millis(200);
 
@@ -52,7 +55,8 @@ pub(crate) struct Controllers {
     /// The id of this node's own controller; [`NO_CONTROLLER`] if it has none.
     own_id: i32,
     broker: BrokerId,
-    /// The time that a broker has from the request to stop until it must have exited. Moving thousands of partition leaders takes some 10 s of it.
+    /// The time that a broker has from the request to stop until it must have exited. Moving thousands of partition
+    /// leaders takes some 10 s of it.
     grace: Duration,
     /// The last known leader. It is queried before the others, and as long as it still leads, they are not queried.
     leader: AtomicI32,
@@ -92,7 +96,8 @@ impl Controllers {
         outcomes
     }
 
-    /// The state of this node's own controller. A controller that does not lead cannot tell whether it follows, so its leader is queried too.
+    /// The state of this node's own controller. A controller that does not lead cannot tell whether it follows, so its
+    /// leader is queried too.
     pub(crate) async fn own(&self) -> QuorumAnswer {
         let mut outcomes = self.ask(LATE_LIMIT, |id| id == self.own_id).await;
         let last_leader = self.leader.load(Ordering::Relaxed);
@@ -118,8 +123,8 @@ impl Controllers {
         EnsembleView { peers, session: false }
     }
 
-    /// Checks whether this node's broker has current metadata; only then its own report that it is in sync counts. A broker that is cut off from the
-    /// controllers still answers from its last copy.
+    /// Checks whether this node's broker has current metadata; only then its own report that it is in sync counts. A
+    /// broker that is cut off from the controllers still answers from its last copy.
     pub(crate) async fn confirm(&self, outcome: InSyncOutcome) -> InSyncOutcome {
         if !matches!(outcome, InSyncOutcome::Seen(partitions) if partitions.behind == 0) {
             return outcome;
@@ -146,7 +151,8 @@ impl Controllers {
         }
     }
 
-    /// This node's broker, registered with this epoch, has exited. Fences it, so that other brokers take over its partitions at once.
+    /// This node's broker, registered with this epoch, has exited. Fences it, so that other brokers take over its
+    /// partitions at once.
     pub(crate) async fn fence(&self, epoch: SessionId) -> FenceOutcome {
         quorum::fence(&self.all, self.broker, epoch.0, PROBE_LIMIT).await
     }
@@ -156,13 +162,15 @@ impl Controllers {
         quorum::keep_fenced(&self.all, self.broker, epoch.0, KEEP_FENCED).await;
     }
 
-    /// Stops this node's broker, which is registered with this epoch: first the controller moves its partition leaders to other brokers, then `stop`
-    /// is called. From the first request on, the controller lets this broker into no ISR again. So `recorded` must first write that fact to disk; if
-    /// it cannot, the broker is stopped without moving its leaders.
+    /// Stops this node's broker, which is registered with this epoch: first the controller moves its partition leaders
+    /// to other brokers, then `stop` is called. From the first request on, the controller lets this broker into no ISR
+    /// again. So `recorded` must first write that fact to disk; if it cannot, the broker is stopped without moving its
+    /// leaders.
     ///
-    /// On the way back to ZooKeeper the order is reversed. A broker that learns the new leaders replicates from them until it exits. A leader that
-    /// uses ZooKeeper does not know that the broker is stopping: it expects the broker to join the ISR, and delays all writes for
-    /// `replica.lag.time.max.ms` (`Partition.shouldWaitForReplicaToJoinIsr`, Kafka 3.9).
+    /// On the way back to ZooKeeper the order is reversed. A broker that learns the new leaders replicates from them
+    /// until it exits. A leader that uses ZooKeeper does not know that the broker is stopping: it expects the broker to
+    /// join the ISR, and delays all writes for `replica.lag.time.max.ms` (`Partition.shouldWaitForReplicaToJoinIsr`,
+    /// Kafka 3.9).
     pub(crate) async fn stop_broker(
         self: Arc<Self>,
         plan: Arc<Plan>,
@@ -192,8 +200,8 @@ impl Controllers {
         stop();
     }
 
-    /// This node's controller has exited. If it was the leader, reports that to the other controllers, as it would have done itself in a normal stop,
-    /// so that they elect a new leader at once.
+    /// This node's controller has exited. If it was the leader, reports that to the other controllers, as it would have
+    /// done itself in a normal stop, so that they elect a new leader at once.
     pub(crate) async fn end_epoch(&self, epoch: i32) -> Result<(), String> {
         let others: Vec<Controller> =
             self.all.iter().filter(|controller| controller.id != self.own_id).cloned().collect();
@@ -201,8 +209,8 @@ impl Controllers {
     }
 }
 
-/// The epoch in which this node's controller leads, according to its own `quorum-state` file; `None` if another controller leads or the file is
-/// missing.
+/// The epoch in which this node's controller leads, according to its own `quorum-state` file; `None` if another
+/// controller leads or the file is missing.
 pub(crate) fn led_epoch(config: &Config) -> Option<i32> {
     let state = config.controller.data_dir.join("__cluster_metadata-0/quorum-state");
     let state: serde_json::Value = serde_json::from_slice(&std::fs::read(state).ok()?).ok()?;
@@ -221,7 +229,8 @@ async fn returns_to_zookeeper(plan: &Arc<Plan>) -> bool {
     matches!(next, Ok(Ok(Some(phase))) if phase < MigrationPhase::Brokers)
 }
 
-/// Waits until a broker that got SIGTERM applies no more metadata. That is the step after it has closed its listeners (`BrokerServer.shutdown`).
+/// Waits until a broker that got SIGTERM applies no more metadata. That is the step after it has closed its listeners
+/// (`BrokerServer.shutdown`).
 async fn stops_reading_metadata(plan: &Plan) {
     let Some(broker) = plan.service(Role::Kafka) else { return };
     while TcpStream::connect(&broker.probe_address).await.is_ok() {

@@ -1,9 +1,11 @@
-//! Reads the ISRs from ZooKeeper, where the leader of each partition writes them into a znode. `runtime::probes` and `snapshot` call it.
+//! Reads the ISRs from ZooKeeper, where the leader of each partition writes them into a znode. `runtime::probes` and
+//! `snapshot` call it.
 //!
-//! If `inter.broker.protocol.version` is below 2.7, the ISRs in broker metadata are outdated: a leader reports its changes to the controller only
-//! after 5 s without a further change, and it checks this every 2.5 s (`ReplicaManager.maybePropagateIsrChanges`). With that metadata, kafka-node
-//! would take a replica that has left the ISR for one that can take over, and would wait 8 s for a replica that is back in sync. In a KRaft cluster,
-//! the metadata is always the current ISR.
+//! If `inter.broker.protocol.version` is below 2.7, the ISRs in broker metadata are outdated: a leader reports its
+//! changes to the controller only after 5 s without a further change, and it checks this every 2.5 s
+//! (`ReplicaManager.maybePropagateIsrChanges`). With that metadata, kafka-node would take a replica that has left the
+//! ISR for one that can take over, and would wait 8 s for a replica that is back in sync. In a KRaft cluster, the
+//! metadata is always the current ISR.
 //!
 //! Effects: sends requests to a broker and ZooKeeper; the clock for time limits.
 
@@ -17,9 +19,9 @@ use crate::client::zookeeper::znode::{AT_ONCE, read_all};
 use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, Hidden, InSyncOutcome, PartitionSeen};
 
-/// Whether `prober` is in the ISR of all its partitions. Its own metadata is read first, within `limit`. If that says no, ZooKeeper is read through
-/// `session`, within a quarter of `limit`: a server replies within milliseconds, or has no quorum. If an authorizer hides partitions of the broker,
-/// it is unknown whether the broker is in sync.
+/// Whether `prober` is in the ISR of all its partitions. Its own metadata is read first, within `limit`. If that says
+/// no, ZooKeeper is read through `session`, within a quarter of `limit`: a server replies within milliseconds, or has
+/// no quorum. If an authorizer hides partitions of the broker, it is unknown whether the broker is in sync.
 pub async fn in_sync(
     prober: &mut BrokerProber,
     session: Option<&ZooKeeperSession>,

@@ -1,8 +1,8 @@
 //! The repeated question whether one JVM of this node responds. A probe has a short time limit, but its request keeps
 //! waiting after that: an overloaded JVM replies late, and the next probe returns that reply.
 //!
-//! A second request goes over a new connection, in case a firewall has dropped the first one. There is never a third: new
-//! connections would add load to a JVM that has too much of it.
+//! A second request goes over a new connection, in case a firewall has dropped the first one. There is never a third:
+//! new connections would add load to a JVM that has too much of it.
 //!
 //! Effects: a task for each request; the clock for time limits.
 

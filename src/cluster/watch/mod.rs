@@ -1,4 +1,5 @@
-//! What a supervisor asks regularly: whether its JVMs respond and are in sync, whether other machines are alive, and when certificates expire.
+//! What a supervisor asks regularly: whether its JVMs respond and are in sync, whether other machines are alive, and
+//! when certificates expire.
 
 pub mod certificates;
 pub(crate) mod controllers;

@@ -1,4 +1,5 @@
-//! HTML in which text cannot become markup: markup is always a literal of the source code, and every other text is escaped. Pure.
+//! HTML in which text cannot become markup: markup is always a literal of the source code, and every other text is
+//! escaped. Pure.
 
 use crate::report::timeline::{Timeline, escape};
 
@@ -23,8 +24,8 @@ impl Html {
         self.tag("<li><code>").text(code).tag(":</code> ").text(text).tag("</li>")
     }
 
-    /// Begins a table whose last `numbers` columns are aligned to the right. On a narrow screen each row is a card; without the roles, a screen reader
-    /// would no longer take it for a table.
+    /// Begins a table whose last `numbers` columns are aligned to the right. On a narrow screen each row is a card;
+    /// without the roles, a screen reader would no longer take it for a table.
     pub(super) fn begin_table(&mut self, heads: &[&'static str], numbers: usize) {
         self.tag("<table role=\"table\"><thead role=\"rowgroup\"><tr role=\"row\">");
         for (at, head) in heads.iter().enumerate() {

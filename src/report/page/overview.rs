@@ -1,4 +1,5 @@
-//! The first part of the page: whether the cluster is healthy, the rolling restart, and one row for each node. `page::render` calls it. Pure.
+//! The first part of the page: whether the cluster is healthy, the rolling restart, and one row for each node.
+//! `page::render` calls it. Pure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -318,7 +319,8 @@ impl Row {
         if node.name == local.node.name {
             node.report = Some(local.clone());
         }
-        // Each running supervisor publishes its status as a presence. This node's supervisor runs, so if there is no presence at all, the read has failed.
+        // Each running supervisor publishes its status as a presence. This node's supervisor runs, so if there is no
+        // presence at all, the read has failed.
         let is_read = cluster.nodes.iter().any(|it| it.presence.is_some());
         let (level, state, lasting) = match (&node.report, &node.presence) {
             (Some(report), _) => {

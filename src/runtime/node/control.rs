@@ -1,5 +1,5 @@
-//! The part of the loop that passes the wishes of operators to the supervisor: requests from the control socket, and the
-//! switches of the watchdog.
+//! The part of the loop that passes the wishes of operators to the supervisor: requests from the control socket, and
+//! the switches of the watchdog.
 
 use crate::model::{Denial, SafetyOutcome, StopCause};
 use crate::report::ask::ControlRequest;

@@ -1,5 +1,5 @@
-//! The one way to an automatic action on a running JVM of this node. `suspicion` and `restart_hung` ask in every round of
-//! decisions for what they would do; this file requests what is missing, and says yes once everything is there.
+//! The one way to an automatic action on a running JVM of this node. `suspicion` and `restart_hung` ask in every round
+//! of decisions for what they would do; this file requests what is missing, and says yes once everything is there.
 //!
 //! ```text
 //! watchdog on, budget left, disk not stalled --> restart token --> failover check under the token --> permitted

@@ -1,5 +1,5 @@
-//! Restarts a hung JVM: a thread dump, SIGTERM, the normal grace period, then an ordinary start. `health` finds the hang,
-//! and `permit` allows each step.
+//! Restarts a hung JVM: a thread dump, SIGTERM, the normal grace period, then an ordinary start. `health` finds the
+//! hang, and `permit` allows each step.
 //!
 //! # States and events of a hang
 //! ```text

@@ -1,5 +1,5 @@
-//! Imports the data directories, the broker's ZooKeeper connection, its listeners and its advertised listeners. `import` calls this after `nodes`;
-//! `me` is the `[[node]]` of this machine in the draft (the new configuration).
+//! Imports the data directories, the broker's ZooKeeper connection, its listeners and its advertised listeners.
+//! `import` calls this after `nodes`; `me` is the `[[node]]` of this machine in the draft (the new configuration).
 
 use std::net::IpAddr;
 
@@ -45,7 +45,8 @@ impl Import<'_> {
         self.listeners(file, me);
     }
 
-    /// Returns a data directory as the configuration names it: a path component that is the node's name becomes `{node}`.
+    /// Returns a data directory as the configuration names it: a path component that is the node's name becomes
+    /// `{node}`.
     fn directory(&mut self, key: &str, dir: &str, to: &str, me: &DraftNode) -> String {
         if dir.starts_with("/tmp/") || dir.starts_with("/var/tmp/") {
             let why = format!(
@@ -57,8 +58,8 @@ impl Import<'_> {
         dir.split('/').map(|part| if part == me.name { "{node}" } else { part }).collect::<Vec<_>>().join("/")
     }
 
-    /// Imports `zookeeper.connect`. If this machine has a ZooKeeper server, the broker must use the same ensemble, and only the chroot is written.
-    /// Otherwise the hosts are written too.
+    /// Imports `zookeeper.connect`. If this machine has a ZooKeeper server, the broker must use the same ensemble, and
+    /// only the chroot is written. Otherwise the hosts are written too.
     fn connect(&mut self, file: &Effective) {
         let text = file.get("zookeeper.connect").map_or("", String::as_str);
         let (list, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));
@@ -112,7 +113,8 @@ impl Import<'_> {
         [&node.name, node.address()].iter().any(|name| self.found.same_host(name, host))
     }
 
-    /// Imports Kafka's listener properties, unless kafka-node writes the same by default: PLAINTEXT on port 9092, advertised with the node's name.
+    /// Imports Kafka's listener properties, unless kafka-node writes the same by default: PLAINTEXT on port 9092,
+    /// advertised with the node's name.
     fn listeners(&mut self, file: &Effective, me: &DraftNode) {
         let property = |key: &str| file.get(key).map(String::as_str);
         // Kafka 0.8 had separate properties for host and port.
@@ -152,7 +154,8 @@ impl Import<'_> {
         // Without the mechanism, a draft whose only listener has SASL would be invalid.
         let keys = keys.into_iter().chain(["sasl.mechanism.inter.broker.protocol"]);
         let security_properties = keys.filter_map(|key| Some((key, property(key)?)));
-        // These properties belong together: if one contains an address of this machine, all of them go into the properties of this `[[node]]`.
+        // These properties belong together: if one contains an address of this machine, all of them go into the
+        // properties of this `[[node]]`.
         let is_node_specific = [&text, &to_advertise]
             .into_iter()
             .any(|text| hosts(text).any(|host| !is_wildcard(host) && !host.contains('{')));

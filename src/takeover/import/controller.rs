@@ -1,5 +1,5 @@
-//! Imports the listener of the controllers, and the controller's settings for TLS and SASL, into the draft (the new configuration). `nodes` and
-//! `import` call it.
+//! Imports the listener of the controllers, and the controller's settings for TLS and SASL, into the draft (the new
+//! configuration). `nodes` and `import` call it.
 
 use crate::config::{CONTROLLER_MECHANISM, ControllerListener};
 use crate::model::Role;
@@ -41,8 +41,9 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Imports the keystores, truststores and SASL logins of the listener, without which the draft is invalid. A controller takes all its settings
-    /// for TLS from the broker, or none, and likewise for SASL. So if one differs, all are written for the controller.
+    /// Imports the keystores, truststores and SASL logins of the listener, without which the draft is invalid. A
+    /// controller takes all its settings for TLS from the broker, or none, and likewise for SASL. So if one differs,
+    /// all are written for the controller.
     pub fn controller_security(&mut self, me: &DraftNode) {
         let Some(Service { properties: file, .. }) = self.found.services.first() else { return };
         let Some(name) = file.get(NAMES) else { return };

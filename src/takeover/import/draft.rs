@@ -1,8 +1,8 @@
-//! The draft, which is the configuration that `import` and `join` fill in and write: only values that differ from the defaults, in the order of the
-//! default file.
+//! The draft, which is the configuration that `import` and `join` fill in and write: only values that differ from the
+//! defaults, in the order of the default file.
 //!
-//! Apart from the imported settings, the text contains no timestamp and nothing about the machine, except the node's name in the first line. So the
-//! files of nodes with the same settings differ only in that line.
+//! Apart from the imported settings, the text contains no timestamp and nothing about the machine, except the node's
+//! name in the first line. So the files of nodes with the same settings differ only in that line.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +42,8 @@ impl DraftNode {
         self.roles.is_empty() || self.roles.contains(&role)
     }
 
-    /// A number that identifies this node's quorum member (ZooKeeper server or controller); `None` if the node runs only a broker.
+    /// A number that identifies this node's quorum member (ZooKeeper server or controller); `None` if the node runs
+    /// only a broker.
     pub fn member(&self) -> Option<i64> {
         let number = self.controller_id.unwrap_or(self.id.saturating_add(CONTROLLERS.into()));
         (self.roles != [Role::Kafka]).then_some(number)

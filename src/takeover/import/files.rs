@@ -1,9 +1,11 @@
-//! The file access of `import`: finds and reads the files of a node that was set up by hand, and writes the new configuration.
+//! The file access of `import`: finds and reads the files of a node that was set up by hand, and writes the new
+//! configuration.
 //!
-//! Import looks for running JVMs. If a service does not run, import looks for the unit that would start it. It then reads the properties files that
-//! the JVMs or units name, and `myid` or `meta.properties`.
+//! Import looks for running JVMs. If a service does not run, import looks for the unit that would start it. It then
+//! reads the properties files that the JVMs or units name, and `myid` or `meta.properties`.
 //!
-//! Paths on the command line are used as given. Paths in a file are relative to the root directory. Symbolic links are followed as the system does.
+//! Paths on the command line are used as given. Paths in a file are relative to the root directory. Symbolic links are
+//! followed as the system does.
 //!
 //! Effects: reads files, and writes the file that the caller names.
 
@@ -138,7 +140,8 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<FileContent>, Vec<String>> {
     if reader.errors.is_empty() { Ok(texts) } else { Err(reader.errors) }
 }
 
-/// A UTF-8 byte order mark as Java reads it. Java decodes each byte as one character, so the mark becomes the beginning of the first key.
+/// A UTF-8 byte order mark as Java reads it. Java decodes each byte as one character, so the mark becomes the beginning
+/// of the first key.
 pub(super) const BYTE_ORDER_MARK: &str = "\u{ef}\u{bb}\u{bf}";
 
 /// Whether the text after a byte order mark is empty or a comment, and not a key.
@@ -146,8 +149,8 @@ pub(super) fn is_comment(key: &str) -> bool {
     key.is_empty() || key.starts_with(['#', '!'])
 }
 
-/// Properties that ZooKeeper reads only from its file. For any other line `NAME`, ZooKeeper sets the system property `zookeeper.NAME`
-/// (`QuorumPeerConfig.parseProperties`, 3.4 to 3.9).
+/// Properties that ZooKeeper reads only from its file. For any other line `NAME`, ZooKeeper sets the system property
+/// `zookeeper.NAME` (`QuorumPeerConfig.parseProperties`, 3.4 to 3.9).
 const FILE_ONLY: &str = "dataDir dataLogDir clientPort clientPortAddress clientPortListenBacklog secureClientPort secureClientPortAddress tickTime \
                           maxClientCnxns minSessionTimeout maxSessionTimeout initLimit syncLimit electionAlg quorumListenOnAllIPs peerType \
                           syncEnabled dynamicConfigFile autopurge.snapRetainCount autopurge.purgeInterval standaloneEnabled reconfigEnabled \
@@ -155,7 +158,8 @@ const FILE_ONLY: &str = "dataDir dataLogDir clientPort clientPortAddress clientP
                           connectToLearnerMasterLimit observerMasterPort metricsProvider.className oraclePath quorum.cnxn.threads.size \
                           quorum.auth.enableSasl quorum.auth.serverRequireSasl quorum.auth.learnerRequireSasl quorum.auth.learner.loginContext \
                           quorum.auth.server.loginContext quorum.auth.kerberos.servicePrincipal";
-/// Prefixes of the system properties that ZooKeeper's log4j file uses. log4j reads them before ZooKeeper reads its properties file.
+/// Prefixes of the system properties that ZooKeeper's log4j file uses. log4j reads them before ZooKeeper reads its
+/// properties file.
 const OF_LOG4J: [&str; 5] = ["log.", "root.logger", "console.", "tracelog.", "auditlog."];
 
 /// The ZooKeeper property that a Java option sets: `-Dzookeeper.NAME=value` is the same as the line `NAME=value`.
@@ -166,8 +170,8 @@ pub(in crate::takeover) fn as_property(role: Role, option: &str) -> Option<(&str
     is_line.then_some((name, value))
 }
 
-/// The effective properties of a service, from `text` (its properties file) and its Java options. If ZooKeeper has a value in both, the file takes
-/// precedence.
+/// The effective properties of a service, from `text` (its properties file) and its Java options. If ZooKeeper has a
+/// value in both, the file takes precedence.
 pub(in crate::takeover) fn effective(jvm: &Jvm, text: &[u8]) -> Effective {
     let options = jvm.args.iter().filter_map(|option| as_property(jvm.role, option));
     let options = options.map(|(key, value)| (key.to_owned(), value.to_owned()));
@@ -303,9 +307,10 @@ impl Reader<'_> {
         Some(jvm.start_time > 0 && fs::metadata(path).ok()?.modified().ok()? > started)
     }
 
-    /// Returns the JVMs that the installed units would start for `role`, which does not run. Without such a unit, returns what the stock scripts
-    /// would start, but only if the operator named a properties file (`given`), or if the default file exists and no service runs on this node. If
-    /// another service runs, the default file proves nothing: a tarball contains the files of both services, whichever of them the machine is for.
+    /// Returns the JVMs that the installed units would start for `role`, which does not run. Without such a unit,
+    /// returns what the stock scripts would start, but only if the operator named a properties file (`given`), or if
+    /// the default file exists and no service runs on this node. If another service runs, the default file proves
+    /// nothing: a tarball contains the files of both services, whichever of them the machine is for.
     fn stopped_services(&mut self, role: Role, given: bool, running: &[Jvm], installed: &Installed) -> Vec<Jvm> {
         let mut found = Vec::new();
         for (jvm, needs) in installed.services.iter().filter(|(jvm, _)| jvm.role == role) {
@@ -316,7 +321,8 @@ impl Reader<'_> {
         }
         let mut is_unclear = false;
         for Unclear { what, .. } in installed.unclear.iter().filter(|unclear| unclear.role == role) {
-            // If other services run, do not refuse the import because of ZooKeeper: the broker may use a ZooKeeper ensemble on other machines.
+            // If other services run, do not refuse the import because of ZooKeeper: the broker may use a ZooKeeper
+            // ensemble on other machines.
             if found.is_empty() && !given && (role == Role::Kafka || running.is_empty()) {
                 is_unclear = true;
                 let option = if role == Role::Kafka { "--server" } else { "--zookeeper" };
@@ -383,8 +389,8 @@ fn text(path: &Path) -> io::Result<FileContent> {
     Ok(FileContent { path: path.display().to_string(), bytes: fs::read(path)? })
 }
 
-/// Writes the configuration atomically, with mode 0640. An existing file is replaced only with `force`, and keeps its owner and group. A new file
-/// gets the group of its directory.
+/// Writes the configuration atomically, with mode 0640. An existing file is replaced only with `force`, and keeps its
+/// owner and group. A new file gets the group of its directory.
 ///
 /// # Errors
 /// The reason why the file was not written.

@@ -1,5 +1,5 @@
-//! Finds for `files` the systemd units that would start the services on a machine where they do not run. Other ways to start them, such as init
-//! scripts, are reported but not imported.
+//! Finds for `files` the systemd units that would start the services on a machine where they do not run. Other ways to
+//! start them, such as init scripts, are reported but not imported.
 //!
 //! Effects: reads files below the root directory. Symbolic links are followed as the machine itself would follow them.
 
@@ -173,8 +173,8 @@ fn matching(root: &Path, path: &Path) -> Option<String> {
     (!texts.is_empty()).then(|| texts.join("\n"))
 }
 
-/// Returns the file of every service unit by the unit's name. A link to another unit is an alias and is left out. An enabled instance has the file of
-/// its template, which is then left out itself.
+/// Returns the file of every service unit by the unit's name. A link to another unit is an alias and is left out. An
+/// enabled instance has the file of its template, which is then left out itself.
 fn units(root: &Path) -> BTreeMap<String, PathBuf> {
     let mut units = in_unit_dirs(root, "");
     let wanted = units.iter().filter(|(name, _)| [".wants", ".requires"].iter().any(|end| name.ends_with(end)));

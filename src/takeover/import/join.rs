@@ -1,7 +1,8 @@
 //! `kafka-node import --join`: merges the files of all nodes into one file for the cluster.
 //!
-//! Each file describes the node from which it was imported. Settings that are the same on all nodes are written once. A broker property that differs
-//! is written to its `[[node]]`. Any other difference is refused, with the name of the setting.
+//! Each file describes the node from which it was imported. Settings that are the same on all nodes are written once. A
+//! broker property that differs is written to its `[[node]]`. Any other difference is refused, with the name of the
+//! setting.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +53,8 @@ impl NodeFile<'_> {
         Ok(NodeFile { file: path, node, settings, listed })
     }
 
-    /// Whether this node must have the setting. A node that does not run a service may leave out the settings of that service.
+    /// Whether this node must have the setting. A node that does not run a service may leave out the settings of that
+    /// service.
     fn needs(&self, path @ [table, key, _]: &Path) -> bool {
         let of = |role: Role| role.as_str() == table && key != "connect" || role == Role::Kafka && key == "connect";
         self.settings.contains_key(path)

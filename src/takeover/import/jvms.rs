@@ -1,7 +1,8 @@
-//! Imports into the draft (the new configuration) how the JVMs were started: Java, jars, heap, options, environment variables, log4j file, user,
-//! limit of open files.
+//! Imports into the draft (the new configuration) how the JVMs were started: Java, jars, heap, options, environment
+//! variables, log4j file, user, limit of open files.
 //!
-//! `known.txt` lists the options that the stock scripts add. JMX without authentication is never imported. `import` calls [`Import::jvms`].
+//! `known.txt` lists the options that the stock scripts add. JMX without authentication is never imported. `import`
+//! calls [`Import::jvms`].
 
 use std::path::{Path, PathBuf};
 
@@ -35,13 +36,15 @@ const OPTIONS: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];
 const LAST_OPTIONS: &str = "_JAVA_OPTIONS";
 /// Prefixes of environment variables that a JVM may need, even if a shell set them.
 const NEEDED: &str = "LD_ MALLOC_ KRB5 GLIBC_";
-/// Prefixes of environment variables that are not imported: a shell, systemd or the stock scripts set them, or kafka-node has its own keys for them.
+/// Prefixes of environment variables that are not imported: a shell, systemd or the stock scripts set them, or
+/// kafka-node has its own keys for them.
 const SHELL: &str = "PATH PWD OLDPWD HOME SHELL SHLVL USER LOGNAME LANG LC_ TERM TZ MAIL HOSTNAME INVOCATION_ID JOURNAL_STREAM NOTIFY_SOCKET \
                      MEMORY_PRESSURE SYSTEMD_ XDG_ SSH_ SUDO_ LS_COLORS LESS HIST MANAGERPID KAFKA_ ZOO ZK JVMFLAGS SERVER_JVMFLAGS CLIENT_JVMFLAGS \
                      JMX JAVA_HOME CLASSPATH LOG_DIR SUPERVISOR_ JDK_JAVA_OPTIONS JAVA_TOOL_OPTIONS _JAVA_OPTIONS INCLUDE_TEST_JARS";
 
-/// Finds the installation of a service by the directory of its jars. Returns its home; the directory (home or below) whose jars all belong to the installation;
-/// and whether it is a Kafka installation, which includes ZooKeeper. `None` if the jars are in a directory shared with other programs.
+/// Finds the installation of a service by the directory of its jars. Returns its home; the directory (home or below)
+/// whose jars all belong to the installation; and whether it is a Kafka installation, which includes ZooKeeper. `None`
+/// if the jars are in a directory shared with other programs.
 fn jars(Jvm { class_path, .. }: &Jvm) -> Option<(&Path, &Path, bool)> {
     // Confluent's packages; Kafka's tarball and similar layouts; ZooKeeper's tarball.
     [("share/java/kafka", 3), ("libs", 1), ("lib", 1)].into_iter().find_map(|(place, steps)| {
@@ -67,7 +70,8 @@ pub(super) fn is_stock(text: &str) -> bool {
 }
 
 impl Import<'_> {
-    /// Imports the start settings of all services. The broker's jars are located first, since ZooKeeper may run from them.
+    /// Imports the start settings of all services. The broker's jars are located first, since ZooKeeper may run from
+    /// them.
     pub fn jvms(&mut self) {
         let found = self.found;
         let broker = found.service(Role::Kafka).and_then(|broker| jars(&broker.jvm));
@@ -104,7 +108,8 @@ impl Import<'_> {
         let home_role = if broker.map_or(kafka, |broker| broker == home) { Role::Kafka } else { role };
         self.draft.set(&format!("{home_role}.home"), home.display().to_string());
         self.take(home_role, format!("{role} in {}", home.display()), format!("[{home_role}] home"));
-        // Skip the configuration directories: they are on the class path for the log4j file, and kafka-node names that file itself.
+        // Skip the configuration directories: they are on the class path for the log4j file, and kafka-node names that
+        // file itself.
         let is_extra =
             |part: &&PathBuf| !part.starts_with(within) && !part.iter().any(|name| name == "conf" || name == "config");
         let extra_jars: Vec<String> =
@@ -213,7 +218,8 @@ impl Import<'_> {
         self.draft.set(&format!("{role}.jvm_options"), kept);
     }
 
-    /// Imports the environment variables that the JVM may need. The variables in a unit are meant for the JVM, but a shell exports many others.
+    /// Imports the environment variables that the JVM may need. The variables in a unit are meant for the JVM, but a
+    /// shell exports many others.
     fn environment(&mut self, jvm: &Jvm) {
         let role = jvm.role;
         let begins = |name: &str, list: &str| list.split_whitespace().any(|prefix| name.starts_with(prefix));

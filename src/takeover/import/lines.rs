@@ -1,8 +1,8 @@
-//! The last phase of `import`: compares each old property with the one that kafka-node would write, and verifies that the new configuration has the
-//! same meaning.
+//! The last phase of `import`: compares each old property with the one that kafka-node would write, and verifies that
+//! the new configuration has the same meaning.
 //!
-//! Each old property is covered by a key of the draft (the new configuration), left out, or copied into the draft unchanged. A difference without an
-//! explanation is a bug in kafka-node, so the import is refused.
+//! Each old property is covered by a key of the draft (the new configuration), left out, or copied into the draft
+//! unchanged. A difference without an explanation is a bug in kafka-node, so the import is refused.
 
 use crate::config::{self, is_secret};
 use crate::model::Role;
@@ -76,8 +76,8 @@ impl<'a> Import<'a> {
         }
     }
 
-    /// Reports text that Java reads as part of a name or value, although the author did not intend that: a byte order mark, quotes, or a comment
-    /// after the value.
+    /// Reports text that Java reads as part of a name or value, although the author did not intend that: a byte order
+    /// mark, quotes, or a comment after the value.
     fn check_value(&mut self, text: &FileContent, key: &str, value: &str) {
         if let Some(meant) = key.strip_prefix(BYTE_ORDER_MARK).filter(|meant| !is_comment(meant)) {
             let why = "the file begins with a byte order mark, which Java reads as part of this property's name: save the file without the mark";
@@ -167,8 +167,9 @@ impl<'a> Import<'a> {
         }
     }
 
-    /// Checks the replication of internal topics. kafka-node may write lower values than Kafka's defaults, since it counts only the brokers that it
-    /// knows. If the broker is the only service here, Kafka's defaults are kept; otherwise the difference is reported.
+    /// Checks the replication of internal topics. kafka-node may write lower values than Kafka's defaults, since it
+    /// counts only the brokers that it knows. If the broker is the only service here, Kafka's defaults are kept;
+    /// otherwise the difference is reported.
     fn internal_topics(&mut self, file: &Effective, planned: &Effective) {
         for (key, default) in INTERNAL_TOPICS.into_iter().filter(|(key, _)| !file.contains_key(*key)) {
             let Some(lower) =
@@ -273,7 +274,8 @@ impl<'a> Import<'a> {
         all.any(|(_, other, usual)| !["", *usual].contains(&self.found.property(role, other)))
     }
 
-    /// Writes a property to the configuration with the value `text`: for all nodes, or with `per_node` only for this node.
+    /// Writes a property to the configuration with the value `text`: for all nodes, or with `per_node` only for this
+    /// node.
     pub fn set_nested(&mut self, role: Role, (key, value): (&str, &str), text: &str, me: &DraftNode, per_node: bool) {
         match self.draft.node.iter_mut().find(|node| per_node && node.name == me.name) {
             Some(node) => {
@@ -319,8 +321,8 @@ fn labelled(role: Role, property: &str) -> String {
     if role == Role::Controller { format!("{property} ({role})") } else { property.to_owned() }
 }
 
-/// Whether a service behaves the same with the value `planned`, or without the line: the old value is Kafka's default, or `planned` is another spelling of
-/// it.
+/// Whether a service behaves the same with the value `planned`, or without the line: the old value is Kafka's default,
+/// or `planned` is another spelling of it.
 pub(in crate::takeover) fn is_same(role: Role, key: &str, value: &str, planned: Option<&str>) -> bool {
     let default = known(&format!("{role} {key}={value}")).is_some_and(|(_, why)| why == DEFAULT);
     planned.map_or(default, |planned| normalized(key, planned) == normalized(key, value))

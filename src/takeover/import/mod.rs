@@ -1,9 +1,11 @@
-//! `kafka-node import`: reads the files of a node that was set up by hand, and writes an equivalent `kafka-node.toml` and a report.
+//! `kafka-node import`: reads the files of a node that was set up by hand, and writes an equivalent `kafka-node.toml`
+//! and a report.
 //!
-//! `files` finds each service that runs, or that a unit would start, as one [`Jvm`]. `nodes`, `broker` and `jvms` convert its settings into a
-//! [`Draft`], the new configuration. `lines` renders the draft and compares each old property with the result: a property that differs is passed
-//! through or reported. Import writes no configuration that does not render to the same effective values. [`join`] merges the files of several nodes.
-//! Import never guesses: it refuses settings that one configuration cannot express.
+//! `files` finds each service that runs, or that a unit would start, as one [`Jvm`]. `nodes`, `broker` and `jvms`
+//! convert its settings into a [`Draft`], the new configuration. `lines` renders the draft and compares each old
+//! property with the result: a property that differs is passed through or reported. Import writes no configuration that
+//! does not render to the same effective values. [`join`] merges the files of several nodes. Import never guesses: it
+//! refuses settings that one configuration cannot express.
 
 mod broker;
 mod controller;
@@ -56,7 +58,8 @@ struct Service {
     text: FileContent,
     /// The properties in `text`, with the overrides from the command line. Directories are absolute paths.
     properties: Effective,
-    /// The `myid` or `meta.properties` file of each data directory that has one. It identifies the server that owns the data.
+    /// The `myid` or `meta.properties` file of each data directory that has one. It identifies the server that owns the
+    /// data.
     identity: Vec<FileContent>,
     /// `text` was modified after the service had started.
     changed: bool,
@@ -135,7 +138,8 @@ pub enum NoteKind {
 pub struct Note {
     /// The kind of note.
     pub kind: NoteKind,
-    /// The property that the note is about, with the suffix "(controller)" for a controller's property; empty if the note is about no property.
+    /// The property that the note is about, with the suffix "(controller)" for a controller's property; empty if the
+    /// note is about no property.
     pub key: String,
     /// What import found.
     pub what: String,
@@ -150,8 +154,9 @@ struct Import<'a> {
     notes: Vec<Note>,
 }
 
-/// Creates the configuration from the files below `root`, which is `/` or the root of another directory tree. The caller can name the properties
-/// files, and the pids if several JVMs run. If the caller names units, they take precedence over running JVMs.
+/// Creates the configuration from the files below `root`, which is `/` or the root of another directory tree. The
+/// caller can name the properties files, and the pids if several JVMs run. If the caller names units, they take
+/// precedence over running JVMs.
 ///
 /// # Errors
 /// One line for each file or service that is unreadable, invalid or ambiguous.

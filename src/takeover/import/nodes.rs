@@ -1,9 +1,9 @@
-//! The first phase of `import`: writes the list of nodes and their common settings into the draft (the new configuration), and finds this node in it.
-//! The sources are ZooKeeper's properties and `myid`, or the controller's properties, and the id of the broker.
+//! The first phase of `import`: writes the list of nodes and their common settings into the draft (the new
+//! configuration), and finds this node in it. The sources are ZooKeeper's properties and `myid`, or the controller's
+//! properties, and the id of the broker.
 //!
-//! The files of one node show only the quorum members (ZooKeeper servers or controllers) of the other nodes. Import assumes that the other nodes run
-//! the same services as this one;
-//! `--join` with their files verifies that.
+//! The files of one node show only the quorum members (ZooKeeper servers or controllers) of the other nodes. Import
+//! assumes that the other nodes run the same services as this one; `--join` with their files verifies that.
 
 use std::net::IpAddr;
 
@@ -48,8 +48,8 @@ impl FileContent {
 }
 
 impl Found {
-    /// Whether two host names or addresses mean the same machine: they are equal, one is the short form of the other, or `/etc/hosts` lists them
-    /// together.
+    /// Whether two host names or addresses mean the same machine: they are equal, one is the short form of the other,
+    /// or `/etc/hosts` lists them together.
     pub(super) fn same_host(&self, one: &str, other: &str) -> bool {
         let is_in_hosts = |address: &str, name: &str| {
             self.hosts.iter().any(|(known_address, named)| known_address == address && named == name)
@@ -63,8 +63,8 @@ impl Found {
         self.host_names.iter().any(|name| name.eq_ignore_ascii_case(host))
     }
 
-    /// Whether a host is this machine: by its host name, by an address of a network interface, or by an address on which one of its services listens
-    /// or that it advertises.
+    /// Whether a host is this machine: by its host name, by an address of a network interface, or by an address on
+    /// which one of its services listens or that it advertises.
     pub(super) fn is_here(&self, host: &str) -> bool {
         let listeners = ["listeners", "advertised.listeners"].map(|key| self.property(Role::Kafka, key));
         let alone =
@@ -77,7 +77,8 @@ impl Found {
             || !is_wildcard(host) && listens.any(|own_host| self.same_host(own_host, host))
     }
 
-    /// The address at which other nodes reach this node's ZooKeeper server, if its own `server.N` line only says that it listens on all addresses.
+    /// The address at which other nodes reach this node's ZooKeeper server, if its own `server.N` line only says that
+    /// it listens on all addresses.
     fn own_address(&self, others: &[&Member]) -> Option<String> {
         let connect = self.property(Role::Kafka, "zookeeper.connect").split('/').next().unwrap_or_default();
         let entries = connect.split(',').map(|entry| host_and_port(entry).map_or(entry.trim(), |(host, _)| host));
@@ -90,7 +91,8 @@ impl Found {
         all.find(|host| !is_wildcard(host) && !LOOPBACK.contains(host)).map(str::to_owned)
     }
 
-    /// The id of the broker or controller, according to its properties and data directories; `None` if this node has no such service.
+    /// The id of the broker or controller, according to its properties and data directories; `None` if this node has no
+    /// such service.
     fn service_id(&self, role: Role) -> Result<Option<i64>, ImportError> {
         let Some(Service { text, properties, identity, .. }) = self.service(role) else { return Ok(None) };
         let key = if self.kraft() { "node.id" } else { "broker.id" };
@@ -109,7 +111,8 @@ impl Found {
     }
 }
 
-/// The value of `key` in the `meta.properties` files, and the first file that contains it. All files must have the same value.
+/// The value of `key` in the `meta.properties` files, and the first file that contains it. All files must have the same
+/// value.
 fn stored_value<'a>(
     all: impl IntoIterator<Item = &'a FileContent>,
     key: &str,
@@ -148,13 +151,14 @@ impl Import<'_> {
             members.insert(own_index, Member { host, ..own_member });
         }
         let own_member = own_index.and_then(|own_index| members.get(own_index));
-        // If the quorum members have full host names, but this machine has a short one, use the short names for all nodes.
+        // If the quorum members have full host names, but this machine has a short one, use the short names for all
+        // nodes.
         let short = own_member.is_some_and(|Member { host, .. }| {
             let first = host.split('.').next().unwrap_or_default();
             host.parse::<IpAddr>().is_err() && !found.is_mine(host) && found.is_mine(first)
         });
-        // In most clusters, a broker has the id of its quorum member, or all ids differ by the same offset. Brokers and controllers cannot use the
-        // same ids.
+        // In most clusters, a broker has the id of its quorum member, or all ids differ by the same offset. Brokers and
+        // controllers cannot use the same ids.
         let offset = broker.zip(own_member).map_or(0, |(broker, own_member)| broker - own_member.id);
         let is_free = |id: &i64| *id >= 0 && !(kraft && members.iter().any(|member| member.id == *id));
         for (index, member) in members.iter().enumerate() {

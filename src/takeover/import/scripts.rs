@@ -1,4 +1,5 @@
-//! Knows the stock start scripts of Kafka and ZooKeeper, and the Java command line that each script runs. `unit` and `shell` call it.
+//! Knows the stock start scripts of Kafka and ZooKeeper, and the Java command line that each script runs. `unit` and
+//! `shell` call it.
 
 use std::path::Path;
 
@@ -8,7 +9,8 @@ use super::shell::{Shell, base};
 
 const BROKER: &str = "kafka.Kafka";
 const ZOOKEEPER: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
-/// For each script: the main class, the jars and the default properties file. Paths are relative to the parent of the script's directory.
+/// For each script: the main class, the jars and the default properties file. Paths are relative to the parent of the
+/// script's directory.
 const SCRIPTS: [(&str, &str, &str, &str); 7] = [
     ("kafka-server-start.sh", BROKER, "libs/*", "config/server.properties"),
     ("zookeeper-server-start.sh", ZOOKEEPER, "libs/*", "config/zookeeper.properties"),

@@ -1,8 +1,8 @@
-//! Determines for `unit` which program a command line finally runs, without executing anything. It follows wrappers such as `sudo` and `nohup`, and
-//! interprets shell scripts.
+//! Determines for `unit` which program a command line finally runs, without executing anything. It follows wrappers
+//! such as `sudo` and `nohup`, and interprets shell scripts.
 //!
-//! Conditions, loops and the output of programs are not evaluated. A value that depends on one of them contains [`UNKNOWN`], so that the caller knows
-//! that the value is incomplete.
+//! Conditions, loops and the output of programs are not evaluated. A value that depends on one of them contains
+//! [`UNKNOWN`], so that the caller knows that the value is incomplete.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -85,7 +85,8 @@ impl Shell<'_> {
         }
     }
 
-    /// Runs a command with a wrapper before it. It is not known whether an option of the wrapper takes a value, so both readings are tried.
+    /// Runs a command with a wrapper before it. It is not known whether an option of the wrapper takes a value, so both
+    /// readings are tried.
     fn wrapper(&mut self, name: &str, words: &[String]) -> Started {
         let value = |options: &[&str]| {
             let at = words.iter().position(|word| options.contains(&word.as_str()))?;
@@ -190,7 +191,8 @@ impl Shell<'_> {
         None
     }
 
-    /// Runs one command whose words are not expanded yet. If the command depends on a condition, the variables that it sets are unknown.
+    /// Runs one command whose words are not expanded yet. If the command depends on a condition, the variables that it
+    /// sets are unknown.
     fn command(&mut self, words: &[String], is_unconditional: bool) -> Started {
         let assigned =
             words.iter().take_while(|word| word.split_once('=').is_some_and(|(key, _)| is_name(key))).count();
@@ -207,7 +209,8 @@ impl Shell<'_> {
                 }
             }
             Some("source" | ".") => {
-                // Always use the variables of a sourced file: a condition before `source` only means that the file is optional.
+                // Always use the variables of a sourced file: a condition before `source` only means that the file is
+                // optional.
                 if let Some(text) = (self.read)(&absolute(&self.directory, &second)).filter(|_| self.depth < DEEPEST) {
                     self.text(&text);
                 }

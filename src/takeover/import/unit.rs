@@ -1,8 +1,8 @@
-//! Determines for `installed` the JVM that a systemd unit would start, for a service that does not run. The sources are the unit, its drop-ins and
-//! its environment files.
+//! Determines for `installed` the JVM that a systemd unit would start, for a service that does not run. The sources are
+//! the unit, its drop-ins and its environment files.
 //!
-//! The files are parsed as systemd does (`load-fragment.c`, `extract-word.c`, `env-file.c`): a unit has words with quotes and C escapes, but an
-//! environment file has neither words nor `export`.
+//! The files are parsed as systemd does (`load-fragment.c`, `extract-word.c`, `env-file.c`): a unit has words with
+//! quotes and C escapes, but an environment file has neither words nor `export`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,8 @@ const OTHERS: &str = "exporter connect mirror rest registry ksql manager -ui ui-
                       consumer producer cruise center admin web agent metrics drop kafka-node akhq eagle logstash beat clean purge check watch \
                       stop balancer format";
 
-/// Returns what the unit `name` starts. `read` returns the text of a file. Files that the unit requires but that do not exist are added to `needs`.
+/// Returns what the unit `name` starts. `read` returns the text of a file. Files that the unit requires but that do not
+/// exist are added to `needs`.
 pub(super) fn starts(name: &str, text: &str, read: ReadFile<'_>, needs: &mut Vec<PathBuf>) -> Starts {
     let settings = settings(name, text);
     let values =
@@ -107,7 +108,8 @@ pub(super) fn starts(name: &str, text: &str, read: ReadFile<'_>, needs: &mut Vec
     unclear
 }
 
-/// Whether a unit seems to run a broker or ZooKeeper, judging by the name of the unit or of its program. Used if the program cannot be read.
+/// Whether a unit seems to run a broker or ZooKeeper, judging by the name of the unit or of its program. Used if the
+/// program cannot be read.
 pub(super) fn is_named(unit: &str, command: &str) -> bool {
     let unit = unit.trim_end_matches(".service").to_lowercase();
     let program = command.split_whitespace().next().unwrap_or_default().to_lowercase();
@@ -118,7 +120,8 @@ pub(super) fn is_named(unit: &str, command: &str) -> bool {
         && !is_other(base(&program))
 }
 
-/// The settings in the `[Service]` section, with specifiers expanded. An empty value removes the earlier values of the same setting.
+/// The settings in the `[Service]` section, with specifiers expanded. An empty value removes the earlier values of the
+/// same setting.
 pub(super) fn settings(name: &str, text: &str) -> Vec<(String, String)> {
     let (mut settings, mut is_service) = (Vec::<(String, String)>::new(), true);
     for (_, line) in unit_lines(text) {
@@ -162,7 +165,8 @@ fn expand_specifiers(name: &str, text: &str) -> String {
     parts.collect::<Vec<_>>().join("%")
 }
 
-/// The words of `ExecStart=`, with variables expanded: `${NAME}` anywhere, and `$NAME` only as a separate word, which may become several words.
+/// The words of `ExecStart=`, with variables expanded: `${NAME}` anywhere, and `$NAME` only as a separate word, which
+/// may become several words.
 fn arguments(command: &str, environment: &BTreeMap<String, String>) -> Vec<String> {
     let has_argv0 = command.trim_start_matches(['-', '+', '!', ':', '|']).starts_with('@');
     let mut all = Vec::new();
@@ -193,7 +197,8 @@ fn arguments(command: &str, environment: &BTreeMap<String, String>) -> Vec<Strin
     all
 }
 
-/// Splits `text` at whitespace, as systemd does. Quotes keep a word together and are removed; a backslash begins a C escape.
+/// Splits `text` at whitespace, as systemd does. Quotes keep a word together and are removed; a backslash begins a C
+/// escape.
 pub(in crate::takeover) fn words(text: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
@@ -228,8 +233,8 @@ pub(in crate::takeover) fn words(text: &str) -> Vec<String> {
     words
 }
 
-/// The variables of an `EnvironmentFile=`. A value without quotes extends to the end of its line. A line that begins with `export` is ignored,
-/// because `export NAME` is not a valid name.
+/// The variables of an `EnvironmentFile=`. A value without quotes extends to the end of its line. A line that begins
+/// with `export` is ignored, because `export NAME` is not a valid name.
 fn variables(text: &str) -> Vec<(String, String)> {
     let text = text.replace('\r', "").replace("\\\n", "");
     let mut lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));

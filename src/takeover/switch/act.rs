@@ -1,7 +1,8 @@
-//! The effects of `kafka-node takeover`: finds the old services (those that kafka-node did not start), stops and starts those without a unit, and
-//! stores a record of how they ran.
+//! The effects of `kafka-node takeover`: finds the old services (those that kafka-node did not start), stops and starts
+//! those without a unit, and stores a record of how they ran.
 //!
-//! Effects: runs system programs, reads `/proc`, sends signals, starts JVMs that keep running after this command, and writes one file in `state_dir`.
+//! Effects: runs system programs, reads `/proc`, sends signals, starts JVMs that keep running after this command, and
+//! writes one file in `state_dir`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -41,8 +42,8 @@ const PROGRAM: Duration = Duration::from_secs(30 * 60);
 /// The polling interval while a JVM shuts down. It is short because the node is down during this time.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Returns the running services of this node that kafka-node did not start, in the order in which they start. `user` is the user that runs
-/// kafka-node.
+/// Returns the running services of this node that kafka-node did not start, in the order in which they start. `user` is
+/// the user that runs kafka-node.
 ///
 /// # Errors
 /// One of the services cannot be taken over as it is: the reason, and what to do.
@@ -140,7 +141,8 @@ impl Executor for Machine {
         let command: Vec<&str> = command.iter().map(String::as_str).collect();
         let mut answer = SystemPrograms(PROGRAM).run(&command)?;
         if answer.code.is_none() {
-            // Ctrl-C in the terminal also kills systemctl, but systemd continues the job. So run systemctl again to wait for the job.
+            // Ctrl-C in the terminal also kills systemctl, but systemd continues the job. So run systemctl again to
+            // wait for the job.
             answer = SystemPrograms(PROGRAM).run(&command)?;
         }
         if answer.is_ok() { Ok(()) } else { Err(format!("{}: {}", command.join(" "), answer.summary())) }
@@ -169,7 +171,8 @@ impl Executor for Machine {
             return Ok(());
         }
         let describe = |error: std::io::Error| format!("cannot start {}: {error}", jvm.role);
-        // Append to the file to which the JVM wrote before. If its output was a pipe or a terminal, that no longer exists.
+        // Append to the file to which the JVM wrote before. If its output was a pipe or a terminal, that no longer
+        // exists.
         let output = || match OpenOptions::new().append(true).open(&jvm.output) {
             Ok(file) => Stdio::from(file),
             Err(_) => Stdio::null(),
@@ -211,8 +214,8 @@ pub fn write_record(state_dir: &Path, old: &[OldService]) -> Result<(), String> 
 /// Returns how the old services ran before the takeover; empty if there was no takeover.
 ///
 /// # Errors
-/// The record cannot be read or cannot be trusted. Root starts the programs in the record, but its directory belongs to the user of kafka-node. So
-/// the file must belong to root, and only root may write to it.
+/// The record cannot be read or cannot be trusted. Root starts the programs in the record, but its directory belongs to
+/// the user of kafka-node. So the file must belong to root, and only root may write to it.
 pub fn read_record(state_dir: &Path) -> Result<Vec<OldService>, String> {
     let path = state_dir.join(TAKEOVER_RECORD);
     let describe = |error: std::io::Error| format!("cannot read {}: {error}", path.display());

@@ -1,15 +1,16 @@
-//! `kafka-node takeover`: stops the services that were started without kafka-node, and starts kafka-node instead, on the same data. `--back` does the
-//! reverse.
+//! `kafka-node takeover`: stops the services that were started without kafka-node, and starts kafka-node instead, on
+//! the same data. `--back` does the reverse.
 //!
-//! `cli::takeover` calls this module. A move in either direction is a list of steps ([`Step`]); its two sides are the old services and kafka-node. A
-//! step that was already done changes nothing when it is repeated, so the progress is not stored. After an interruption, the same command continues
-//! the move, and the opposite command reverts it. Only a record of how the old services ran is stored. It is in `state_dir` from before the first
-//! step until the old services run again.
+//! `cli::takeover` calls this module. A move in either direction is a list of steps ([`Step`]); its two sides are the
+//! old services and kafka-node. A step that was already done changes nothing when it is repeated, so the progress is
+//! not stored. After an interruption, the same command continues the move, and the opposite command reverts it. Only a
+//! record of how the old services ran is stored. It is in `state_dir` from before the first step until the old services
+//! run again.
 //!
 //! # Invariants
 //! - A service never runs twice, once from each side.
-//! - The next boot starts only one side. Both sides are enabled only between two `systemctl` commands. If the machine boots at that moment,
-//!   kafka-node waits for the ports and reports that.
+//! - The next boot starts only one side. Both sides are enabled only between two `systemctl` commands. If the machine
+//!   boots at that moment, kafka-node waits for the ports and reports that.
 //! - A broker stops before its ZooKeeper server, and starts after it.
 //! - The data belongs to the user that starts the services. Nothing else about the data changes.
 //! - Old units and properties files are never modified.
@@ -39,8 +40,8 @@ pub const UNIT: &str = "kafka-node.service";
 pub struct OldService {
     /// The JVM as it ran.
     pub jvm: Jvm,
-    /// The argument of `systemctl enable`, if the service starts at boot. This is the name of the unit; or, if the unit is a link to a file
-    /// elsewhere, the path of that file, because `systemctl disable` deletes the link too.
+    /// The argument of `systemctl enable`, if the service starts at boot. This is the name of the unit; or, if the unit
+    /// is a link to a file elsewhere, the path of that file, because `systemctl disable` deletes the link too.
     pub enable: Option<String>,
     /// The data directories, if the old service and kafka-node run as different users; otherwise empty.
     pub data: Vec<PathBuf>,
@@ -61,13 +62,15 @@ pub enum Step {
 pub trait Executor {
     /// Runs a program, which must succeed.
     fn run(&mut self, command: &[String]) -> Result<(), String>;
-    /// Waits until this JVM has exited. If the JVM has no unit, or still runs after its unit has stopped, it first receives SIGTERM.
+    /// Waits until this JVM has exited. If the JVM has no unit, or still runs after its unit has stopped, it first
+    /// receives SIGTERM.
     fn stop_jvm(&mut self, jvm: &Jvm) -> Result<(), String>;
     /// Starts this JVM as it was started before, unless it already runs.
     fn start_jvm(&mut self, jvm: &Jvm) -> Result<(), String>;
 }
 
-/// The steps from the old services to kafka-node. `old` is in the order in which the services start; `user` runs kafka-node.
+/// The steps from the old services to kafka-node. `old` is in the order in which the services start; `user` runs
+/// kafka-node.
 pub fn steps_to_kafka_node(old: &[OldService], user: &str) -> Vec<Step> {
     let mut steps = vec![systemctl(&["enable", UNIT])];
     steps.extend(for_enabled_units("disable", old, |service| service.unit()));
@@ -166,15 +169,16 @@ impl fmt::Display for Step {
     }
 }
 
-/// Lists what changes for a service under kafka-node, one line for each change: its user, its limit of open files, its options and its properties.
-/// `properties` is the content of the old properties file. Jars and the options of the stock scripts are left out, because `import` has already
-/// reported them.
+/// Lists what changes for a service under kafka-node, one line for each change: its user, its limit of open files, its
+/// options and its properties. `properties` is the content of the old properties file. Jars and the options of the
+/// stock scripts are left out, because `import` has already reported them.
 pub fn changes(spec: &ServiceSpec, old: &Jvm, mut properties: Vec<u8>, user: &str, open_files: &str) -> Vec<String> {
     let text = |number: u64| if number == u64::MAX { "unlimited".to_owned() } else { number.to_string() };
     let both = [("user", old.user.clone(), user), ("open files", text(old.open_files), open_files)];
     let changed = both.into_iter().filter(|(_, from, to)| from != to);
     let mut lines: Vec<String> = changed.map(|(what, from, to)| format!("{what}: {from} -> {to}")).collect();
-    // Put the options before the file: Java uses the last of two equal keys, and ZooKeeper's file takes precedence over its options.
+    // Put the options before the file: Java uses the last of two equal keys, and ZooKeeper's file takes precedence over
+    // its options.
     let from_options = old.args.iter().filter_map(|option| as_property(old.role, option));
     properties.splice(..0, from_options.flat_map(|(key, value)| format!("{key}={value}\n").into_bytes()));
     properties.extend(old.overrides.iter().flat_map(|(key, value)| format!("\n{key}={value}").into_bytes()));

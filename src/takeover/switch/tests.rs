@@ -1,4 +1,5 @@
-//! Simulates moves in both directions. Each move is interrupted after every step by a kill or a reboot, again and again.
+//! Simulates moves in both directions. Each move is interrupted after every step by a kill or a reboot, again and
+//! again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -126,8 +127,8 @@ impl Executor for World {
     }
 }
 
-/// Explores every state that a node can reach: runs either command, kills it after each number of steps, with and without a reboot, and continues
-/// from the new state. `way` returns the steps to a side. Returns the number of states.
+/// Explores every state that a node can reach: runs either command, kills it after each number of steps, with and
+/// without a reboot, and continues from the new state. `way` returns the steps to a side. Returns the number of states.
 fn explore(owner: Option<usize>, way: impl Fn(usize) -> Vec<Step>) -> usize {
     let begin = World { enabled: [true, false], runs: [[true; 2], [false; 2]], supervisor: false, owner, left: 0 };
     let (mut seen, mut open) = (BTreeSet::from([begin.clone()]), vec![begin]);

@@ -14,7 +14,8 @@ use crate::machine::atomic_write::{Durability, write_whole};
 
 use super::inventory;
 
-/// The directory in `state_dir` with copies of ZooKeeper's data. Only the user of the service can read them, because they contain credentials.
+/// The directory in `state_dir` with copies of ZooKeeper's data. Only the user of the service can read them, because
+/// they contain credentials.
 const COPIES: &str = "zookeeper-copies";
 /// Time limit for a copy, which takes three requests for each partition.
 const COPY_LIMIT: Duration = Duration::from_secs(300);
@@ -40,7 +41,8 @@ pub async fn keep(config: &Config, stage: &str) -> Result<(), String> {
     })
 }
 
-/// Removes copies of ZooKeeper's data that are older than [`KEPT`]. If one cannot be removed, the next start tries again.
+/// Removes copies of ZooKeeper's data that are older than [`KEPT`]. If one cannot be removed, the next start tries
+/// again.
 pub fn delete_old(config: &Config) {
     let copies = fs::read_dir(config.paths.state_dir.join(COPIES)).into_iter().flatten().flatten();
     let is_old = |copy: &fs::DirEntry| {

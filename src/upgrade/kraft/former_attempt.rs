@@ -1,5 +1,6 @@
-//! Removes the controller's data that an abandoned migration from ZooKeeper to KRaft left. `runtime::share` calls it before the next attempt copies the
-//! metadata. Controllers of a new attempt must start on empty disks: with old data they delete topics that they do not know (`upgrade::kraft::proofs`).
+//! Removes the controller's data that an abandoned migration from ZooKeeper to KRaft left. `runtime::share` calls it
+//! before the next attempt copies the metadata. Controllers of a new attempt must start on empty disks: with old data
+//! they delete topics that they do not know (`upgrade::kraft::proofs`).
 //!
 //! Effects: deletes files of the controller.
 
@@ -19,8 +20,8 @@ use crate::plan::properties::parse;
 const METADATA_LOG: &str = "__cluster_metadata-0";
 const META: &str = "meta.properties";
 
-/// Removes the data of this node's controller if it belongs to `cluster`. The caller must make sure that this node's controller is not running. Data of another
-/// cluster stays, and prevents the start.
+/// Removes the data of this node's controller if it belongs to `cluster`. The caller must make sure that this node's
+/// controller is not running. Data of another cluster stays, and prevents the start.
 pub fn remove(config: &Config, cluster: &str) -> io::Result<()> {
     if !config.with_controllers().is_some_and(|config| config.this_node().roles.controller) {
         return Ok(());
@@ -46,7 +47,8 @@ pub fn remove(config: &Config, cluster: &str) -> io::Result<()> {
     ignore_not_found(fs::remove_dir_all(data.join(METADATA_LOG)))?;
     ignore_not_found(fs::remove_file(&copy))?;
     ignore_not_found(fs::remove_file(data.join(META)))?;
-    // Sync, so that a power failure cannot bring the old metadata back. If only the copy in `state_dir` came back, `preflight` would report a lost disk.
+    // Sync, so that a power failure cannot bring the old metadata back. If only the copy in `state_dir` came back,
+    // `preflight` would report a lost disk.
     ignore_not_found(sync(&directory))?;
     ignore_not_found(sync(data))
 }

@@ -1,5 +1,5 @@
-//! The metadata of a cluster as ZooKeeper has it: compared with that of the controllers during a migration to KRaft, and as a copy for people who have to
-//! repair something.
+//! The metadata of a cluster as ZooKeeper has it: compared with that of the controllers during a migration to KRaft,
+//! and as a copy for people who have to repair something.
 //!
 //! Effects: reads ZooKeeper, and sends requests to brokers and to the active controller.
 
@@ -37,8 +37,8 @@ pub(crate) struct TopicZnode {
     pub(crate) partitions: BTreeMap<i32, Vec<i32>>,
 }
 
-/// Checks, within `limit`, whether the controllers have the same topics and settings as ZooKeeper. Brokers report quotas and logins, so these can only be
-/// compared when the brokers use the controllers.
+/// Checks, within `limit`, whether the controllers have the same topics and settings as ZooKeeper. Brokers report
+/// quotas and logins, so these can only be compared when the brokers use the controllers.
 ///
 /// # Errors
 /// The differences, with their names.

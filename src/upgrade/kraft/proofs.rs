@@ -1,13 +1,16 @@
-//! What proves that a phase of the migration from ZooKeeper to KRaft is complete: the replies of brokers and controllers, and two znodes. Log lines prove
-//! nothing here.
+//! What proves that a phase of the migration from ZooKeeper to KRaft is complete: the replies of brokers and
+//! controllers, and two znodes. Log lines prove nothing here.
 //!
-//! The znodes of Kafka 3.9: `/controller` names the controller, which is a broker before the migration. `/migration` says how far the controllers have
-//! copied the metadata; they write it as long as they write to ZooKeeper. Neither is ephemeral once a KRaft controller has written it.
+//! The znodes of Kafka 3.9: `/controller` names the controller, which is a broker before the migration. `/migration`
+//! says how far the controllers have copied the metadata; they write it as long as they write to ZooKeeper. Neither is
+//! ephemeral once a KRaft controller has written it.
 //!
-//! If `/migration` is left from an earlier attempt whose controllers still have their data, these controllers delete all topics that they do not know. So
-//! [`clear`] deletes both znodes while no controller runs, and only then may a controller start, on an empty disk (`upgrade::kraft::former_attempt`).
+//! If `/migration` is left from an earlier attempt whose controllers still have their data, these controllers delete
+//! all topics that they do not know. So [`clear`] deletes both znodes while no controller runs, and only then may a
+//! controller start, on an empty disk (`upgrade::kraft::former_attempt`).
 //!
-//! Effects: sends requests to brokers, controllers and ZooKeeper; deletes these two znodes, and raises `/controller_epoch`.
+//! Effects: sends requests to brokers, controllers and ZooKeeper; deletes these two znodes, and raises
+//! `/controller_epoch`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -118,8 +121,9 @@ pub async fn check(config: &Config, phase: MigrationPhase, limit: Duration) -> R
     }
 }
 
-/// Waits, within `limit`, until ZooKeeper has every change that the controllers have decided until now. They write it a moment later, and a broker that
-/// becomes the controller again trusts ZooKeeper: with an old list of in-sync replicas it could elect a leader that lacks records.
+/// Waits, within `limit`, until ZooKeeper has every change that the controllers have decided until now. They write it a
+/// moment later, and a broker that becomes the controller again trusts ZooKeeper: with an old list of in-sync replicas
+/// it could elect a leader that lacks records.
 pub async fn await_written(config: &Config, limit: Duration) -> Result<(), String> {
     let deadline = Deadline::after(limit);
     let controllers = config.with_controllers().map(Controller::all).unwrap_or_default();
@@ -143,8 +147,9 @@ pub async fn await_written(config: &Config, limit: Duration) -> Result<(), Strin
     .await
 }
 
-/// Checks, within `limit`, whether the controller of this node can stop for good, because the migration is given up. The active one stops last: without
-/// the others it can decide nothing more, but it still writes the last changes to ZooKeeper.
+/// Checks, within `limit`, whether the controller of this node can stop for good, because the migration is given up.
+/// The active one stops last: without the others it can decide nothing more, but it still writes the last changes to
+/// ZooKeeper.
 ///
 /// # Errors
 /// What it waits for, as text.
@@ -161,8 +166,8 @@ pub async fn may_withdraw(config: &Config, limit: Duration) -> Result<(), String
     await_written(config, deadline.left()).await
 }
 
-/// Deletes what the controllers of an attempt have left in ZooKeeper, within `limit`, so that a broker becomes the controller again. Fails if the controllers
-/// may have a quorum.
+/// Deletes what the controllers of an attempt have left in ZooKeeper, within `limit`, so that a broker becomes the
+/// controller again. Fails if the controllers may have a quorum.
 pub async fn clear(config: &Config, limit: Duration) -> Result<(), String> {
     have_no_quorum(config).await?;
     with_session(config, async |session| {
@@ -177,9 +182,10 @@ pub async fn clear(config: &Config, limit: Duration) -> Result<(), String> {
     .await
 }
 
-/// Raises `/controller_epoch` to the last epoch of the KRaft controllers. They write their own epoch into the state of each partition that they change
-/// (`ZkTopicMigrationClient`), and it is usually the higher one. A broker that is the controller elects no leader for a partition whose epoch is
-/// higher than its own (`ZkPartitionStateMachine`), so the partition would be offline whenever its leader is down.
+/// Raises `/controller_epoch` to the last epoch of the KRaft controllers. They write their own epoch into the state of
+/// each partition that they change (`ZkTopicMigrationClient`), and it is usually the higher one. A broker that is the
+/// controller elects no leader for a partition whose epoch is higher than its own (`ZkPartitionStateMachine`), so the
+/// partition would be offline whenever its leader is down.
 async fn raise_controller_epoch(session: &ZooKeeperSession, epoch: i64, limit: Duration) -> Result<(), String> {
     let raised = session.ask(limit, |client| async move {
         let (data, stat) = client.get_data(CONTROLLER_EPOCH).await?;
@@ -222,7 +228,8 @@ async fn follow(config: &Config, role: Role, id: impl Fn(&Node) -> i32, deadline
     late.map_or(Ok(()), |node| Err(format!("the {what} on {} does not follow the active controller yet", node.name)))
 }
 
-/// Without a majority, controllers change nothing, in ZooKeeper or elsewhere. A controller whose machine is down may start later.
+/// Without a majority, controllers change nothing, in ZooKeeper or elsewhere. A controller whose machine is down may
+/// start later.
 async fn have_no_quorum(config: &Config) -> Result<(), String> {
     let known = config.with_controllers().map(Controller::all);
     let controllers = known
@@ -278,8 +285,9 @@ async fn have_ids(session: &ZooKeeperSession, limit: Duration) -> Result<(), Str
     without.first().map_or(Ok(()), |name| Err(format!("{} topics have no id yet, e.g. {name}", without.len())))
 }
 
-/// Checks, within `limit`, whether the controllers can copy everything. They wait for every broker that has a replica, also for one that does not exist
-/// any more. And they copy a password that was set with `kafka-configs.sh` in its encrypted form, which brokers without ZooKeeper cannot read.
+/// Checks, within `limit`, whether the controllers can copy everything. They wait for every broker that has a replica,
+/// also for one that does not exist any more. And they copy a password that was set with `kafka-configs.sh` in its
+/// encrypted form, which brokers without ZooKeeper cannot read.
 pub async fn can_be_copied(config: &Config, limit: Duration) -> Result<(), String> {
     let deadline = Deadline::after(limit);
     let (topics, passwords) = with_session(config, async |session| {
@@ -327,8 +335,8 @@ async fn read<T: DeserializeOwned>(
     }
 }
 
-/// Deletes a znode if its content is `outdated`. The request names the version, because it may arrive late, after the controllers of a new attempt have
-/// written the znode.
+/// Deletes a znode if its content is `outdated`. The request names the version, because it may arrive late, after the
+/// controllers of a new attempt have written the znode.
 async fn delete(
     session: &ZooKeeperSession,
     path: &str,

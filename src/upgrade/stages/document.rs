@@ -1,4 +1,5 @@
-//! An upgrade of Kafka: how far its stages are, which node does what next, and the document in the shared store. `stage` has the stages themselves.
+//! An upgrade of Kafka: how far its stages are, which node does what next, and the document in the shared store.
+//! `stage` has the stages themselves.
 //!
 //! # Invariants
 //! - Each node is restarted at most once in a stage, and only if the stage changes something on it.
@@ -98,7 +99,8 @@ impl Procedure for UpgradeDoc {
     }
 
     fn abortable_roll(&self) -> Option<String> {
-        // While the controllers stop there is no rolling restart, and an abort would leave the cluster without a controller.
+        // While the controllers stop there is no rolling restart, and an abort would leave the cluster without a
+        // controller.
         self.upgrade.as_ref().filter(|it| !it.is_over(None) && !it.is_stopping_controllers()).map(Upgrade::roll_id)
     }
 
@@ -159,7 +161,8 @@ impl Upgrade {
         // A broker that is ahead of its quorum members would return to their release.
         let runs = nodes.iter().map(|(_, runs)| Release { kafka: runs.of_quorum_members().to_owned(), ..runs.clone() });
         let runs: Vec<Release> = runs.collect();
-        // After an aborted upgrade the nodes differ. The way back leads to the release that is farthest from the new one.
+        // After an aborted upgrade the nodes differ. The way back leads to the release that is farthest from the new
+        // one.
         let returns = runs.iter().any(|runs| Version::of(&runs.kafka) > Version::of(&to.kafka));
         // In the middle of a migration, a broker without ZooKeeper has no protocol, but returns to that of its release.
         let migrates = |runs: &Release| runs.migration.as_ref().is_some_and(|it| it.phase < MigrationPhase::Done);
@@ -296,12 +299,14 @@ impl Upgrade {
         waits && self.state == RollState::Running && !self.is_over(roll)
     }
 
-    /// All nodes enter the next stage at the same time, without a rolling restart: without a majority of controllers the cluster has none.
+    /// All nodes enter the next stage at the same time, without a rolling restart: without a majority of controllers
+    /// the cluster has none.
     fn withdraws(&self) -> Option<&Stage> {
         self.stages.get(self.done).filter(|stage| stage.phase() == Some(MigrationPhase::Withdrawn))
     }
 
-    /// Some controllers have stopped for the way back, and others have not. Until all have, the cluster may have no controller.
+    /// Some controllers have stopped for the way back, and others have not. Until all have, the cluster may have no
+    /// controller.
     pub fn is_stopping_controllers(&self) -> bool {
         self.withdraws().is_some_and(|stage| (1..self.nodes.len()).contains(&self.missing(stage)))
     }
@@ -323,7 +328,8 @@ impl Upgrade {
             (_, None) if self.waits_for_operator(roll) => None,
             (_, None) => match self.withdraws() {
                 Some(stage) if stage.after(&own.runs) != own.runs => task(UpgradeWork::Withdraw, 0),
-                // The rest of the controllers can decide nothing: it is time for a broker to become the controller again.
+                // The rest of the controllers can decide nothing: it is time for a broker to become the controller
+                // again.
                 Some(stage) if self.missing(stage) * 2 < self.nodes.len() => task(UpgradeWork::Complete, 0),
                 Some(_) => None,
                 None => task(UpgradeWork::Begin, self.soak_before(self.done)),
@@ -349,8 +355,8 @@ impl Upgrade {
         InterBroker::read(protocol) > before
     }
 
-    /// How long the new release must run before this stage, in seconds. Without a new release there is nothing to wait for, and an operator who agrees
-    /// to a stage has waited.
+    /// How long the new release must run before this stage, in seconds. Without a new release there is nothing to wait
+    /// for, and an operator who agrees to a stage has waited.
     fn soak_before(&self, stage: usize) -> u64 {
         let agreed = self.stages.get(stage) == Some(&Stage::Documents);
         if stage > 0 && !agreed && self.is_raise(stage) { self.soak_seconds } else { 0 }
@@ -429,7 +435,8 @@ impl Upgrade {
         Upgrade { state: RollState::Paused { by: by.to_owned() }, ..self.clone() }
     }
 
-    /// Continues after a pause. `agrees` means that an operator agrees to the step without a way back, if the upgrade waits for that.
+    /// Continues after a pause. `agrees` means that an operator agrees to the step without a way back, if the upgrade
+    /// waits for that.
     pub fn resume(&self, agrees: bool) -> Upgrade {
         let through = self.through || (agrees && self.waits_for_operator(None));
         Upgrade { state: RollState::Running, through, ..self.clone() }
@@ -440,7 +447,8 @@ impl Upgrade {
         Upgrade { state: RollState::Aborted { by: by.to_owned() }, ..self.clone() }
     }
 
-    /// The upgrade as lines of text: a summary, each stage, and the way back. `now` is RFC 3339 in UTC and is used to show ages.
+    /// The upgrade as lines of text: a summary, each stage, and the way back. `now` is RFC 3339 in UTC and is used to
+    /// show ages.
     pub fn lines(&self, roll: Option<&RollDoc>, now: &str) -> Vec<String> {
         let (own, state) = (self.own_roll(roll), self.current_state(roll));
         let head = format!("upgrade from {} to {}", self.from, self.to);

@@ -17,7 +17,8 @@ pub enum Order {
 }
 
 impl Order {
-    /// The upgrade that the order applies to. Afterwards the caller changes the upgrade first, and then its rolling restart.
+    /// The upgrade that the order applies to. Afterwards the caller changes the upgrade first, and then its rolling
+    /// restart.
     pub fn check<'a>(self, doc: &'a UpgradeDoc, roll: Option<&RollDoc>, by: &str) -> Result<&'a Upgrade, Refusal> {
         let current = doc.upgrade.as_ref().filter(|upgrade| !upgrade.is_over(roll)).ok_or(Refusal::NotInProgress)?;
         if current.is_stopping_controllers() {
@@ -89,8 +90,8 @@ impl Upgrade {
     }
 }
 
-/// The node that has begun its step of the rolling restart, but has not stopped yet. A node that is starting again reports its new release, even if it does not
-/// become healthy.
+/// The node that has begun its step of the rolling restart, but has not stopped yet. A node that is starting again
+/// reports its new release, even if it does not become healthy.
 pub fn stopping_node<'a>(roll: &'a RollDoc, online: &[OnlineNode]) -> Option<&'a str> {
     let stops = |step: &&Step| {
         let StepState::Began { life, .. } = &step.state else { return false };

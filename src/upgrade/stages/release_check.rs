@@ -1,4 +1,5 @@
-//! The request to all nodes to check whether they can run a release of Kafka, and their answers. Both are stored with the plan of an upgrade (`document`).
+//! The request to all nodes to check whether they can run a release of Kafka, and their answers. Both are stored with
+//! the plan of an upgrade (`document`).
 
 use serde::{Deserialize, Serialize};
 

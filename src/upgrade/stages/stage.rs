@@ -1,10 +1,13 @@
-//! The stages of an upgrade of Kafka: what each of them changes on a node, and which of them lead from one release to another.
+//! The stages of an upgrade of Kafka: what each of them changes on a node, and which of them lead from one release to
+//! another.
 //!
-//! Most stages are a rolling restart in which each node changes its release or its inter-broker protocol. The stages follow from what the nodes run
-//! now. So the way back, and the continuation of an aborted upgrade, are upgrades like any other.
+//! Most stages are a rolling restart in which each node changes its release or its inter-broker protocol. The stages
+//! follow from what the nodes run now. So the way back, and the continuation of an aborted upgrade, are upgrades like
+//! any other.
 //!
 //! # Invariants
-//! - No broker uses a protocol that another broker does not support: the protocol is raised after, and lowered before, the change of the release.
+//! - No broker uses a protocol that another broker does not support: the protocol is raised after, and lowered before,
+//!   the change of the release.
 //! - In the migration from ZooKeeper to KRaft, two nodes are never more than one phase apart.
 
 use std::fmt;
@@ -21,9 +24,11 @@ pub enum Stage {
     Release(Release),
     /// Each broker restarts with this inter-broker protocol.
     Protocol(String),
-    /// Each node enters this phase of the migration from ZooKeeper to KRaft, or returns to it. Without a phase, the node leaves the migration.
+    /// Each node enters this phase of the migration from ZooKeeper to KRaft, or returns to it. Without a phase, the
+    /// node leaves the migration.
     Migration(Release),
-    /// One node moves the documents that the nodes share from ZooKeeper to a topic. No node restarts. From here on there is no way back to ZooKeeper.
+    /// One node moves the documents that the nodes share from ZooKeeper to a topic. No node restarts. From here on
+    /// there is no way back to ZooKeeper.
     Documents,
     /// One request raises the features of a cluster without ZooKeeper to those of this release. No node restarts.
     Features(String),
@@ -44,7 +49,8 @@ impl Stage {
         }
     }
 
-    /// The phase of the migration that this stage leads to; `None` for other stages, and for the return to a broker that knows of no migration.
+    /// The phase of the migration that this stage leads to; `None` for other stages, and for the return to a broker
+    /// that knows of no migration.
     pub fn phase(&self) -> Option<MigrationPhase> {
         match self {
             Stage::Migration(release) => release.phase(),
@@ -52,7 +58,8 @@ impl Stage {
         }
     }
 
-    /// How a node that runs `runs` enters this stage. If only a controller starts or restarts, the broker keeps running.
+    /// How a node that runs `runs` enters this stage. If only a controller starts or restarts, the broker keeps
+    /// running.
     pub(crate) fn verb(&self, runs: &Release) -> RollVerb {
         let keeps_broker = runs.phase() < self.phase() && self.after(runs).kafka == runs.kafka;
         match self.phase() {
@@ -216,7 +223,8 @@ pub(crate) fn migration(nodes: &[Release], path: MigrationPath<'_>) -> Vec<Stage
             }),
         })
     };
-    // Some nodes have stopped their controller, and others have not. No broker may restart until the cluster has a controller again.
+    // Some nodes have stopped their controller, and others have not. No broker may restart until the cluster has a
+    // controller again.
     if reached == Some(MigrationPhase::Withdrawn) && nodes.iter().any(|it| it.phase() >= Some(MigrationPhase::Copying))
     {
         stages.push(stage(MigrationPhase::Withdrawn));
@@ -234,8 +242,9 @@ pub(crate) fn migration(nodes: &[Release], path: MigrationPath<'_>) -> Vec<Stage
 /// Why the way back may end before the release that the upgrade began with.
 pub const UNREADABLE_OFFSETS: &str = "Kafka before 3.5 cannot read the consumer offsets that Kafka 4 writes";
 
-/// The release that the way back from a migration leads to instead of `from`, if a broker among `nodes` is ahead of its quorum members. Kafka 4 writes
-/// version 4 of `OffsetCommitValue`. A coordinator before 3.5 that finds one loads no offsets at all, so consumers skip records or read them again.
+/// The release that the way back from a migration leads to instead of `from`, if a broker among `nodes` is ahead of its
+/// quorum members. Kafka 4 writes version 4 of `OffsetCommitValue`. A coordinator before 3.5 that finds one loads no
+/// offsets at all, so consumers skip records or read them again.
 pub fn oldest_return<'a>(from: &Release, mut nodes: impl Iterator<Item = &'a Release>) -> Option<Release> {
     let bridge = nodes.find_map(Release::bridge).filter(|_| Version::of(&from.kafka) < Version::of("3.5"))?;
     let protocol = InterBroker::read(bridge).map(|protocol| protocol.to_string());
@@ -251,7 +260,8 @@ pub(crate) fn return_limit(from: &Release, stages: &[Stage]) -> String {
     oldest_return(from, releases).map(limit).unwrap_or_default()
 }
 
-/// The stages back from a migration that is in progress to `to`, which uses ZooKeeper; `None` if there is no way back any more.
+/// The stages back from a migration that is in progress to `to`, which uses ZooKeeper; `None` if there is no way back
+/// any more.
 pub(crate) fn withdrawal(nodes: &[Release], to: &Release) -> Option<Vec<Stage>> {
     let farthest = nodes.iter().max_by_key(|runs| runs.phase())?;
     let Migration { phase: reached, cluster, .. } = farthest.migration.clone()?;

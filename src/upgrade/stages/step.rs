@@ -1,5 +1,5 @@
-//! What each stage needs before it begins, what it does, and what proves that it is complete. `work::tasks` turns that into the work of a node, and knows no
-//! kind of stage.
+//! What each stage needs before it begins, what it does, and what proves that it is complete. `work::tasks` turns that
+//! into the work of a node, and knows no kind of stage.
 
 use crate::model::{MigrationPhase, Release};
 
@@ -17,7 +17,8 @@ pub struct Step {
     pub proof: Vec<Task>,
 }
 
-/// One effect. It can be repeated, and two nodes may do it at the same time. If it fails, the tasks after it are not done.
+/// One effect. It can be repeated, and two nodes may do it at the same time. If it fails, the tasks after it are not
+/// done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task {
     /// Fails unless the cluster confirms this.
@@ -36,7 +37,8 @@ pub enum Task {
     Choose(Release),
     /// Raises the features of the cluster to those of this version of Kafka.
     RaiseFeatures(String),
-    /// Deletes what controllers have left in ZooKeeper, so that a broker becomes the controller again. Fails while they may have a quorum.
+    /// Deletes what controllers have left in ZooKeeper, so that a broker becomes the controller again. Fails while they
+    /// may have a quorum.
     ClearZnodes,
     /// Saves a copy of ZooKeeper's data, if there is a ZooKeeper.
     KeepCopy,
@@ -100,8 +102,9 @@ impl Upgrade {
         Step { before, at_once, proof }
     }
 
-    /// What must be true before the nodes enter a phase. Later it would be too late: a broker that starts without ZooKeeper before the metadata was copied renames all
-    /// its replicas, and a broker that still uses ZooKeeper after the end of the migration receives no change any more.
+    /// What must be true before the nodes enter a phase. Later it would be too late: a broker that starts without
+    /// ZooKeeper before the metadata was copied renames all its replicas, and a broker that still uses ZooKeeper after
+    /// the end of the migration receives no change any more.
     fn before_phase(&self, phase: Option<MigrationPhase>) -> Vec<Task> {
         let prove = |phase| Task::Prove(Proof::Phase(phase));
         let mut phases = self.nodes.iter().map(|node| node.runs.phase());
@@ -110,7 +113,8 @@ impl Upgrade {
             Some(MigrationPhase::Copying) if phases.clone().all(|phase| phase == Some(MigrationPhase::Enabled)) => {
                 vec![prove(MigrationPhase::Enabled), Task::Prove(Proof::NoController), Task::ClearZnodes]
             }
-            // An operator may have ended the way back before a broker became the controller again. A broker that restarts needs one.
+            // An operator may have ended the way back before a broker became the controller again. A broker that
+            // restarts needs one.
             Some(MigrationPhase::Enabled) | None if phases.any(|phase| phase == Some(MigrationPhase::Withdrawn)) => {
                 vec![Task::ClearZnodes]
             }

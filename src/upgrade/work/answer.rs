@@ -93,10 +93,12 @@ fn running(config: &Config) -> Release {
     Release { kafka, protocol: protocol.flatten().map(|protocol| protocol.to_string()), migration }
 }
 
-/// Settings with which the migration has not been tested. `after` is the configuration after the migration, which has no ZooKeeper any more.
+/// Settings with which the migration has not been tested. `after` is the configuration after the migration, which has
+/// no ZooKeeper any more.
 fn untested(after: &Config) -> Vec<String> {
     let node = after.this_node();
-    // The controllers have neither the broker's login for ZooKeeper nor its certificates. `[kafka.properties]` for ZooKeeper are refused before.
+    // The controllers have neither the broker's login for ZooKeeper nor its certificates. `[kafka.properties]` for
+    // ZooKeeper are refused before.
     let login = after.kafka.jvm_options.iter().find(|option| LOGINS.iter().any(|of| option.text.starts_with(of)));
     let login = login.map(|it| {
         format!("{}: the JVM option on this line can make the broker authenticate to ZooKeeper, and kafka-node cannot migrate such a cluster to KRaft yet; remove the option if the broker does not need it, or stay on Kafka 3.9 or older", it.place)
@@ -115,7 +117,8 @@ fn untested(after: &Config) -> Vec<String> {
     authorizer.into_iter().chain(secure).chain(login).collect()
 }
 
-/// The other nodes whose port for controllers cannot be reached from here. No process listens there yet, so a refused connection is a good answer.
+/// The other nodes whose port for controllers cannot be reached from here. No process listens there yet, so a refused
+/// connection is a good answer.
 async fn unreachable_controllers(config: &Config) -> Vec<String> {
     let (this, port) = (config.this_node(), config.controller.port);
     let mut problems = Vec::new();

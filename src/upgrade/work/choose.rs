@@ -22,7 +22,8 @@ pub async fn choose(config: &Config, release: Option<Release>) -> io::Result<()>
     let (path, config) = (chosen_file(config), config.clone());
     let write = move || {
         let Some(release) = release else { return fs::remove_file(&path) };
-        // Remove the data of a former migration only when the node first enters this phase: later, its controller has data of the current attempt.
+        // Remove the data of a former migration only when the node first enters this phase: later, its controller has
+        // data of the current attempt.
         let is_first_entry = chosen_release(&config).and_then(|chosen| chosen.phase()) < Some(MigrationPhase::Copying);
         if let Some(migration) =
             release.migration.as_ref().filter(|it| is_first_entry && it.phase == MigrationPhase::Copying)

@@ -1,4 +1,5 @@
-//! What `kafka-node upgrade` does in a cluster: finds out what `planning` needs, starts the upgrade, and passes on the orders of an operator.
+//! What `kafka-node upgrade` does in a cluster: finds out what `planning` needs, starts the upgrade, and passes on the
+//! orders of an operator.
 //!
 //! Effects: the shared documents, ZooKeeper, brokers, the clock.
 

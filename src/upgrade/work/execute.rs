@@ -160,7 +160,8 @@ impl Worker<'_> {
                 self.order = order(&snapshot, &self.order).into_iter().map(|(node, _)| node).collect();
             }
             Proof::Releases => {
-                // Without ZooKeeper brokers do not tell their release. They are in sync, which the rolling restart has checked.
+                // Without ZooKeeper brokers do not tell their release. They are in sync, which the rolling restart has
+                // checked.
                 let brokers = if config.uses_zookeeper() { ask_all(config, BROKER).await } else { Vec::new() };
                 if let Some(stopped) = work.judge_releases(&brokers)? {
                     self.store.edit(REQUEST_TIMEOUT, |doc| Ok(work.stop(doc, &stopped))).await?;

@@ -1,4 +1,5 @@
-//! Reads and raises the feature levels of a KRaft cluster, as `kafka-features.sh` does. `cli::upgrade` and `upgrade::work` call it.
+//! Reads and raises the feature levels of a KRaft cluster, as `kafka-features.sh` does. `cli::upgrade` and
+//! `upgrade::work` call it.
 //!
 //! Effects: sends requests to a broker.
 

@@ -1,7 +1,8 @@
-//! Checks before an upgrade whether this node can run another release of Kafka, and creates the class data archives for it. `upgrade::work` calls it.
+//! Checks before an upgrade whether this node can run another release of Kafka, and creates the class data archives for
+//! it. `upgrade::work` calls it.
 //!
-//! The new release itself checks the configuration. It lists the names of its properties. Then its broker is started without ZooKeeper and without a
-//! data directory, so that it checks all values and exits.
+//! The new release itself checks the configuration. It lists the names of its properties. Then its broker is started
+//! without ZooKeeper and without a data directory, so that it checks all values and exits.
 //!
 //! Effects: runs Java for some seconds; writes only to `cache_dir`.
 
@@ -84,8 +85,8 @@ pub fn examine(config: &Config, next: &Config, release: Release) -> ReleaseRepor
     report
 }
 
-/// Makes the class data archives of Kafka `version`, so that the first start with it is not slow. Returns what happened, one line for each service. Blocks
-/// for up to a minute.
+/// Makes the class data archives of Kafka `version`, so that the first start with it is not slow. Returns what
+/// happened, one line for each service. Blocks for up to a minute.
 pub fn prepare(config: &Config, version: &str) -> Result<Vec<String>, String> {
     let release = Release { kafka: version.to_owned(), ..Release::default() };
     let next = match config.after_migration() {
@@ -176,8 +177,8 @@ fn documented(html: &str) -> BTreeSet<String> {
     anchors.map(|anchor| anchor.strip_prefix("brokerconfigs_").unwrap_or(anchor).to_owned()).collect()
 }
 
-/// Starts a broker of the planned release that cannot get further than the check of its configuration. Returns the error about a value, if there is
-/// one. With `class_list` the JVM writes the list of its classes there.
+/// Starts a broker of the planned release that cannot get further than the check of its configuration. Returns the
+/// error about a value, if there is one. With `class_list` the JVM writes the list of its classes there.
 fn rehearse(plan: &Plan, class_list: Option<&Path>) -> Result<Option<String>, String> {
     let service = plan.service(Role::Kafka).ok_or("this node has no broker")?;
     let rendered = service.files.iter().find(|file| service.properties_path() == file.path.to_str());
@@ -209,7 +210,8 @@ fn rehearse(plan: &Plan, class_list: Option<&Path>) -> Result<Option<String>, St
     }
 }
 
-/// `Some(None)` if the broker accepted its configuration, `Some` with its error about a value, or `None` if it exited for another reason.
+/// `Some(None)` if the broker accepted its configuration, `Some` with its error about a value, or `None` if it exited
+/// for another reason.
 fn config_verdict(output: &str) -> Option<Option<String>> {
     let error = |line: &str| REFUSED.iter().find_map(|kind| Some(line.split_once(kind)?.1.to_owned()));
     if ACCEPTED.iter().any(|line| output.contains(line)) {

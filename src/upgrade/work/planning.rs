@@ -1,5 +1,5 @@
-//! Decides whether an upgrade that an operator asks for can begin, and with which stages. [`plan`] names one fact after the other that it needs; `command` finds
-//! them out in a cluster, and `tests/sim/upgrade.rs` in a model of one.
+//! Decides whether an upgrade that an operator asks for can begin, and with which stages. [`plan`] names one fact after
+//! the other that it needs; `command` finds them out in a cluster, and `tests/sim/upgrade.rs` in a model of one.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,8 @@ pub struct Known {
     pub features: Option<BTreeMap<String, i16>>,
 }
 
-/// Whether a node can run this version of Kafka. `cluster` is the id of the cluster, if the question is about the time after a migration.
+/// Whether a node can run this version of Kafka. `cluster` is the id of the cluster, if the question is about the time
+/// after a migration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Question {
     pub kafka: String,

@@ -1,5 +1,5 @@
-//! What a node does next for an upgrade, as a list of tasks, and what each task writes into the shared documents. `execute` carries the list out in a cluster, and
-//! `tests/sim/upgrade.rs` in a model of one.
+//! What a node does next for an upgrade, as a list of tasks, and what each task writes into the shared documents.
+//! `execute` carries the list out in a cluster, and `tests/sim/upgrade.rs` in a model of one.
 //!
 //! Two nodes may work on the same stage at the same time: the shared documents decide which result counts.
 
@@ -36,8 +36,8 @@ impl Work {
             UpgradeWork::Begin if self.upgrade.steps(nodes).is_empty() => {
                 [step.before, vec![readable], step.at_once, vec![complete]].concat()
             }
-            // An operator changes the upgrade first and then the rolling restart; a node writes the rolling restart first and then reads the upgrade. So one of them
-            // sees what the other has written.
+            // An operator changes the upgrade first and then the rolling restart; a node writes the rolling restart
+            // first and then reads the upgrade. So one of them sees what the other has written.
             UpgradeWork::Begin => {
                 [step.before, vec![readable, Task::ConfirmRunning, Task::BeginRoll, Task::FollowOperator]].concat()
             }
@@ -53,7 +53,8 @@ impl Work {
         }
     }
 
-    /// The document after `change`. It stays as it is if another node has completed the stage. `at` is the present time.
+    /// The document after `change`. It stays as it is if another node has completed the stage. `at` is the present
+    /// time.
     pub fn record(&self, change: Change, doc: &UpgradeDoc, at: &str) -> Result<UpgradeDoc, Obsolete> {
         if change == Change::LeavesZooKeeper {
             self.confirm_running(doc)?;
@@ -98,7 +99,8 @@ impl Work {
         }
     }
 
-    /// Compares what the brokers report with what they should run after the stage. Returns the state in which the upgrade stops if one of them differs.
+    /// Compares what the brokers report with what they should run after the stage. Returns the state in which the
+    /// upgrade stops if one of them differs.
     ///
     /// # Errors
     /// Why that is not known yet.

@@ -1,5 +1,5 @@
-//! The checks before a start: for each finding a node with a single problem. The messages are in the snapshot: each names the file, key or path, and
-//! says what to do.
+//! The checks before a start: for each finding a node with a single problem. The messages are in the snapshot: each
+//! names the file, key or path, and says what to do.
 
 use std::fmt::Write;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! The checks of the Kafka release: for each finding the replies of other brokers that cause it, and replies that do not.
+//! The checks of the Kafka release: for each finding the replies of other brokers that cause it, and replies that do
+//! not.
 
 use std::collections::BTreeMap;
 

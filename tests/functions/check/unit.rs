@@ -1,4 +1,5 @@
-//! Drop-ins of the unit: lines that break one requirement each, and lines that break none. Also the paths that the unit makes inaccessible.
+//! Drop-ins of the unit: lines that break one requirement each, and lines that break none. Also the paths that the unit
+//! makes inaccessible.
 
 use kafka_node::checks::{Finding, Weight, forbidden_paths, to_resolve};
 use kafka_node::config::{Config, JvmOption};

@@ -1,5 +1,5 @@
-//! The whole output of `check`, for a machine without a problem and for one with nearly every problem. The files are below a temporary root; ports
-//! and host names are real, on loopback addresses that only this test uses.
+//! The whole output of `check`, for a machine without a problem and for one with nearly every problem. The files are
+//! below a temporary root; ports and host names are real, on loopback addresses that only this test uses.
 
 use std::fs;
 use std::net::TcpListener;

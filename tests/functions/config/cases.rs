@@ -1,6 +1,7 @@
 //! The format of a test case: one TOML file, with directives in comments that start with `#:`.
 //!
-//! `#: node NAME` is `--node`, `#: host FULL SHORT` sets the host names (default: kafkanode1), and `#: file NAME` starts a drop-in.
+//! `#: node NAME` is `--node`, `#: host FULL SHORT` sets the host names (default: kafkanode1), and `#: file NAME`
+//! starts a drop-in.
 
 use std::path::{Path, PathBuf};
 

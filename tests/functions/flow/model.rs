@@ -1,7 +1,9 @@
-//! A model of journald's rate limit, independent of kafka-node's token buckets, which must stay below it, and a stream of records to that journald.
+//! A model of journald's rate limit, independent of kafka-node's token buckets, which must stay below it, and a stream
+//! of records to that journald.
 //!
-//! journald has a separate limit for each class of priorities. A window starts with the first message after the end of the previous one and lasts for
-//! the interval. Messages beyond the burst are dropped (journald-rate-limit.c, the same in 219 and 252).
+//! journald has a separate limit for each class of priorities. A window starts with the first message after the end of
+//! the previous one and lasts for the interval. Messages beyond the burst are dropped (journald-rate-limit.c, the same
+//! in 219 and 252).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -75,7 +77,8 @@ pub enum Step {
     },
     /// This many milliseconds pass.
     Pass(u64),
-    /// The writer takes a batch. The batch arrives immediately or at the next step of this kind, and counts as written only then.
+    /// The writer takes a batch. The batch arrives immediately or at the next step of this kind, and counts as written
+    /// only then.
     Take {
         at_once: bool,
     },

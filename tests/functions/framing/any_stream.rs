@@ -1,5 +1,5 @@
-//! Properties of every stream: the result does not depend on the chunks, no byte of a message is lost or duplicated, memory is bounded, and a
-//! successor continues where the previous framer stopped.
+//! Properties of every stream: the result does not depend on the chunks, no byte of a message is lost or duplicated,
+//! memory is bounded, and a successor continues where the previous framer stopped.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -72,7 +72,8 @@ pub fn feed(framer: &mut Framer, text: &str, ear: &mut Ear) {
     }
 }
 
-/// Streams of arbitrary pieces: complete and incomplete heads, markers at any place, lines of the JVM itself, bytes that are not UTF-8, long lines.
+/// Streams of arbitrary pieces: complete and incomplete heads, markers at any place, lines of the JVM itself, bytes
+/// that are not UTF-8, long lines.
 pub fn hostile() -> impl Strategy<Value = Vec<u8>> {
     let word = "[a-z0-9]{1,8}";
     let piece = prop_oneof![

@@ -1,4 +1,5 @@
-//! Nodes with typical layouts: each is a small tree in `layouts`, next to the configuration that `import` creates from it.
+//! Nodes with typical layouts: each is a small tree in `layouts`, next to the configuration that `import` creates from
+//! it.
 
 use std::fs;
 use std::path::PathBuf;

@@ -75,7 +75,8 @@ fn jvms_are_found_by_their_main_class() {
     assert_eq!(text, expected);
 }
 
-/// jsvc runs the JVM in a child process with the same command line; Exhibitor restarts ZooKeeper, but is not its parent.
+/// jsvc runs the JVM in a child process with the same command line; Exhibitor restarts ZooKeeper, but is not its
+/// parent.
 #[test]
 fn programs_that_restart_a_jvm_are_found() {
     let jsvc = "jsvc.exec\n-java-home\n/usr/lib/jvm/j\n-user\nkafka\n-Xmx1g\n-cp\n/opt/kafka.jar\nkafka.Kafka\n/a\n";

@@ -6,7 +6,8 @@ const BROKER: &str = "broker.id=7\nlog.dirs=/data/k\nzookeeper.connect=zk1:2181\
 const SERVERS: &str =
     "dataDir=/data/zk\nclientPort=2181\nserver.1=k1:2888:3888\nserver.2=k2:2888:3888\nserver.3=k3:2888:3888\n";
 
-/// The result of `import` for these files on the machine k1: a part of the configuration or, after `!`, of the error message.
+/// The result of `import` for these files on the machine k1: a part of the configuration or, after `!`, of the error
+/// message.
 fn check(cases: &[(&[(&str, &str)], &str)]) {
     let mut wrong = Vec::new();
     for (files, expected) in cases {

@@ -1,4 +1,5 @@
-//! For any old files, the rendered files of the imported configuration have the same settings, except for those that the report mentions.
+//! For any old files, the rendered files of the imported configuration have the same settings, except for those that
+//! the report mentions.
 
 use std::collections::BTreeMap;
 

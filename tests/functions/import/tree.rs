@@ -9,7 +9,8 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
-/// `config/server.properties` of Kafka 2.6.0 as shipped, comments left out, with four lines changed for a cluster of three nodes.
+/// `config/server.properties` of Kafka 2.6.0 as shipped, comments left out, with four lines changed for a cluster of
+/// three nodes.
 pub fn server_properties(node: u32) -> String {
     format!(
         "broker.id={node}\nlisteners=PLAINTEXT://0.0.0.0:9092\nadvertised.listeners=PLAINTEXT://kafkanode{node}:9092\n\
@@ -75,8 +76,9 @@ impl Tree {
         Tree { dir: tempfile::tempdir().expect("a directory") }
     }
 
-    /// Creates the tree that a layout describes: `=== path` and the text of that file, or `=== proc/PID` and a process with its command line at the
-    /// end. A line `...` stands for the content of the stock scripts and files, and `=== path -> target` creates a link.
+    /// Creates the tree that a layout describes: `=== path` and the text of that file, or `=== proc/PID` and a process
+    /// with its command line at the end. A line `...` stands for the content of the stock scripts and files, and
+    /// `=== path -> target` creates a link.
     pub fn unpacked(layout: &str) -> Tree {
         let tree = Tree::empty();
         for part in layout.split("=== ").skip(1) {
@@ -178,7 +180,8 @@ impl Tree {
         let mut program = PathBuf::from(env!("CARGO_BIN_EXE_kafka-node"));
         if nobody {
             let copy = self.at("kafka-node");
-            // Copy with another process: a child of another test's thread could inherit our descriptor and make the copy "busy".
+            // Copy with another process: a child of another test's thread could inherit our descriptor and make the
+            // copy "busy".
             let copied = Command::new("cp").args([&program, &copy]).status().expect("cp runs");
             assert!(copied.success(), "{copied}");
             program = copy;

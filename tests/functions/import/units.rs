@@ -1,9 +1,10 @@
-//! Units as people write them, for a broker that does not run: the resulting configuration, or the error that names the unsupported setting.
+//! Units as people write them, for a broker that does not run: the resulting configuration, or the error that names the
+//! unsupported setting.
 
 use super::tree::Tree;
 
-/// The `[Service]` section of a unit, more files, and the result of `import`: a part of the configuration or, after `!`, of the error message. The
-/// broker has the properties of `/etc/kafka/a.properties` and the id 7.
+/// The `[Service]` section of a unit, more files, and the result of `import`: a part of the configuration or, after
+/// `!`, of the error message. The broker has the properties of `/etc/kafka/a.properties` and the id 7.
 type Unit = (&'static str, &'static [(&'static str, &'static str)], &'static str);
 
 const UNITS: &[Unit] = &[

@@ -1,4 +1,5 @@
-//! The facts of a machine that consists of files, and checks of real directories, sockets and names. The checks must not change anything.
+//! The facts of a machine that consists of files, and checks of real directories, sockets and names. The checks must
+//! not change anything.
 
 use std::fs;
 use std::net::TcpListener;
@@ -252,7 +253,8 @@ fn an_epoch_that_a_power_failure_erased_is_refused_except_for_a_single_server() 
     }
 }
 
-/// Kafka 2.6.0 exits with "Malformed line in checkpoint file" (`CheckpointFile.read`), but reads an empty file as one without entries.
+/// Kafka 2.6.0 exits with "Malformed line in checkpoint file" (`CheckpointFile.read`), but reads an empty file as one
+/// without entries.
 #[test]
 fn a_checkpoint_that_a_power_failure_filled_with_zeros_is_refused() {
     for file in ["recovery-point-offset-checkpoint", "a-0/leader-epoch-checkpoint"] {

@@ -1,4 +1,5 @@
-//! The properties of each service in each phase of the migration from ZooKeeper to KRaft, as one text. `UPDATE=1 cargo test --test functions plan` rewrites it.
+//! The properties of each service in each phase of the migration from ZooKeeper to KRaft, as one text.
+//! `UPDATE=1 cargo test --test functions plan` rewrites it.
 
 use std::fmt::Write as _;
 use std::fs;

@@ -1,4 +1,5 @@
-//! The secrets in an operator's settings: written to the files of the JVMs, never printed, and known to the code that masks logs.
+//! The secrets in an operator's settings: written to the files of the JVMs, never printed, and known to the code that
+//! masks logs.
 
 use std::fmt::Write;
 

@@ -1,4 +1,5 @@
-//! Whole plans as text, one file each in this directory. `UPDATE=1 cargo test --test functions plan` rewrites them; review the diff like code.
+//! Whole plans as text, one file each in this directory. `UPDATE=1 cargo test --test functions plan` rewrites them;
+//! review the diff like code.
 
 use std::fs;
 use std::path::Path;

@@ -132,8 +132,8 @@ proptest! {
         prop_assert!(RollDoc::parse(roll.render().as_bytes()).is_ok());
     }
 
-    /// One lock and any sequence of acquire and release, each through the bytes in ZooKeeper: never two holders, and no new holder before the
-    /// release.
+    /// One lock and any sequence of acquire and release, each through the bytes in ZooKeeper: never two holders, and no
+    /// new holder before the release.
     #[test]
     fn lock_has_one_holder(steps in prop::collection::vec((holder(), 0..3_u8), 1..60)) {
         let mut bytes = Vec::new();

@@ -1,4 +1,5 @@
-//! Properties of any view, healthy or not: the safety check never allows a stop that would make writes fail or lose the quorum.
+//! Properties of any view, healthy or not: the safety check never allows a stop that would make writes fail or lose the
+//! quorum.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -46,8 +47,8 @@ fn member() -> impl Strategy<Value = Option<MemberState>> {
     mostly(None, odd.prop_map(Some))
 }
 
-/// For each node: whether it is registered, the state of its quorum member, and its presence (0 for none, 1 for unhealthy, else the seconds for which
-/// it has been healthy).
+/// For each node: whether it is registered, the state of its quorum member, and its presence (0 for none, 1 for
+/// unhealthy, else the seconds for which it has been healthy).
 type NodeOdds = (bool, Option<MemberState>, u64);
 
 fn any_view() -> impl Strategy<Value = Written> {
@@ -174,7 +175,8 @@ proptest! {
         }
     }
 
-    /// A healthy cluster with spare replicas is allowed. Without this test, a check that always denies would pass all tests above.
+    /// A healthy cluster with spare replicas is allowed. Without this test, a check that always denies would pass all
+    /// tests above.
     #[test]
     fn gate_allows_a_healthy_cluster(nodes in 3..6_usize, this in 1..4_usize, partitions in 0..50_i32) {
         let Written { mut view, policy } = healthy(nodes);

@@ -1,7 +1,8 @@
 //! The text format of a view. It starts as a healthy cluster of `nodes N`, and each line changes one thing.
 //!
-//! `n3` is node 3 with broker 3. A partition is `INDEX:REPLICAS/IN-SYNC` with one digit per broker and `-` for none. The first in-sync replica is the
-//! leader; `!` after it means that there is no leader, `~` that the partition is being reassigned. A zxid is `EPOCH:COUNTER`.
+//! `n3` is node 3 with broker 3. A partition is `INDEX:REPLICAS/IN-SYNC` with one digit per broker and `-` for none.
+//! The first in-sync replica is the leader; `!` after it means that there is no leader, `~` that the partition is being
+//! reassigned. A zxid is `EPOCH:COUNTER`.
 
 use std::time::Duration;
 

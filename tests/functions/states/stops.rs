@@ -12,7 +12,8 @@ fn writes(second: u64) -> Progress {
 }
 
 impl Driver {
-    /// Lets these seconds pass, in which ZooKeeper is serving, the broker writes to its disk, and systemd gives this answer.
+    /// Lets these seconds pass, in which ZooKeeper is serving, the broker writes to its disk, and systemd gives this
+    /// answer.
     fn works(&mut self, seconds: u64, system: &SystemOutcome) {
         for _ in 0..seconds {
             let asked = self.done.iter().rev().find_map(|action| match action {

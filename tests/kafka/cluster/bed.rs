@@ -1,7 +1,8 @@
-//! Real nodes for tests: one configuration file, and a directory and a supervisor process per node, on loopback addresses.
+//! Real nodes for tests: one configuration file, and a directory and a supervisor process per node, on loopback
+//! addresses.
 //!
-//! The tests wait only for conditions, with generous limits. A failure shows the last status and the end of the log. Dropping the bed always stops
-//! its processes, by pid.
+//! The tests wait only for conditions, with generous limits. A failure shows the last status and the end of the log.
+//! Dropping the bed always stops its processes, by pid.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -34,7 +35,8 @@ pub struct Bed {
 pub const QUICK: &str = "jvm_options = [\"-XX:TieredStopAtLevel=1\"]";
 
 impl Bed {
-    /// A cluster of `nodes` nodes at `net`.1, .2, .3 (a loopback /24 that only this test uses), with the Java that the variable `java` names.
+    /// A cluster of `nodes` nodes at `net`.1, .2, .3 (a loopback /24 that only this test uses), with the Java that the
+    /// variable `java` names.
     pub fn new(net: &str, nodes: usize, java: &str, more: &str) -> Bed {
         let turn = if nodes == 1 { &ONE_SINGLE_NODE } else { &ONE_CLUSTER };
         let turn = turn.lock().unwrap_or_else(std::sync::PoisonError::into_inner);

@@ -21,8 +21,8 @@ pub fn say(bed: &Bed, n: usize, words: &[&str]) -> (bool, String) {
     (output.status.success(), said)
 }
 
-/// Two nodes repeatedly try to acquire the lock at the same moment. In one round, the broker that leads the log is killed. Returns the node of that
-/// broker.
+/// Two nodes repeatedly try to acquire the lock at the same moment. In one round, the broker that leads the log is
+/// killed. Returns the node of that broker.
 pub fn race(bed: &Bed) -> usize {
     let of = |n: usize| {
         let source = Source { path: bed.config(), node: Some(format!("kafkanode{n}")), host_names: Vec::new() };

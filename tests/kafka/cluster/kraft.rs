@@ -1,4 +1,5 @@
-//! Kafka 4.4.0 with controllers instead of ZooKeeper: starts in any order, a killed broker, one lock for all nodes, a clean stop.
+//! Kafka 4.4.0 with controllers instead of ZooKeeper: starts in any order, a killed broker, one lock for all nodes, a
+//! clean stop.
 
 use std::fs;
 

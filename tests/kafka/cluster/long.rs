@@ -1,4 +1,5 @@
-//! The clusters that `cargo xtask test --long` runs: a lost and restored quorum, stops, faults, secured clusters, upgrades and the migration.
+//! The clusters that `cargo xtask test --long` runs: a lost and restored quorum, stops, faults, secured clusters,
+//! upgrades and the migration.
 
 mod faults;
 mod loopback;

@@ -31,7 +31,8 @@ const JAAS: &str = "Server { org.apache.zookeeper.server.auth.DigestLoginModule 
 const LOG4J: &str = "log4j.rootLogger=WARN,out\nlog4j.appender.out=org.apache.log4j.ConsoleAppender\n\
     log4j.appender.out.layout=org.apache.log4j.PatternLayout\nlog4j.appender.out.layout.ConversionPattern=%p %m%n\n";
 
-/// Makes certificates: `ca` and `foreign-ca` are authorities. A certificate without a file of extensions is of X.509 version 1.
+/// Makes certificates: `ca` and `foreign-ca` are authorities. A certificate without a file of extensions is of X.509
+/// version 1.
 const CERTIFICATES: &str = r#"
 set -e
 key() { openssl req -newkey rsa:2048 -nodes -keyout $1.key -out $1.csr -subj "/CN=$2" 2>/dev/null; }

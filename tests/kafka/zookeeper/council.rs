@@ -1,5 +1,5 @@
-//! The data that supervisors share, as one read returns it: presence and its age, the age of the lock, the next step of the roll, and orders to stop
-//! all nodes.
+//! The data that supervisors share, as one read returns it: presence and its age, the age of the lock, the next step of
+//! the roll, and orders to stop all nodes.
 
 use std::time::Duration;
 

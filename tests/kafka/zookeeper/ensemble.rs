@@ -1,5 +1,6 @@
-//! One standalone ZooKeeper for all tests of this binary, with a chroot for each test, and sessions that act as brokers. Tests that must kill a
-//! ZooKeeper can start their own. When the test process ends for any reason, so does the server (`server_jvm`).
+//! One standalone ZooKeeper for all tests of this binary, with a chroot for each test, and sessions that act as
+//! brokers. Tests that must kill a ZooKeeper can start their own. When the test process ends for any reason, so does
+//! the server (`server_jvm`).
 
 use std::future::Future;
 use std::io::{Read, Write};
@@ -174,7 +175,8 @@ impl Broker {
         SessionId(self.0.session_id().0)
     }
 
-    /// Registers like `KafkaZkClient.CheckedEphemeral` of 2.6.0: the node is created empty and written in the same transaction.
+    /// Registers like `KafkaZkClient.CheckedEphemeral` of 2.6.0: the node is created empty and written in the same
+    /// transaction.
     pub async fn register(&self) {
         let mut registering = self.0.new_multi_writer();
         let options = CreateMode::Ephemeral.with_acls(Acls::anyone_all());

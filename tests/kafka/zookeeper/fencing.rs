@@ -6,7 +6,8 @@ use kafka_node::model::{FenceOutcome, SessionId};
 use super::ensemble::{CONTROLLER, LIMIT, REGISTRATION, Room, until};
 use super::proxy::Proxy;
 
-/// Other tests use sessions on the same server, whose ids are consecutive. This distance is large enough for an id that does not exist.
+/// Other tests use sessions on the same server, whose ids are consecutive. This distance is large enough for an id that
+/// does not exist.
 const NEVER_GIVEN: i64 = 1 << 20;
 
 #[tokio::test]

@@ -1,5 +1,5 @@
-//! The maintenance lock: it has one holder, even if several nodes compete for it. It survives sessions and servers, and only its holder or an
-//! operator can release it.
+//! The maintenance lock: it has one holder, even if several nodes compete for it. It survives sessions and servers, and
+//! only its holder or an operator can release it.
 
 use std::time::Duration;
 

@@ -119,7 +119,8 @@ impl Shared {
         let (from_server, mut to_server) = server.into_split();
         let mut open = self.open.subscribe();
         tokio::select! {
-            // When the client disconnects, keep the connection to the server: a delayed request may still be passed on and answered.
+            // When the client disconnects, keep the connection to the server: a delayed request may still be passed on
+            // and answered.
             _ = async {
                 let _ = self.requests(from_client, &mut to_server).await;
                 std::future::pending::<()>().await

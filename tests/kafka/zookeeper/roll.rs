@@ -1,4 +1,5 @@
-//! The roll document: a node writes only if the version is unchanged, so two nodes never start their steps at the same time.
+//! The roll document: a node writes only if the version is unchanged, so two nodes never start their steps at the same
+//! time.
 
 use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::cluster::documents::roll::{RollDoc, RollState, StepState};

@@ -1,4 +1,5 @@
-//! The way back from a migration to KRaft: what it leaves in ZooKeeper for the broker that becomes the controller, and the copy of all znodes.
+//! The way back from a migration to KRaft: what it leaves in ZooKeeper for the broker that becomes the controller, and
+//! the copy of all znodes.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,8 @@ fn withdrawn(room: &Room) -> Config {
     Config::in_migration(MigrationPhase::Withdrawn, with, without)
 }
 
-/// `ZkPartitionStateMachine` of Kafka 2.6 to 3.9 elects no leader for a partition whose state has a higher controller epoch than the controller.
+/// `ZkPartitionStateMachine` of Kafka 2.6 to 3.9 elects no leader for a partition whose state has a higher controller
+/// epoch than the controller.
 #[tokio::test]
 async fn the_next_controller_gets_a_higher_epoch_than_the_kraft_controllers_had() {
     let room = Room::new("withdrawal").await;

@@ -1,4 +1,5 @@
-//! A machine below a temporary root. Files and programs are real, except for programs that use the user database or the firewall.
+//! A machine below a temporary root. Files and programs are real, except for programs that use the user database or the
+//! firewall.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -11,8 +12,8 @@ use tempfile::TempDir;
 
 pub use crate::release::{pack, release, unpacked};
 
-/// The uid and gid of the package's user. If the test does not run as root, they are those of the current user, because only root can change the
-/// owner of files.
+/// The uid and gid of the package's user. If the test does not run as root, they are those of the current user, because
+/// only root can change the owner of files.
 pub fn kafka_ids() -> (u32, u32) {
     let own = fs::metadata("/proc/self").expect("our own process");
     if own.uid() == 0 { (991, 985) } else { (own.uid(), own.gid()) }

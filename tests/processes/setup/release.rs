@@ -77,7 +77,8 @@ fn the_checksum_is_shown_and_compared() {
     let wrong = Request { sha512: Some("0".repeat(128)), ..request(&archive) };
     let words = refused(&root, &wrong);
     assert!(words.contains(&told) && words.contains(&"0".repeat(128)), "{words}");
-    // For tar, a name with a colon means another host, and sha512sum prints a backslash before the checksum of an unusual name.
+    // For tar, a name with a colon means another host, and sha512sum prints a backslash before the checksum of an
+    // unusual name.
     let odd = dir.path().join("host:odd\\name.tgz");
     fs::copy(&archive, &odd).expect("copied");
     let right = Request { sha512: Some(told), ..request(&odd) };

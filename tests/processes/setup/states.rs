@@ -1,4 +1,5 @@
-//! The steps for a machine in many states, as the operator reads them. The whole texts are in `tests/processes/setup/snapshots`.
+//! The steps for a machine in many states, as the operator reads them. The whole texts are in
+//! `tests/processes/setup/snapshots`.
 
 use std::fs;
 use std::os::unix::fs::{chown, symlink};

@@ -1,4 +1,5 @@
-//! The invariants of a cluster: safety check, maintenance lock, rolling restart, cluster stop, and machines that vanish.
+//! The invariants of a cluster: safety check, maintenance lock, rolling restart, cluster stop, and machines that
+//! vanish.
 
 use kafka_node::cluster::documents::roll::RollState;
 use kafka_node::supervisor::{NodeView, SAFETY_LIMIT};
@@ -114,7 +115,8 @@ pub fn lock_survives_reboot(world: &World, off_at: Time, holds: bool) -> Verdict
     require(holds || lock_removed_since(world, Some(off_at)), || format!("its holder lost power at {}", s(off_at)))
 }
 
-/// A node that has gone down under the lock must be healthy for `settle` first. Any other node may release the lock immediately.
+/// A node that has gone down under the lock must be healthy for `settle` first. Any other node may release the lock
+/// immediately.
 pub fn the_lock_is_released_only_when_healthy(node: &NodeHistory, settle: Time, now: Time) -> Verdict {
     let is = node.healthy_since.is_some_and(|since| since + settle <= now + SEC);
     let was = node.was_healthy.is_some_and(|(since, until)| until + MAX_AGE >= now.max(since + settle));

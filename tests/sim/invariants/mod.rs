@@ -1,5 +1,5 @@
-//! The invariants: each function name is a sentence that must always be true. They are checked after every event; a broken one reports what was
-//! found.
+//! The invariants: each function name is a sentence that must always be true. They are checked after every event; a
+//! broken one reports what was found.
 //!
 //! Statements about ZooKeeper also apply to controllers. Invariants that apply only to one of the two say so.
 
@@ -65,10 +65,12 @@ pub fn nothing_starts_before_its_preflight_is_clear(observer: &Observer, role: R
     require(clear.is_some_and(|at| now - at <= valid), || format!("{role} ordered; last clear: {clear:?}, now {now}"))
 }
 
-/// A ready server counts as ready until it has been silent for `hang_after` (10 s), which the next reply or timeout shows.
+/// A ready server counts as ready until it has been silent for `hang_after` (10 s), which the next reply or timeout
+/// shows.
 const READY_FOR: Time = 30 * SEC;
 
-/// `woke`: the end of the time for which the supervisor was frozen. What happened during that time does not invalidate what it knew before.
+/// `woke`: the end of the time for which the supervisor was frozen. What happened during that time does not invalidate
+/// what it knew before.
 pub fn kafka_never_starts_before_quorum_ready(observer: &Observer, woke: Time, now: Time) -> Verdict {
     let own = matches!(observer.zookeeper, Some(QuorumAnswer::Serving(_)))
         && now - observer.zookeeper_served.max(woke) <= READY_FOR;
@@ -148,7 +150,8 @@ pub fn kafka_failure_never_stops_zookeeper(observer: &Observer, role: Role, kafk
 pub fn zookeeper_never_stops_before_kafka(observer: &Observer, role: Role, now: Time) -> Verdict {
     let kafka = observer.run(Role::Kafka);
     let health = observer.run(role).is_some_and(|current| current.health.is_some());
-    // Without a quorum ZooKeeper may stop first, because kafka-node then answers the broker in its place. That is impossible for a controller.
+    // Without a quorum ZooKeeper may stop first, because kafka-node then answers the broker in its place. That is
+    // impossible for a controller.
     let no_quorum = observer.quorum == Role::ZooKeeper && observer.stops_without_quorum(now);
     require(role == Role::Kafka || kafka.is_none() || health || no_quorum, || {
         format!("Kafka is still there: {kafka:?}")
@@ -226,7 +229,8 @@ pub fn no_action_beyond_the_budget(action: Intervention, times: usize) -> Verdic
     require(times <= crate::watchdog::BUDGET as usize, || format!("kafka-node {action} {times} times"))
 }
 
-/// `hang` is what has kept the JVM from responding for some seconds. A stalled broker may lose its leaders, but no more.
+/// `hang` is what has kept the JVM from responding for some seconds. A stalled broker may lose its leaders, but no
+/// more.
 pub fn a_jvm_that_makes_progress_is_left_alone(action: Intervention, hang: Option<Hang>) -> Verdict {
     let is_wrong = matches!(hang, Some(Hang::Busy | Hang::SlowDisk))
         || (hang == Some(Hang::Stalled) && action != Intervention::Fence);
@@ -272,7 +276,8 @@ pub fn a_working_jvm_is_never_restarted(truth: JvmHealth, kind: HangKind, max_ag
     require(fits, || format!("restarted for {kind:?}; in truth {truth:?}"))
 }
 
-/// `needs_no_token`: no other node can grant the token. A hung ZooKeeper server needs no token while no other server is ready.
+/// `needs_no_token`: no other node can grant the token. A hung ZooKeeper server needs no token while no other server is
+/// ready.
 pub fn never_two_health_restarts_at_once(
     node: usize,
     needs_no_token: bool,
@@ -355,7 +360,8 @@ pub fn probes_never_overlap(asked_before: Option<Time>, now: Time) -> Verdict {
     })
 }
 
-/// The maximum number of requests of one kind within a second of virtual time: the shortest probe interval, plus one or two restarts.
+/// The maximum number of requests of one kind within a second of virtual time: the shortest probe interval, plus one or
+/// two restarts.
 pub const PROBES_A_SECOND: u32 = 20;
 
 pub fn probes_are_spaced(observer: &Observer) -> Verdict {
@@ -373,7 +379,8 @@ pub fn timers_belong_to_states(wake: Option<Time>, now: Time, finished: bool) ->
     require(!finished || wake.is_none(), || format!("wants to be woken {wake:?} though everything has stopped"))
 }
 
-/// The maximum number of timeouts within a second of virtual time: twice the number of probes of both services at the shortest interval.
+/// The maximum number of timeouts within a second of virtual time: twice the number of probes of both services at the
+/// shortest interval.
 pub const TIMEOUTS_A_SECOND: u32 = 120;
 
 pub fn the_loop_is_never_busy(observer: &Observer) -> Verdict {
@@ -415,8 +422,8 @@ pub fn a_stop_ends_in_bounded_time(observer: &Observer, now: Time, slack: Time) 
 
 /// `work` is the time that the broker still needed when it received SIGTERM, `waited` the time since then.
 pub fn every_stop_ends_without_waiting_for_another_node(waited: Time, work: Time) -> Verdict {
-    // The time to notice that there is no quorum (including an election), plus the stop of ZooKeeper and the delivery of the
-    // messages. A short grace period does not shorten it: a stop that makes progress is not killed.
+    // The time to notice that there is no quorum (including an election), plus the stop of ZooKeeper and the delivery
+    // of the messages. A short grace period does not shorten it: a stop that makes progress is not killed.
     let bound = work + 60 * SEC;
     require(waited <= bound, || format!("the broker was sent SIGTERM {} ago, bound {}", s(waited), s(bound)))
 }

@@ -114,8 +114,8 @@ impl World {
         Some(())
     }
 
-    /// The controllers copy the metadata, write their changes to ZooKeeper, or fall behind with that. Nothing can be proved about a change that comes after the
-    /// proof, so they fall behind only while no node works.
+    /// The controllers copy the metadata, write their changes to ZooKeeper, or fall behind with that. Nothing can be
+    /// proved about a change that comes after the proof, so they fall behind only while no node works.
     pub(super) fn let_controllers_work(&mut self) {
         if self.phases().all(|phase| phase >= Some(MigrationPhase::Copying)) {
             (self.copied, self.has_znodes) = (true, true);

@@ -1,4 +1,5 @@
-//! What must hold after every event of a simulated upgrade. Each invariant of a migration once cost a cluster data (docs/upgrades.md).
+//! What must hold after every event of a simulated upgrade. Each invariant of a migration once cost a cluster data
+//! (docs/upgrades.md).
 
 use kafka_node::cluster::store::Procedure;
 use kafka_node::model::{MigrationPhase, Release};

@@ -1,4 +1,5 @@
-//! A separate journald for a test: a mount namespace with a new /run, the real daemon in it, and processes that log to it.
+//! A separate journald for a test: a mount namespace with a new /run, the real daemon in it, and processes that log to
+//! it.
 //!
 //! All processes are children of the test and exit at the end of their stdin. So even a killed test leaves none behind.
 
@@ -16,8 +17,9 @@ pub const PATIENCE: Duration = Duration::from_secs(90);
 
 /// Prepares the namespace. The arguments are journald's settings and the name of the unit.
 ///
-/// A unit is needed because journald limits only the messages of units. A file of the journal must hold the largest entry, and all files together
-/// must hold the whole test. If the machine has no machine-id, an overlay over its /etc contains one.
+/// A unit is needed because journald limits only the messages of units. A file of the journal must hold the largest
+/// entry, and all files together must hold the whole test. If the machine has no machine-id, an overlay over its /etc
+/// contains one.
 const SETUP: &str = r#"
 set -eu
 mount -t tmpfs -o size=160m tmpfs /run

@@ -1,5 +1,5 @@
-//! Runs the scriptlets as rpm would, with stubs for all commands that record their calls: which commands an install, an upgrade and a removal execute
-//! on different machines.
+//! Runs the scriptlets as rpm would, with stubs for all commands that record their calls: which commands an install, an
+//! upgrade and a removal execute on different machines.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -35,7 +35,8 @@ struct Case {
     name: &'static str,
     /// The scriptlets with their argument, in rpm's order.
     runs: &'static [(&'static str, &'static str)],
-    /// The output of the stubs: branches of a shell `case` on the whole command line. Without a branch, a stub prints nothing and succeeds.
+    /// The output of the stubs: branches of a shell `case` on the whole command line. Without a branch, a stub prints
+    /// nothing and succeeds.
     answers: &'static [&'static str],
 }
 

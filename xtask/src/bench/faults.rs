@@ -1,6 +1,6 @@
-//! `cargo xtask bench faults`: three real nodes and a real producer with acks=all, and one fault after the other. Prints for each fault the longest
-//! gap between acknowledged writes, the time until everything is in sync again, and the lost records. If a node does not recover, the benchmark
-//! prints that and continues.
+//! `cargo xtask bench faults`: three real nodes and a real producer with acks=all, and one fault after the other.
+//! Prints for each fault the longest gap between acknowledged writes, the time until everything is in sync again, and
+//! the lost records. If a node does not recover, the benchmark prints that and continues.
 
 mod inject;
 
@@ -16,8 +16,8 @@ use crate::load::{AFTER, IDEMPOTENT, Load};
 use crate::process::ProcessId;
 use crate::task::{Task, sleep, with_background};
 
-/// Broker properties for the benchmark: leaders move only because of a fault or of the benchmark itself; the consumer group is small and starts at
-/// once; no client creates a topic by accident.
+/// Broker properties for the benchmark: leaders move only because of a fault or of the benchmark itself; the consumer
+/// group is small and starts at once; no client creates a topic by accident.
 const PROPERTIES: [(&str, &str); 4] = [
     ("auto.leader.rebalance.enable", "false"),
     ("offsets.topic.num.partitions", "3"),
@@ -38,7 +38,8 @@ pub struct Options {
     /// Runs of each fault
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
-    /// Numbered lines per second that each JVM is made to log while a supervisor is killed or frozen (0.9 kB each for the broker)
+    /// Numbered lines per second that each JVM is made to log while a supervisor is killed or frozen (0.9 kB each for
+    /// the broker)
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     lines: u32,
     /// Duration of the soak in minutes
@@ -76,7 +77,8 @@ enum Role {
     Any,
 }
 
-/// A fault: its name for `--only`, the affected process and node, and the function that causes the fault and waits for the recovery.
+/// A fault: its name for `--only`, the affected process and node, and the function that causes the fault and waits for
+/// the recovery.
 #[derive(Debug, Clone, Copy)]
 struct Fault {
     name: &'static str,
@@ -245,8 +247,9 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// Stops and starts the node cleanly. Returns the seconds from the exec of its broker to ready: the plain start that faults are compared with.
-    /// The restart also resets the restart backoff, and leaves the broker without partitions to lead.
+    /// Stops and starts the node cleanly. Returns the seconds from the exec of its broker to ready: the plain start
+    /// that faults are compared with. The restart also resets the restart backoff, and leaves the broker without
+    /// partitions to lead.
     fn refresh(&mut self) -> Result<f64> {
         self.cluster.stop_one(self.node)?;
         let begun = self.cluster.start_again(self.node)?;
@@ -256,7 +259,8 @@ impl Trial<'_> {
         Ok(serving.saturating_sub(exec).as_secs_f64())
     }
 
-    /// Chooses the next node with the role that the fault needs. The search starts after the last affected node, so that all nodes get their turn.
+    /// Chooses the next node with the role that the fault needs. The search starts after the last affected node, so
+    /// that all nodes get their turn.
     fn choose(&mut self, fault: &Fault) -> Result<()> {
         let seen = self.cluster.metadata(None).context("no broker responds")?;
         let looks = self.cluster.statuses()?;

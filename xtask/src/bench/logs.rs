@@ -1,10 +1,11 @@
-//! `cargo xtask bench logs`: measures the path of a JVM's log line from its pipe to the journal: alone, in a flood, and into a real journald compared
-//! with plain stdout and with bare native senders. Each figure is printed with its limit. No JVM runs, because its own logging costs ten times what
-//! is measured here.
+//! `cargo xtask bench logs`: measures the path of a JVM's log line from its pipe to the journal: alone, in a flood, and
+//! into a real journald compared with plain stdout and with bare native senders. Each figure is printed with its limit.
+//! No JVM runs, because its own logging costs ten times what is measured here.
 //!
-//! The input resembles that of a busy broker: records of 100 to 250 bytes from 20 loggers (`xtask/logs/records.tsv`), some with a stack trace. Each
-//! has a number, so that lost and duplicate records can be counted. The records go into a pipe. At its other end runs kafka-node's own code from the
-//! pipe to the log thread, in a separate process (`tests/support/log_pipeline.rs`).
+//! The input resembles that of a busy broker: records of 100 to 250 bytes from 20 loggers (`xtask/logs/records.tsv`),
+//! some with a stack trace. Each has a number, so that lost and duplicate records can be counted. The records go into a
+//! pipe. At its other end runs kafka-node's own code from the pipe to the log thread, in a separate process
+//! (`tests/support/log_pipeline.rs`).
 
 mod journald;
 
@@ -95,7 +96,8 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
 
 fn pipeline(task: &Task, program: &Path, options: &Options) -> Result<()> {
     let records = Records::new(Form::Framed, true);
-    // With `--paced` the listener reads no faster than its log thread writes, so that no record is folded and each takes the whole path.
+    // With `--paced` the listener reads no faster than its log thread writes, so that no record is folded and each
+    // takes the whole path.
     for (how, argument) in [("every record written", Some("--paced")), ("as fast as it reads", None)] {
         let mut runs = Vec::new();
         for _ in 0..options.runs {
@@ -184,8 +186,8 @@ enum Form {
     Fields,
 }
 
-/// An endless sequence of records. Each entry is the text before and after the number; it is built once, because formatting costs more than what is
-/// measured.
+/// An endless sequence of records. Each entry is the text before and after the number; it is built once, because
+/// formatting costs more than what is measured.
 #[derive(Debug)]
 struct Records(Vec<(String, String)>);
 
@@ -243,7 +245,8 @@ fn number_in(line: &[u8]) -> Option<usize> {
     std::str::from_utf8(line.get(at..at + DIGITS)?).ok()?.parse().ok()
 }
 
-/// The counters that the listener prints when it exits: records read, entries, folded, dropped; times in microseconds, memory in kB.
+/// The counters that the listener prints when it exits: records read, entries, folded, dropped; times in microseconds,
+/// memory in kB.
 #[derive(Debug)]
 struct Report(BTreeMap<String, u64>);
 

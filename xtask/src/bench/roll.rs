@@ -1,5 +1,6 @@
-//! `cargo xtask bench roll`: a rolling restart of three real nodes, while a producer writes with acks=all and a consumer group reads. Prints failed
-//! sends, lost records, and the longest gaps of both. `cargo xtask testbed test --only roll-reboot` does the same with reboots.
+//! `cargo xtask bench roll`: a rolling restart of three real nodes, while a producer writes with acks=all and a
+//! consumer group reads. Prints failed sends, lost records, and the longest gaps of both.
+//! `cargo xtask testbed test --only roll-reboot` does the same with reboots.
 
 use std::time::{Duration, Instant};
 
@@ -80,9 +81,9 @@ fn time_safety_check(task: &Task, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Restarts the nodes without `kafka-node roll`: SIGTERM, start, wait until in sync, pause, next node. With `--leaders` the benchmark does what a
-/// roll does: it restarts the controller last and moves leaders back after each node. Otherwise it restarts the nodes by number and does not move
-/// leaders back.
+/// Restarts the nodes without `kafka-node roll`: SIGTERM, start, wait until in sync, pause, next node. With `--leaders`
+/// the benchmark does what a roll does: it restarts the controller last and moves leaders back after each node.
+/// Otherwise it restarts the nodes by number and does not move leaders back.
 fn by_hand(task: &Task, options: &Options, cluster: &mut Cluster, tools: &Tools) -> Result<()> {
     let settle = Duration::from_secs(options.settle);
     let mut order: Vec<usize> = (0..cluster.nodes.len()).collect();
@@ -106,14 +107,16 @@ fn by_hand(task: &Task, options: &Options, cluster: &mut Cluster, tools: &Tools)
             print(n, "moving leaders back");
             tools.elect_preferred()?;
             print(n, "leaders moved back");
-            // The stop of the next node moves leaders too. Without this pause, a partition had to wait for both moves: 3.2 s.
+            // The stop of the next node moves leaders too. Without this pause, a partition had to wait for both moves:
+            // 3.2 s.
             sleep(if options.hasty { Duration::ZERO } else { settle })?;
         }
     }
     Ok(())
 }
 
-/// Starts `kafka-node roll restart` on one node. Like systemd, the benchmark restarts an exited supervisor after a second.
+/// Starts `kafka-node roll restart` on one node. Like systemd, the benchmark restarts an exited supervisor after a
+/// second.
 fn by_verb(task: &Task, cluster: &mut Cluster) -> Result<()> {
     let order = cluster.run_command(0, 30, &["roll", "restart", "--because", "cargo xtask bench roll", "--detach"])?;
     ensure!(order.status.success(), "`kafka-node roll restart` exited ({}): {}", order.status, order.summary());
@@ -147,8 +150,8 @@ pub struct Roll {
 }
 
 impl Roll {
-    /// Parses a status and prints it if it changed. Returns `true` if the roll has ended, `false` while it is running, and `None` if the text is not
-    /// a status of a roll.
+    /// Parses a status and prints it if it changed. Returns `true` if the roll has ended, `false` while it is running,
+    /// and `None` if the text is not a status of a roll.
     pub fn look(&mut self, task: &Task, answer: &str) -> Option<bool> {
         let words = read(answer)?;
         if words != self.summary {

@@ -1,5 +1,5 @@
-//! `cargo xtask bench startup`: the time from exec to ready, alternately of kafka-node and of the stock command lines, with one node or three on this
-//! machine.
+//! `cargo xtask bench startup`: the time from exec to ready, alternately of kafka-node and of the stock command lines,
+//! with one node or three on this machine.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -51,7 +51,8 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
         for nodes in &options.nodes {
             let (count, cold) = (usize::from(*nodes), if options.cold { ", cold page cache" } else { "" });
             let name = format!("Java {java}, {nodes} {}{cold}", if count == 1 { "node" } else { "nodes" });
-            // One node gets the heap sizes of the stock scripts. Three nodes share the memory of this machine, so each gets half.
+            // One node gets the heap sizes of the stock scripts. Three nodes share the memory of this machine, so each
+            // gets half.
             let heaps = if count == 1 { ("512m", "1g") } else { ("256m", "512m") };
             let spec = ClusterSpec { addresses: &THREE[..count], heaps, properties: &[], more: "" };
             task.print(format!("startup: {name}: {} pairs with heaps {heaps:?} on both sides", options.runs));
@@ -108,7 +109,8 @@ fn pairs(
             ("SIGTERM to all ended, kafka-node", stop),
         ];
         task.print(format!("startup: {run} of {}: {}", options.runs, line(&figures)));
-        // The first pair does not count. It fills the page cache and kafka-node's own cache, which are full on a node that has run for a while.
+        // The first pair does not count. It fills the page cache and kafka-node's own cache, which are full on a node
+        // that has run for a while.
         if run > 0 {
             pairs.push(figures);
         }
@@ -119,8 +121,8 @@ fn pairs(
 /// Seconds and CPU seconds until ready; memory in MB; classes loaded from jars; classes loaded from an archive.
 type Start = [f64; 5];
 
-/// Waits until every broker is ready and knows all others. Both sides are checked in the same way, from outside. `pids` are the processes that were
-/// started; their descendants count too.
+/// Waits until every broker is ready and knows all others. Both sides are checked in the same way, from outside. `pids`
+/// are the processes that were started; their descendants count too.
 fn measure(begun: Instant, addresses: &[Ipv4Addr], pids: &[u32]) -> Result<Start> {
     let all =
         |address: &Ipv4Addr| wire::metadata(*address, None).is_some_and(|seen| seen.brokers.len() == addresses.len());
@@ -145,7 +147,8 @@ fn memory(pid: u32) -> Option<f64> {
     line.split_whitespace().next()?.parse::<f64>().ok().map(|kb| kb / 1000.0)
 }
 
-/// A counter from the file that `jstat` reads. An entry has a header of 20 bytes, whose last word is the offset of the value, followed by the name.
+/// A counter from the file that `jstat` reads. An entry has a header of 20 bytes, whose last word is the offset of the
+/// value, followed by the name.
 fn counter(pid: u32, name: &str) -> Option<f64> {
     let owned = |entry: &PathBuf| entry.to_string_lossy().starts_with("/tmp/hsperfdata_");
     let mut files = files::entries("/tmp").ok()?.into_iter().filter(owned).map(|owner| owner.join(pid.to_string()));
@@ -205,7 +208,8 @@ fn drop_page_cache() -> Result<()> {
     files::write("/proc/sys/vm/drop_caches", "3\n").context("drop the page cache (--cold needs root)")
 }
 
-/// Draws the start time and the CPU time of both sides: a bar for the median, and a line from the minimum to the maximum.
+/// Draws the start time and the CPU time of both sides: a bar for the median, and a line from the minimum to the
+/// maximum.
 fn draw(kinds: &[Kind]) -> String {
     let of = |kind: &Kind, what: &str| {
         let figures: Vec<f64> =

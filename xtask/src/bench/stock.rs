@@ -1,7 +1,8 @@
-//! The stock setup that kafka-node is compared with: ZooKeeper and Kafka 2.6.0 with the command lines that their start scripts build: heap sizes,
-//! performance flags, GC log, JMX, log4j, and every jar by name. The settings are in `xtask/stock`. The scripts themselves do not run, because their
-//! own cost (0.3 CPU-s each) would make kafka-node look better. No JVM is restarted automatically.
-//! Kafka 4 runs with the same flags, and with controllers in place of ZooKeeper.
+//! The stock setup that kafka-node is compared with: ZooKeeper and Kafka 2.6.0 with the command lines that their start
+//! scripts build: heap sizes, performance flags, GC log, JMX, log4j, and every jar by name. The settings are in
+//! `xtask/stock`. The scripts themselves do not run, because their own cost (0.3 CPU-s each) would make kafka-node look
+//! better. No JVM is restarted automatically. Kafka 4 runs with the same flags, and with controllers in place of
+//! ZooKeeper.
 
 use std::fmt::Display;
 use std::net::Ipv4Addr;

@@ -1,5 +1,5 @@
-//! Secures the cluster of a demo or a benchmark: SASL_SSL for clients, brokers, controllers and kafka-node, an authorizer, and ACLs in ZooKeeper.
-//! Certificate and password are created for each run.
+//! Secures the cluster of a demo or a benchmark: SASL_SSL for clients, brokers, controllers and kafka-node, an
+//! authorizer, and ACLs in ZooKeeper. Certificate and password are created for each run.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -21,7 +21,8 @@ pub const CLIENT: &str = "client.properties";
 pub struct Security<'a> {
     pub addresses: &'a [Ipv4Addr],
     pub kraft: bool,
-    /// Keep PLAINTEXT on port 9092 for the checks of `wire`. They connect 40 times a second: with TLS, a benchmark would measure its own handshakes.
+    /// Keep PLAINTEXT on port 9092 for the checks of `wire`. They connect 40 times a second: with TLS, a benchmark
+    /// would measure its own handshakes.
     pub observed: bool,
 }
 

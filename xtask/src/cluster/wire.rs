@@ -1,5 +1,6 @@
-//! Checks from outside whether ZooKeeper and Kafka are ready: ZooKeeper's `srvr` must show a mode, and the broker must answer a Metadata request and
-//! list itself. kafka-node's own probes are not used, so that the benchmarks measure kafka-node and the stock command lines in the same way.
+//! Checks from outside whether ZooKeeper and Kafka are ready: ZooKeeper's `srvr` must show a mode, and the broker must
+//! answer a Metadata request and list itself. kafka-node's own probes are not used, so that the benchmarks measure
+//! kafka-node and the stock command lines in the same way.
 
 pub mod requests;
 
@@ -9,8 +10,8 @@ use std::time::Duration;
 
 /// The time limit of each network operation.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// A `Metadata` request, version 1: the first version whose response lists the brokers when no topic is requested. After the version come the
-/// correlation id and the client's name.
+/// A `Metadata` request, version 1: the first version whose response lists the brokers when no topic is requested.
+/// After the version come the correlation id and the client's name.
 const METADATA: &[u8] = b"\0\x03\0\x01\0\0\0\x07\0\x05bench";
 /// A `CreateTopics` request, version 2: the oldest version that Kafka 4 accepts.
 const CREATE_TOPICS: &[u8] = b"\0\x13\0\x02\0\0\0\x07\0\x05bench";

@@ -1,5 +1,5 @@
-//! `cargo xtask demo --upgrade`: three nodes with Kafka 2.6.0 and ZooKeeper become Kafka 4.4.0 without it, while a producer writes and a consumer group
-//! reads. Prints one line for each step, and at the end what the clients lost.
+//! `cargo xtask demo --upgrade`: three nodes with Kafka 2.6.0 and ZooKeeper become Kafka 4.4.0 without it, while a
+//! producer writes and a consumer group reads. Prints one line for each step, and at the end what the clients lost.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -21,7 +21,8 @@ const THROUGHPUT: u32 = 100;
 const SETTINGS: &str =
     "\n[controller]\ndata_dir = \"DIR/{node}/controller\"\nheap = \"160m\"\n[reboot]\nsettle = \"1s\"\n";
 
-/// All releases, beside each other as `kafka-node setup` unpacks them. Kafka 4 needs Java 17, and the others also run on it.
+/// All releases, beside each other as `kafka-node setup` unpacks them. Kafka 4 needs Java 17, and the others also run
+/// on it.
 pub fn releases(task: &Task) -> Result<Fetched> {
     fetch::release(task, KAFKA_3)?;
     fetch::release(task, KAFKA_4)?;

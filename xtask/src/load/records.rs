@@ -1,5 +1,5 @@
-//! The records that the clients reported, the gaps between them, and the comparison of acknowledged records with records read back. Times are the
-//! clients' own, in milliseconds since 1970.
+//! The records that the clients reported, the gaps between them, and the comparison of acknowledged records with
+//! records read back. Times are the clients' own, in milliseconds since 1970.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -51,7 +51,8 @@ pub fn longest(gaps: &[Gap], of: impl Fn(Option<usize>) -> bool) -> Gap {
 }
 
 impl Records {
-    /// Parses a line of a client's output. Only the events of single records count; startup, shutdown and summaries are ignored.
+    /// Parses a line of a client's output. Only the events of single records count; startup, shutdown and summaries are
+    /// ignored.
     pub fn take(&mut self, line: &str) {
         let value: Value = serde_json::from_str(line).unwrap_or_default();
         let Some(at) = value["timestamp"].as_u64() else { return };
@@ -63,7 +64,8 @@ impl Records {
             }
             Some("producer_send_error") => {
                 let why = value["message"].as_str().or(value["exception"].as_str()).unwrap_or("?");
-                // At its stop the tool closes the producer while its own loop still tries to send. That record was never sent.
+                // At its stop the tool closes the producer while its own loop still tries to send. That record was
+                // never sent.
                 if why != "Cannot perform operation after producer has been closed" {
                     self.failed.push((at, why.to_owned()));
                 }
@@ -72,8 +74,8 @@ impl Records {
         }
     }
 
-    /// All gaps in a time window, of each partition and over all partitions. A gap that started before the window counts with its full length; a gap
-    /// that is still open counts up to the end of the window.
+    /// All gaps in a time window, of each partition and over all partitions. A gap that started before the window
+    /// counts with its full length; a gap that is still open counts up to the end of the window.
     pub fn gaps(&self, from: u64, to: u64) -> Vec<Gap> {
         let mut last: Vec<u64> = vec![from; PARTITIONS + 1];
         let mut gaps = Vec::new();
@@ -92,7 +94,8 @@ impl Records {
     }
 }
 
-/// The comparison of acknowledged records with the records in the topic. No acknowledged record may be missing, and none should appear twice.
+/// The comparison of acknowledged records with the records in the topic. No acknowledged record may be missing, and
+/// none should appear twice.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordCheck {
     pub acknowledged: usize,

@@ -1,7 +1,7 @@
 //! The rpmbuild command line with the macros that `rpm/kafka-node.spec` reads. It builds in a directory of its own.
 //!
-//! Shared by `cargo xtask rpm` and `tests/system/rpm.rs`, which includes this file, so that the test builds the package in the same way. Therefore this file
-//! uses only the standard library.
+//! Shared by `cargo xtask rpm` and `tests/system/rpm.rs`, which includes this file, so that the test builds the package
+//! in the same way. Therefore this file uses only the standard library.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -19,9 +19,11 @@ pub struct Pack {
     pub topdir: PathBuf,
     /// The package version: the version of kafka-node.
     pub version: String,
-    /// The release number, without the distribution suffix. A package of the same version with a higher release is an upgrade.
+    /// The release number, without the distribution suffix. A package of the same version with a higher release is an
+    /// upgrade.
     pub release: u32,
-    /// The timestamp of all files in the package, in seconds since 1970. The same source tree makes an identical package.
+    /// The timestamp of all files in the package, in seconds since 1970. The same source tree makes an identical
+    /// package.
     pub moment: u64,
 }
 

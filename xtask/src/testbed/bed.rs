@@ -1,6 +1,6 @@
-//! A test bed and its nodes: names, paths and settings, which `up` saves for later commands; and commands inside a node, which run as root in all its
-//! namespaces and cgroups, each with a time limit. Several beds can run at the same time: namespaces and cgroups contain the name of the bed, and the
-//! addresses are the same in each.
+//! A test bed and its nodes: names, paths and settings, which `up` saves for later commands; and commands inside a
+//! node, which run as root in all its namespaces and cgroups, each with a time limit. Several beds can run at the same
+//! time: namespaces and cgroups contain the name of the bed, and the addresses are the same in each.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,5 +1,5 @@
-//! The cgroups of a node: one in every hierarchy of this machine, below the cgroup of this task. They contain all processes of the node, so they are
-//! used to list, freeze and kill them.
+//! The cgroups of a node: one in every hierarchy of this machine, below the cgroup of this task. They contain all
+//! processes of the node, so they are used to list, freeze and kill them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,7 +17,8 @@ use crate::task::{POLL, wait};
 /// The maximum time for killed processes to leave a cgroup, and for a cgroup to freeze.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Creates the cgroups of a node. Their paths are saved first, so that a later command can remove them if this task is killed.
+/// Creates the cgroups of a node. Their paths are saved first, so that a later command can remove them if this task is
+/// killed.
 pub fn create(node: Node<'_>) -> Result<()> {
     let places = places(&files::read("/proc/self/cgroup")?, Path::new("/sys/fs/cgroup"));
     let groups: Vec<PathBuf> = places.iter().map(|place| place.join(node.slug())).collect();
@@ -31,7 +32,8 @@ pub fn create(node: Node<'_>) -> Result<()> {
     for group in &groups {
         files::make_dir(group)?;
         for file in ["cpuset.cpus", "cpuset.mems"] {
-            // These files are empty in a new cgroup v1, and then no process can be moved into it. Copy the values of the parent.
+            // These files are empty in a new cgroup v1, and then no process can be moved into it. Copy the values of
+            // the parent.
             let of_parent = group.parent().and_then(|parent| fs::read(parent.join(file)).ok());
             if let Some(value) = of_parent.filter(|_| group.join(file).exists()) {
                 files::write(group.join(file), value)?;
@@ -49,7 +51,8 @@ pub fn processes(node: Node<'_>) -> BTreeSet<u32> {
     pids.filter(|pid| *pid != 0).collect()
 }
 
-/// Kills the remaining processes in the cgroups of a node and removes the cgroups. Returns `false` if a process had to be killed.
+/// Kills the remaining processes in the cgroups of a node and removes the cgroups. Returns `false` if a process had to
+/// be killed.
 pub fn remove(node: Node<'_>) -> Result<bool> {
     thaw(node);
     let begun = Instant::now();
@@ -109,8 +112,8 @@ fn tree(group: &Path) -> Vec<PathBuf> {
     group.is_dir().then(|| group.to_owned()).into_iter().chain(below).collect()
 }
 
-/// The cgroup of this task in every mounted hierarchy, from `/proc/self/cgroup`. In a container that sees only its own cgroups, the path does not
-/// exist, and the root of the hierarchy is used.
+/// The cgroup of this task in every mounted hierarchy, from `/proc/self/cgroup`. In a container that sees only its own
+/// cgroups, the path does not exist, and the root of the hierarchy is used.
 fn places(own: &str, mounts: &Path) -> Vec<PathBuf> {
     let place = |line: &str| {
         let (names, path) = line.split_once(':')?.1.split_once(':')?;

@@ -1,5 +1,6 @@
-//! Creates the contents of a bed: the root file system that all nodes share, made once by mmdebstrap; and kafka-node, installed in every node as an
-//! operator would: the package, the configuration, `kafka-node setup` and `systemctl enable --now`.
+//! Creates the contents of a bed: the root file system that all nodes share, made once by mmdebstrap; and kafka-node,
+//! installed in every node as an operator would: the package, the configuration, `kafka-node setup` and
+//! `systemctl enable --now`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -31,8 +32,8 @@ const PROGRAMS: [Program; 6] = [
     ("ip", "iproute2", "iproute"),
     RPMBUILD,
 ];
-/// Small heaps and no optimising compiler, because one machine runs three nodes and may compile at the same time; and a short pause between nodes, so that
-/// tests need not wait long.
+/// Small heaps and no optimising compiler, because one machine runs three nodes and may compile at the same time; and a
+/// short pause between nodes, so that tests need not wait long.
 const HEAPS: &str = r#"
 [QUORUM]
 heap = "128m"
@@ -58,8 +59,9 @@ pub struct Source {
 }
 
 impl Source {
-    /// The package to install: the given one, or a new one with kafka-node from this source tree. If the nodes have the glibc of this machine, a
-    /// quick build is enough; otherwise it needs the long build of `cargo xtask rpm`. With `--by-hand`, the path of the binary.
+    /// The package to install: the given one, or a new one with kafka-node from this source tree. If the nodes have the
+    /// glibc of this machine, a quick build is enough; otherwise it needs the long build of `cargo xtask rpm`. With
+    /// `--by-hand`, the path of the binary.
     pub fn program(&self, task: &Task, suite: Suite) -> Result<PathBuf> {
         if let Some(rpm) = &self.rpm {
             return rpm.canonicalize().with_context(|| format!("find {}", rpm.display()));
@@ -180,7 +182,8 @@ pub fn steps(node: Node<'_>) -> Result<()> {
     node.run_checked(STEPS, &["sh", "/mnt/share/install.sh"]).map(|_| ())
 }
 
-/// Enables and starts the unit. systemctl returns when the node is ready, which needs a quorum, so start all nodes at about the same time.
+/// Enables and starts the unit. systemctl returns when the node is ready, which needs a quorum, so start all nodes at
+/// about the same time.
 pub fn enable(node: Node<'_>) -> Result<()> {
     node.run_checked(SERVE, &["systemctl", "enable", "--now", "kafka-node"]).map(|_| ())
 }

@@ -1,5 +1,6 @@
-//! The network of the nodes: a bridge in its own namespace and one namespace per node, without a route to the outside. Partitions are made on the
-//! bridge, where the nodes can neither see nor undo them. Delay and packet loss are not simulated, because the kernel may lack netem.
+//! The network of the nodes: a bridge in its own namespace and one namespace per node, without a route to the outside.
+//! Partitions are made on the bridge, where the nodes can neither see nor undo them. Delay and packet loss are not
+//! simulated, because the kernel may lack netem.
 
 use std::net::Ipv4Addr;
 use std::path::Path;

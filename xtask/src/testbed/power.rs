@@ -1,5 +1,6 @@
-//! The hardware of a node: power (on, off, reboot, freeze, power cut) and disk. The disk is an XFS file system in a sparse file. It contains `/data`
-//! and everything that the node wrote over the shared root. `machine.sh` mounts it in its own mount namespace.
+//! The hardware of a node: power (on, off, reboot, freeze, power cut) and disk. The disk is an XFS file system in a
+//! sparse file. It contains `/data` and everything that the node wrote over the shared root. `machine.sh` mounts it in
+//! its own mount namespace.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -89,7 +90,8 @@ impl Node<'_> {
         cgroup::thaw(self);
         let until = Instant::now() + limit;
         if limit > Duration::ZERO {
-            // nspawn would request the shutdown with a signal, but systemd sometimes ignored that signal soon after a boot.
+            // nspawn would request the shutdown with a signal, but systemd sometimes ignored that signal soon after a
+            // boot.
             let asked = self
                 .booted(COMMAND_LIMIT)
                 .and_then(|()| self.run_checked(COMMAND_LIMIT, &["systemctl", "--no-block", "poweroff"]));
@@ -136,8 +138,8 @@ impl Node<'_> {
         done
     }
 
-    /// Cuts the power: freezes all processes at the same instant, unplugs the network cable so that other nodes get no FIN or RST, shuts XFS down
-    /// without flushing its log so that unsynced data is lost, and kills everything.
+    /// Cuts the power: freezes all processes at the same instant, unplugs the network cable so that other nodes get no
+    /// FIN or RST, shuts XFS down without flushing its log so that unsynced data is lost, and kills everything.
     pub fn cut(self) -> Result<()> {
         let machine = self.noted("machine.pid").with_context(|| format!("{self} is off"))?;
         // nspawn must not unmount anything cleanly, so it is in the freezer too.
@@ -204,8 +206,8 @@ impl Node<'_> {
         Ok(())
     }
 
-    /// Waits until no loop device uses the disk. The kernel releases it some time after a power cut, and mounting the file twice would destroy the
-    /// file system.
+    /// Waits until no loop device uses the disk. The kernel releases it some time after a power cut, and mounting the
+    /// file twice would destroy the file system.
     fn await_released_disk(&self) -> Result<()> {
         let image = self.dir().join("disk.img");
         wait_until(Instant::now() + RELEASE, &format!("the kernel to release the disk of {self}"), || {

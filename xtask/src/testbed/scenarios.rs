@@ -1,5 +1,6 @@
-//! The scenarios of the test bed: their list, their order, and how they run. Each starts with a healthy cluster, whatever the previous one left, so
-//! that each can also run alone. No scenario is skipped: if it cannot run here, it fails.
+//! The scenarios of the test bed: their list, their order, and how they run. Each starts with a healthy cluster,
+//! whatever the previous one left, so that each can also run alone. No scenario is skipped: if it cannot run here, it
+//! fails.
 
 mod howto;
 mod migration;
@@ -33,8 +34,8 @@ const DIAGNOSTIC_COMMANDS: [&str; 5] = [
     "ps -ef",
 ];
 
-/// A scenario: its name for `--only`, its time limit in seconds (on a machine that may compile at the same time), and its function. `docs/testing.md`
-/// says what each one proves.
+/// A scenario: its name for `--only`, its time limit in seconds (on a machine that may compile at the same time), and
+/// its function. `docs/testing.md` says what each one proves.
 pub type Scenario = (&'static str, u64, fn(&Bed<'_>) -> Result<String>);
 
 /// All scenarios in the order in which they run. The first one needs a fresh bed, the last one removes kafka-node.
@@ -88,8 +89,9 @@ const OF_THE_PACKAGE: usize = 2;
 /// The short test: one node, one scenario.
 pub const SHORT: Scenario = ("short", 180, unit::short);
 
-/// The scenarios with these names, or all if there are no names. Left out are: without a package, upgrade and remove; without ZooKeeper, the takeovers,
-/// the migration and the backup of ZooKeeper; with the newest release of Kafka, the upgrades to the next one.
+/// The scenarios with these names, or all if there are no names. Left out are: without a package, upgrade and remove;
+/// without ZooKeeper, the takeovers, the migration and the backup of ZooKeeper; with the newest release of Kafka, the
+/// upgrades to the next one.
 pub fn chosen(names: &[String], package: bool, kafka: Kafka) -> Result<Vec<Scenario>> {
     let needs_zookeeper = |name: &str| name.starts_with("takeover") || name.starts_with("migrate") || name == "restore";
     let possible = &ALL[..ALL.len() - if package { 0 } else { OF_THE_PACKAGE }];
@@ -149,7 +151,8 @@ fn save_diagnostics(bed: &Bed<'_>, name: &str) -> Result<()> {
 }
 
 impl Bed<'_> {
-    /// Brings the cluster to the state in which scenarios start: all nodes on, no partitions, kafka-node installed, started and in sync.
+    /// Brings the cluster to the state in which scenarios start: all nodes on, no partitions, kafka-node installed,
+    /// started and in sync.
     fn cluster(&self) -> Result<()> {
         power::all_on(self)?;
         network::heal(self)?;
@@ -188,14 +191,14 @@ impl Bed<'_> {
         self.nodes().try_for_each(|node| node.in_sync())
     }
 
-    /// Starts clients on a new topic, with these producer settings. They run outside the nodes, in the namespace of the bridge, so that they keep
-    /// running when a node reboots. The measurement starts when this function returns.
+    /// Starts clients on a new topic, with these producer settings. They run outside the nodes, in the namespace of the
+    /// bridge, so that they keep running when a node reboots. The measurement starts when this function returns.
     fn clients(&self, settings: &str) -> Result<Load> {
         self.clients_at(9092, 1, settings, || self.in_sync())
     }
 
-    /// Like [`Bed::clients`], for brokers that listen on `port` and whose ids start at `first`. `await_in_sync` must wait until all replicas are in
-    /// sync; the caller provides it, because kafka-node may not run on every node.
+    /// Like [`Bed::clients`], for brokers that listen on `port` and whose ids start at `first`. `await_in_sync` must
+    /// wait until all replicas are in sync; the caller provides it, because kafka-node may not run on every node.
     fn clients_at(&self, port: u16, first: u8, settings: &str, await_in_sync: impl Fn() -> Result<()>) -> Result<Load> {
         self.clients_with(port, first, (settings, self.throughput), None, await_in_sync)
     }
@@ -218,7 +221,8 @@ impl Bed<'_> {
         let lines = self.nodes().map(|node| format!("{} {node}\n", node.address()));
         let local = files::read("/etc/hostname").unwrap_or_default();
         files::write(&hosts, format!("127.0.0.1 localhost {}\n{}", local.trim(), lines.collect::<String>()))?;
-        // ip(8) executes the program, so the pid of the child is that of the JVM. The JVM resolves host names only with this file.
+        // ip(8) executes the program, so the pid of the child is that of the JVM. The JVM resolves host names only with
+        // this file.
         let (java, hosts) = (fetched.java("java"), format!("-Djdk.net.hosts.file={}", hosts.display()));
         let mut tools = Tools::new(self.task, &fetched, &dir, &self.nodes().collect::<Vec<_>>())?;
         tools.java = ["ip", "netns", "exec", &self.switch(), &java, &hosts].map(str::to_owned).to_vec();
@@ -249,8 +253,9 @@ impl Bed<'_> {
     }
 }
 
-/// Waits until every partition has been written to again for two seconds. Returns the longest gap since `from` in seconds: of the partitions that the
-/// node led, and of the others. Each partition must have been led by its first replica.
+/// Waits until every partition has been written to again for two seconds. Returns the longest gap since `from` in
+/// seconds: of the partitions that the node led, and of the others. Each partition must have been led by its first
+/// replica.
 fn gaps_once_all_are_written(load: &mut Load, from: u64, node: Node<'_>) -> Result<(f64, f64)> {
     const AGAIN: u64 = 2000;
     let led = |partition: usize| partition % 3 + 1 == usize::from(node.number);

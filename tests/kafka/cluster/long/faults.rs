@@ -1,5 +1,5 @@
-//! Crashes and hangs of real JVMs and of their supervisor, on one node: sessions are closed, JVMs are restarted or adopted, and the stop afterwards
-//! is clean. `cargo xtask bench faults` measures the times.
+//! Crashes and hangs of real JVMs and of their supervisor, on one node: sessions are closed, JVMs are restarted or
+//! adopted, and the stop afterwards is clean. `cargo xtask bench faults` measures the times.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -104,7 +104,8 @@ impl Drop for Prometheus {
     }
 }
 
-/// Merged over the configuration file: broker ids from 0, a chroot that does not exist yet, and listeners with other names.
+/// Merged over the configuration file: broker ids from 0, a chroot that does not exist yet, and listeners with other
+/// names.
 const AS_THEY_LIVE: &str = r#"
 [[node]]
 name = "kafkanode1"
@@ -197,7 +198,8 @@ fn a_supervisor_that_is_killed_or_reloaded_costs_no_jvm_and_what_dies_meanwhile_
     let good = fs::read_to_string(bed.config()).expect("the configuration");
     fs::write(bed.config(), format!("{good}nonsense = 1\n")).expect("a broken configuration");
     signal(supervisor(&reloaded), Signal::SIGHUP);
-    bed.until(1, "refusing the reload", START, |_| bed.log_text(1).contains("reload failed")); // status needs the file too
+    // status needs the file too
+    bed.until(1, "refusing the reload", START, |_| bed.log_text(1).contains("reload failed"));
     fs::write(bed.config(), good.replace("/state\"", "/moved\"")).expect("another state_dir");
     let (succeeds, said) = crate::cluster::claims::say(&bed, 1, &["check", "--reload"]);
     assert!(!succeeds && said.contains("state_dir has changed"), "systemctl reload must fail too: {said}");

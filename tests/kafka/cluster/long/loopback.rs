@@ -1,4 +1,5 @@
-//! Two brokers that accept only OAUTHBEARER, with an authorizer. kafka-node uses a listener of its own; the brokers' login is a credential.
+//! Two brokers that accept only OAUTHBEARER, with an authorizer. kafka-node uses a listener of its own; the brokers'
+//! login is a credential.
 
 use std::fs;
 
@@ -30,7 +31,8 @@ fn password(bed: &Bed, n: usize) -> String {
     text.split("password=\"").nth(1).and_then(|rest| rest.split('"').next()).expect("a password").to_owned()
 }
 
-/// Creates a topic with one partition as Kafka's tools do through ZooKeeper, which also allows a broker that does not exist.
+/// Creates a topic with one partition as Kafka's tools do through ZooKeeper, which also allows a broker that does not
+/// exist.
 #[tokio::main(flavor = "current_thread")]
 async fn create_topic(name: &str, replicas: &str) {
     let client = Client::connector().with_server_version(3, 4, 14).connect("127.0.75.1:2181").await.expect("a session");

@@ -1,5 +1,6 @@
-//! Kafka 2.6.0 with ZooKeeper becomes Kafka 4.4.0 without it, by one command: once with the way back from the middle, and then all the way. On one node, which
-//! has every stage; the test bed and `cargo xtask demo --upgrade` do it on three.
+//! Kafka 2.6.0 with ZooKeeper becomes Kafka 4.4.0 without it, by one command: once with the way back from the middle,
+//! and then all the way. On one node, which has every stage; the test bed and `cargo xtask demo --upgrade` do it on
+//! three.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -60,7 +61,8 @@ fn a_cluster_with_zookeeper_becomes_one_without_it_and_returns_before_that() {
     let left = fs::read_to_string(format!("/proc/{controller}/stat")).unwrap_or_default();
     assert!(!left.contains("(java) Z"), "the controller was not reaped: {left}");
 
-    // The second attempt starts with a new controller, takes the fast way and does not stop. Kafka raises the features only if the controller runs 4.4 too.
+    // The second attempt starts with a new controller, takes the fast way and does not stop. Kafka raises the features
+    // only if the controller runs 4.4 too.
     let (done, said) = say(&bed, 1, &["upgrade", "--to", "4.4.0", "--yes", "--soak", "0", "--through", "--fast"]);
     assert!(done && said.contains("done: all nodes run Kafka 4.4.0"), "{said}\n{}", bed.story(1));
     assert_eq!(services(&bed), ["controller", "kafka"]);

@@ -1,5 +1,6 @@
-//! Three nodes whose brokers accept only TLS with a login, and an authorizer that allows nothing to other users. kafka-node uses the certificate and the
-//! login of the brokers. And one node whose controller requires client certificates.
+//! Three nodes whose brokers accept only TLS with a login, and an authorizer that allows nothing to other users.
+//! kafka-node uses the certificate and the login of the brokers. And one node whose controller requires client
+//! certificates.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Kafka 2.6.0 is upgraded to 3.9.1, one node after the other. Old and new brokers replicate from each other, because the new ones keep using
-//! the protocol of the cluster until all nodes run the new release.
+//! Kafka 2.6.0 is upgraded to 3.9.1, one node after the other. Old and new brokers replicate from each other, because
+//! the new ones keep using the protocol of the cluster until all nodes run the new release.
 
 use std::fs;
 use std::os::unix::fs::symlink;

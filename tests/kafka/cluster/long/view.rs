@@ -1,5 +1,5 @@
-//! The cluster view for the safety check: of a healthy cluster, during a reassignment, and without one node. Also the election that makes the
-//! preferred replicas leaders again.
+//! The cluster view for the safety check: of a healthy cluster, during a reassignment, and without one node. Also the
+//! election that makes the preferred replicas leaders again.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

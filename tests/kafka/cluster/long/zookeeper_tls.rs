@@ -1,5 +1,6 @@
-//! Three ZooKeeper servers get TLS for the quorum and for clients, by the three rolling restarts of `docs/zookeeper-security.md`.
-//! The test restarts the nodes itself and starts the broker last, because `kafka-node roll` would take minutes.
+//! Three ZooKeeper servers get TLS for the quorum and for clients, by the three rolling restarts of
+//! `docs/zookeeper-security.md`. The test restarts the nodes itself and starts the broker last, because
+//! `kafka-node roll` would take minutes.
 
 use std::fs;
 use std::net::TcpStream;
@@ -8,7 +9,8 @@ use std::process::Command;
 use crate::cluster::bed::Bed;
 use crate::cluster::{JAVA_11, START, STOP, assert_nothing_left, ready, stop_all_cleanly};
 
-/// One certificate for all nodes. Connections between loopback addresses come from 127.0.0.1, and quorum members check that name too.
+/// One certificate for all nodes. Connections between loopback addresses come from 127.0.0.1, and quorum members check
+/// that name too.
 const STORES: &str = "openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out trust.pem -subj /CN=node -days 30 \
     -addext subjectAltName=IP:127.0.78.4,IP:127.0.78.2,IP:127.0.78.3,IP:127.0.0.1 && echo changeit > password && \
     openssl pkcs12 -export -in trust.pem -inkey key -out own.p12 -passout file:password";

@@ -1,4 +1,5 @@
-//! Causes the faults. Each function signals processes of the benchmark's own nodes, by pid and start time, and waits until the node has recovered.
+//! Causes the faults. Each function signals processes of the benchmark's own nodes, by pid and start time, and waits
+//! until the node has recovered.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,8 +20,8 @@ use crate::files;
 use crate::process::{self, ProcessId};
 use crate::task::{POLL, now, sleep, time_until, wait};
 
-/// The largest request that a broker accepts: `socket.request.max.bytes`. The broker's network thread allocates a buffer of that size as soon as it
-/// has read the four bytes of the length.
+/// The largest request that a broker accepts: `socket.request.max.bytes`. The broker's network thread allocates a
+/// buffer of that size as soon as it has read the four bytes of the length.
 const LARGEST: i32 = 104_857_600;
 /// The number of connections that announce such a request: more than a heap of 512 MB can hold.
 const CLAIMS: usize = 12;
@@ -28,8 +29,8 @@ const CLAIMS: usize = 12;
 const WATCHDOG: Duration = Duration::from_secs(30);
 /// How long a reload is observed.
 const RELOAD: Duration = Duration::from_secs(8);
-/// The duration of the quorum loss, from the moment when the third ZooKeeper server reports it; and the interval at which restarted ZooKeeper servers
-/// are frozen again.
+/// The duration of the quorum loss, from the moment when the third ZooKeeper server reports it; and the interval at
+/// which restarted ZooKeeper servers are frozen again.
 const LOST: Duration = Duration::from_secs(60);
 const FREEZE_AGAIN: Duration = Duration::from_millis(100);
 /// The time between two forced collections. Each of the six JVMs collects once a minute.
@@ -109,11 +110,13 @@ pub fn hang_supervisor(trial: &mut Trial<'_>) -> Result<()> {
     hung
 }
 
-/// Sends SIGHUP, as `systemctl reload` does. Measures the time until the last query that found the node not ready; 0 if the node was always ready.
+/// Sends SIGHUP, as `systemctl reload` does. Measures the time until the last query that found the node not ready; 0 if
+/// the node was always ready.
 pub fn reload(trial: &mut Trial<'_>) -> Result<()> {
     let n = trial.node;
     let pid = trial.cluster.nodes[n].pid();
-    // The kernel gives each executed program new addresses, so a change shows that the process has executed a new program.
+    // The kernel gives each executed program new addresses, so a change shows that the process has executed a new
+    // program.
     let program = || fs::read(format!("/proc/{pid}/auxv")).unwrap_or_default();
     let old = program();
     process::signal(pid, Signal::SIGHUP);
@@ -135,8 +138,8 @@ pub fn reload(trial: &mut Trial<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Kills one ZooKeeper server, or the leading controller, and waits until it is ready again. Also measures the time until the cluster acknowledges a
-/// change of metadata.
+/// Kills one ZooKeeper server, or the leading controller, and waits until it is ready again. Also measures the time
+/// until the cluster acknowledges a change of metadata.
 pub fn kill_member(trial: &mut Trial<'_>) -> Result<()> {
     let (name, n) = (trial.member(), trial.node);
     let member = trial.jvm(name)?;
@@ -157,8 +160,8 @@ pub fn kill_member(trial: &mut Trial<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Freezes two of three ZooKeeper servers for a minute, and every server that their supervisors start instead. All three supervisors see a lost
-/// quorum that no restart can fix.
+/// Freezes two of three ZooKeeper servers for a minute, and every server that their supervisors start instead. All
+/// three supervisors see a lost quorum that no restart can fix.
 pub fn lose_quorum(trial: &mut Trial<'_>) -> Result<()> {
     let mut frozen = BTreeSet::new();
     let lost = freeze_two(trial, &mut frozen);
@@ -200,7 +203,8 @@ fn freeze_two(trial: &mut Trial<'_>, frozen: &mut BTreeSet<ProcessId>) -> Result
     Ok(())
 }
 
-/// No fault: both cores are busy with writes of 1 kB records, as many as the brokers accept, and every JVM is forced into full garbage collections.
+/// No fault: both cores are busy with writes of 1 kB records, as many as the brokers accept, and every JVM is forced
+/// into full garbage collections.
 pub fn soak(trial: &mut Trial<'_>) -> Result<()> {
     let tools = &trial.load.tools;
     // A topic with little retention.
@@ -216,8 +220,8 @@ pub fn soak(trial: &mut Trial<'_>) -> Result<()> {
     done
 }
 
-/// Forces full garbage collections in turn until the time has passed. `GC.run` does not work here: both services run with
-/// ExplicitGCInvokesConcurrent, so it would not pause the JVM.
+/// Forces full garbage collections in turn until the time has passed. `GC.run` does not work here: both services run
+/// with ExplicitGCInvokesConcurrent, so it would not pause the JVM.
 fn collect(trial: &mut Trial<'_>, load: &mut Child) -> Result<()> {
     let time = Duration::from_secs(60 * trial.options.minutes);
     let pids: Vec<u32> = trial.before.iter().flat_map(Status::jvms).collect();
@@ -246,12 +250,13 @@ fn collect(trial: &mut Trial<'_>, load: &mut Child) -> Result<()> {
     Ok(())
 }
 
-/// The next line number. It is larger than any request length that a JVM accepts, and counted over the whole task, so that each number is unique.
+/// The next line number. It is larger than any request length that a JVM accepts, and counted over the whole task, so
+/// that each number is unique.
 static NEXT: AtomicU32 = AtomicU32::new(0x6000_0000);
 
-/// Makes both JVMs of a node log a numbered line, to check whether the supervisor's log is complete. A request whose first four bytes announce an
-/// impossible length makes the broker log that number at WARN with a stack trace (0.9 kB), and ZooKeeper in one line (0.1 kB). Each closes the
-/// connection after it has logged.
+/// Makes both JVMs of a node log a numbered line, to check whether the supervisor's log is complete. A request whose
+/// first four bytes announce an impossible length makes the broker log that number at WARN with a stack trace (0.9 kB),
+/// and ZooKeeper in one line (0.1 kB). Each closes the connection after it has logged.
 pub fn log_numbered_lines(address: Ipv4Addr, said: &mut BTreeSet<u32>) {
     for port in [9092, 2181] {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -259,7 +264,8 @@ pub fn log_numbered_lines(address: Ipv4Addr, said: &mut BTreeSet<u32>) {
             stream.write_all(&number.to_be_bytes())?;
             stream.read(&mut [0; 16])
         });
-        // Count only connections that were closed normally. A JVM that is killed resets the connection and may not have logged.
+        // Count only connections that were closed normally. A JVM that is killed resets the connection and may not have
+        // logged.
         if closed.is_ok_and(|read| read == 0) {
             said.insert(number);
         }

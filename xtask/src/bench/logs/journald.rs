@@ -1,8 +1,10 @@
-//! A separate systemd-journald, and the senders to it: plain lines to its stdout stream, as any service writes them; native datagrams with one field,
-//! and with the fields that kafka-node sends; and kafka-node's own code. All send the same messages, and none are folded.
+//! A separate systemd-journald, and the senders to it: plain lines to its stdout stream, as any service writes them;
+//! native datagrams with one field, and with the fields that kafka-node sends; and kafka-node's own code. All send the
+//! same messages, and none are folded.
 //!
-//! This journald runs in a mount namespace with its own `/run` and `/var/log`, without rate limits, and with its journal in memory. It is a single
-//! process (unshare executes the shell, the shell executes journald), so stopping its pid is enough; the mounts vanish with it.
+//! This journald runs in a mount namespace with its own `/run` and `/var/log`, without rate limits, and with its
+//! journal in memory. It is a single process (unshare executes the shell, the shell executes journald), so stopping its
+//! pid is enough; the mounts vanish with it.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::{UnixDatagram, UnixStream};
@@ -18,13 +20,14 @@ use crate::process;
 use crate::task::{check_interrupt, wait};
 
 const PROGRAM: &str = "/usr/lib/systemd/systemd-journald";
-/// The maximum time for journald to create its sockets, and to read all records. It has read everything when it has used no CPU for the time `IDLE`.
+/// The maximum time for journald to create its sockets, and to read all records. It has read everything when it has
+/// used no CPU for the time `IDLE`.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const IDLE: Duration = Duration::from_millis(100);
 /// The header of a stdout stream: identifier, unit, priority, no level prefixes, no forwarding.
 const STREAM_HEADER: &[u8] = b"bench\n\n6\n0\n0\n0\n0\n";
-/// The shell script that prepares the namespace and executes journald, which is `$0`. The rate limit has one name in systemd 219 and another in later
-/// versions; the script sets both.
+/// The shell script that prepares the namespace and executes journald, which is `$0`. The rate limit has one name in
+/// systemd 219 and another in later versions; the script sets both.
 const SCRIPT: &str = r#"
 mount -t tmpfs -o size=3g,mode=755 tmpfs /run
 mount -t tmpfs -o size=64m,mode=755 tmpfs /var/log

@@ -300,14 +300,16 @@ fn spawn(words: &[String], log: &Path) -> Result<Child> {
 
 impl Drop for Nodes<'_> {
     fn drop(&mut self) {
-        // A process that waits for a stalled disk cannot be killed. The disks report their errors when they are dropped.
+        // A process that waits for a stalled disk cannot be killed. The disks report their errors when they are
+        // dropped.
         for disk in &mut self.disks {
             let _ = disk.heal();
         }
         let (me, begun) = (std::process::id(), Instant::now());
         while begun.elapsed() < KILL_LIMIT {
             let others = process::tree(me).into_iter().filter(|pid| *pid != me);
-            // A JVM looks dead as soon as its first thread has exited, but keeps its ports and its cgroup until the last.
+            // A JVM looks dead as soon as its first thread has exited, but keeps its ports and its cgroup until the
+            // last.
             let threads = |pid: &u32| files::entries(format!("/proc/{pid}/task")).map_or(0, |all| all.len());
             let killed = |pid: &u32| ProcessId::of(*pid).is_some_and(|process| process.signal(Signal::SIGKILL));
             if others.filter(|pid| killed(pid) || threads(pid) > 1).count() == 0 {

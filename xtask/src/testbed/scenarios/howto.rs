@@ -1,5 +1,6 @@
-//! The steps of `docs/how-to.md`, with the commands of that page: replace a machine, move a data directory, add and remove a disk, restore ZooKeeper,
-//! add and remove a node. In place of a new disk, a directory on the node's disk is mounted.
+//! The steps of `docs/how-to.md`, with the commands of that page: replace a machine, move a data directory, add and
+//! remove a disk, restore ZooKeeper, add and remove a node. In place of a new disk, a directory on the node's disk is
+//! mounted.
 
 use std::path::Path;
 use std::time::Instant;
@@ -27,7 +28,8 @@ mkdir /data/kafka
 echo '/data/disk2 /data/kafka none bind 0 0' >>/etc/fstab
 mount /data/kafka
 systemctl start kafka-node";
-/// Returns to the old disk, so that other scenarios find the node unchanged. The broker copies what the old disk misses.
+/// Returns to the old disk, so that other scenarios find the node unchanged. The broker copies what the old disk
+/// misses.
 const MOVE_BACK: &str = "\
 systemctl stop kafka-node
 umount /data/kafka

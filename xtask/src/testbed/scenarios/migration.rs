@@ -1,5 +1,5 @@
-//! `kafka-node upgrade` from ZooKeeper to Kafka 4: the whole way under load, also with `--fast` and with many partitions; back from each phase that has a
-//! way back, under load; and with a power cut of all nodes in each phase.
+//! `kafka-node upgrade` from ZooKeeper to Kafka 4: the whole way under load, also with `--fast` and with many
+//! partitions; back from each phase that has a way back, under load; and with a power cut of all nodes in each phase.
 
 use std::process::Command;
 
@@ -63,8 +63,8 @@ fn through(bed: &Bed<'_>, options: &[&str]) -> Result<String> {
     Ok(cost)
 }
 
-/// The whole way with 2,000 partitions. Before it, an old Java and a closed port are refused. While the controllers write to ZooKeeper, one topic is
-/// deleted and another one is created.
+/// The whole way with 2,000 partitions. Before it, an old Java and a closed port are refused. While the controllers
+/// write to ZooKeeper, one topic is deleted and another one is created.
 pub fn large(bed: &Bed<'_>) -> Result<String> {
     let (_, to) = prepare(bed)?;
     refuses_unprepared_nodes(bed, &to)?;
@@ -127,7 +127,8 @@ pub fn back(bed: &Bed<'_>) -> Result<String> {
     let (from, to) = prepare(bed)?;
     let load = bed.clients(PLAIN)?;
     let done = [ENABLED, COPYING, BROKERS].into_iter().try_for_each(|phase| {
-        // From the last phase the fast way has more to undo: the brokers return to an older release too, but not to the first one.
+        // From the last phase the fast way has more to undo: the brokers return to an older release too, but not to the
+        // first one.
         let (fast, back): (&[&str], _) =
             if phase == BROKERS { (&["--fast"], crate::task::name(&Kafka::Three)) } else { (&[], from.clone()) };
         begin(bed, &[&["--to", &to, "--soak", "0"], fast].concat())?;
@@ -152,8 +153,8 @@ pub fn back(bed: &Bed<'_>) -> Result<String> {
     Ok(format!("returned from each phase; {cost}"))
 }
 
-/// The whole way, with a power cut of all nodes in each phase. There are no clients: Kafka does not write each record to disk before it acknowledges it,
-/// so some of their records would be lost.
+/// The whole way, with a power cut of all nodes in each phase. There are no clients: Kafka does not write each record
+/// to disk before it acknowledges it, so some of their records would be lost.
 pub fn power_cuts(bed: &Bed<'_>) -> Result<String> {
     let (_, to) = prepare(bed)?;
     begin(bed, &["--to", &to, "--soak", "0", "--through"])?;

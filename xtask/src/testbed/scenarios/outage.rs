@@ -1,4 +1,5 @@
-//! Nodes that reboot or lose their power; machines that vanish without closing their connections; and a kernel as old as that of CentOS 7.
+//! Nodes that reboot or lose their power; machines that vanish without closing their connections; and a kernel as old
+//! as that of CentOS 7.
 
 use std::time::{Duration, Instant};
 
@@ -13,16 +14,19 @@ use crate::testbed::{network, power};
 
 /// The records of this many seconds must be written while a node is partitioned: longer than a session timeout of 18 s.
 const PARTITIONED_SECONDS: usize = 25;
-/// Settings of a producer that finds the new leaders of a dead broker's partitions within seconds, as in `docs/failures.md`.
+/// Settings of a producer that finds the new leaders of a dead broker's partitions within seconds, as in
+/// `docs/failures.md`.
 const QUICK: &str =
     "retries=2147483647\nrequest.timeout.ms=8000\ndelivery.timeout.ms=120000\nmetadata.max.age.ms=5000\n";
 
-/// Unplugs the network cable of one node under load. The other two must continue, and afterwards all three must be in sync.
+/// Unplugs the network cable of one node under load. The other two must continue, and afterwards all three must be in
+/// sync.
 pub fn partition(bed: &Bed<'_>) -> Result<String> {
     let (cut_off, jvms) = (bed.node(3), bed.node(3).both_jvms()?);
     let mut load = bed.clients(IDEMPOTENT)?;
     network::plug(cut_off, false)?;
-    // Writes to partitions that the third node leads wait until its session expires, so require more records than fit into that time.
+    // Writes to partitions that the third node leads wait until its session expires, so require more records than fit
+    // into that time.
     let records = PARTITIONED_SECONDS * bed.throughput as usize;
     let served = load.await_more(records, bed.left());
     network::heal(bed)?;
@@ -142,8 +146,8 @@ pub fn old_kernel(bed: &Bed<'_>) -> Result<String> {
 }
 
 fn with_old_kernel(node: Node<'_>) -> Result<String> {
-    // Commands that xtask runs in the node are not children of its PID 1 and can use all system calls, so check the processes of the node's own
-    // units.
+    // Commands that xtask runs in the node are not children of its PID 1 and can use all system calls, so check the
+    // processes of the node's own units.
     let filtered = |pid: u32| {
         let mode = node.shell(&format!("grep Seccomp: /proc/{pid}/status"))?;
         ensure!(mode.ends_with('2'), "pid {pid} runs without the system call filter: {mode}");

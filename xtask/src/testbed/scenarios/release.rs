@@ -1,5 +1,6 @@
-//! `kafka-node upgrade` to the next release of Kafka and back, under load: the whole way; and with what can go wrong on it: a property that the new
-//! release does not have, an operator who returns in the middle, and a machine that loses power.
+//! `kafka-node upgrade` to the next release of Kafka and back, under load: the whole way; and with what can go wrong on
+//! it: a property that the new release does not have, an operator who returns in the middle, and a machine that loses
+//! power.
 
 use std::time::Instant;
 
@@ -17,8 +18,9 @@ const STARTS: &str = "kafka-node history --service kafka --json | grep -c '\"kin
 /// A drop-in of the configuration.
 const DROP_IN: &str = "/etc/kafka-node/conf.d/removed.toml";
 
-/// The release after that of the bed, a property that it does not have any more, and how long it runs before the step that Kafka cannot revert. The
-/// features of a cluster without ZooKeeper cannot be lowered, so the bed never raises them.
+/// The release after that of the bed, a property that it does not have any more, and how long it runs before the step
+/// that Kafka cannot revert. The features of a cluster without ZooKeeper cannot be lowered, so the bed never raises
+/// them.
 fn next(bed: &Bed<'_>) -> Result<(Kafka, &'static str, &'static str)> {
     match bed.settings.kafka {
         Kafka::Two => Ok((Kafka::Three, "quota.producer.default", "0")),
@@ -57,7 +59,8 @@ pub(super) fn measured(bed: &Bed<'_>, options: &[&str]) -> Result<String> {
     Ok(format!("{}, {} broker restarts, {cost}", seconds(time), starts()? - before))
 }
 
-/// A removed property is refused before the first restart, an upgrade is reverted in the middle, and the next one survives a power cut.
+/// A removed property is refused before the first restart, an upgrade is reverted in the middle, and the next one
+/// survives a power cut.
 pub fn upgrade_faults(bed: &Bed<'_>) -> Result<String> {
     let (release, removed, _) = next(bed)?;
     let (from, to) = (name(&bed.settings.kafka), unpack(bed, release)?);

@@ -1,5 +1,6 @@
-//! Planned shutdowns: a rolling reboot under load, two reboots at the same time, a reboot that is not safe yet; a maintenance lock whose holder does
-//! not release it; and the shutdown of the whole cluster, with one command or with the power button of each machine.
+//! Planned shutdowns: a rolling reboot under load, two reboots at the same time, a reboot that is not safe yet; a
+//! maintenance lock whose holder does not release it; and the shutdown of the whole cluster, with one command or with
+//! the power button of each machine.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -13,14 +14,16 @@ use crate::task::{now, seconds};
 use crate::testbed::bed::{Bed, NODES, Node, Unit};
 use crate::testbed::power;
 
-/// The time between the power buttons of two machines. With the stock scripts, this delay leaves two brokers without a clean stop.
+/// The time between the power buttons of two machines. With the stock scripts, this delay leaves two brokers without a
+/// clean stop.
 const APART: Duration = Duration::from_secs(6);
 /// The time limit of a question that any running node can answer.
 pub const QUESTION: Duration = Duration::from_secs(10);
 /// The maximum time of a node's stop, whatever the other nodes do.
 const STOP: Duration = Duration::from_secs(30);
 
-/// `kafka-node roll reboot`, started on one node: every node reboots once, one after the other, and clients lose no record.
+/// `kafka-node roll reboot`, started on one node: every node reboots once, one after the other, and clients lose no
+/// record.
 pub fn roll_reboot(bed: &Bed<'_>) -> Result<String> {
     let boots = |node: Node<'_>| Ok(node.shell("journalctl --list-boots --quiet | wc -l")?.parse::<u32>()?);
     let before: Vec<u32> = bed.nodes().map(boots).collect::<Result<_>>()?;
@@ -64,7 +67,8 @@ pub fn reboots_at_once(bed: &Bed<'_>) -> Result<String> {
     Ok(format!("both rebooted and in sync after {}, at least {fewest} brokers at any time", seconds(time)))
 }
 
-/// While a broker is down, the reboot of another node must wait and name that broker. It continues when the broker is in sync again.
+/// While a broker is down, the reboot of another node must wait and name that broker. It continues when the broker is
+/// in sync again.
 pub fn reboot_denied(bed: &Bed<'_>) -> Result<String> {
     let (node, third) = (bed.node(2), bed.node(3));
     let name = third.to_string();
@@ -89,7 +93,8 @@ pub fn reboot_denied(bed: &Bed<'_>) -> Result<String> {
     Ok(format!("STATUS: {status}; rebooted {} after the third broker's start", seconds(went)))
 }
 
-/// The smallest number of live brokers at any time since then, from the logs of the controllers. Fails if it is below two.
+/// The smallest number of live brokers at any time since then, from the logs of the controllers. Fails if it is below
+/// two.
 fn fewest_live(bed: &Bed<'_>, since: u64) -> Result<usize> {
     let line = format!(
         "journalctl --no-pager -o short-unix -u kafka-node --since @{} | grep -oE '^[0-9.]+|all live brokers: [0-9,]*|active brokers in the \
@@ -100,7 +105,8 @@ fn fewest_live(bed: &Bed<'_>, since: u64) -> Result<usize> {
     let said = bed.nodes().map(|node| node.shell(&line)).collect::<Result<Vec<String>>>()?.join("\n");
     let mut looks: Vec<&str> = said.lines().filter(|look| !look.is_empty()).collect();
     looks.sort_unstable();
-    // With ZooKeeper, the controller logs the list of live brokers. In KRaft mode, the active controller logs each broker that is fenced or unfenced.
+    // With ZooKeeper, the controller logs the list of live brokers. In KRaft mode, the active controller logs each
+    // broker that is fenced or unfenced.
     let mut down = BTreeSet::new();
     let live = looks.iter().filter_map(|look| look.split_once(": ")).map(|(_, look)| {
         let broker: String = look.chars().filter(char::is_ascii_digit).collect();
@@ -127,8 +133,8 @@ fn lock_held_by(holder: Node<'_>) -> Result<String> {
     })
 }
 
-/// The holder of the lock is powered off and does not start again. The node keeps the lock until an operator releases it; then another node can
-/// acquire it.
+/// The holder of the lock is powered off and does not start again. The node keeps the lock until an operator releases
+/// it; then another node can acquire it.
 pub fn holder_gone(bed: &Bed<'_>) -> Result<String> {
     let (two, gone) = (bed.node(2), bed.node(3));
     let name = gone.to_string();
@@ -157,8 +163,8 @@ pub fn holder_gone(bed: &Bed<'_>) -> Result<String> {
     Ok(format!("lock show: {held}; after its release another node rebooted in {}", seconds(begun.elapsed())))
 }
 
-/// Kills the supervisor of a node that has rebooted and still holds the lock. The next supervisor must release the lock, but not before the node is
-/// healthy.
+/// Kills the supervisor of a node that has rebooted and still holds the lock. The next supervisor must release the
+/// lock, but not before the node is healthy.
 pub fn holder_killed(bed: &Bed<'_>) -> Result<String> {
     let node = bed.node(2);
     node.rebooted(node.begin_reboot()?)?;
@@ -215,8 +221,8 @@ pub fn stop_cluster(bed: &Bed<'_>) -> Result<String> {
     Ok(format!("all stopped cleanly in {}, all in sync {whole} after their start", seconds(stopped)))
 }
 
-/// `systemctl stop` on all nodes: at the same time, 6 s apart, and one after the other. No stop may wait for another node, and each broker must stop
-/// cleanly.
+/// `systemctl stop` on all nodes: at the same time, 6 s apart, and one after the other. No stop may wait for another
+/// node, and each broker must stop cleanly.
 pub fn stops(bed: &Bed<'_>) -> Result<String> {
     let mut said = Vec::new();
     for (way, apart) in [("at once", Some(Duration::ZERO)), ("6 s apart", Some(APART)), ("one after the other", None)] {

@@ -1,5 +1,6 @@
-//! Secures freshly installed nodes under load with the commands of `docs/security.md`, which are read from that page. Then, on the secured cluster: an
-//! import, a killed and a frozen broker, the safety check, new certificates and a rolling restart.
+//! Secures freshly installed nodes under load with the commands of `docs/security.md`, which are read from that page.
+//! Then, on the secured cluster: an import, a killed and a frozen broker, the safety check, new certificates and a
+//! rolling restart.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -104,7 +105,8 @@ fn blocks(page: &str, step: u8, kraft: bool) -> Result<Vec<Block<'_>>> {
     Ok(blocks)
 }
 
-/// Types the commands of one step, with the topic and the group of the clients, and with the JVM option that the nodes already have.
+/// Types the commands of one step, with the topic and the group of the clients, and with the JVM option that the nodes
+/// already have.
 fn follow(bed: &Bed<'_>, step: u8) -> Result<()> {
     let (page, begun) = (files::read(bed.task.root.join("docs/security.md"))?, Instant::now());
     for Block { on_every_node, commands } in blocks(&page, step, is_kraft(bed))? {
@@ -141,7 +143,8 @@ fn copy_certificate(node: Node<'_>) -> Result<()> {
         .try_for_each(|file| files::copy(from.join(file), to.join(file)))
 }
 
-/// The bed's tarballs have only the jars of the servers. Up to Kafka 3 those include the tools, so the scripts are written here.
+/// The bed's tarballs have only the jars of the servers. Up to Kafka 3 those include the tools, so the scripts are
+/// written here.
 fn install_scripts(node: Node<'_>) -> Result<()> {
     let bed = node.bed;
     let tarball = install::tarball(bed.task, if is_kraft(bed) { Kafka::Three } else { Kafka::Two })?;
@@ -234,8 +237,8 @@ fn signal_broker(node: Node<'_>, signal: &str, load: &mut Load) -> Result<String
     Ok(format!("write gap after SIG{signal} {gap:.1} s"))
 }
 
-/// Runs the services of a node without kafka-node, imports them, and starts kafka-node with the imported file as its only configuration. It must render
-/// the same properties as before.
+/// Runs the services of a node without kafka-node, imports them, and starts kafka-node with the imported file as its
+/// only configuration. It must render the same properties as before.
 fn import(node: Node<'_>) -> Result<String> {
     let (member, class, option) = match is_kraft(node.bed) {
         true => ("controller", "kafka.Kafka", ""),

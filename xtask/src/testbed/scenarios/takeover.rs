@@ -1,5 +1,5 @@
-//! Clusters that run without kafka-node move to it under load, node by node, and back again. Each scenario has another typical layout of such a
-//! cluster.
+//! Clusters that run without kafka-node move to it under load, node by node, and back again. Each scenario has another
+//! typical layout of such a cluster.
 
 use std::time::{Duration, Instant};
 
@@ -44,8 +44,8 @@ struct ClusterLayout {
     properties: &'static str,
 }
 
-/// Kafka's tarball, with broker ids from 0, a chroot and named listeners. The services run as root, as the user `kafka` that kafka-node also uses,
-/// and from a script.
+/// Kafka's tarball, with broker ids from 0, a chroot and named listeners. The services run as root, as the user `kafka`
+/// that kafka-node also uses, and from a script.
 const TARBALL: ClusterLayout = ClusterLayout {
     kafka: KAFKA,
     prefix: "",
@@ -136,8 +136,8 @@ pub fn apart(bed: &Bed<'_>) -> Result<String> {
 }
 
 impl ClusterLayout {
-    /// Moves all nodes to kafka-node and back while clients are running, and kills one takeover in the middle. `between` runs when all nodes have
-    /// moved.
+    /// Moves all nodes to kafka-node and back while clients are running, and kills one takeover in the middle.
+    /// `between` runs when all nodes have moved.
     fn moves(&self, bed: &Bed<'_>, between: fn(&Bed<'_>) -> Result<()>) -> Result<String> {
         if !self.apart {
             testbed::recreate(bed)?;
@@ -291,7 +291,8 @@ impl ClusterLayout {
     }
 }
 
-/// Kills one broker, freezes another, checks that a reboot is denied while a broker is down, and runs a rolling restart.
+/// Kills one broker, freezes another, checks that a reboot is denied while a broker is down, and runs a rolling
+/// restart.
 fn faults(bed: &Bed<'_>) -> Result<()> {
     let [one, two, three] = [1, 2, 3].map(|number| bed.node(number));
     for (node, signal) in [(one, "KILL"), (two, "STOP")] {
@@ -346,8 +347,8 @@ fn import(bed: &Bed<'_>) -> Result<()> {
     bed.nodes().try_for_each(|node| node.shell(&line).map(|_| ()))
 }
 
-/// Waits until all replicas are in sync, whether kafka-node runs the brokers or not. `can-reboot` may still deny a reboot, but only because
-/// supervisors are missing or have just started.
+/// Waits until all replicas are in sync, whether kafka-node runs the brokers or not. `can-reboot` may still deny a
+/// reboot, but only because supervisors are missing or have just started.
 fn brokers_in_sync(bed: &Bed<'_>) -> Result<()> {
     bed.wait("all brokers to be in sync", || {
         for node in bed.nodes() {

@@ -1,5 +1,5 @@
-//! The unit as an operator uses it: install, status, stop, start, reload, upgrade, remove; and a supervisor that is killed or frozen under systemd
-//! while both JVMs keep running.
+//! The unit as an operator uses it: install, status, stop, start, reload, upgrade, remove; and a supervisor that is
+//! killed or frozen under systemd while both JVMs keep running.
 
 use std::time::{Duration, Instant};
 
@@ -11,14 +11,14 @@ use crate::task::seconds;
 use crate::testbed::bed::{Bed, Node};
 use crate::testbed::{self, install, power};
 
-/// The maximum exposure that `systemd-analyze security` may report: with all settings, and with those that systemd 219 knows. Without any
-/// hardening it reports 9.2.
+/// The maximum exposure that `systemd-analyze security` may report: with all settings, and with those that systemd 219
+/// knows. Without any hardening it reports 9.2.
 const MOST_EXPOSED: [f64; 2] = [3.5, 6.5];
-/// The longest allowed gap between two acknowledged writes in seconds while no broker restarts. It is generous, because the machine may compile at
-/// the same time.
+/// The longest allowed gap between two acknowledged writes in seconds while no broker restarts. It is generous, because
+/// the machine may compile at the same time.
 const LONGEST_GAP: f64 = 5.0;
-/// The data that must not change, compared byte by byte: ids, and the records of clients. The other files change normally: a stop writes offsets,
-/// snapshots and Kafka's internal topics, and the broker finishes earlier deletions.
+/// The data that must not change, compared byte by byte: ids, and the records of clients. The other files change
+/// normally: a stop writes offsets, snapshots and Kafka's internal topics, and the broker finishes earlier deletions.
 const KEPT: &str = "cd /data && find . \\( -name meta.properties -o -name myid -o -path './kafka/*/*.log' \\) \
                     ! -path '*-delete/*' ! -path '*/kafka-node-verify-*' ! -path '*/__*' -exec sha256sum {} + | sort -k 2";
 /// A word that is not a valid key of the configuration.
@@ -98,7 +98,8 @@ pub fn kill_and_stop(node: Node<'_>) -> Result<String> {
     Ok(format!("ready again {} after kill -9, stop {}", seconds(back), seconds(stop)))
 }
 
-/// Sends a signal to the supervisor, and waits until another one has replaced it with the same JVMs. Returns how long that took.
+/// Sends a signal to the supervisor, and waits until another one has replaced it with the same JVMs. Returns how long
+/// that took.
 fn signal_supervisor(node: Node<'_>, signal: &str) -> Result<Duration> {
     let (unit, jvms) = (node.unit()?, node.both_jvms()?);
     let begun = Instant::now();
@@ -149,7 +150,8 @@ pub fn reload(bed: &Bed<'_>) -> Result<String> {
     Ok(String::new())
 }
 
-/// Starts the unit repeatedly with an invalid configuration. Each time, the reason must be in the journal and in the status.
+/// Starts the unit repeatedly with an invalid configuration. Each time, the reason must be in the journal and in the
+/// status.
 pub fn refused(bed: &Bed<'_>) -> Result<String> {
     const TIMES: u32 = 8;
     let node = bed.node(1);
@@ -179,7 +181,8 @@ fn restore_configuration(node: Node<'_>) -> Result<()> {
     node.shell(&format!("mv /root/good.toml {CONFIGURATION} && sync")).map(|_| ())
 }
 
-/// Waits until the journal of the unit contains the configuration error in the last lines, which `systemctl status` shows.
+/// Waits until the journal of the unit contains the configuration error in the last lines, which `systemctl status`
+/// shows.
 fn in_the_journal(node: Node<'_>) -> Result<()> {
     node.bed.wait("the journal to show the configuration error", || {
         let said = node.shell("journalctl --no-pager -o cat -u kafka-node -n 10")?;
@@ -226,8 +229,9 @@ pub fn upgrade(bed: &Bed<'_>) -> Result<String> {
     Ok(format!("three nodes in {time}, no record failed, longest pause {gap:.2} s"))
 }
 
-/// Removes the package from all nodes at the same time. The data must not change. (Removing it node by node works too, but then the second node's
-/// ZooKeeper keeps running for the third node's broker for the whole stop timeout, as it should.)
+/// Removes the package from all nodes at the same time. The data must not change. (Removing it node by node works too,
+/// but then the second node's ZooKeeper keeps running for the third node's broker for the whole stop timeout, as it
+/// should.)
 pub fn remove(bed: &Bed<'_>) -> Result<String> {
     let begun = Instant::now();
     bed.on_all_nodes(|node| {
