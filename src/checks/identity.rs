@@ -72,8 +72,8 @@ fn wrong_identity(plan: &Plan, role: Role, file: &str, bytes: &[u8]) -> Option<(
         (false, Some(_)) => (
             "identity-kraft",
             format!("{file} has no node.id: the directory belongs to a broker in ZooKeeper mode, but the configuration is for KRaft ([cluster] id is set)"),
-            "if this cluster has migrated from ZooKeeper, copy the file \"release\", which records the migration, from [paths] state_dir of another \
-             node to this node; otherwise remove [cluster] id (kafka-node upgrade can migrate the cluster later)"
+            "if this cluster has migrated from ZooKeeper, start this node while the others run: it then learns that from them; \
+             otherwise remove [cluster] id (kafka-node upgrade can migrate the cluster later)"
                 .to_owned(),
         ),
         (true, Some(_)) | (false, None) if found.trim().parse() != Ok(id) => {

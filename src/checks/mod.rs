@@ -22,7 +22,7 @@ mod sandbox;
 mod start;
 pub mod survey;
 mod unit;
-mod used_paths;
+pub(crate) mod used_paths;
 mod voters;
 
 use std::cmp::Reverse;

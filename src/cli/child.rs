@@ -17,7 +17,7 @@ use crate::config::Config;
 use crate::machine::processes::set_own_name;
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::fulfil;
-use crate::upgrade::work::execute;
+use crate::upgrade::work::{execute, recall};
 
 use super::common::{block_on, fail, print};
 use super::{Exit, cluster_status};
@@ -58,6 +58,7 @@ async fn answer(config: &Config, request: Request) -> Reply {
         }
         Request::Elect => elect_preferred(config, limit).await.map(Reply::Elected),
         Request::ReadCluster => Ok(Reply::Cluster(cluster_status::json(config, &store, limit).await)),
+        Request::Release => Ok(Reply::Release(recall::from_cluster(config, limit).await)),
         Request::UpgradeWork => execute::work(config).await.map(Reply::UpgradeWork),
     };
     store.close().await;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, preflight, waits_for_fix};
 use crate::cluster::watch::next_start;
+use crate::config::Config;
 use crate::jvm::{RunFile, alive, started};
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
@@ -14,9 +15,11 @@ use crate::machine::reboot::wall;
 use crate::machine::{NodeLock, StartError, host, jvm_options, last_broker};
 use crate::model::{Priority, RollVerb, WaitReason};
 use crate::plan::{self, Plan};
+use crate::runtime::child::release_by_cluster;
 use crate::runtime::{self, Before, NodeEnd, Obstacle, OrphansEnd, SuccessorCheck};
 use crate::security::providers;
 use crate::upgrade::kraft::copies;
+use crate::upgrade::work::recall::recall;
 
 use super::check::option_findings;
 use super::common::{fail, print_error, print_remark, shortened};
@@ -50,8 +53,23 @@ fn fail_to_start(error: &StartError) -> Exit {
 fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     let mut config = load(source)?;
     config.require_secrets().map_err(|error| fail(Exit::BadConfig, &error))?;
-    config.secrets.provided = providers::provided(&config).values;
     let lock = NodeLock::create(&config).map_err(|error| fail_to_start(&error))?;
+    // The JVMs of the previous supervisor must not wait for the cluster to be adopted.
+    let ask_cluster = || (!has_running_jvm(&config)).then(|| release_by_cluster(&config)).flatten();
+    match recall(&config, ask_cluster) {
+        Ok(None) => {}
+        Ok(Some(release)) => {
+            print_remark(
+                Priority::Info,
+                &format!("this node runs {release}, which the last kafka-node upgrade has chosen for it"),
+            );
+            config = load(source)?;
+        }
+        Err(error) => {
+            return Err(fail(Exit::BadConfig, &format!("cannot save which Kafka release this node runs: {error}")));
+        }
+    }
+    config.secrets.provided = providers::provided(&config).values;
     copies::delete_old(&config);
     let facts = host::facts(&config, &host::HostRoot::machine());
     let facts = facts.map_err(|error| fail(Exit::BadConfig, &error.to_string()))?;
@@ -61,7 +79,7 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     }
     // If a JVM of the previous supervisor still runs, take it over without these checks: it is running already, so
     // their findings do not matter.
-    if !has_running_jvm(&plan) {
+    if !has_running_jvm(&plan.config) {
         let preflights: Vec<_> =
             plan.services.iter().map(|it| (it.role(), preflight::examine(&plan, it.role()))).collect();
         let refusals = judge_services(&plan, &preflights).into_iter().filter(is_permanent);
@@ -103,8 +121,8 @@ fn restart_program() -> Exit {
 }
 
 /// Whether a JVM that an earlier supervisor recorded still runs.
-fn has_running_jvm(plan: &Plan) -> bool {
-    let state_dir = &plan.config.paths.state_dir;
+fn has_running_jvm(config: &Config) -> bool {
+    let state_dir = &config.paths.state_dir;
     RunFile::read(state_dir).is_ok_and(|records| records.runs.iter().any(|record| alive(state_dir, record)))
 }
 

@@ -20,7 +20,6 @@ use crate::model::systemd_span;
 use crate::upgrade::stages::document::Upgrade;
 use crate::upgrade::stages::order::{Order, Standing};
 use crate::upgrade::stages::refusal::Refusal;
-use crate::upgrade::stages::stage::Stage;
 use crate::upgrade::work::command::{Begun, Command, CommandError, Operator, read};
 use crate::upgrade::work::planning::Request;
 
@@ -273,11 +272,11 @@ fn conclude(upgrade: &Upgrade, standing: Standing, until_soak: bool) -> Option<E
     match standing {
         Standing::Done => {
             print(&format!("the upgrade is done: all nodes run {}", upgrade.to));
-            if upgrade.stages.contains(&Stage::Documents) {
-                print(
-                    "next, run on each node as root: kafka-node setup; it writes the id of the cluster into kafka-node.toml",
-                );
-            }
+            let id =
+                if upgrade.leaves_zookeeper { ", and writes the id of the cluster into kafka-node.toml" } else { "" };
+            print(&format!(
+                "next, run on each node as root: kafka-node setup; it makes [kafka] home a link to this release{id}. It restarts nothing"
+            ));
         }
         Standing::Aborted => {
             let help =

@@ -39,6 +39,18 @@ pub fn chosen_release(config: &Config) -> Option<Release> {
     read_release(&fs::read(chosen_file(config)).ok()?)
 }
 
+/// After a migration, a broker's data looks like that of a cluster with ZooKeeper. So each log directory has a copy of
+/// [`chosen_file`]; Kafka ignores files there.
+pub fn copies_in_data(config: &Config) -> impl Iterator<Item = PathBuf> {
+    let directories = config.kafka.log_dirs.iter().filter(|_| config.this_node().roles.kafka);
+    directories.map(|directory| directory.join(".kafka-node-release"))
+}
+
+/// The file that exists if this node's broker has run Kafka 4 before the end of a migration.
+pub fn offsets_file(config: &Config) -> PathBuf {
+    config.paths.state_dir.join("ran-kafka-4")
+}
+
 const PHASE: &str = "migration.phase";
 const BRIDGE: &str = "migration.bridge";
 const CLUSTER: &str = "cluster.id";

@@ -132,6 +132,15 @@ pub struct UpgradeTask {
     pub after_seconds: u64,
 }
 
+impl UpgradeTask {
+    /// The end of the id of a task that only checks the cluster, again and again.
+    pub const WATCH: &str = ".watch";
+
+    pub fn only_watches(&self) -> bool {
+        self.id.ends_with(UpgradeTask::WATCH)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum UpgradeWork {

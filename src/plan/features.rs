@@ -75,6 +75,36 @@ pub fn suits(uses_controllers: bool, version: &str) -> Result<(), String> {
     }
 }
 
+/// Why the way back may end before the release that an upgrade began with.
+pub const UNREADABLE_OFFSETS: &str = "Kafka before 3.5 cannot read the consumer offsets that Kafka 4 writes";
+
+/// Kafka 4 writes version 4 of `OffsetCommitValue`. A coordinator before 3.5 that finds one loads no offsets at all, so
+/// consumers skip records or read them again.
+pub fn reads_offsets_of_kafka_4(version: &str) -> bool {
+    Version::of(version) >= Version::new(&[3, 5])
+}
+
+/// Checks whether a node that runs `present` can change to `version` with the data that it has. `ran_kafka_4`: a broker
+/// has run Kafka 4 in a migration that was undone.
+///
+/// # Errors
+/// The reason, and what to do.
+pub fn may_change(uses_controllers: bool, ran_kafka_4: bool, present: &str, version: &str) -> Result<(), String> {
+    let line = Version::of(version).line();
+    if ran_kafka_4 && !reads_offsets_of_kafka_4(version) {
+        return Err(format!(
+            "a broker of this cluster has run Kafka 4, and {UNREADABLE_OFFSETS}; use Kafka 3.5 or later"
+        ));
+    }
+    // Each release before 3.9 has a `metadata.version` of its own, and refuses the higher ones.
+    if uses_controllers && line < Some((3, 9)) && line < Version::of(present).line() {
+        return Err(format!(
+            "it cannot read the KRaft metadata that Kafka {present} has written; use Kafka 3.9 or later"
+        ));
+    }
+    Ok(())
+}
+
 /// The header of a metadata record (`MetadataRecordSerde`): frame version 1, then record type 12 (FeatureLevelRecord)
 /// in version 0.
 const FEATURE_LEVEL: [u8; 3] = [1, 12, 0];

@@ -65,43 +65,45 @@ pub struct LastRun {
 /// The protocols that another broker supports and uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerProtocol {
-    /// The newest protocol that the broker supports.
+    /// The newest protocol that the broker may support. Some releases have the same requests as the next one.
     pub newest: InterBroker,
     /// The protocol that the broker uses; `None` if the broker did not report it.
     pub used: Option<InterBroker>,
 }
 
-/// The newest protocol of a broker with these highest versions of Fetch and LeaderAndIsr, from the message files of
-/// Kafka 2.6.0 to 3.9.0.
-const NEWEST_BY_REQUESTS: [((i16, i16), [u32; 2]); 9] = [
-    ((11, 4), [2, 6]),
-    ((12, 4), [2, 7]),
-    ((12, 5), [3, 0]),
-    ((13, 5), [3, 1]),
-    ((13, 6), [3, 3]),
-    ((13, 7), [3, 4]),
-    ((15, 7), [3, 6]),
-    ((16, 7), [3, 8]),
-    ((17, 7), [3, 9]),
+/// The major and the minor version of a release.
+type Line = [u32; 2];
+
+/// The highest versions of Fetch and LeaderAndIsr, with the first and the last release that has them.
+/// `tests/functions/upgrade/releases.tsv` has the figures of each release.
+const RELEASES_BY_REQUESTS: [((i16, i16), Line, Line); 9] = [
+    ((11, 4), [2, 6], [2, 6]),
+    ((12, 4), [2, 7], [2, 7]),
+    ((12, 5), [2, 8], [3, 0]),
+    ((13, 5), [3, 1], [3, 1]),
+    ((13, 6), [3, 2], [3, 3]),
+    ((13, 7), [3, 4], [3, 4]),
+    ((15, 7), [3, 5], [3, 6]),
+    ((16, 7), [3, 7], [3, 8]),
+    ((17, 7), [3, 9], [3, 9]),
 ];
 
-/// The newest protocol of a broker that runs `release`, as other nodes derive it from the request versions that the
-/// broker supports.
-fn newest_reported_by(release: &str) -> Option<InterBroker> {
-    let of_release = InterBroker::read(release)?;
-    let listed = NEWEST_BY_REQUESTS
+/// The first and the last protocol of the releases that other nodes cannot tell from `protocol` by their requests.
+fn alike(protocol: &InterBroker) -> Option<(InterBroker, InterBroker)> {
+    let named = |line: &Line| InterBroker(Version::new(line));
+    RELEASES_BY_REQUESTS
         .iter()
-        .map(|(_, line)| InterBroker(Version::new(line)))
-        .filter(|listed| *listed <= of_release);
-    listed.max()
+        .map(|(_, first, last)| (named(first), named(last)))
+        .rfind(|(first, _)| first <= protocol)
 }
 
 impl BrokerProtocol {
     /// A broker that supports Fetch and LeaderAndIsr up to these versions. `used` is the protocol that it uses, if it
     /// reported one.
     pub fn new(fetch: i16, leader_and_isr: i16, used: Option<InterBroker>) -> BrokerProtocol {
-        let entry = NEWEST_BY_REQUESTS.iter().rev().find(|((one, other), _)| *one <= fetch && *other <= leader_and_isr);
-        let newest = entry.map_or_else(BrokerProtocol::oldest, |(_, line)| InterBroker(Version::new(line)));
+        let entry =
+            RELEASES_BY_REQUESTS.iter().rev().find(|((one, other), ..)| *one <= fetch && *other <= leader_and_isr);
+        let newest = entry.map_or_else(BrokerProtocol::oldest, |(.., last)| InterBroker(Version::new(last)));
         BrokerProtocol { newest: used.clone().map_or(newest.clone(), |used| used.max(newest)), used }
     }
 
@@ -109,8 +111,8 @@ impl BrokerProtocol {
     pub fn fits(&self, release: &Release) -> bool {
         // With an authorizer a broker may not tell which protocol it uses.
         let uses_protocol = self.used.is_none() || self.used == release.protocol.as_deref().and_then(InterBroker::read);
-        // `new` raises `newest` to `used`, because some releases have the same request versions as the one before.
-        uses_protocol && Some(&self.newest) == newest_reported_by(&release.kafka).as_ref().max(self.used.as_ref())
+        let last_alike = InterBroker::read(&release.kafka).as_ref().and_then(alike).map(|(_, last)| last);
+        uses_protocol && Some(&self.newest) == last_alike.as_ref().max(self.used.as_ref())
     }
 
     /// A broker that exists but does not respond. It may run the oldest supported release.
@@ -170,7 +172,7 @@ impl ClusterProtocol {
     }
 
     /// The protocol for a broker that runs `release`.
-    pub(crate) fn for_release(&self, release: &str) -> Option<InterBroker> {
+    pub fn for_release(&self, release: &str) -> Option<InterBroker> {
         let of_release = InterBroker::read(release)?;
         let used: Vec<&InterBroker> = self.others.iter().filter_map(|other| other.used.as_ref()).collect();
         let agreed = used.first().filter(|first| used.iter().all(|protocol| protocol == *first)).copied();
@@ -179,7 +181,10 @@ impl ClusterProtocol {
         // does so if a broker did not respond, because that broker may use another protocol.
         let joined = agreed.filter(|_| !self.is_incomplete || last.is_none());
         let wanted = joined.or(last).or_else(|| used.iter().min().copied());
-        let understood = self.others.iter().map(|other| &other.newest).min();
+        let newest = self.others.iter().map(|other| &other.newest).min();
+        // If no broker has shown that it supports the later one of two such protocols, take the earlier one.
+        let certain = newest.filter(|_| wanted.is_none()).and_then(alike).map(|(first, _)| first);
+        let understood = certain.as_ref().or(newest);
         [Some(&of_release), wanted, understood].into_iter().flatten().min().map(avoid_2_6)
     }
 }
@@ -271,7 +276,7 @@ mod tests {
     #[test]
     fn a_broker_that_does_not_tell_its_protocol_is_known_by_its_requests() {
         chosen("3.9.1", None, &[BrokerProtocol::new(11, 4, None)], "2.5");
-        chosen("3.9.1", None, &[BrokerProtocol::new(15, 7, None), BrokerProtocol::new(17, 7, None)], "3.6");
+        chosen("3.9.1", None, &[BrokerProtocol::new(15, 7, None), BrokerProtocol::new(17, 7, None)], "3.5");
         chosen("3.9.1", last("3.9.1", "3.0"), &[BrokerProtocol::new(12, 5, None)], "3.0");
         assert_eq!(BrokerProtocol::new(3, 0, None), BrokerProtocol::unknown(), "older than what is supported");
         assert_eq!(BrokerProtocol::new(99, 9, None).newest, protocol("3.9"), "newer than what has ZooKeeper");

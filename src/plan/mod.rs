@@ -8,7 +8,7 @@ mod controller;
 mod describe;
 pub(crate) mod diff;
 pub(crate) mod dynamic;
-pub(crate) mod features;
+pub mod features;
 pub mod firewall;
 pub mod inter_broker;
 pub(crate) mod java_flags;

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
 use crate::machine::{background, programs};
-use crate::model::{Denial, FailoverOutcome, SafetyOutcome};
+use crate::model::{Denial, FailoverOutcome, Release, SafetyOutcome};
 
 use super::share::{SharedReply, SharedRequest};
 
@@ -46,10 +46,11 @@ pub enum Request {
     ReadCluster,
     /// Do this node's next task in an upgrade of Kafka.
     UpgradeWork,
+    /// Read which release the last upgrade has chosen for this node.
+    Release,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-#[expect(clippy::large_enum_variant, reason = "one exists at a time")]
 pub enum Reply {
     Safety(SafetyOutcome),
     Failover(FailoverOutcome),
@@ -61,6 +62,7 @@ pub enum Reply {
     Cluster(String),
     /// What was done, as lines for the journal.
     UpgradeWork(Vec<String>),
+    Release(Option<Release>),
     Failed(String),
 }
 
@@ -83,6 +85,7 @@ impl Request {
             Request::Failover => Duration::from_secs(8),
             // If partitions are left after this time, the supervisor asks again.
             Request::Elect => Duration::from_secs(6),
+            Request::Release => Duration::from_secs(12),
             Request::ReadCluster => Duration::from_secs(20),
             // The class data archives of both JVMs take a minute on a busy node.
             Request::UpgradeWork => Duration::from_secs(900),
@@ -180,6 +183,11 @@ impl Reply {
     fn failure(self) -> String {
         if let Reply::Failed(reason) = self { reason } else { OTHER_REPLY.to_owned() }
     }
+}
+
+/// The release that the cluster's last upgrade has chosen for this node; `None` if it is not known.
+pub fn release_by_cluster(config: &Config) -> Option<Release> {
+    if let Reply::Release(release) = Child::of(config).ask(Request::Release) { release } else { None }
 }
 
 pub(super) const OTHER_REPLY: &str =

@@ -41,7 +41,7 @@ impl UpgradeFollower {
     /// The upgrade that is in progress, as last read. Its task has the time that is left until it begins.
     pub(super) fn upgrade(&self) -> Option<UpgradeSeen> {
         let known = self.known();
-        let task = known.task.clone().map(|(task, since)| UpgradeTask {
+        let task = known.task.clone().filter(|(task, _)| !task.only_watches()).map(|(task, since)| UpgradeTask {
             after_seconds: task.after_seconds.saturating_sub(since.elapsed().as_secs()),
             ..task
         });
@@ -76,6 +76,7 @@ impl UpgradeFollower {
         let result = self.child.upgrade_work().map_err(|error| error.trim().replace('\n', "; "));
         let mut known = self.known();
         known.is_working = false;
+        known.task.take_if(|(task, _)| task.only_watches()); // its pause begins again
         match result {
             Ok(lines) => {
                 known.error.clear();

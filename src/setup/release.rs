@@ -2,8 +2,8 @@
 //! directory with its version, and `home` is a link to the release in use. Existing files are never replaced or
 //! removed.
 //!
-//! Unpacking a release does not upgrade the node: the link changes only in a first installation, or if `--use` names
-//! the release. So a node that restarts for any other reason keeps its release.
+//! Unpacking a release does not upgrade the node: the link changes only in a first installation, after an upgrade, or
+//! if `--use` names the release. So a node that restarts for any other reason keeps its release.
 //!
 //! Only regular files and directories below one top directory are accepted. A release contains nothing else, and an
 //! archive could use links or `..` to write outside its directory.
@@ -16,11 +16,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::checks::used_paths::used_paths;
 use crate::machine::kafka_jar;
-use crate::machine::last_broker::{chosen_file, read_release};
+use crate::machine::last_broker::{chosen_file, offsets_file, read_release};
 use crate::machine::programs::Programs;
 use crate::model::{MigrationPhase, Release, Version};
-use crate::plan::features::suits;
+use crate::plan::features::{may_change, suits};
 
 use super::Machine;
 use super::step::{Action, Outcome, SetupStep, State};
@@ -54,9 +55,19 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     let link = fs::read_link(&place).ok();
     let jars = fs::read_dir(place.join("libs")).into_iter().flatten().flatten();
     let version = jars.into_iter().find_map(|jar| kafka_jar(jar.file_name().to_str()?).map(str::to_owned));
+    if let Some(wanted) = &request.release {
+        let present = chosen(machine).map(|chosen| chosen.kafka).or(version.clone()).unwrap_or_default();
+        let ran_kafka_4 = machine.root.at(offsets_file(machine.config)).exists();
+        if let Err(detail) = may_change(machine.config.uses_controllers(), ran_kafka_4, &present, wanted) {
+            return vec![step(format!("Kafka {wanted}"), State::Cannot, detail)];
+        }
+    }
     let Some(path) = &request.archive else {
         if let Some(wanted) = &request.release {
             return vec![switch_to(machine, wanted, link.as_deref())];
+        }
+        if let Some(step) = follow_upgrade(machine, version.as_deref(), link.as_deref()) {
+            return vec![step];
         }
         let (state, detail) = match (version, link) {
             (Some(version), link) => {
@@ -165,6 +176,54 @@ fn chosen(machine: &Machine<'_>) -> Option<Release> {
     read_release(&fs::read(machine.root.at(chosen_file(machine.config))).ok()?)
 }
 
+/// Makes `[kafka] home` a link to the release that an upgrade has chosen, so that the tools in `bin` are those of that
+/// release. The old one stays beside it under its version, where `upgrade --back` finds it. `None` if there is nothing
+/// to do.
+fn follow_upgrade(machine: &Machine<'_>, old: Option<&str>, link: Option<&Path>) -> Option<SetupStep> {
+    let (home, old) = (&machine.config.kafka.home, old?);
+    let chosen =
+        chosen(machine).filter(|it| it.kafka != old && it.phase().is_none_or(|phase| phase == MigrationPhase::Done))?;
+    let [target, aside] = [&chosen.kafka, old].map(|version| home.with_file_name(format!("kafka-{version}")));
+    // A `home` with the version in its name is the place of that release.
+    if !machine.root.at(&target).is_dir() || aside == *home {
+        return None;
+    }
+    let mut step = link_step(home, link, &target);
+    step.warnings.clear();
+    let left = |why: String| {
+        Some(SetupStep::new(
+            step.what.clone(),
+            step.why.clone(),
+            State::Left,
+            format!("the services run Kafka {}, but {why}", chosen.kafka),
+        ))
+    };
+    let has_aside = fs::symlink_metadata(machine.root.at(&aside)).is_ok();
+    if let Some(used) = used_paths(machine.config).iter().find(|used| used.path.starts_with(home) && used.path != *home)
+    {
+        return left(format!("the configuration uses {}, so {} stays as it is", used.path.display(), home.display()));
+    }
+    let keep = match (link, has_aside) {
+        (Some(_), true) => None,
+        (Some(link), false) => Some(Action::run(&[
+            "ln",
+            "--symbolic",
+            "--no-dereference",
+            &link.to_string_lossy(),
+            &aside.to_string_lossy(),
+        ])),
+        (None, false) => Some(Action::Rename(home.clone(), aside.clone())),
+        (None, true) => return left(format!("{} is not a link, and {} exists too", home.display(), aside.display())),
+    };
+    step.actions.splice(..0, keep);
+    step.words = format!(
+        "kafka-node upgrade has switched this node to Kafka {}; Kafka {old} stays in {}",
+        chosen.kafka,
+        aside.display()
+    );
+    Some(step)
+}
+
 /// Switches the node to a release that was unpacked before.
 fn switch_to(machine: &Machine<'_>, wanted: &str, link: Option<&Path>) -> SetupStep {
     let home = &machine.config.kafka.home;
@@ -202,7 +261,8 @@ fn forget_chosen(machine: &Machine<'_>, wanted: &str, mut step: SetupStep) -> Se
                 let change = || Action::run(&["sed", "--in-place", &format!("s/^kafka=.*/kafka={wanted}/"), &file]);
                 current.is_some_and(|release| release.kafka != wanted).then(change)
             }
-            None => Some(Action::run(&["rm", "--force", &file])),
+            // Without the file, the node would ask the cluster for its release.
+            None => current.map(|_| Action::run(&["sed", "--in-place", "/^[^#]/d", &file])),
             Some(_) => {
                 let why = "setup cannot change the Kafka version while kafka-node upgrade migrates the cluster from ZooKeeper";
                 return SetupStep::new(

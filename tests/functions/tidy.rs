@@ -55,6 +55,7 @@ const EFFECTS: &[&str] = &[
     "ToSocketAddrs",
     "Instant",
     "SystemTime",
+    "Deadline",
     "tokio::",
     "nix::",
     ".await",

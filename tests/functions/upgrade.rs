@@ -1,13 +1,19 @@
 //! The decisions of an upgrade one by one: plans as text, the tasks of each stage, and what is refused.
 //! `tests/sim/upgrade.rs` runs them together.
 
+mod releases;
+
 use kafka_node::cluster::documents::roll::RollState;
-use kafka_node::model::{MigrationPhase, NodeName, Release, UpgradeWork};
+use kafka_node::cluster::store::Procedure;
+use kafka_node::model::{MigrationPhase, NodeName, Release, StepResult, UpgradeWork};
 use kafka_node::plan::inter_broker::{BrokerProtocol, InterBroker};
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
+use kafka_node::upgrade::stages::order::Order;
 use kafka_node::upgrade::stages::refusal::Refusal;
+use kafka_node::upgrade::stages::release_check::CheckAnswer;
 use kafka_node::upgrade::stages::stage::{MigrationPath, Stage, oldest_return, target};
-use kafka_node::upgrade::work::planning::start;
+use kafka_node::upgrade::stages::step::{Change, Proof, Task};
+use kafka_node::upgrade::work::planning::{Known, Question, Request, Unplanned, plan, start};
 use kafka_node::upgrade::work::tasks::Work;
 
 const CAREFUL: MigrationPath<'_> =
@@ -29,6 +35,9 @@ fn walk(mut upgrade: Upgrade) -> (String, Vec<Upgrade>) {
         all.push(upgrade.clone());
         let tasks = |kind| work(kind, &upgrade).tasks(&nodes);
         text += &format!("{stage}\n  begin: {:?}\n", tasks(UpgradeWork::Begin));
+        if upgrade.must_rewrite() {
+            text += &format!("  each node: {:?}\n", tasks(UpgradeWork::Withdraw));
+        }
         if let Some((_, next)) = upgrade.steps(&nodes).pop() {
             text += &format!("  complete: {:?}\n", tasks(UpgradeWork::Complete));
             upgrade.nodes[0].runs = next;
@@ -39,7 +48,7 @@ fn walk(mut upgrade: Upgrade) -> (String, Vec<Upgrade>) {
 }
 
 fn migration() -> Upgrade {
-    Upgrade::migrate(CAREFUL, vec![("n1".to_owned(), release("2.6.0", "2.5"))], 3600)
+    Upgrade { through: true, ..Upgrade::migrate(CAREFUL, vec![("n1".to_owned(), release("2.6.0", "2.5"))], 3600) }
 }
 
 /// The way back from the moment at which the broker uses the controllers.
@@ -124,4 +133,88 @@ fn no_way_back_leads_to_a_release_that_cannot_read_the_offsets_of_kafka_4() {
 
 fn broker_restarts(plan: &str) -> u32 {
     plan.lines().filter_map(|line| line.strip_suffix(" restarts")?.rsplit(' ').next()?.parse::<u32>().ok()).sum()
+}
+
+#[test]
+fn the_status_shows_why_a_step_does_not_advance_until_it_does() {
+    let (begin, at) = (work(UpgradeWork::Begin, &migration()), "2026-01-01T02:00:00Z");
+    let other = Work { node: NodeName::new("n2"), ..begin.clone() };
+    let lines =
+        |doc: &UpgradeDoc| doc.upgrade.as_ref().expect("an upgrade").lines(None, "2026-01-01T02:05:00Z").join("\n");
+    let failed = begin.report(&UpgradeDoc { check: None, upgrade: Some(migration()) }, Some("no\nquorum"), at);
+    assert!(lines(&failed).contains("(5m 0s ago), as n1 reports: no quorum"), "{}", lines(&failed));
+    assert_eq!(other.report(&failed, Some("another reason"), "later"), failed, "the nodes do not take turns");
+    assert_eq!(begin.report(&failed, Some("no\nquorum"), "later"), failed, "the same error is written once");
+    assert!(!lines(&other.report(&failed, None, at)).contains("reports"));
+    assert!(!lines(&other.record(Change::Complete, &failed, at).expect("it runs")).contains("reports"));
+}
+
+#[test]
+fn the_dual_write_is_watched_while_the_upgrade_waits_for_an_operator() {
+    let mut waits = walk(migration()).1.into_iter().find(|it| it.stages[it.done] == Stage::Documents).expect("a stage");
+    (waits.through, waits.nodes[0].prepared) = (false, true);
+    let (doc, node) = (UpgradeDoc { check: None, upgrade: Some(waits.clone()) }, NodeName::new("n1"));
+    let task = doc.seen_by(&node, None).and_then(|seen| seen.task).expect("a task");
+    assert!(task.only_watches() && task.after_seconds > 0, "{task:?}");
+    assert_eq!(work(task.work, &waits).tasks(&[node]), [Task::Prove(Proof::Written)]);
+}
+
+#[test]
+fn a_node_finds_its_release_in_the_documents_at_every_point_of_an_upgrade() {
+    let (upgrade, node) = (migration(), NodeName::new("n1"));
+    let roll = work(UpgradeWork::Begin, &upgrade).new_roll(std::slice::from_ref(&node), "");
+    let begun = roll.record(&node, &roll.id, &StepResult::Began, "boot", "life", "").expect("its turn");
+    let kafka = |upgrade: &Upgrade, node, roll| upgrade.release_of(&NodeName::new(node), roll).map(|it| it.kafka);
+    assert_eq!(kafka(&upgrade, "n1", Some(&roll)).as_deref(), Some("2.6.0"));
+    assert_eq!(kafka(&upgrade, "n1", Some(&begun)).as_deref(), Some("3.9.1"));
+    assert_eq!(kafka(&upgrade, "new", None), None);
+    assert_eq!(kafka(&Upgrade { state: RollState::Done, ..upgrade }, "new", None).as_deref(), Some("4.4.0"));
+}
+
+#[test]
+fn a_release_that_cannot_read_the_data_of_the_cluster_is_refused() {
+    let planned = |to: Option<&str>, runs: &str, kraft: bool, ran_kafka_4, last| {
+        let runs = Release { kafka: runs.to_owned(), ..Release::default() };
+        let answers = vec![CheckAnswer { node: "n1".to_owned(), runs, ran_kafka_4, ..CheckAnswer::default() }];
+        let question = Question { kafka: to.unwrap_or_default().to_owned(), cluster: None };
+        let mut known = Known { last, has_zookeeper: !kraft, uses_controllers: kraft, ..Known::default() };
+        (known.answers, known.features) = ([(question, answers)].into(), Some(Default::default()));
+        match plan(&Request { to: to.map(str::to_owned), ..Request::default() }, &known) {
+            Ok(_) => String::new(),
+            Err(Unplanned::Refused(refusal)) => refusal.to_string(),
+            Err(Unplanned::Needs(need)) => format!("needs {need:?}"),
+        }
+    };
+    for to in ["3.0.2", "3.6.2", "3.8.1"] {
+        assert!(planned(Some(to), "3.9.1", true, false, None).contains("cannot read the KRaft metadata"), "{to}");
+    }
+    assert_eq!(planned(Some("3.7.2"), "3.7.1", true, false, None), "", "a cluster that runs it may stay on its line");
+    assert!(planned(Some("3.4.1"), "3.9.1", false, true, None).contains("cannot read the consumer offsets"));
+    assert_eq!(planned(Some("3.5.2"), "3.9.1", false, true, None), "");
+    assert_eq!(planned(Some("2.6.0"), "3.9.1", false, false, None), "");
+    let migrated = Upgrade { from: release("3.6.2", "3.6"), leaves_zookeeper: true, ..migration() };
+    assert_eq!(planned(None, "4.4.0", true, false, Some(migrated)), Refusal::NoWayBack.to_string());
+}
+
+#[test]
+fn a_pause_just_before_the_first_controller_stops_does_not_leave_the_cluster_without_one() {
+    let copying = walk(migration()).1[3].nodes[0].runs.clone();
+    let nodes = ["n1", "n2", "n3"].map(|node| (node.to_owned(), copying.clone())).into();
+    let mut upgrade = Upgrade::withdraw(release("2.6.0", "2.5"), nodes, 0).expect("a way back");
+    upgrade.nodes.iter_mut().for_each(|node| node.prepared = true);
+    let doc = UpgradeDoc { check: None, upgrade: Some(upgrade.pause("root").enter(&NodeName::new("n1"))) };
+    let task = doc.seen_by(&NodeName::new("n2"), None).and_then(|seen| seen.task);
+    assert_eq!(task.map(|task| task.work), Some(UpgradeWork::Withdraw));
+    assert!(Order::Resume { agrees: false }.check(&doc, None, "root").is_ok());
+}
+
+#[test]
+fn any_node_ends_the_rolling_restart_of_an_aborted_upgrade() {
+    let nodes = [NodeName::new("n1")];
+    let (roll, aborted) = (work(UpgradeWork::Begin, &migration()).new_roll(&nodes, ""), migration().abort("root"));
+    let doc = UpgradeDoc { check: None, upgrade: Some(aborted.clone()) };
+    let task = doc.seen_by(&nodes[0], Some(&roll)).and_then(|seen| seen.task).expect("a task");
+    let work = Work { roll: Some(roll.clone()), ..work(task.work, &aborted) };
+    assert_eq!(work.tasks(&nodes), [Task::FollowOperator]);
+    assert!(work.follow_operator(&doc, &roll).is_ok_and(|roll| roll.is_over()));
 }

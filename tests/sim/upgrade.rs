@@ -40,6 +40,8 @@ struct Node {
     life: u32,
     /// The version of Kafka for which the node has last made class data archives.
     archived: String,
+    /// Its broker has run Kafka 4 while the cluster had ZooKeeper.
+    ran_kafka_4: bool,
     /// What its child process is doing, and the tasks that are left.
     work: Option<(Work, VecDeque<Task>)>,
 }
@@ -55,6 +57,10 @@ struct World {
     copied: bool,
     /// ZooKeeper has every change that the controllers have decided.
     is_written: bool,
+    /// The active controller has lost a write to ZooKeeper, and nothing shows that.
+    has_lost_write: bool,
+    /// The topic for the shared documents exists.
+    has_topic: bool,
     /// The znodes of the controllers exist, so no broker can become the controller.
     has_znodes: bool,
     /// The stages for which a copy of ZooKeeper's data was made.
@@ -85,6 +91,7 @@ impl World {
             boot: 0,
             life: 0,
             archived: String::new(),
+            ran_kafka_4: false,
             work: None,
         };
         World {
@@ -95,6 +102,8 @@ impl World {
             steps: vec![(0, 1); size],
             copied: false,
             is_written: true,
+            has_lost_write: false,
+            has_topic: false,
             has_znodes: false,
             copies: Vec::new(),
             agreed: false,
@@ -191,6 +200,7 @@ impl World {
         let answer = |node: &Node| CheckAnswer {
             node: node.name.to_string(),
             runs: node.runs.clone(),
+            ran_kafka_4: node.ran_kafka_4,
             ..CheckAnswer::default()
         };
         loop {
@@ -210,7 +220,7 @@ impl World {
 
     fn run(&mut self) -> Result<(), String> {
         for _ in 0..EVENTS {
-            let at = self.rng.below(self.nodes.len() as u64) as usize;
+            let (at, before) = (self.rng.below(self.nodes.len() as u64) as usize, self.story.len());
             match self.rng.below(300) {
                 0..4 => self.operate(),
                 4..7 => self.fail(at),
@@ -218,7 +228,9 @@ impl World {
                 25..220 => self.work(at),
                 _ => self.follow(at),
             }
-            self.check()?;
+            if self.story.len() > before {
+                self.check()?;
+            }
         }
         // The operator resumes, and nothing fails any more.
         for _ in 0..2000 {
@@ -273,7 +285,9 @@ fn upgrades_hold_their_invariants_whatever_fails() {
 #[test]
 fn a_task_that_is_left_out_breaks_an_invariant() {
     type Flaw = (fn(&Task) -> bool, &'static str);
-    let flaws: [Flaw; 8] = [
+    let flaws: [Flaw; 10] = [
+        (|task| *task == Task::ChangeController, "ZooKeeper lacked a write"),
+        (|task| *task == Task::MakeTopic, "before the topic existed"),
         (|task| *task == Task::Prove(Proof::Phase(MigrationPhase::Copying)), "before the metadata was copied"),
         (|task| *task == Task::Prove(Proof::SameMetadata), "while its metadata differed"),
         (|task| *task == Task::Prove(Proof::MayWithdraw), "before ZooKeeper had its last changes"),

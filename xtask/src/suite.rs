@@ -12,16 +12,17 @@ use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::cargo::{self, cargo};
-use crate::fetch;
-use crate::process;
 use crate::task::{KAFKA_3, KAFKA_4, Task, check_interrupt, name, seconds};
-use crate::testbed;
+use crate::{fetch, process, testbed};
 
 /// The test programs that the step `test` runs. `kafka` and `sim` have steps of their own.
 const QUICK: [&str; 3] = ["functions", "processes", "system"];
 /// The modules of the program `kafka` with whole clusters.
 const CLUSTERS: &str = "cluster::";
 const LONG: &str = "cluster::long::";
+
+/// A release between the oldest and the newest one with ZooKeeper, from which one upgrade starts.
+const KAFKA_3_7: &str = "3.7.2";
 
 /// The options of `cargo xtask test`.
 #[derive(Debug, Args)]
@@ -153,12 +154,13 @@ fn on_kafka(task: &Task, filter: &[&str]) -> Result<Command> {
 }
 
 /// Downloads what the tests on real JVMs need, and returns the environment variables that tell them the paths.
-fn fetch_all(task: &Task) -> Result<[(&'static str, PathBuf); 6]> {
+fn fetch_all(task: &Task) -> Result<[(&'static str, PathBuf); 7]> {
     let kafka_home = fetch::fetch(task)?.kafka_home;
     fetch::programs(task, &[fetch::RPMBUILD, fetch::GROFF, fetch::JOURNALCTL], "the tests need them")?;
     Ok([
         ("KAFKA_NODE_TEST_KAFKA_HOME", kafka_home),
         ("KAFKA_NODE_TEST_KAFKA_3_HOME", fetch::release(task, KAFKA_3)?.kafka_home),
+        ("KAFKA_NODE_TEST_KAFKA_3_7_HOME", fetch::release(task, KAFKA_3_7)?.kafka_home),
         ("KAFKA_NODE_TEST_KAFKA_4_HOME", fetch::release(task, KAFKA_4)?.kafka_home),
         ("KAFKA_NODE_TEST_JAVA_11", fetch::java(task, 11)?),
         ("KAFKA_NODE_TEST_JAVA_17", fetch::java(task, 17)?),

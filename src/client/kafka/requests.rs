@@ -77,6 +77,8 @@ pub struct ClusterMetadata {
     /// The live brokers and their addresses (`host:port`).
     pub brokers: BTreeMap<BrokerId, String>,
     pub controller: Option<BrokerId>,
+    /// The id of the cluster, if a broker has reported it.
+    pub id: Option<String>,
     /// The requested topics, if they exist.
     pub topics: BTreeMap<String, Topic>,
     /// Topics for which the broker returned only this error.
@@ -140,7 +142,8 @@ impl BrokerClient {
         };
         let brokers = answer.brokers.iter().map(|b| (BrokerId(b.node_id.0), address(&b.host, b.port))).collect();
         let controller = some_broker(answer.controller_id.0);
-        let mut cluster = ClusterMetadata { brokers, controller, ..ClusterMetadata::default() };
+        let id = answer.cluster_id.as_ref().map(|id| id.as_str().to_owned());
+        let mut cluster = ClusterMetadata { brokers, controller, id, ..ClusterMetadata::default() };
         for topic in answer.topics {
             let name = topic.name.as_ref().map(|name| name.as_str().to_owned()).unwrap_or_default();
             match self.check_code(METADATA, topic.error_code, None) {

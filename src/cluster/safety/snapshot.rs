@@ -34,6 +34,7 @@ use crate::config::{Config, Node};
 use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, PartitionSeen, QuorumAnswer, Role};
 
+use super::dual_write::await_written;
 use super::failover::judge_failover;
 use super::verdict::{BrokerSeen, ClusterSnapshot, MemberSeen, MemberState, NodeSeen, TopicSeen};
 use super::zookeeper_topics;
@@ -41,6 +42,8 @@ use super::zookeeper_topics;
 /// The time limit for the reply of a quorum member. The reply needs no quorum and normally arrives within a
 /// millisecond.
 const MEMBER_LIMIT: Duration = Duration::from_secs(3);
+/// How long the controllers may take to write a change to ZooKeeper during a migration. It usually takes milliseconds.
+const WRITE_LIMIT: Duration = Duration::from_secs(3);
 /// The time limit for the list of brokers and supervisors, which does not grow with the number of partitions.
 const REGISTERED_LIMIT: Duration = Duration::from_secs(20);
 /// Topics in one DescribeConfigs request. The broker reads each of them from ZooKeeper, one after the other.
@@ -65,6 +68,14 @@ pub async fn read_snapshot(config: &Config, limit: Duration) -> ClusterSnapshot 
         let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));
         let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |partition| (topic, partition)));
         view.unread.extend(correct_isrs(&store, partitions, deadline).await.err());
+    }
+    // After the move of the documents, the controllers leave ZooKeeper one after the other.
+    if config.phase() >= Some(MigrationPhase::Copying)
+        && has_controllers
+        && !store.has_moved()
+        && !leads(deciding).await
+    {
+        view.unread.extend(await_written(config, deadline.left().min(WRITE_LIMIT)).await.err());
     }
     store.close().await;
     view.members = members;
@@ -116,6 +127,12 @@ async fn deciding(config: &Config) -> &Config {
         return config;
     };
     if quorum::leader(&Controller::all(other), MEMBER_LIMIT).await.is_some() { other } else { config }
+}
+
+/// Whether this node has the active controller. Its restart ends a dual write that stands still.
+async fn leads(config: &Config) -> bool {
+    let leader = quorum::leader(&Controller::all(config), MEMBER_LIMIT).await;
+    leader.is_some_and(|(_, seen)| config.this_node().roles.controller && seen.leader == config.this_node().controller)
 }
 
 fn add_registered(view: &mut ClusterSnapshot, config: &Config, registered: Registered) {

@@ -49,11 +49,17 @@ pub(crate) fn has_moved(client: &Client) -> impl Future<Output = Result<bool, St
 }
 
 impl Store {
+    /// Creates the topic to which the documents will move, within `limit`.
+    pub async fn make_topic(&self, limit: Duration) -> Result<(), StoreError> {
+        let Store::Moving(_, topic) = self else { return Ok(()) };
+        topic.change(limit, LOCK, |_| Ok((None, ()))).await
+    }
+
     /// Moves the documents to the topic, within `limit`. Does nothing if they are there.
     pub async fn move_to_topic(&self, limit: Duration) -> Result<(), StoreError> {
         let Store::Moving(session, topic) = self else { return Ok(()) };
         // If the topic cannot be created, the documents stay where they are.
-        topic.change(limit, LOCK, |_| Ok((None, ()))).await?;
+        self.make_topic(limit).await?;
         if session.begin_move(limit).await? {
             return Ok(());
         }

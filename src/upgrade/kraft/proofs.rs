@@ -17,30 +17,30 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial::{self, NoConnection};
 use crate::client::kafka::broker::BrokerClient;
 use crate::client::kafka::quorum::{self, Controller};
 use crate::client::zookeeper::session::{ZooKeeperError, ZooKeeperSession};
+use crate::cluster::safety::dual_write::{MIGRATION, MigrationZnode, await_written};
 use crate::config::{Config, Node};
-use crate::machine::deadline::Deadline;
+use crate::machine::deadline::{Deadline, poll};
 use crate::model::{MigrationPhase, Role};
 
 use super::inventory::{self, TopicZnode};
 
 const CONTROLLER: &str = "/controller";
 const CONTROLLER_EPOCH: &str = "/controller_epoch";
-const MIGRATION: &str = "/migration";
 const CLUSTER_ID: &str = "/cluster/id";
 /// The feature that every KRaft cluster has.
 const METADATA_VERSION: &str = "metadata.version";
 /// `kraftControllerEpoch` if a broker is the controller.
 const NO_EPOCH: i64 = -1;
+/// The pause between two looks at the result of an election.
+const ELECTION_PAUSE: Duration = Duration::from_millis(200);
 const CONTROLLER_LIMIT: Duration = Duration::from_secs(1);
-/// The pause between two looks at what the controllers have written.
-const WRITE_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Deserialize)]
 struct ControllerZnode {
@@ -54,13 +54,6 @@ impl ControllerZnode {
     fn is_kraft(&self) -> bool {
         self.epoch.is_some_and(|epoch| epoch != NO_EPOCH)
     }
-}
-
-#[derive(Debug, Deserialize)]
-struct MigrationZnode {
-    kraft_metadata_offset: i64,
-    kraft_metadata_epoch: i64,
-    kraft_controller_epoch: i64,
 }
 
 #[derive(Debug, Deserialize)]
@@ -121,32 +114,6 @@ pub async fn check(config: &Config, phase: MigrationPhase, limit: Duration) -> R
     }
 }
 
-/// Waits, within `limit`, until ZooKeeper has every change that the controllers have decided until now. They write it a
-/// moment later, and a broker that becomes the controller again trusts ZooKeeper: with an old list of in-sync replicas
-/// it could elect a leader that lacks records.
-pub async fn await_written(config: &Config, limit: Duration) -> Result<(), String> {
-    let deadline = Deadline::after(limit);
-    let controllers = config.with_controllers().map(Controller::all).unwrap_or_default();
-    let Some((_, seen)) = quorum::leader(&controllers, deadline.left() / 2).await else {
-        return Ok(()); // without an active controller nothing more is written
-    };
-    with_session(config, async |session| {
-        loop {
-            let written: Option<MigrationZnode> = read(session, MIGRATION, deadline.left()).await?;
-            let offset = written.map_or(-1, |it| it.kraft_metadata_offset);
-            // A negative offset means that they have not copied the metadata, and decide nothing yet.
-            if offset < 0 || offset + 1 >= seen.high_watermark {
-                return Ok(());
-            }
-            missing(deadline.left() > WRITE_PAUSE, || {
-                "the controllers have not written their last changes to ZooKeeper yet".to_owned()
-            })?;
-            sleep(WRITE_PAUSE).await;
-        }
-    })
-    .await
-}
-
 /// Checks, within `limit`, whether the controller of this node can stop for good, because the migration is given up.
 /// The active one stops last: without the others it can decide nothing more, but it still writes the last changes to
 /// ZooKeeper.
@@ -164,6 +131,25 @@ pub async fn may_withdraw(config: &Config, limit: Duration) -> Result<(), String
         have_no_quorum(config).await?;
     }
     await_written(config, deadline.left()).await
+}
+
+/// Lets the controllers elect a leader again, within `limit`, as the active one does when it stops. Returns what
+/// happened; `None` if there is no active controller, or no other one.
+pub async fn change_controller(config: &Config, limit: Duration) -> Result<Option<String>, String> {
+    let Some(config) = config.with_controllers() else { return Ok(None) };
+    let (deadline, all) = (Deadline::after(limit), Controller::all(config));
+    let before = quorum::leader(&all, deadline.left() / 4).await.filter(|_| all.len() > 1);
+    let Some((_, before)) = before else { return Ok(None) };
+    quorum::end_epoch(&all, config.cluster_id().unwrap_or_default(), before.leader, before.epoch, CONTROLLER_LIMIT)
+        .await?;
+    let elected = async || {
+        let now = quorum::leader(&all, CONTROLLER_LIMIT).await.filter(|(_, now)| now.epoch > before.epoch);
+        now.ok_or_else(|| "the controllers have not elected a new active controller yet".to_owned())
+    };
+    let (address, _) = poll(deadline, ELECTION_PAUSE, elected).await?;
+    Ok(Some(format!(
+        "the controller at {address} was elected, so that it writes all metadata to ZooKeeper again before the way back"
+    )))
 }
 
 /// Deletes what the controllers of an attempt have left in ZooKeeper, within `limit`, so that a broker becomes the

@@ -24,6 +24,8 @@ use super::stage::{self, MigrationPath, Stage};
 /// The highest number of nodes in a cluster: ids go up to 255.
 const MAX_NODES: usize = 255;
 const MAX_STAGES: usize = 16;
+/// How often the dual write is checked while the upgrade waits for an operator.
+const WATCH_SECONDS: u64 = 60;
 const WHAT: &str = "the upgrade";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +64,22 @@ pub struct Upgrade {
     /// When the last stage was complete.
     pub at: String,
     pub nodes: Vec<NodeProgress>,
+    /// Why the next stage does not advance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<Obstacle>,
+    /// Another controller has become the active one for the next stage, and has written all metadata to ZooKeeper
+    /// again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rewritten: bool,
+}
+
+/// The error of a task that a node repeats.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Obstacle {
+    pub node: String,
+    pub reason: String,
+    /// When the task first failed.
+    pub since: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,7 +134,7 @@ impl Procedure for UpgradeDoc {
                 task: Some(task),
             });
         }
-        let upgrade = self.upgrade.as_ref().filter(|upgrade| !upgrade.is_over(roll))?;
+        let upgrade = self.upgrade.as_ref().filter(|upgrade| !upgrade.is_over(roll) || upgrade.is_disobeyed(roll))?;
         Some(UpgradeSeen {
             to: upgrade.to.kafka.clone(),
             stages: upgrade.stages.len(),
@@ -197,6 +215,8 @@ impl Upgrade {
             done: 0,
             at: String::new(),
             nodes: nodes.collect(),
+            obstacle: None,
+            rewritten: false,
         }
     }
 
@@ -267,6 +287,15 @@ impl Upgrade {
         waits && self.state == RollState::Running
     }
 
+    /// What `node` runs at this point of the upgrade; `None` if that is not known. A node that was added since runs
+    /// what all others run.
+    pub fn release_of(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<Release> {
+        let step = self.own_roll(roll).and_then(|roll| roll.steps.iter().find(|step| step.node == node.as_str()));
+        let begun = step.filter(|step| step.state != StepState::Waiting).and_then(|step| step.release.as_ref());
+        let before = self.nodes.iter().find(|progress| progress.node == node.as_str()).map(|progress| &progress.runs);
+        begun.or(before).or((self.state == RollState::Done).then_some(&self.to)).cloned()
+    }
+
     /// The id of the rolling restart that carries out the next stage.
     pub fn roll_id(&self) -> String {
         format!("{}.{}", self.id, self.done + 1)
@@ -280,6 +309,13 @@ impl Upgrade {
     pub fn current_state<'a>(&'a self, roll: Option<&'a RollDoc>) -> &'a RollState {
         let own = self.own_roll(roll).map(|roll| &roll.state);
         own.filter(|state| **state != RollState::Done && self.state == RollState::Running).unwrap_or(&self.state)
+    }
+
+    /// An operator has paused or aborted the upgrade, but its rolling restart runs: the node that began it at that
+    /// moment has crashed.
+    pub fn is_disobeyed(&self, roll: Option<&RollDoc>) -> bool {
+        let is_halted = matches!(self.state, RollState::Paused { .. } | RollState::Aborted { .. });
+        is_halted && self.own_roll(roll).is_some_and(|roll| roll.state == RollState::Running)
     }
 
     /// Whether another upgrade may replace this one.
@@ -311,6 +347,13 @@ impl Upgrade {
         self.withdraws().is_some_and(|stage| (1..self.nodes.len()).contains(&self.missing(stage)))
     }
 
+    /// The controllers are about to stop for the way back, and ZooKeeper may lack one of their changes. An active
+    /// controller never repeats a write that has failed; only its successor compares all metadata with ZooKeeper
+    /// (`KRaftMigrationDriver`, Kafka 3.9.1).
+    pub fn must_rewrite(&self) -> bool {
+        !self.rewritten && self.withdraws().is_some_and(|stage| self.missing(stage) == self.nodes.len())
+    }
+
     /// How many nodes have not entered this stage yet.
     fn missing(&self, stage: &Stage) -> usize {
         self.nodes.iter().filter(|progress| stage.after(&progress.runs) != progress.runs).count()
@@ -319,13 +362,22 @@ impl Upgrade {
     fn task(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<UpgradeTask> {
         let own = self.nodes.iter().find(|progress| progress.node == node.as_str())?;
         let task = |work, after_seconds| Some(UpgradeTask { work, id: self.roll_id(), after_seconds });
+        // A pause that comes just before the first controller stops takes effect when the cluster has a controller
+        // again.
+        let stops_controllers = self.withdraws().is_some_and(|stage| self.missing(stage) < self.nodes.len());
         match (&self.state, self.own_roll(roll).map(|roll| &roll.state)) {
-            _ if self.state != RollState::Running => None,
+            _ if self.is_disobeyed(roll) => task(UpgradeWork::Begin, 0),
+            _ if self.state != RollState::Running && !stops_controllers => None,
             _ if !own.prepared => task(UpgradeWork::Prepare, 0),
             _ if self.nodes.iter().any(|other| !other.prepared) => None,
             (_, Some(RollState::Done)) => task(UpgradeWork::Complete, 0),
             (_, Some(_)) => None,
-            (_, None) if self.waits_for_operator(roll) => None,
+            (_, None) if self.waits_for_operator(roll) => {
+                let id = format!("{}{}", self.roll_id(), UpgradeTask::WATCH);
+                Some(UpgradeTask { work: UpgradeWork::Begin, id, after_seconds: WATCH_SECONDS })
+            }
+            // One node does it, so that the active controller changes only once.
+            (_, None) if self.must_rewrite() => task(UpgradeWork::Begin, 0).filter(|_| self.nodes.first() == Some(own)),
             (_, None) => match self.withdraws() {
                 Some(stage) if stage.after(&own.runs) != own.runs => task(UpgradeWork::Withdraw, 0),
                 // The rest of the controllers can decide nothing: it is time for a broker to become the controller
@@ -412,7 +464,8 @@ impl Upgrade {
         if self.withdraws().is_some_and(|stage| self.missing(stage) > 0) {
             return self.clone();
         }
-        let mut upgrade = Upgrade { done: self.done + 1, at: at.to_owned(), ..self.clone() };
+        let mut upgrade =
+            Upgrade { done: self.done + 1, at: at.to_owned(), obstacle: None, rewritten: false, ..self.clone() };
         for step in self.own_roll(roll).iter().flat_map(|roll| &roll.steps) {
             if let (StepState::Done { .. }, Some(release)) = (&step.state, &step.release) {
                 let own = upgrade.nodes.iter_mut().filter(|progress| progress.node == step.node);
@@ -439,7 +492,7 @@ impl Upgrade {
     /// waits for that.
     pub fn resume(&self, agrees: bool) -> Upgrade {
         let through = self.through || (agrees && self.waits_for_operator(None));
-        Upgrade { state: RollState::Running, through, ..self.clone() }
+        Upgrade { state: RollState::Running, through, rewritten: false, ..self.clone() }
     }
 
     /// Ends the upgrade. All nodes keep what they run.
@@ -462,6 +515,11 @@ impl Upgrade {
                 None => self.wait(number, now),
             };
             format!("{}. {stage}: {progress}", number + 1)
+        }));
+        // While nodes restart, no node has a task that could fail.
+        let is_current = *state == RollState::Running && self.roll_in_progress(roll).is_none();
+        lines.extend(self.obstacle.iter().filter(|_| is_current).map(|Obstacle { node, reason, since }| {
+            format!("waiting since {}, as {node} reports: {reason}", with_age(since, now))
         }));
         lines.push(format!("way back: {}", self.way_back(roll)));
         lines
@@ -486,6 +544,7 @@ impl Upgrade {
                     with_age(&self.at, now)
                 )
             }
+            _ if self.obstacle.is_some() => "waiting".to_owned(),
             _ => "begins now".to_owned(),
         }
     }

@@ -21,7 +21,7 @@ impl Order {
     /// restart.
     pub fn check<'a>(self, doc: &'a UpgradeDoc, roll: Option<&RollDoc>, by: &str) -> Result<&'a Upgrade, Refusal> {
         let current = doc.upgrade.as_ref().filter(|upgrade| !upgrade.is_over(roll)).ok_or(Refusal::NotInProgress)?;
-        if current.is_stopping_controllers() {
+        if current.is_stopping_controllers() && !matches!(self, Order::Resume { .. }) {
             return Err(Refusal::StoppingControllers);
         }
         current.roll_in_progress(roll).map(|roll| self.on_roll(roll, by)).transpose().map_err(Refusal::Roll)?;

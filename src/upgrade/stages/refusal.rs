@@ -35,13 +35,12 @@ pub enum Refusal {
     Migrating,
     #[error(
         "there is no way back to ZooKeeper any more, because the migration has begun a step that cannot be undone\n  \
-         help: continue the migration: kafka-node upgrade --to VERSION (Kafka 4.0 or later)"
+         help: to continue the migration, or to change the release after it: kafka-node upgrade --to VERSION"
     )]
     NoWayBack,
     #[error(
         "{node} does not know that the cluster is migrating from ZooKeeper; was its machine replaced?\n  \
-         help: copy the file \"release\", which records the phase of the migration, from [paths] state_dir of another node to {node}; \
-         then run on {node}: systemctl restart kafka-node"
+         help: unpack both releases of Kafka on {node} with kafka-node setup --kafka FILE, then run there: systemctl restart kafka-node"
     )]
     LostPhase { node: String },
     #[error("another upgrade was started meanwhile")]

@@ -21,6 +21,10 @@ pub struct CheckAnswer {
     pub node: String,
     /// What the node runs now.
     pub runs: Release,
+    /// Its broker has run Kafka 4 before the end of a migration, so the cluster may have consumer offsets in that
+    /// format.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ran_kafka_4: bool,
     /// Why the node cannot run the release; empty if it can.
     pub problems: Vec<String>,
     /// What the operator should know.

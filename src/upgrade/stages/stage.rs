@@ -15,6 +15,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{Migration, MigrationPhase, Release, RollVerb, Version};
+use crate::plan::features::{UNREADABLE_OFFSETS, reads_offsets_of_kafka_4};
 use crate::plan::inter_broker::{ClusterProtocol, InterBroker, has_standstill};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -239,16 +240,16 @@ pub(crate) fn migration(nodes: &[Release], path: MigrationPath<'_>) -> Vec<Stage
     stages
 }
 
-/// Why the way back may end before the release that the upgrade began with.
-pub const UNREADABLE_OFFSETS: &str = "Kafka before 3.5 cannot read the consumer offsets that Kafka 4 writes";
-
 /// The release that the way back from a migration leads to instead of `from`, if a broker among `nodes` is ahead of its
-/// quorum members. Kafka 4 writes version 4 of `OffsetCommitValue`. A coordinator before 3.5 that finds one loads no
-/// offsets at all, so consumers skip records or read them again.
+/// quorum members.
 pub fn oldest_return<'a>(from: &Release, mut nodes: impl Iterator<Item = &'a Release>) -> Option<Release> {
-    let bridge = nodes.find_map(Release::bridge).filter(|_| Version::of(&from.kafka) < Version::of("3.5"))?;
+    return_to_bridge(from, nodes.find_map(Release::bridge)?)
+}
+
+/// The `bridge` release with ZooKeeper, if `from` cannot read the consumer offsets of Kafka 4.
+pub fn return_to_bridge(from: &Release, bridge: &str) -> Option<Release> {
     let protocol = InterBroker::read(bridge).map(|protocol| protocol.to_string());
-    Some(Release { kafka: bridge.to_owned(), protocol, migration: None })
+    (!reads_offsets_of_kafka_4(&from.kafka)).then(|| Release { kafka: bridge.to_owned(), protocol, migration: None })
 }
 
 /// What a plan with these stages must add about its way back to `from`; empty if nothing.

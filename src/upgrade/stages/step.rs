@@ -42,6 +42,10 @@ pub enum Task {
     ClearZnodes,
     /// Saves a copy of ZooKeeper's data, if there is a ZooKeeper.
     KeepCopy,
+    /// Makes another controller the active one, which then writes all metadata to ZooKeeper again.
+    ChangeController,
+    /// Creates the topic for the shared documents.
+    MakeTopic,
     /// Moves the shared documents from ZooKeeper to the topic.
     MoveDocuments,
 }
@@ -74,6 +78,8 @@ pub enum Change {
     Entered,
     /// There is no way back to ZooKeeper from now on. Fails unless the upgrade is running.
     LeavesZooKeeper,
+    /// The active controller has changed before the way back.
+    Rewritten,
     /// The stage is complete.
     Complete,
 }
@@ -95,7 +101,8 @@ impl Upgrade {
             Stage::Features(kafka) => (Vec::new(), vec![Task::ConfirmRunning, Task::RaiseFeatures(kafka.clone())]),
             Stage::Documents => (
                 vec![Prove(Proof::Phase(MigrationPhase::Brokers)), Prove(Proof::SameMetadata), Task::KeepCopy],
-                vec![Task::Record(Change::LeavesZooKeeper), Task::MoveDocuments],
+                // A policy for topics may refuse this one, and then the way back must still be open.
+                vec![Task::ConfirmRunning, Task::MakeTopic, Task::Record(Change::LeavesZooKeeper), Task::MoveDocuments],
             ),
             Stage::Migration(_) => ([self.before_phase(stage.phase()), vec![Task::KeepCopy]].concat(), Vec::new()),
         };

@@ -2,6 +2,8 @@
 //!
 //! Effects: runs Java, asks this node's supervisor, connects to other nodes.
 
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
 use std::time::Duration;
 
 use tokio::task::spawn_blocking;
@@ -10,7 +12,7 @@ use tokio::time::timeout;
 use crate::client::connection::dial::{self, NoConnection};
 use crate::config::Config;
 use crate::machine::host::{HostRoot, facts};
-use crate::machine::last_broker::{chosen_release, last_run, load_in_phase, release_of};
+use crate::machine::last_broker::{chosen_release, last_run, load_in_phase, offsets_file, release_of};
 use crate::model::{Migration, MigrationPhase, Release, Role};
 use crate::plan::inter_broker::InterBroker;
 use crate::report::ask;
@@ -53,7 +55,11 @@ fn answer_for(config: &Config, check: &ReleaseCheck) -> CheckAnswer {
     let release = |migration| Release { kafka: check.kafka.clone(), protocol: None, migration };
     let report = match &check.cluster {
         // On the way back from a migration, an old release still uses ZooKeeper.
-        None => examine(config, config.with_zookeeper().unwrap_or(config), release(None)),
+        None => {
+            let migration = chosen_release(config).and_then(|chosen| chosen.migration);
+            let migration = migration.filter(|migration| migration.phase == MigrationPhase::Done);
+            examine(config, config.with_zookeeper().unwrap_or(config), release(migration))
+        }
         Some(cluster) => match config.origin.in_phase(Some((MigrationPhase::Done, cluster.clone()))).config() {
             Ok(next) => {
                 let migration = Migration { phase: MigrationPhase::Done, cluster: cluster.clone(), bridge: None };
@@ -73,6 +79,7 @@ fn answer_for(config: &Config, check: &ReleaseCheck) -> CheckAnswer {
     CheckAnswer {
         node: config.this_node().name.to_string(),
         runs: running(config),
+        ran_kafka_4: offsets_file(config).exists(),
         problems: report.problems,
         remarks: report.remarks,
         files: report.files,

@@ -1,27 +1,37 @@
 //! Records the release that this node runs after its next restart.
 //!
-//! Effects: writes a file in `state_dir`; removes the controller's data of an abandoned migration.
+//! Effects: writes files in `state_dir` and in the log directories; removes the controller's data of an abandoned
+//! migration.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::fs;
 use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
 
 use tokio::task::spawn_blocking;
 
 use crate::config::Config;
 use crate::machine::atomic_write::{Durability, write_whole};
-use crate::machine::last_broker::{chosen_file, chosen_release, release_text};
+use crate::machine::background;
+use crate::machine::deadline::Deadline;
+use crate::machine::last_broker::{
+    chosen_file, chosen_release, copies_in_data, offsets_file, read_release, release_text,
+};
 use crate::model::{MigrationPhase, Release};
+use crate::plan::features::UNREADABLE_OFFSETS;
 use crate::upgrade::kraft::former_attempt;
 
+/// How long a data directory may take for one small file.
+const DATA_LIMIT: Duration = Duration::from_secs(3);
 const FILE_MODE: u32 = 0o640;
 
 /// Writes the release that this node runs after its next restart; `None` stands for the one in `[kafka] home`.
 pub async fn choose(config: &Config, release: Option<Release>) -> io::Result<()> {
-    let (path, config) = (chosen_file(config), config.clone());
+    let config = config.clone();
     let write = move || {
-        let Some(release) = release else { return fs::remove_file(&path) };
+        let Some(release) = release else { return fs::remove_file(chosen_file(&config)) };
         // Remove the data of a former migration only when the node first enters this phase: later, its controller has
         // data of the current attempt.
         let is_first_entry = chosen_release(&config).and_then(|chosen| chosen.phase()) < Some(MigrationPhase::Copying);
@@ -30,7 +40,44 @@ pub async fn choose(config: &Config, release: Option<Release>) -> io::Result<()>
         {
             former_attempt::remove(&config, &migration.cluster)?;
         }
-        write_whole(&path, release_text(&release).as_bytes(), FILE_MODE, Durability::PowerCut)
+        save(&config, &release)
     };
     spawn_blocking(write).await?
+}
+
+/// Writes the files that say what this node runs. Blocks.
+pub fn save(config: &Config, release: &Release) -> io::Result<()> {
+    if release.bridge().is_some() {
+        let text = format!("# {UNREADABLE_OFFSETS}, so kafka-node refuses those releases.\n");
+        write_whole(&offsets_file(config), text.as_bytes(), FILE_MODE, Durability::PowerCut)?;
+    }
+    write_whole(&chosen_file(config), release_text(release).as_bytes(), FILE_MODE, Durability::PowerCut)?;
+    copy_to_data(config, release);
+    Ok(())
+}
+
+/// Gives the data of a node that has migrated its copies of the release. A failed disk gets none, and does not delay
+/// the caller for long.
+pub fn copy_to_data(config: &Config, release: &Release) {
+    let (text, deadline) = (release_text(release), Deadline::after(DATA_LIMIT));
+    let write = |path: PathBuf| {
+        let text = text.clone();
+        background::spawn(move || {
+            // A directory without this file may be a mount point without its disk.
+            let is_due = path.with_file_name("meta.properties").exists()
+                && fs::read_to_string(&path).ok().as_ref() != Some(&text);
+            is_due.then(|| write_whole(&path, text.as_bytes(), FILE_MODE, Durability::PowerCut))
+        })
+    };
+    let pending: Vec<_> =
+        copies_in_data(config).filter(|_| release.phase() == Some(MigrationPhase::Done)).map(write).collect();
+    pending.iter().for_each(|write| drop(write.wait(deadline)));
+}
+
+/// The release according to the data of this node, if the node has migrated.
+pub fn read_from_data(config: &Config) -> Option<Release> {
+    let deadline = Deadline::after(DATA_LIMIT);
+    let read = |path: PathBuf| background::spawn(move || read_release(&fs::read(path).ok()?));
+    let pending: Vec<_> = copies_in_data(config).map(read).collect();
+    pending.iter().find_map(|read| read.wait(deadline).flatten())
 }

@@ -8,6 +8,7 @@ use tokio::task::spawn_blocking;
 
 use crate::client::kafka::inter_broker::ask_all;
 use crate::cluster::documents::identity::wall_clock;
+use crate::cluster::safety::dual_write::await_written;
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::order;
 use crate::cluster::store::{CLUSTER_TIMEOUT, Procedure, REQUEST_TIMEOUT, Store, StoreError};
@@ -93,17 +94,28 @@ impl Worker<'_> {
             (Some(kind), _, Some(upgrade)) => {
                 let work = Work { kind, node, upgrade, roll };
                 self.order = self.config.nodes.iter().map(|node| node.name.clone()).collect();
-                for task in work.tasks(&self.order) {
-                    self.execute(&work, &task).await.map_err(|error| match error {
-                        TaskError::Failed(missing) if kind == UpgradeWork::Begin => {
-                            TaskError::Failed(format!("cannot start the step \"{}\": {missing}", work.stage()))
-                        }
-                        error => error,
-                    })?;
+                let done = self.execute_all(&work).await;
+                let error = if let Err(TaskError::Failed(error)) = &done { Some(error.as_str()) } else { None };
+                if error.is_some() || work.upgrade.obstacle.is_some() {
+                    // The journal has the error too.
+                    let _ = store.edit(REQUEST_TIMEOUT, |doc| Ok(work.report(doc, error, &wall_clock()))).await;
                 }
+                done?;
             }
             // Another node was faster.
             (None, ..) | (_, _, None) => {}
+        }
+        Ok(())
+    }
+
+    async fn execute_all(&mut self, work: &Work) -> Result<(), TaskError> {
+        for task in work.tasks(&self.order) {
+            self.execute(work, &task).await.map_err(|error| match error {
+                TaskError::Failed(missing) if work.kind == UpgradeWork::Begin => {
+                    TaskError::Failed(format!("cannot start the step \"{}\": {missing}", work.stage()))
+                }
+                error => error,
+            })?;
         }
         Ok(())
     }
@@ -139,6 +151,12 @@ impl Worker<'_> {
             Task::RaiseFeatures(kafka) => raise(config, kafka, CLUSTER_TIMEOUT).await?,
             Task::ClearZnodes => proofs::clear(config, REQUEST_TIMEOUT).await?,
             Task::KeepCopy => copies::keep(config, &work.upgrade.roll_id()).await?,
+            Task::ChangeController => {
+                if let Some(line) = proofs::change_controller(config, CLUSTER_TIMEOUT).await? {
+                    self.say(work, line);
+                }
+            }
+            Task::MakeTopic => store.make_topic(CLUSTER_TIMEOUT).await?,
             Task::MoveDocuments => store.move_to_topic(CLUSTER_TIMEOUT).await?,
         }
         Ok(())
@@ -150,7 +168,7 @@ impl Worker<'_> {
             Proof::Phase(phase) => proofs::check(config, *phase, CLUSTER_TIMEOUT).await?,
             Proof::NoController => proofs::none_runs(config).await?,
             Proof::SameMetadata => inventory::compare(config, CLUSTER_TIMEOUT).await?,
-            Proof::Written => proofs::await_written(config, CLUSTER_TIMEOUT).await?,
+            Proof::Written => await_written(config, CLUSTER_TIMEOUT).await?,
             Proof::MayWithdraw => proofs::may_withdraw(config, CLUSTER_TIMEOUT).await?,
             Proof::Readable => {
                 let snapshot = read_snapshot(config, CLUSTER_TIMEOUT).await;
@@ -186,7 +204,7 @@ impl Worker<'_> {
             Change::Entered => self.lines.push(
                 "stopping the KRaft controller of this node, because kafka-node upgrade --back has cancelled the migration from ZooKeeper".to_owned(),
             ),
-            Change::Prepared | Change::LeavesZooKeeper => {}
+            Change::Prepared | Change::LeavesZooKeeper | Change::Rewritten => {}
         }
         Ok(())
     }

@@ -7,4 +7,5 @@ pub(crate) mod execute;
 pub(crate) mod features;
 pub mod next_release;
 pub mod planning;
+pub(crate) mod recall;
 pub mod tasks;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use crate::cluster::documents::roll::RollDoc;
 use crate::model::{MigrationPhase, Release, Version};
-use crate::plan::features::{lower_than, newer_than, suits};
+use crate::plan::features::{UNREADABLE_OFFSETS, lower_than, may_change, newer_than, suits};
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use crate::upgrade::stages::refusal::Refusal;
 use crate::upgrade::stages::release_check::{CheckAnswer, obstacles};
-use crate::upgrade::stages::stage::{MigrationPath, UNREADABLE_OFFSETS, oldest_return, target};
+use crate::upgrade::stages::stage::{MigrationPath, oldest_return, return_to_bridge, target};
 
 /// What an operator asks for.
 #[derive(Clone, Debug, Default)]
@@ -89,6 +89,9 @@ impl Request {
     pub fn version<'a>(&'a self, known: &'a Known) -> Result<&'a str, Refusal> {
         let earlier = || known.last.as_ref().map(|last| &last.from.kafka);
         let to = self.to.as_ref().or_else(earlier).ok_or(Refusal::NoEarlierRelease)?;
+        if self.to.is_none() && known.last.as_ref().is_some_and(|last| last.leaves_zookeeper) {
+            return Err(Refusal::NoWayBack);
+        }
         if !known.migrates_for(to) {
             // During a migration an old release still uses ZooKeeper.
             suits(!known.has_zookeeper, to)
@@ -99,6 +102,9 @@ impl Request {
 
     /// The upgrade in progress that this request replaces. Only the way back may do that.
     pub fn replaces<'a>(&self, known: &'a Known, roll: Option<&RollDoc>) -> Result<Option<&'a Upgrade>, Refusal> {
+        if let Some(last) = known.last.as_ref().filter(|last| last.is_disobeyed(roll)) {
+            return Err(Refusal::InProgress { to: last.to.kafka.clone() });
+        }
         match known.last.as_ref().filter(|last| !last.is_over(roll)) {
             Some(current) if self.to.is_some() => Err(Refusal::InProgress { to: current.to.kafka.clone() }),
             current => Ok(current),
@@ -155,6 +161,10 @@ fn change_of_release(
     to: &str,
     answers: &[CheckAnswer],
 ) -> Result<Planned, Unplanned> {
+    for answer in answers {
+        let allowed = may_change(known.uses_controllers, answer.ran_kafka_4, &answer.runs.kafka, to);
+        allowed.map_err(|reason| Refusal::Unsuitable { to: to.to_owned(), reason })?;
+    }
     let none = BTreeMap::new();
     let features =
         if known.uses_controllers { known.features.as_ref().ok_or(Unplanned::Needs(Need::Features))? } else { &none };
@@ -200,7 +210,10 @@ fn withdrawal(known: &Known, to: &str, answers: &[CheckAnswer], undone: &Upgrade
         return Err(Refusal::NoWayBack);
     }
     same_way(answers)?;
-    let oldest = oldest_return(&undone.from, answers.iter().map(|answer| &answer.runs));
+    // After an interrupted way back, no broker may run Kafka 4 any more.
+    let returned =
+        || return_to_bridge(&undone.from, answers.iter().find(|it| it.ran_kafka_4)?.runs.of_quorum_members());
+    let oldest = oldest_return(&undone.from, answers.iter().map(|answer| &answer.runs)).or_else(returned);
     let note =
         |oldest: &Release| format!("the way back ends at Kafka {}, not {to}: {UNREADABLE_OFFSETS}", oldest.kafka);
     let notes = oldest.iter().map(note).collect();

@@ -6,8 +6,11 @@
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::model::{NodeName, Release, UpgradeWork};
 use crate::plan::inter_broker::BrokerProtocol;
-use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
+use crate::upgrade::stages::document::{Obstacle, Upgrade, UpgradeDoc};
 use crate::upgrade::stages::step::{Change, Proof, Task};
+
+/// How much of an error is stored.
+const REASON_CHARS: usize = 450;
 
 /// The work of one node on one stage, decided from the documents as the node has read them.
 #[derive(Clone, Debug)]
@@ -30,8 +33,15 @@ impl Work {
         let (readable, complete) = (Task::Prove(Proof::Readable), Task::Record(Change::Complete));
         match self.kind {
             UpgradeWork::Check => Vec::new(),
+            _ if self.upgrade.is_disobeyed(self.roll.as_ref()) => vec![Task::FollowOperator],
             UpgradeWork::Prepare => {
                 vec![Task::MakeArchives(self.upgrade.next_release().to_owned()), Task::Record(Change::Prepared)]
+            }
+            UpgradeWork::Begin if self.upgrade.waits_for_operator(self.roll.as_ref()) => {
+                vec![Task::Prove(Proof::Written)]
+            }
+            UpgradeWork::Begin if self.upgrade.must_rewrite() => {
+                vec![Task::ChangeController, Task::Record(Change::Rewritten)]
             }
             UpgradeWork::Begin if self.upgrade.steps(nodes).is_empty() => {
                 [step.before, vec![readable], step.at_once, vec![complete]].concat()
@@ -67,6 +77,7 @@ impl Work {
             }
             Change::Entered => upgrade.enter(&self.node),
             Change::LeavesZooKeeper => Upgrade { leaves_zookeeper: true, ..upgrade.clone() },
+            Change::Rewritten => Upgrade { rewritten: true, ..upgrade.clone() },
             Change::Complete => upgrade.complete(self.roll.as_ref(), at),
         }))
     }
@@ -74,6 +85,26 @@ impl Work {
     /// The document after the upgrade has `stopped`.
     pub fn stop(&self, doc: &UpgradeDoc, stopped: &RollState) -> UpgradeDoc {
         self.change(doc, |upgrade| Upgrade { state: stopped.clone(), ..upgrade.clone() })
+    }
+
+    /// The document after this work has ended with `error`, or without one. The first node that has reported an error
+    /// keeps the word, so that nodes do not take turns.
+    pub fn report(&self, doc: &UpgradeDoc, error: Option<&str>, at: &str) -> UpgradeDoc {
+        self.change(doc, |upgrade| {
+            let (node, before) = (self.node.to_string(), upgrade.obstacle.as_ref());
+            let is_own = before.is_none_or(|before| before.node == node);
+            let since = before.map_or(at, |before| &before.since).to_owned();
+            // What the store would cut off or replace would look like a change each time.
+            let reason = error.map(|error| error.replace(char::is_control, " ").chars().take(REASON_CHARS).collect());
+            // Every node can begin and complete a stage, so the success of one ends the error of another.
+            let is_for_all = error.is_none() && matches!(self.kind, UpgradeWork::Begin | UpgradeWork::Complete);
+            let obstacle = if is_own || is_for_all {
+                reason.map(|reason| Obstacle { node, reason, since })
+            } else {
+                before.cloned()
+            };
+            Upgrade { obstacle, ..upgrade.clone() }
+        })
     }
 
     pub fn confirm_running(&self, doc: &UpgradeDoc) -> Result<(), Obsolete> {

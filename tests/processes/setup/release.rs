@@ -242,3 +242,40 @@ fn a_death_while_unpacking_leaves_nothing_half() {
         assert_eq!(jar, "PK kafka", "{when}");
     }
 }
+
+#[test]
+fn after_an_upgrade_setup_links_the_new_release_and_keeps_the_old_one_beside_it() {
+    let uses_home = "[kafka]\nclass_path = [\"/opt/kafka/plugins/*\"]\n";
+    for (old, text, follows) in
+        [("kafka", "", true), ("kafka_2.13-2.6.0", "", true), ("kafka-2.6.0", "", true), ("kafka", uses_home, false)]
+    {
+        let (dir, root) = root();
+        let (opt, chosen) = (dir.path().join("opt"), dir.path().join("var/lib/kafka-node/release"));
+        unpacked(&opt.join(old), "2.6.0");
+        unpacked(&opt.join("kafka-3.9.1"), "3.9.1");
+        if old != "kafka" {
+            std::os::unix::fs::symlink(old, opt.join("kafka")).expect("a link");
+        }
+        fs::create_dir_all(chosen.parent().expect("a directory")).expect("made");
+        fs::write(&chosen, "kafka=3.9.1\n").expect("written");
+        set_up(&config(text), &Request::default(), &root, &mut Fakes::new(&root));
+        assert_eq!(opt.join("kafka/libs/kafka_2.13-3.9.1.jar").exists(), follows, "{old} {text}");
+        let kept = if follows { "kafka-2.6.0" } else { "kafka" };
+        assert!(opt.join(kept).join("libs/kafka_2.13-2.6.0.jar").exists(), "{old} {text}");
+        assert!(chosen.exists(), "the way back needs it");
+    }
+}
+
+#[test]
+fn a_release_that_would_lose_the_consumer_offsets_cannot_be_used() {
+    let (dir, root) = root();
+    unpacked(&dir.path().join("opt/kafka-2.6.0"), "2.6.0");
+    fs::create_dir_all(dir.path().join("var/lib/kafka-node")).expect("made");
+    fs::write(dir.path().join("var/lib/kafka-node/ran-kafka-4"), "").expect("written");
+    let using = Request { release: Some("2.6.0".to_owned()), ..Request::default() };
+    let steps = set_up(&config(""), &using, &root, &mut Fakes::new(&root)).steps;
+    assert!(
+        steps.iter().any(|step| step.state == State::Cannot && step.words.contains("consumer offsets")),
+        "{steps:?}"
+    );
+}

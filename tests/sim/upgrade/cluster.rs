@@ -3,7 +3,7 @@
 use kafka_node::cluster::documents::roll::RollDoc;
 use kafka_node::cluster::store::Procedure;
 use kafka_node::model::{MigrationPhase, NodeName, RollTask, RollVerb, StepResult};
-use kafka_node::upgrade::stages::step::{Proof, Task};
+use kafka_node::upgrade::stages::step::{Change, Proof, Task};
 use kafka_node::upgrade::work::tasks::Work;
 
 use super::{AT, World};
@@ -38,7 +38,15 @@ impl World {
     fn execute(&mut self, at: usize, work: &Work, task: &Task) -> Option<()> {
         match task {
             Task::Prove(proof) => self.confirms(work, proof).then_some(())?,
-            Task::Record(change) => self.doc = work.record(*change, &self.doc, AT).ok()?,
+            Task::Record(change) => {
+                self.doc = work.record(*change, &self.doc, AT).ok()?;
+                self.require(
+                    *change != Change::LeavesZooKeeper || self.has_topic,
+                    "the way back ended before the topic existed",
+                );
+            }
+            Task::ChangeController => self.has_lost_write = false,
+            Task::MakeTopic => self.has_topic = true,
             Task::ConfirmRunning => work.confirm_running(&self.doc).ok()?,
             Task::BeginRoll => self.begin_roll(work)?,
             Task::FollowOperator => self.roll = Some(work.follow_operator(&self.doc, self.roll.as_ref()?).ok()?),
@@ -47,6 +55,10 @@ impl World {
                 self.require(
                     self.is_written || !self.has_majority(),
                     "a controller stopped before ZooKeeper had its last changes",
+                );
+                self.require(
+                    !self.has_lost_write || !self.has_majority(),
+                    "the controllers stopped although ZooKeeper lacked a write",
                 );
                 (self.nodes[at].runs, self.nodes[at].chosen) = (release.clone(), release.clone());
                 self.note_controllers();
@@ -120,6 +132,10 @@ impl World {
         if self.phases().all(|phase| phase >= Some(MigrationPhase::Copying)) {
             (self.copied, self.has_znodes) = (true, true);
         }
+        // The seconds between the change of the active controller and the stop of all controllers are not simulated.
+        let stage = self.doc.upgrade.as_ref().and_then(|upgrade| upgrade.stages.get(upgrade.done)?.phase());
+        let all_run = self.phases().all(|phase| phase >= Some(MigrationPhase::Copying));
+        self.has_lost_write |= all_run && stage != Some(MigrationPhase::Withdrawn) && self.rng.chance(10);
         self.is_written = !(self.copied && self.is_idle() && self.rng.chance(30));
     }
 
@@ -130,6 +146,7 @@ impl World {
 
     fn note_controllers(&mut self) {
         self.copied &= self.has_majority();
+        self.has_lost_write &= self.copied;
     }
 
     fn require(&mut self, is_true: bool, broken: &str) {
@@ -172,6 +189,7 @@ impl World {
     fn restart(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         node.work = None;
+        node.ran_kafka_4 |= node.chosen.bridge().is_some();
         (node.runs, node.life) = (node.chosen.clone(), node.life + 1);
         self.story.push(format!("{} runs {}", node.name, node.runs));
         self.note_controllers();

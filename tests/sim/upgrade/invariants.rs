@@ -63,6 +63,11 @@ impl World {
         if needs_zookeeper.map(|node| node.runs.of_quorum_members()).any(|kafka| kafka == KAFKA_4) {
             return broken("ZooKeeper would have to run from a release that does not contain it");
         }
+        if self.nodes.iter().any(|node| node.ran_kafka_4)
+            && self.nodes.iter().any(|node| node.runs.kafka.as_str() < "3.5")
+        {
+            return broken("a broker runs a release that cannot read the consumer offsets of Kafka 4");
+        }
         if self.moved && !self.agreed {
             return broken("no operator has agreed to the step without a way back");
         }

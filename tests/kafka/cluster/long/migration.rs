@@ -73,5 +73,32 @@ fn a_cluster_with_zookeeper_becomes_one_without_it_and_returns_before_that() {
     assert!(pid_of(&bed.status(1), "zookeeper").is_none());
     assert!(!bed.log_text(1).contains("SIGTERM that kafka-node did not send"), "{}", bed.story(1));
     stop_all_cleanly(&mut bed, &[1]);
+
+    // The node has lost the file that records all that, and `[kafka] home` is still Kafka 2.6.0.
+    fs::remove_file(bed.node_dir(1).join("state/release")).expect("the choice of the upgrade");
+    bed.start(1);
+    assert_eq!(services(&bed), ["controller", "kafka"]);
+    for (options, words) in
+        [(&["--back"][..], "no way back to ZooKeeper"), (&["--to", "3.9.1"], "cannot lower feature levels")]
+    {
+        let (started, said) = say(&bed, 1, &[&["upgrade", "--yes"], options].concat());
+        assert!(!started && said.contains(words) && !said.contains("identity-kraft"), "{said}");
+    }
+    // A migrated cluster can be upgraded again. The next release is this one under another name.
+    let (new, libs) =
+        (bed.config().with_file_name("kafka-4.4.1/libs"), bed.config().with_file_name("kafka-4.4.0/libs"));
+    fs::create_dir_all(&new).expect("a directory");
+    for jar in fs::read_dir(libs).expect("the jars").flatten() {
+        let name = jar.file_name().to_string_lossy().replace("kafka_2.13-4.4.0", "kafka_2.13-4.4.1");
+        if name.contains("4.4.1") {
+            fs::copy(jar.path(), new.join(name)).map(drop)
+        } else {
+            symlink(jar.path(), new.join(name))
+        }
+        .expect("a jar");
+    }
+    let (done, said) = say(&bed, 1, &["upgrade", "--to", "4.4.1", "--yes", "--soak", "0"]);
+    assert!(done && said.contains("done: all nodes run Kafka 4.4.1"), "{said}\n{}", bed.story(1));
+    stop_all_cleanly(&mut bed, &[1]);
     assert_nothing_left(&bed);
 }

@@ -10,6 +10,7 @@ use nix::sys::signal::Signal;
 use crate::cluster::bed::{Bed, pause, pid_of, signal};
 use crate::cluster::claims::say;
 use crate::cluster::{JAVA_17, START, assert_nothing_left, ready, stop_all_cleanly};
+use crate::server_jvm::provided;
 
 /// The time limit of an upgrade of three nodes. It takes a minute on an idle machine.
 const UPGRADE: Duration = Duration::from_secs(300);
@@ -93,6 +94,14 @@ fn one_command_upgrades_all_nodes() {
         assert!(broker(&bed, n).contains(&new), "kafkanode{n}");
         assert!(!properties(&bed, n).contains("\ninter.broker.protocol.version=2.5\n"), "kafkanode{n}");
     }
+    // A node that has lost the choice of the upgrade learns it from the others, although its link is the old one.
+    stop_all_cleanly(&mut bed, &[2]);
+    for file in ["release", "inter-broker-protocol"] {
+        fs::remove_file(bed.node_dir(2).join("state").join(file)).expect("a file of the upgrade");
+    }
+    fs::remove_file(bed.node_dir(2).join("run/server.properties")).expect("the properties of its last run");
+    bed.start(2);
+    assert!(broker(&bed, 2).contains(&new), "{}", bed.story(2));
     // As after `setup --use`, which restarts nothing.
     link(&new);
     fs::remove_file(bed.node_dir(1).join("state/release")).expect("the choice of the upgrade");
@@ -101,5 +110,26 @@ fn one_command_upgrades_all_nodes() {
     // `verify` writes to three replicas and reads from each of them, through each broker.
     assert!(say(&bed, 3, &["verify"]).0, "{}", bed.story(3));
     stop_all_cleanly(&mut bed, &[1, 2, 3]);
+    assert_nothing_left(&bed);
+}
+
+/// Kafka 3.7 has the same requests as 3.8, so only the protocol tells them apart.
+#[test]
+fn an_upgrade_leads_from_a_release_in_between_and_back_to_it() {
+    let mut bed = Bed::new("127.0.56", 1, JAVA_17, "[reboot]\nsettle = \"0s\"\n");
+    let [_, new] = releases(&bed);
+    let (old, home) = (provided("KAFKA_NODE_TEST_KAFKA_3_7_HOME"), bed.config().with_file_name("kafka"));
+    fs::remove_file(&home).and_then(|()| symlink(&old, &home)).expect("a link");
+    for (version, home) in [("3.7.2", &old), ("3.9.1", &new)] {
+        symlink(home, bed.config().with_file_name(format!("kafka-{version}"))).expect("a release");
+    }
+    bed.start(1);
+    assert!(broker(&bed, 1).contains(&old));
+    for (options, runs) in [(&["--to", "3.9.1"][..], &new), (&["--back"], &old)] {
+        let (ended, said) = say(&bed, 1, &[&["upgrade", "--yes"], options].concat());
+        assert!(ended && broker(&bed, 1).contains(runs), "{said}\n{}", bed.story(1));
+    }
+    assert!(say(&bed, 1, &["verify"]).0, "{}", bed.story(1));
+    stop_all_cleanly(&mut bed, &[1]);
     assert_nothing_left(&bed);
 }

@@ -55,7 +55,6 @@ fn through(bed: &Bed<'_>, options: &[&str]) -> Result<String> {
         node.both_jvms()?; // ZooKeeper has stopped
         node.command(&["kafka-node", "setup", "--yes"])?;
         node.shell(&format!("grep -q '^id = \"' {CONFIGURATION} && test -s {CONFIGURATION}.zookeeper"))?;
-        node.command(&["kafka-node", "setup", "--use", &to, "--yes"])?;
         node.systemctl("restart").map(|_| ())
     })?;
     runs(bed, &to)?;

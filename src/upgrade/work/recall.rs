@@ -1,0 +1,95 @@
+//! A node without the file `release` finds out what an upgrade has chosen for it: a replaced machine, or one that has
+//! lost its `state_dir`. Otherwise it would start the release in `[kafka] home`, which may be the one before the
+//! upgrade, or a ZooKeeper server that the cluster no longer has.
+//!
+//! Effects: reads the shared documents and asks a broker; reads and writes the files of `choose`.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::io;
+use std::time::Duration;
+
+use crate::client::kafka::bootstrap::connect_to_any;
+use crate::cluster::store::Store;
+use crate::config::Config;
+use crate::machine::deadline::Deadline;
+use crate::machine::host::{HostRoot, facts, releases};
+use crate::machine::last_broker::{chosen_file, chosen_release, last_run};
+use crate::model::{MigrationPhase, Release, Role, Version};
+use crate::upgrade::stages::document::UpgradeDoc;
+
+use super::choose::{copy_to_data, read_from_data, save};
+
+/// Writes the file `release` before a start if it is missing, and returns the release if it did. `ask_cluster` returns
+/// the result of [`from_cluster`]. Blocks.
+pub fn recall(config: &Config, ask_cluster: impl FnOnce() -> Option<Release>) -> io::Result<Option<Release>> {
+    if chosen_file(config).exists() {
+        // An earlier kafka-node made no copies.
+        chosen_release(config).inspect(|release| copy_to_data(config, release));
+        return Ok(None);
+    }
+    let in_data = read_from_data(config);
+    let in_home = facts(config, &HostRoot::machine()).ok().and_then(|facts| facts.kafka.kafka).unwrap_or_default();
+    let last = last_run(config).map(|last| last.release);
+    // Most nodes have never seen an upgrade, and their start does not wait for the cluster.
+    let has_later = releases(config).iter().any(|release| Version::of(release) > Version::of(&in_home));
+    let is_new = config.uses_controllers() && !config.paths.state_dir.join(Role::Kafka.as_str()).exists();
+    let may_have_lost_it = in_data.is_some() || is_new || has_later && last.as_ref() != Some(&in_home);
+    let asked = (may_have_lost_it && config.nodes.len() > 1).then(ask_cluster).flatten();
+    let release = asked.and_then(|asked| adopted(asked, &in_home)).or_else(|| adopted(in_data?, &in_home));
+    release.map(|release| save(config, &release).map(|()| release)).transpose()
+}
+
+/// What the node takes over of the release that was `found`. An operator may have installed a later one by hand since
+/// that upgrade.
+fn adopted(found: Release, in_home: &str) -> Option<Release> {
+    match (found.phase(), Version::of(&found.kafka) > Version::of(in_home)) {
+        (None, false) => None,
+        (Some(MigrationPhase::Done), false) => Some(Release { kafka: in_home.to_owned(), ..found }),
+        (_, true) | (Some(_), false) => Some(found),
+    }
+}
+
+/// What this node runs according to the last upgrade of the cluster, within `limit`. `None` if there was none, or if
+/// the cluster does not respond.
+pub async fn from_cluster(config: &Config, limit: Duration) -> Option<Release> {
+    // During and after a migration the documents may be in either place, whatever the configuration says.
+    let mut places = vec![config.clone()];
+    let deadline = Deadline::after(limit / 3);
+    if config.uses_zookeeper()
+        && let Ok(mut broker) = connect_to_any(config, deadline, |_| true).await
+        && broker.features(deadline.left()).await.is_ok_and(|features| features.contains_key("metadata.version"))
+        && let Some(id) = broker.metadata(Some(&[]), deadline.left()).await.ok().and_then(|cluster| cluster.id)
+    {
+        places.extend(config.origin.in_phase(Some((MigrationPhase::Done, id))).config());
+    }
+    for place in &places {
+        let store = Store::of(place);
+        let read = tokio::try_join!(store.read::<UpgradeDoc>(limit / 3), store.read_roll(limit / 3));
+        store.close().await;
+        if let Ok((doc, roll)) = read {
+            return doc.upgrade?.release_of(&config.this_node().name, roll.as_ref());
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_release_in_home_stays_but_a_migration_is_always_taken_over() {
+        let taken = |kafka: &str, phase: Option<MigrationPhase>, in_home| {
+            let migration =
+                phase.map(|phase| crate::model::Migration { phase, cluster: "id".to_owned(), bridge: None });
+            adopted(Release { kafka: kafka.to_owned(), protocol: None, migration }, in_home)
+                .map(|it| (it.phase(), it.kafka))
+        };
+        let (done, copying) = (Some(MigrationPhase::Done), Some(MigrationPhase::Copying));
+        assert_eq!(taken("3.9.1", None, "2.6.0"), Some((None, "3.9.1".to_owned())));
+        assert_eq!(taken("3.9.1", None, "3.9.2"), None);
+        assert_eq!(taken("4.0.0", done, "4.4.0"), Some((done, "4.4.0".to_owned())));
+        assert_eq!(taken("3.9.1", copying, "3.9.1"), Some((copying, "3.9.1".to_owned())));
+    }
+}
