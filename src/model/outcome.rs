@@ -18,6 +18,8 @@ pub enum QuorumAnswer {
     Serving(QuorumRole),
     /// The server responds that it is not serving requests, because there is no quorum yet, or not any more.
     NotServing,
+    /// A controller follows the leader, but the leader lists it only as an observer.
+    NotVoter,
     Refused,
     /// No complete response in time.
     TimedOut,

@@ -48,6 +48,10 @@ pub enum WaitReason {
     /// `silent` members do not respond; `not_serving` members respond, but do not serve clients yet.
     #[error(fmt = quorum)]
     Quorum { role: Role, silent: Vec<NodeName>, not_serving: Vec<NodeName> },
+    #[error(
+        "the controller has no vote: the quorum is dynamic, and Kafka lists this controller only as an observer, as it does after a disk was replaced; run kafka-metadata-quorum.sh remove-controller with the old directory id, then add-controller"
+    )]
+    ControllerObserver,
     /// `error` is empty while the registration is being read.
     #[error(
         "{}{}",
@@ -211,6 +215,7 @@ impl WaitReason {
             WaitReason::MemberSilent { role: Role::Controller, .. } => "controller-silent",
             WaitReason::MemberSilent { .. } => "zookeeper-silent",
             WaitReason::Quorum { .. } => "quorum",
+            WaitReason::ControllerObserver => "controller-observer",
             WaitReason::RegistrationUnread { .. } => "registration-unread",
             WaitReason::StaleRegistration { .. } => "stale-registration",
             WaitReason::RegistrationTaken { .. } => "registration-taken",

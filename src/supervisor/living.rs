@@ -44,6 +44,8 @@ pub(super) struct LiveRun {
     unready_since: Moment,
     /// ZooKeeper's role in the quorum; `None` while the server reports that it is not serving.
     pub(super) role: Option<QuorumRole>,
+    /// The last probe found that the controller is only an observer.
+    lacks_vote: bool,
     /// Polls the broker's registration. Idle until the broker responds.
     pub(super) registration: PollTimer,
     /// Polls whether the broker is in sync. Idle until the broker is ready.
@@ -84,6 +86,7 @@ impl LiveRun {
             silent: false,
             unready_since: now,
             role: None,
+            lacks_vote: false,
             registration: PollTimer::default(),
             in_sync: PollTimer::default(),
             sync: None,
@@ -158,6 +161,7 @@ impl LiveRun {
             Role::ZooKeeper | Role::Controller if since >= out.policy.hang_after => {
                 WaitReason::MemberSilent { role, since }
             }
+            Role::Controller if self.lacks_vote => WaitReason::ControllerObserver,
             Role::ZooKeeper | Role::Controller => return None,
         })
     }
@@ -192,12 +196,13 @@ impl Service {
     /// Handles a probe of the quorum member (`srvr` for ZooKeeper).
     pub(super) fn handle_srvr(&mut self, now: Moment, run: RunId, outcome: QuorumAnswer, out: &mut Context) {
         let Some(live) = self.live_run(run) else { return };
+        live.lacks_vote = outcome == QuorumAnswer::NotVoter;
         let probed = match outcome {
             QuorumAnswer::Serving(role) => {
                 live.role = Some(role);
                 Probed::Responds
             }
-            QuorumAnswer::NotServing => {
+            QuorumAnswer::NotServing | QuorumAnswer::NotVoter => {
                 live.role = None;
                 Probed::Responds
             }

@@ -183,7 +183,7 @@ impl Supervisor {
         for peer in self.others.iter().flat_map(|(_, view)| &view.peers) {
             match &peer.answer {
                 QuorumAnswer::Serving(_) => {}
-                QuorumAnswer::NotServing => not_serving.push(peer.name.clone()),
+                QuorumAnswer::NotServing | QuorumAnswer::NotVoter => not_serving.push(peer.name.clone()),
                 QuorumAnswer::Refused | QuorumAnswer::TimedOut | QuorumAnswer::Invalid(_) => {
                     silent.push(peer.name.clone());
                 }

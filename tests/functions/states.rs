@@ -386,6 +386,14 @@ fn without_zookeeper() -> Driver {
 }
 
 #[test]
+fn a_controller_without_a_vote_is_not_ready() {
+    let mut driver = without_zookeeper();
+    driver.tell(Event::QuorumMember { run: driver.zookeeper, outcome: QuorumAnswer::NotVoter });
+    assert!(driver.says("only as an observer"), "{:?}", driver.done);
+    assert!(!driver.ends(Role::Controller) && !driver.ends(Role::Kafka));
+}
+
+#[test]
 fn a_dead_broker_is_fenced_by_the_epoch_that_it_named() {
     let mut driver = without_zookeeper();
     driver.exited(137);

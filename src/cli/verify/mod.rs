@@ -260,6 +260,12 @@ impl Verifier<'_> {
                 this.answered |= matches!(answer, ControllerOutcome::Leads(_) | ControllerOutcome::Follows);
                 match answer {
                     ControllerOutcome::Leads(answer) if answer.high_watermark >= 0 => {
+                        if let Some(observer) = controllers.iter().find(|it| answer.only_observes(it.id)) {
+                            return Err(Failure::Temporary(format!(
+                                "controller {} is only an observer, and has no vote; run on its node: kafka-node why",
+                                observer.id
+                            )));
+                        }
                         let follows = |ago: Option<Duration>| ago.is_some_and(|ago| ago <= PATIENCE);
                         let lagging =
                             answer.voters.iter().filter(|it| it.id != answer.leader && !follows(it.caught_up_ago));

@@ -77,7 +77,7 @@ pub struct QuorumSeen {
     /// -1 before the first commit of this leader: it is not ready yet.
     pub high_watermark: i64,
     pub voters: Vec<ReplicaSeen>,
-    /// The brokers. Each has a copy of the metadata.
+    /// The brokers, each with a copy of the metadata; in a dynamic quorum also controllers without a vote.
     pub observers: Vec<ReplicaSeen>,
 }
 
@@ -91,11 +91,21 @@ pub struct ReplicaSeen {
 }
 
 impl QuorumSeen {
-    /// Whether this controller or broker had all metadata within the last [`CAUGHT_UP_WITHIN`].
+    /// Whether this controller or broker had all metadata within the last [`CAUGHT_UP_WITHIN`]. In a dynamic quorum, a
+    /// controller with a new disk is an observer, while the voter with the same id is dead. Then the voter counts.
     pub fn is_fresh(&self, id: i32) -> bool {
-        let mut replicas = self.voters.iter().chain(&self.observers);
-        replicas.any(|replica| replica.id == id && replica.caught_up_ago.is_some_and(|ago| ago <= CAUGHT_UP_WITHIN))
+        let is_voter = self.voters.iter().any(|voter| voter.id == id);
+        has_fresh(if is_voter { &self.voters } else { &self.observers }, id)
     }
+
+    /// Whether this controller copies the metadata, but has no vote.
+    pub fn only_observes(&self, id: i32) -> bool {
+        has_fresh(&self.observers, id) && !has_fresh(&self.voters, id)
+    }
+}
+
+fn has_fresh(replicas: &[ReplicaSeen], id: i32) -> bool {
+    replicas.iter().any(|replica| replica.id == id && replica.caught_up_ago.is_some_and(|ago| ago <= CAUGHT_UP_WITHIN))
 }
 
 /// Asks a controller whether it leads, within `limit` in total.
@@ -257,6 +267,7 @@ pub fn answers(outcomes: &[(i32, ControllerOutcome)]) -> Vec<QuorumAnswer> {
         ControllerOutcome::Leads(_) if quorum.is_some_and(|quorum| quorum.leader == *id) => {
             QuorumAnswer::Serving(QuorumRole::Leader)
         }
+        ControllerOutcome::Follows if quorum.is_some_and(|quorum| quorum.only_observes(*id)) => QuorumAnswer::NotVoter,
         ControllerOutcome::Follows if follows(*id) => QuorumAnswer::Serving(QuorumRole::Follower),
         ControllerOutcome::Leads(_) | ControllerOutcome::Follows => QuorumAnswer::NotServing,
         // It must not count as hung: a restart would not give kafka-node access.
@@ -473,6 +484,23 @@ mod tests {
         assert_eq!(answers(&nothing_committed), [NotServing, NotServing, Refused]);
         let one_is_deposed = [leader_of(1001, 3, 17, &[(1002, 0)]), leader_of(1002, 4, 17, &[(1001, 0)])];
         assert_eq!(answers(&one_is_deposed), [NotServing, Serving(QuorumRole::Leader)]);
+    }
+
+    #[test]
+    fn a_controller_that_is_only_an_observer_does_not_serve() {
+        use QuorumAnswer::{NotVoter, Serving};
+        let answer = |voters: &[(i32, u64)], observed_ago| {
+            let mut leader = leader_of(1001, 3, 17, voters);
+            if let ControllerOutcome::Leads(quorum) = &mut leader.1 {
+                let caught_up_ago = Some(Duration::from_secs(observed_ago));
+                quorum.observers.push(ReplicaSeen { id: 1003, end_offset: 9, caught_up_ago });
+            }
+            answers(&[(1003, ControllerOutcome::Follows), leader]).remove(0)
+        };
+        assert_eq!(answer(&[(1001, 0), (1003, 60)], 0), NotVoter, "the voter had the old disk");
+        assert_eq!(answer(&[(1001, 0)], 0), NotVoter, "it was removed");
+        // Kafka lists a former observer for five more minutes.
+        assert_eq!(answer(&[(1001, 0), (1003, 0)], 1), Serving(QuorumRole::Follower));
     }
 
     #[test]
