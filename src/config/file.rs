@@ -11,10 +11,10 @@ use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Deserializer};
 
-use super::DEFAULT_FILE;
 use super::secret::{HIDDEN, contains_secret, is_secret, secret_word_end};
 use super::secret_files::reference;
 use super::valid::{ConfigWarning, Tables};
+use super::{DEFAULT_FILE, invisible};
 
 /// The largest file that is read, in bytes. A cluster of 255 nodes needs a tenth of it.
 pub(super) const LARGEST_FILE: usize = 1024 * 1024;
@@ -121,8 +121,9 @@ pub(super) struct File<'a> {
 impl<'a> File<'a> {
     pub fn parse(name: &'a str, text: &'a str) -> Result<File<'a>, ConfigError> {
         let table = DeTable::parse(text).map_err(|error| {
-            let what = format!("invalid TOML: {}", error.message());
-            ConfigError::at(name, &hidden_by_words(text), error.span().unwrap_or_default(), &what)
+            let span = error.span().unwrap_or_default();
+            let hint = invisible::in_syntax(text, span.start).unwrap_or_default();
+            ConfigError::at(name, &hidden_by_words(text), span, &format!("invalid TOML: {}{hint}", error.message()))
         })?;
         let mut file = File { name, text, root: Spanned::new(table.span(), DeValue::Table(table.into_inner())) };
         if let DeValue::Table(tables) = file.root.get_mut() {
@@ -149,7 +150,9 @@ impl<'a> File<'a> {
             }
             _ => what.to_owned(),
         };
-        ConfigError::at(self.name, &String::from_utf8_lossy(&shown), span, &what)
+        let marked = String::from_utf8_lossy(shown.get(span.clone()).unwrap_or_default());
+        let hint = invisible::in_text(marked.lines().next().unwrap_or_default()).unwrap_or_default();
+        ConfigError::at(self.name, &String::from_utf8_lossy(&shown), span, &(what + &hint))
     }
 
     /// The position of the value at `path`. A number in the path is the index in a list.

@@ -13,6 +13,7 @@ mod defaults;
 mod endpoints;
 mod file;
 mod fingerprint;
+mod invisible;
 mod kind;
 mod loader;
 mod loopback;

@@ -84,3 +84,22 @@ fn the_edges_of_what_a_value_may_be() {
         ["", "sat 02:00-05:00", "Sat", "02:00", "2:00-5:00", "02:00-24:00", "02:00-02:00", "Sat,Sat 01:00-02:00"];
     check("reboot.window", &["any", "Sat 02:00-05:00", "Sat,Sun 02:00-05:00", "22:00-02:00"], &none);
 }
+
+#[test]
+fn an_invisible_character_is_named() {
+    let error = |line: &str| read(format!("[kafka]\n{line}\n{NODE}").as_bytes()).expect_err(line).to_string();
+    for (line, named) in [
+        ("heap\u{a0}= \"1g\"", "U+00A0 (a no-break space)"),
+        ("heap = \"1g\"\u{3000}", "U+3000"),
+        ("\u{200b}heap = \"1g\"", "U+200B"),
+        ("\u{feff}heap = \"1g\"", "U+FEFF"),
+        ("heap = \"1g\u{202f}\"", "U+202F"),
+        ("\"he\u{ad}ap\" = \"1g\"", "U+00AD"),
+        ("properties.\"ssl.key.password\"\u{a0}= \"geheim\"", "U+00A0"),
+    ] {
+        assert!(error(line).contains(named) && !error(line).contains("geheim"), "{}", error(line));
+    }
+    for line in ["heap = 1g # a\u{a0}comment", "home = \"/a\u{a0}b\" c"] {
+        assert!(!error(line).contains("invisible"), "{}", error(line));
+    }
+}
