@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::config::Config;
 use crate::machine::mounts::Mount;
 use crate::model::{MIB, Role, Span, WaitReason, size};
-use crate::plan::Plan;
+use crate::plan::{Plan, metadata_dir, separate_metadata_dir};
 
 use super::Weight::{Advise, Refuse, Wait, Warn};
 use super::identity::{clusters, identity};
@@ -29,6 +29,9 @@ const TEMPORARY: [&str; 3] = ["/tmp", "/var/tmp", "/dev/shm"];
 /// The config key of ZooKeeper's transaction log directory, if that is separate from the data directory.
 pub const DATA_LOG_DIR: &str = "[zookeeper.properties] dataLogDir";
 
+/// The config key of a broker's directory for its copy of the cluster's metadata, if that is not a log directory.
+pub const METADATA_LOG_DIR: &str = "[kafka.properties] metadata.log.dir";
+
 /// File systems on which Kafka and ZooKeeper usually run.
 const GOOD: [&str; 2] = ["xfs", "ext4"];
 /// Network file systems: `fsync` may return before the data is on disk, locks may hang, and a broker needs the network
@@ -44,7 +47,10 @@ pub fn data_directories(config: &Config, role: Role) -> Vec<(&'static str, PathB
     match role {
         Role::ZooKeeper => vec![("[zookeeper] data_dir", config.zookeeper.data_dir.clone())],
         Role::Controller => vec![("[controller] data_dir", config.controller.data_dir.clone())],
-        Role::Kafka => config.kafka.log_dirs.iter().map(|dir| ("[kafka] log_dirs", dir.clone())).collect(),
+        Role::Kafka => {
+            let metadata = separate_metadata_dir(config).map(|dir| (METADATA_LOG_DIR, dir.to_owned()));
+            config.kafka.log_dirs.iter().map(|dir| ("[kafka] log_dirs", dir.clone())).chain(metadata).collect()
+        }
     }
 }
 
@@ -104,13 +110,17 @@ const MOUNT_TIMEOUT: Duration = Duration::from_secs(90);
 const SLOW_DISK_TIMEOUT: Duration = MOUNT_TIMEOUT;
 
 /// All findings about the directories that a start of `role` needs. Kafka runs without a failed log directory as long
-/// as it has another one (KIP-112, since 1.0), so such a failure does not delay the start.
+/// as it has another one (KIP-112, since 1.0), so such a failure does not delay the start. It cannot run
+/// without its `metadata.log.dir`.
 pub(super) fn directories(plan: &Plan, role: Role, service: &ServiceFacts, found: &mut Findings) {
     let (examined, is_booting) = (&service.directories, service.uptime.is_some_and(|uptime| uptime < MOUNT_TIMEOUT));
     let mut each: Vec<(&DirectoryFacts, Findings)> =
         examined.iter().map(|facts| (facts, directory(plan, role, facts))).collect();
     let fails = |findings: &Findings| findings.0.iter().any(is_directory_failure);
-    let can_run = role == Role::Kafka && each.iter().any(|(_, findings)| !fails(findings));
+    let has_metadata = |facts: &DirectoryFacts| metadata_dir(&plan.config) == Some(facts.path.as_path());
+    let can_run = role == Role::Kafka
+        && each.iter().any(|(facts, findings)| facts.key != METADATA_LOG_DIR && !fails(findings))
+        && !each.iter().any(|(facts, findings)| has_metadata(facts) && fails(findings));
     if can_run {
         clusters(each.iter().filter(|(_, findings)| !fails(findings)).map(|(facts, _)| *facts), found);
     }
@@ -131,7 +141,9 @@ fn directory(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
     let (key, path, user) = (facts.key, facts.path.display(), &plan.facts.user);
     // A directory below an unmounted mount point does not contain the data: a service that started there would begin
     // with empty data.
-    if let Some(mount) = &facts.unmounted {
+    // A broker can fetch the metadata again, so any formatted copy is good enough.
+    let is_copy = key == METADATA_LOG_DIR;
+    if let Some(mount) = facts.unmounted.as_ref().filter(|_| !(is_copy && matches!(facts.identity, Ok(Some(_))))) {
         let text = format!("{key} {path} is on {mount}, which is not mounted");
         let remembered = plan.config.paths.state_dir.join(role.as_str()).join(MOUNTS);
         let remedy = format!(
@@ -143,7 +155,7 @@ fn directory(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
         return found;
     }
     let below = temporary(&facts.path).or_else(|| temporary(facts.real.as_deref()?));
-    if let Some(below) = below.filter(|_| !plan.config.paths.allow_temporary) {
+    if let Some(below) = below.filter(|_| !plan.config.paths.allow_temporary && !is_copy) {
         let text = format!("{key} {path} is under {below}: the system deletes files there");
         let remedy = "choose another directory; for a trial, set [paths] allow_temporary = true";
         found.add(Refuse, TEMPORARY_CODE, text, remedy);
@@ -340,11 +352,14 @@ pub(super) fn disks(plan: &Plan, survey: &Survey, found: &mut Findings) {
     if config.paths.allow_temporary {
         return;
     }
-    // Data directories in such places are already refused before a start.
+    // Other data directories in such places are already refused before a start.
     let other_paths = [
         Some(("[paths] state_dir", config.paths.state_dir.clone())),
         config.log.files.then(|| ("[paths] log_dir", config.paths.log_dir.clone())),
         data_log_dir(config),
+        separate_metadata_dir(config)
+            .filter(|_| config.this_node().roles.kafka)
+            .map(|dir| (METADATA_LOG_DIR, dir.to_owned())),
     ];
     for (key, path) in other_paths.into_iter().flatten() {
         if let Some(below) = temporary(&path) {

@@ -30,19 +30,25 @@ pub(super) fn identity(plan: &Plan, role: Role, facts: &DirectoryFacts, found: &
     if is_blank(bytes) {
         let text = format!("{file} is empty, probably because the disk was full; the next start writes it again");
         found.add(Warn, "identity-empty", text, "check whether the disk is full (df)");
-    } else if let Some((code, text, remedy)) = wrong_identity(plan, role, &file, bytes) {
+    } else if let Some((code, text, remedy)) = wrong_identity(plan, role, facts.key, &file, bytes) {
         found.add(Refuse, code, text, remedy);
     }
 }
 
 /// Code, text and remedy if the identity file does not belong to this node, or is incomplete.
-fn wrong_identity(plan: &Plan, role: Role, file: &str, bytes: &[u8]) -> Option<(&'static str, String, String)> {
+fn wrong_identity(
+    plan: &Plan,
+    role: Role,
+    key: &str,
+    file: &str,
+    bytes: &[u8],
+) -> Option<(&'static str, String, String)> {
     let config = plan.config_of(role);
     let (node, cluster) = (config.this_node(), config.cluster_id());
-    let (key, id) = match role {
+    let id = match role {
         Role::ZooKeeper => return wrong_myid(node, file, bytes),
-        Role::Controller => ("[controller] data_dir", node.controller),
-        Role::Kafka => ("[kafka] log_dirs", node.broker.0),
+        Role::Controller => node.controller,
+        Role::Kafka => node.broker.0,
     };
     let meta = properties::parse(bytes);
     let value = |key| value(&meta, key).map(printable);

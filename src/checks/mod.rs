@@ -35,7 +35,7 @@ use crate::model::{PreflightOutcome, Role, WaitReason};
 use crate::plan::Plan;
 
 pub use data::{DATA_LOG_DIR, failed_directories};
-pub(crate) use data::{MOUNTS, data_directories, data_log_dir, offline_directories};
+pub(crate) use data::{METADATA_LOG_DIR, MOUNTS, data_directories, data_log_dir, offline_directories};
 pub use facts::*;
 pub(crate) use identity::{identity_file, is_blank};
 pub use network::binds;

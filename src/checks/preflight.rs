@@ -30,8 +30,8 @@ use crate::plan::Plan;
 use super::data_files::{ZooKeeperFiles, damaged_epochs, file_defects, not_partitions};
 use super::directory_check::DirectoryCheck;
 use super::{
-    Defect, DirectoryFacts, DirectoryState, MOUNTS, OwnAddress, ServiceFacts, Space, VOTERS, binds, data_directories,
-    data_log_dir, identity_file, is_blank, is_safe_change, voters,
+    Defect, DirectoryFacts, DirectoryState, METADATA_LOG_DIR, MOUNTS, OwnAddress, ServiceFacts, Space, VOTERS, binds,
+    data_directories, data_log_dir, identity_file, is_blank, is_safe_change, voters,
 };
 
 pub(crate) use crate::machine::mounts::unmounted;
@@ -210,6 +210,8 @@ fn directory(root: &HostRoot, config: &Config, role: Role, key: &'static str, pa
                 facts.defects.push((Defect::LostMetadata, vec![identity_copy]));
             }
         }
+        // Kafka does not search this directory for partitions.
+        Role::Kafka if key == METADATA_LOG_DIR => {}
         Role::Kafka => facts.defects.push((Defect::NotAPartition, not_partitions(&path))),
     }
     DirectoryFacts { identity, ..facts }

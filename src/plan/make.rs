@@ -224,6 +224,20 @@ pub fn without_directories(plan: &Plan, mut spec: ServiceSpec, failed: &[PathBuf
 const SERVER_PROPERTIES: &str = "server.properties";
 pub(super) const METADATA_DIR: &str = "metadata.log.dir";
 
+/// The directory in which this node's broker keeps its copy of the cluster's metadata, if the operator has chosen one.
+/// It may be one of the log directories. A broker with ZooKeeper does not need it.
+pub fn metadata_dir(config: &Config) -> Option<&Path> {
+    let property = config.this_node().properties.iter().rfind(|property| property.key == METADATA_DIR)?;
+    let path = Path::new(property.value.trim());
+    // Only Kafka can resolve the variable of a configuration provider.
+    (config.uses_controllers() && path.is_absolute() && !property.value.contains("${")).then_some(path)
+}
+
+/// As [`metadata_dir`], unless that is one of the log directories.
+pub fn separate_metadata_dir(config: &Config) -> Option<&Path> {
+    metadata_dir(config).filter(|path| !config.kafka.log_dirs.iter().any(|log_dir| log_dir == path))
+}
+
 /// The files that identify the owner of a data directory. A controller also has a copy in `state_dir`: if only the copy
 /// exists, the controller has lost its disk and must not vote with an empty log (`checks::preflight`).
 fn identity(role: Role, config: &Config, facts: &HostFacts, directory: &Path) -> Vec<RenderedFile> {
@@ -239,7 +253,10 @@ fn identity(role: Role, config: &Config, facts: &HostFacts, directory: &Path) ->
             let meta = [data, directory].map(|place| controller::meta(place, id, node.controller));
             features.into_iter().chain(meta).collect()
         }
-        (Role::Kafka, Some(id)) => kafka.map(|place| controller::meta(place, id, node.broker.0)).collect(),
+        (Role::Kafka, Some(id)) => {
+            let places = kafka.map(PathBuf::as_path).chain(separate_metadata_dir(config));
+            places.map(|place| controller::meta(place, id, node.broker.0)).collect()
+        }
         // The broker writes its own file. An empty one would block it, so kafka-node removes the empty file.
         (Role::Kafka, None) => {
             kafka.map(|place| RenderedFile { path: place.join("meta.properties"), text: String::new() }).collect()

@@ -27,6 +27,7 @@ use crate::machine::host::HostRoot;
 use crate::machine::node_lock::TAKEOVER_RECORD;
 use crate::machine::programs::Programs;
 use crate::plan::firewall;
+use crate::plan::separate_metadata_dir;
 
 pub(crate) use release::checksum;
 pub use step::{Outcome, SetupStep, State};
@@ -199,7 +200,7 @@ impl<'a> Machine<'a> {
 
     /// Returns every directory of this node: the path, the maximum permission bits, and the key that names the
     /// directory with its purpose.
-    fn directories(&self) -> Vec<(&'a PathBuf, u32, &'static str)> {
+    fn directories(&self) -> Vec<(&'a Path, u32, &'static str)> {
         let (config, roles, paths) = (self.config, self.config.this_node().roles, &self.config.paths);
         let zookeeper = [(
             &config.zookeeper.data_dir,
@@ -222,7 +223,10 @@ impl<'a> Machine<'a> {
         let log = [(&paths.log_dir, PRIVATE_MODE, "[paths] log_dir: log files, because [log] files is set")];
         let data = zookeeper.into_iter().filter(|_| roles.zookeeper);
         let data = data.chain(controller.into_iter().filter(|_| roles.controller)).chain(kafka.filter(|_| roles.kafka));
-        data.chain(own_directories).chain(log.into_iter().filter(|_| config.log.files)).collect()
+        let all = data.chain(own_directories).chain(log.into_iter().filter(|_| config.log.files));
+        let why = "[kafka.properties] metadata.log.dir: the broker's copy of the cluster's metadata";
+        let metadata = separate_metadata_dir(config).filter(|_| roles.kafka).map(|path| (path, PRIVATE_MODE, why));
+        all.map(|(path, mode, why)| (path.as_path(), mode, why)).chain(metadata).collect()
     }
 
     /// Checks a directory, and the files in it that belong to other users.

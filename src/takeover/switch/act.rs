@@ -20,7 +20,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, geteuid};
 
-use crate::checks::{data_directories, data_log_dir};
+use crate::checks::{METADATA_LOG_DIR, data_directories, data_log_dir};
 use crate::config::Config;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::deadline::Deadline;
@@ -90,8 +90,8 @@ fn service(
         }
     };
     let mut configured = data_directories(config, jvm.role);
-    let (mut data, mut expected) =
-        (data(root, &jvm)?, configured.iter().map(|(_, path)| path.clone()).collect::<Vec<_>>());
+    let expected = configured.iter().filter(|(key, _)| *key != METADATA_LOG_DIR).map(|(_, path)| path.clone());
+    let (mut data, mut expected) = (data(root, &jvm)?, expected.collect::<Vec<_>>());
     data.sort();
     expected.sort();
     if data != expected {

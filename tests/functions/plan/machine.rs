@@ -16,7 +16,7 @@ use kafka_node::machine::host::{self, HostRoot};
 use kafka_node::model::{NodeName, PreflightOutcome, Role, WaitReason};
 use kafka_node::plan::{Plan, ServiceSpec, make};
 
-use crate::builder::{facts, read};
+use crate::builder::{facts, property, read};
 
 const LIMIT: Duration = Duration::from_secs(20);
 
@@ -337,6 +337,37 @@ fn kafka_starts_without_a_log_directory_that_is_gone_and_creates_nothing_in_its_
     assert_eq!(rendered(&spec, "server.properties", "metadata.log.dir"), Some(state.display().to_string()));
     let identity: Vec<_> = spec.identity.iter().filter_map(|file| file.path.parent()).collect();
     assert_eq!(identity, [b.as_path(), &state]);
+}
+
+#[test]
+fn the_metadata_directory_of_a_broker_is_a_data_directory() {
+    let mut machine = Machine::new("127.0.31.40");
+    let metadata = machine.path("data/metadata");
+    machine.config.nodes[0].properties.push(property("metadata.log.dir", &metadata.display().to_string(), 1));
+    machine.make("data/kafka");
+    assert_eq!(machine.codes(Role::Kafka), [""; 0], "a broker with ZooKeeper does not use it");
+    let id = "MkU3OEVBNTcwNTJENDM2Qg";
+    machine.config.kind = ClusterKind::Kraft { id: id.into() };
+    assert_eq!(machine.codes(Role::Kafka), ["directory-missing"], "no log directory replaces it");
+    machine.make("data/metadata/lost+found");
+    assert_eq!(machine.codes(Role::Kafka), [""; 0]);
+    let plan = machine.plan();
+    let formatted = plan.service(Role::Kafka).expect("a broker").identity.iter().filter_map(|file| file.path.parent());
+    assert_eq!(formatted.collect::<Vec<_>>(), [&machine.path("data/kafka"), &metadata]);
+
+    let mut facts = machine.look(Role::Kafka);
+    facts.directories.iter_mut().for_each(|directory| directory.real = None);
+    (facts.directories[0].path, facts.directories[1].path) = ("/data/kafka".into(), "/tmp/metadata".into());
+    let mut strict = plan.clone();
+    strict.config.paths.allow_temporary = false;
+    assert_eq!(outcome(&judge(&strict, Role::Kafka, &facts)), PreflightOutcome::Passed, "it is only a copy");
+
+    machine.write("data/metadata/meta.properties", "version=1\nnode.id=1\ncluster.id=other\n");
+    assert_eq!(machine.codes(Role::Kafka), ["identity-cluster"]);
+    assert!(machine.findings(Role::Kafka)[0].remedy.contains("metadata.log.dir"));
+    machine.write("data/metadata/meta.properties", &format!("version=1\nnode.id=1\ncluster.id={id}\n"));
+    fs::remove_dir(machine.path("data/kafka")).expect("removed");
+    assert_eq!(machine.codes(Role::Kafka), ["directory-missing"], "it replaces no log directory");
 }
 
 #[test]
