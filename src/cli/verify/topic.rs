@@ -1,5 +1,6 @@
 //! The test topic of `verify`: created through one broker, described through another, written through each leader of a
-//! partition, read through all other brokers, compared, and deleted.
+//! partition, read through all other brokers, compared, and deleted. Each leader also gets records of every compression
+//! type.
 //!
 //! Its name has 64 random bits, and an existing topic is never used. A record can be written only through the leader of
 //! a partition, and read only through a broker with a replica. With more than three brokers, the output lists those
@@ -12,6 +13,7 @@ use std::io::Read;
 use std::time::Duration;
 
 use crate::client::kafka::broker::KafkaErrorKind;
+use crate::client::kafka::compression::Codec;
 use crate::client::kafka::requests::{KeyValue, NewTopic, Reason, UNCOMPRESSED};
 use crate::model::PartitionSeen;
 
@@ -152,7 +154,46 @@ impl Verifier<'_> {
             for reader in (0..self.brokers.len()).filter(|reader| *reader != at || alone) {
                 self.consume(reader, topic, partition, first, &records).await;
             }
+            self.compression(at, topic, number, &records).await;
         }
+    }
+
+    /// Writes records of each compression type through a leader, and reads them there. The topic stores them
+    /// uncompressed, so they are the same only if the broker has decompressed them.
+    async fn compression(&mut self, at: usize, topic: &str, number: i32, records: &[KeyValue]) {
+        let name = self.brokers[at].name.clone();
+        let (mut tried, mut errors) = (Vec::new(), Vec::new());
+        for codec in Codec::ALL {
+            let first = self.retry(PATIENCE, async |this| {
+                let limit = this.call_limit();
+                match this.brokers[at].client.produce_with(Some(codec), topic, number, records, limit).await {
+                    Err(error) if error.is(Reason::UnsupportedCompressionType) => Ok(None),
+                    first => Ok(Some(first?)),
+                }
+            });
+            let error = match first.await {
+                Ok(None) => {
+                    self.note(
+                        "compressed",
+                        format!("{codec} was not tested: the protocol version of {name} is too old"),
+                    );
+                    continue;
+                }
+                Ok(Some(first)) => {
+                    let read = self.read_back(at, topic, number, first, records.len()).await;
+                    read.map_or_else(Some, |read| difference(&read, first, records))
+                }
+                Err(error) => Some(error),
+            };
+            tried.push(codec.to_string());
+            errors.extend(error.map(|error| format!("{codec}: {error}")));
+        }
+        let text = format!("compressed records written and read through {name} ({})", tried.join(", "));
+        let result = match errors.is_empty() {
+            true => Ok(()),
+            false => Err(format!("{}; to see the reason, run on {name}: kafka-node why", errors.join("; "))),
+        };
+        self.check("compressed", &text, result);
     }
 
     /// Returns the offset of the first record.

@@ -6,6 +6,7 @@
 
 pub(crate) mod bootstrap;
 pub mod broker;
+pub(crate) mod compression;
 pub(crate) mod controller;
 pub(crate) mod entities;
 pub mod hidden;

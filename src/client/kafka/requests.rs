@@ -34,6 +34,7 @@ use kafka_protocol::records::{
 use crate::model::{BrokerId, PartitionSeen};
 
 use super::broker::{Api, BrokerClient, KafkaError, KafkaErrorKind};
+use super::compression::{CASTAGNOLI, Codec, crc};
 
 /// Since v4, a Metadata request can forbid the broker to create the topics it names.
 const METADATA: Api = (ApiKey::Metadata, 4, 8);
@@ -327,7 +328,23 @@ impl BrokerClient {
         records: &[KeyValue],
         limit: Duration,
     ) -> Result<i64, KafkaError> {
-        let batch = batch(records).map_err(|error| self.error(PRODUCE, KafkaErrorKind::Invalid(error)))?;
+        self.produce_with(None, topic, partition, records, limit).await
+    }
+
+    /// As [`BrokerClient::produce`], in the format of `codec` if there is one.
+    pub(crate) async fn produce_with(
+        &mut self,
+        codec: Option<Codec>,
+        topic: &str,
+        partition: i32,
+        records: &[KeyValue],
+        limit: Duration,
+    ) -> Result<i64, KafkaError> {
+        let batch = batch(records).and_then(|plain| match codec {
+            Some(codec) => compressed(&plain, codec).ok_or_else(|| format!("the records are too large for {codec}")),
+            None => Ok(plain),
+        });
+        let batch = batch.map_err(|error| self.error(PRODUCE, KafkaErrorKind::Invalid(error)))?;
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
         let data = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
         let request = api::ProduceRequest::default();
@@ -481,6 +498,22 @@ fn batch(records: &[KeyValue]) -> Result<Bytes, String> {
     let options = RecordEncodeOptions { version: 2, compression: Compression::None };
     RecordBatchEncoder::encode(&mut bytes, &records, &options).map_err(|error| error.to_string())?;
     Ok(bytes.freeze())
+}
+
+/// Byte positions in a record batch: the checksum of all bytes after it, and the first record.
+const CHECKSUM: Range<usize> = 17..21;
+const FIRST_RECORD: usize = 61;
+
+/// The uncompressed batch `plain` in the format of `codec`.
+fn compressed(plain: &[u8], codec: Codec) -> Option<Bytes> {
+    let (head, records) = plain.split_at_checked(FIRST_RECORD)?;
+    let mut batch = [head, &codec.frame(records)?].concat();
+    batch[ATTRIBUTES][1] |= codec as u8;
+    let length = u32::try_from(batch.len() - LENGTH.end).ok()?;
+    batch[LENGTH].copy_from_slice(&length.to_be_bytes());
+    let checksum = crc(CASTAGNOLI, &batch[CHECKSUM.end..]);
+    batch[CHECKSUM].copy_from_slice(&checksum.to_be_bytes());
+    Some(batch.into())
 }
 
 #[cfg(test)]
