@@ -27,6 +27,8 @@ use super::{
 
 /// The code in `signatures.toml` for a broker that keeps running, but can no longer change its in-sync replicas.
 const ISR_FROZEN: &str = "isr-frozen";
+/// The code for a JVM whose requests a controller of another cluster rejects.
+const CLUSTER_ID_REJECTED: &str = "cluster-id-rejected";
 
 /// The watches that analyse the output of a run. Both pipes share them.
 #[derive(Clone, Debug)]
@@ -38,6 +40,8 @@ struct WatchState {
     evidence: EvidenceWatch,
     /// Steps that [`Watches::take_steps`] has not returned yet.
     steps: Vec<(Step, SystemTime)>,
+    /// The output has named a ZooKeeper session or a registration with the controllers.
+    has_session: bool,
 }
 
 /// The state of a run, for the readers of its pipes.
@@ -78,7 +82,7 @@ impl Watches {
     }
 
     fn of(startup: StartupWatch, evidence: EvidenceWatch) -> Watches {
-        Watches(Arc::new(Mutex::new(WatchState { startup, evidence, steps: Vec::new() })))
+        Watches(Arc::new(Mutex::new(WatchState { startup, evidence, steps: Vec::new(), has_session: false })))
     }
 
     fn state(&self) -> MutexGuard<'_, WatchState> {
@@ -93,11 +97,14 @@ impl Watches {
     /// The progress of the run according to its output. The probe adds the kernel's counters.
     pub fn progress(&self) -> Progress {
         let state = self.state();
+        let reports = |code| state.evidence.reported().iter().any(|trouble| trouble.signature.code == code);
         Progress {
             recovery_steps: state.startup.recovery_steps(),
             recovering: state.startup.recovering(),
             closed: state.evidence.closed(),
-            isr_frozen: state.evidence.reported().iter().any(|trouble| trouble.signature.code == ISR_FROZEN),
+            isr_frozen: reports(ISR_FROZEN),
+            // If only one controller has the wrong id, the broker registers with another one.
+            rejected: reports(CLUSTER_ID_REJECTED) && !state.has_session,
             ..Progress::default()
         }
     }
@@ -119,7 +126,9 @@ impl Watches {
         if let Some(step) = state.startup.line(line) {
             state.steps.push((step, SystemTime::now()));
         }
-        session_of(line)
+        let session = session_of(line);
+        state.has_session |= session.is_some();
+        session
     }
 }
 
@@ -230,4 +239,20 @@ fn hand_over(pipe: pipe::Receiver, parser: &mut OutputParser) {
     }
     // Dropping the pipe would close it before the exec, and lose the last output of a JVM that exits in between.
     std::mem::forget(pipe);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_is_rejected_until_it_registers() {
+        let watches = Watches::new(Role::Kafka);
+        assert!(!watches.progress().rejected);
+        watches
+            .line(b"[2026-12-26 09:30:00,000] ERROR Unexpected error INCONSISTENT_CLUSTER_ID in FETCH response: x (y)");
+        assert!(watches.progress().rejected);
+        watches.line(b"[2026-12-26 09:30:01,000] INFO Successfully registered broker 1 with broker epoch 27 (y)");
+        assert!(!watches.progress().rejected);
+    }
 }

@@ -212,6 +212,8 @@ pub struct Progress {
     pub closed: bool,
     /// According to its output, the broker cannot change the in-sync replicas of the partitions that it leads any more.
     pub isr_frozen: bool,
+    /// According to its output, a controller has rejected the broker's cluster id, and the broker has not registered.
+    pub rejected: bool,
     pub state: ProcessState,
     pub jvm: Option<JvmCounters>,
 }

@@ -72,6 +72,10 @@ pub enum WaitReason {
     #[error("the broker is starting")]
     BrokerStarting,
     #[error(
+        "the broker cannot register, because the controllers have another cluster id; compare [cluster] id on this node with that on their nodes"
+    )]
+    ClusterIdMismatch,
+    #[error(
         "the broker is recovering its logs after an unclean shutdown ({steps} progress messages in its log so far)"
     )]
     BrokerRecovering { steps: u64 },
@@ -220,6 +224,7 @@ impl WaitReason {
             WaitReason::StaleRegistration { .. } => "stale-registration",
             WaitReason::RegistrationTaken { .. } => "registration-taken",
             WaitReason::BrokerStarting => "broker-starting",
+            WaitReason::ClusterIdMismatch => "cluster-id-mismatch",
             WaitReason::BrokerRecovering { .. } => "broker-recovering",
             WaitReason::BrokerSilent { .. } => "broker-silent",
             WaitReason::BrokerRefuses => "broker-refuses",

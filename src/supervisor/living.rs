@@ -156,6 +156,7 @@ impl LiveRun {
             Role::Kafka if self.served() && self.refuses => WaitReason::BrokerRefuses,
             Role::Kafka if self.served() => WaitReason::BrokerSilent { since },
             Role::Kafka if self.watch.recovering() => WaitReason::BrokerRecovering { steps: self.watch.steps() },
+            Role::Kafka if self.watch.rejected() => WaitReason::ClusterIdMismatch,
             Role::Kafka => WaitReason::BrokerStarting,
             Role::ZooKeeper | Role::Controller if self.level == Level::Starting => WaitReason::MemberStarting { role },
             Role::ZooKeeper | Role::Controller if since >= out.policy.hang_after => {

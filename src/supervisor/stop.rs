@@ -203,7 +203,7 @@ impl Supervisor {
             SignalReason::Stop
         } else if stop.no_waits {
             SignalReason::SecondRequest
-        } else if now.since(live.watch.last) >= DEFER_PATIENCE {
+        } else if now.since(live.watch.last) >= DEFER_PATIENCE || live.watch.rejected() {
             SignalReason::StartMadeNoProgress
         } else if waited {
             SignalReason::StartTookTooLong

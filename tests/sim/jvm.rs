@@ -299,6 +299,7 @@ impl Jvm {
             recovering: self.phase == Phase::Recovers,
             closed: false,
             isr_frozen: false,
+            rejected: false,
         }
     }
 }

@@ -309,6 +309,11 @@ impl ProgressWatch {
         self.last_poll.map_or(0, |(_, progress)| progress.recovery_steps)
     }
 
+    /// Whether the run's log said at the last poll that the broker cannot start, because it has another cluster id.
+    pub(in crate::supervisor) fn rejected(&self) -> bool {
+        self.last_poll.is_some_and(|(_, progress)| progress.rejected && !progress.recovering)
+    }
+
     /// Whether the run's log said at the last poll that the broker is recovering.
     pub(in crate::supervisor) fn recovering(&self) -> bool {
         self.last_poll.is_some_and(|(_, progress)| progress.recovering)

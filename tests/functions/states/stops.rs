@@ -167,3 +167,14 @@ fn a_step_is_repeated_only_if_a_jvm_is_older_than_it() {
         assert_eq!(checks, repeats, "{zookeeper}, {kafka}");
     }
 }
+
+#[test]
+fn a_stop_does_not_wait_for_a_broker_that_the_controllers_reject() {
+    let mut driver = Driver::new(Roles::BOTH);
+    start(&mut driver);
+    driver.polls(2, |second| Progress { rejected: true, ..writes(second) });
+    let waits = driver.supervisor.view(driver.now).waiting_for;
+    assert!(waits.iter().any(|waiting| waiting.reason.code() == "cluster-id-mismatch"), "{waits:?}");
+    driver.stop();
+    assert!(driver.ends(Role::Kafka), "{:?}", driver.done);
+}
