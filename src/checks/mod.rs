@@ -15,6 +15,7 @@ pub(crate) mod firewall;
 mod identity;
 mod machine;
 mod network;
+mod plugins;
 pub mod preflight;
 mod release;
 mod rights;
@@ -39,6 +40,7 @@ pub(crate) use data::{METADATA_LOG_DIR, MOUNTS, data_directories, data_log_dir, 
 pub use facts::*;
 pub(crate) use identity::{identity_file, is_blank};
 pub use network::binds;
+pub use plugins::missing_classes;
 pub(crate) use release::protocol_unknown;
 pub use release::{judge_features, judge_release};
 pub use sandbox::{UnitFacts, forbidden_paths, to_resolve};

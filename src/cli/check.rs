@@ -15,7 +15,8 @@ use serde_json::json;
 
 use crate::checks::survey::{self, HostAccess};
 use crate::checks::{
-    Finding, ListedTopic, Survey, Weight, judge_features, judge_release, judge_survey, service_user, sorted,
+    Finding, ListedTopic, Survey, Weight, judge_features, judge_release, judge_survey, missing_classes, service_user,
+    sorted,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::inter_broker::ask_others;
@@ -134,6 +135,8 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
         let certificates = spawn(move || certificate_findings(&config));
         let (config, user) = (plan.config.clone(), plan.facts.user.clone());
         let secrets = spawn(move || super::check_secrets::findings(&config, &user));
+        let for_thread = plan.clone();
+        let libraries = spawn(move || missing_classes(&for_thread));
         let (machine_facts, features, denied) = collect_facts(&plan.config, access, running.is_some());
         findings.extend(
             judge_survey(plan, &machine_facts).into_iter().filter(|finding| !is_about_our_jvm(finding, running)),
@@ -146,6 +149,7 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
         findings.extend(judge_features(plan, &features));
         findings.extend(certificates.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
         findings.extend(secrets.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
+        findings.extend(libraries.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
         findings.extend(judge_release(plan, &others.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default()));
         if usable {
             findings.extend(java_for_next_release(plan, &access.root));

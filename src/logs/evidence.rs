@@ -78,9 +78,11 @@ pub struct EvidenceWatch {
 }
 
 /// A trouble that may explain the exit of the run.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Suspect {
     row: &'static Row,
+    /// The class that the first line about the trouble names.
+    class: Option<String>,
     /// Value of `info_lines` when the trouble was last named.
     last: u64,
     /// Only warnings name this trouble.
@@ -155,9 +157,10 @@ impl EvidenceWatch {
         let near: Vec<&Suspect> = self.suspects.iter().filter(|suspect| self.is_near(suspect)).collect();
         // If weights are equal, `min_by_key` returns the first.
         let weightiest = near.iter().min_by_key(|suspect| Reverse(suspect.row.weight));
-        let explained = near.iter().any(|suspect| !suspect.warned);
+        let weightiest = weightiest.filter(|_| near.iter().any(|suspect| !suspect.warned));
         Evidence {
-            signature: weightiest.filter(|_| explained).map(|suspect| &suspect.row.signature),
+            signature: weightiest.map(|suspect| &suspect.row.signature),
+            class: weightiest.and_then(|suspect| suspect.class.clone()),
             said_stopped: self.said_stopped,
             last_lines: self.last.iter().map(|line| text(line)).collect(),
             ..Evidence::default()
@@ -207,7 +210,7 @@ impl EvidenceWatch {
             self.report(row);
             let outlived = row.weight.is_none() || (row.reach == Reach::Start && self.started);
             if !outlived {
-                self.suspect(row, level > Priority::Error && !row.at_any_level);
+                self.suspect(row, line, level > Priority::Error && !row.at_any_level);
             }
         }
     }
@@ -228,12 +231,12 @@ impl EvidenceWatch {
         }
     }
 
-    fn suspect(&mut self, row: &'static Row, warned: bool) {
+    fn suspect(&mut self, row: &'static Row, line: &[u8], warned: bool) {
         let mut suspects = std::mem::take(&mut self.suspects);
         suspects.retain(|suspect| self.is_near(suspect));
         match suspects.iter_mut().find(|suspect| suspect.row.signature == row.signature) {
             Some(suspect) => (suspect.last, suspect.warned) = (self.info_lines, suspect.warned && warned),
-            None => suspects.push(Suspect { row, last: self.info_lines, warned }),
+            None => suspects.push(Suspect { row, class: row.class_in(line), last: self.info_lines, warned }),
         }
         self.suspects = suspects;
     }
@@ -277,6 +280,8 @@ struct Row {
     #[serde(flatten)]
     signature: Signature,
     patterns: Vec<Pattern>,
+    #[serde(default)]
+    name_after: Vec<&'static str>,
     /// `None` if this trouble never ends a JVM.
     weight: Option<u8>,
     #[serde(default)]
@@ -302,6 +307,12 @@ impl Row {
 
     fn is_in(&self, line: &[u8]) -> bool {
         self.patterns.iter().any(|pattern| pattern.fits(line))
+    }
+
+    fn class_in(&self, line: &[u8]) -> Option<String> {
+        let rest = self.name_after.iter().find_map(|before| SearchText::new(before).after(line))?;
+        let name = rest.split(|byte| !byte.is_ascii_alphanumeric() && !b"._$".contains(byte)).next()?;
+        (!name.is_empty()).then(|| text(name))
     }
 }
 

@@ -29,8 +29,8 @@ pub enum ExitCause {
     #[error("{0}: stopped during log recovery by a SIGTERM that kafka-node did not send")]
     StoppedInRecovery(ExitStatus),
     /// The JVM exited without a stop request, and its output explains why.
-    #[error("{status}: {}", .signature.cause)]
-    Known { status: ExitStatus, signature: &'static Signature },
+    #[error("{status}: {}{}", .signature.cause, .class.as_ref().map(|class| format!(": {class}")).unwrap_or_default())]
+    Known { status: ExitStatus, signature: &'static Signature, class: Option<String> },
     /// The JVM exited with this code without a stop request.
     #[error(fmt = code_and_meaning)]
     Code(Role, i32),
@@ -95,7 +95,9 @@ impl ExitCause {
             return ExitCause::StoppedInRecovery(status);
         }
         match (evidence.signature, status) {
-            (Some(signature), status) if !ended_from_outside(status) => ExitCause::Known { status, signature },
+            (Some(signature), status) if !ended_from_outside(status) => {
+                ExitCause::Known { status, signature, class: evidence.class.clone() }
+            }
             (_, ExitStatus::Code(code)) => ExitCause::Code(role, code),
             (_, ExitStatus::Signal(signal)) => ExitCause::Signal(signal),
             (_, ExitStatus::Unseen) => ExitCause::Unseen,
@@ -430,6 +432,8 @@ impl Signature {
 pub struct Evidence {
     /// The known problem with the highest weight in the output.
     pub signature: Option<&'static Signature>,
+    /// The Java class that this problem is about, if the output names one.
+    pub class: Option<String>,
     pub oom_killed: bool,
     /// The path of the JVM's report about its own crash (`hs_err_pidN.log`).
     pub hs_err: Option<String>,
@@ -455,6 +459,7 @@ mod tests {
     fn all() -> Evidence {
         Evidence {
             signature: Some(&FULL),
+            class: None,
             oom_killed: true,
             hs_err: Some("/data/hs_err_pid9.log".to_owned()),
             recovering: true,
@@ -517,7 +522,7 @@ mod tests {
         assert_eq!(crashed.to_string(), "the JVM crashed, see /data/hs_err_pid9.log");
         evidence.hs_err = None;
         let known = unasked(ExitStatus::Signal(6), &evidence);
-        assert_eq!(known, ExitCause::Known { status: ExitStatus::Signal(6), signature: &FULL });
+        assert_eq!(known, ExitCause::Known { status: ExitStatus::Signal(6), signature: &FULL, class: None });
         evidence.signature = None;
         assert_eq!(unasked(ExitStatus::Signal(6), &evidence), ExitCause::Signal(6));
         evidence.oom_killed = false;
@@ -527,7 +532,7 @@ mod tests {
     #[test]
     fn a_known_trouble_explains_every_end_but_one_that_came_from_outside() {
         for status in [ExitStatus::Code(1), ExitStatus::Code(3), ExitStatus::Signal(7), ExitStatus::Unseen] {
-            assert_eq!(unasked(status, &named(&FULL)), ExitCause::Known { status, signature: &FULL });
+            assert_eq!(unasked(status, &named(&FULL)), ExitCause::Known { status, signature: &FULL, class: None });
         }
         for status in [ExitStatus::Code(143), ExitStatus::Code(130), ExitStatus::Signal(9), ExitStatus::Signal(15)] {
             let cause = unasked(status, &named(&FULL));

@@ -10,7 +10,7 @@ use std::path::Path;
 use kafka_node::logs::{
     EvidenceWatch, Framer, LAST_LINE_CAP, LAST_LINES, Lines, LogRecord, NEAR, RecordHandler, session_of, signatures,
 };
-use kafka_node::model::{Role, SessionId};
+use kafka_node::model::{ExitCause, ExitStatus, Role, SessionId};
 
 /// A file of `tests/functions/signatures`.
 struct Sample {
@@ -253,6 +253,16 @@ fn a_fatal_trouble_explains_the_exit_despite_later_output() {
     let failed =
         "[2026-11-22 16:30:00,000] ERROR Shutdown broker because all log dirs in /data/k have failed (k.l.L)\n";
     assert_eq!(code_of(Role::Kafka, &format!("{failed}{}", calm(10 * NEAR))), "log-directories-failed");
+}
+
+#[test]
+fn the_sentence_about_a_missing_class_names_it() {
+    for sample in samples().into_iter().filter(|sample| sample.code == "plugin-class-missing") {
+        let evidence = watch(sample.role, &sample.text).evidence();
+        let cause = ExitCause::classify(sample.role, ExitStatus::Code(1), false, None, false, &evidence).to_string();
+        let class = cause.rsplit(": com.example.").next().unwrap_or_default();
+        assert!(["Reporter", "Builder", "Authorizer"].contains(&class), "{}: {cause}", sample.file);
+    }
 }
 
 #[test]

@@ -37,7 +37,7 @@ fn every_code_is_kebab_case_and_comes_once() {
 }
 
 /// Codes that only the command itself reports, and those of `versions`, which have their own tests.
-const ELSEWHERE: [&str; 19] = [
+const ELSEWHERE: &[&str] = &[
     "certificate-expired",
     "certificate-expires",
     "certificate-invalid",
@@ -52,6 +52,7 @@ const ELSEWHERE: [&str; 19] = [
     "jvm-refuses",
     "jvm-options",
     "jvm-not-asked",
+    "plugin-class-missing",
     "running-already",
     "secret-mode",
     "secret-unreadable",

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use kafka_node::checks::preflight::examine_below;
 use kafka_node::checks::{
-    DirectoryState, Finding, OwnAddress, ServiceFacts, Weight, binds, judge, outcome, spec_for_start, survey,
+    DirectoryState, Finding, OwnAddress, ServiceFacts, Weight, binds, judge, missing_classes, outcome, spec_for_start,
+    survey,
 };
 use kafka_node::config::{ClusterKind, Config};
 use kafka_node::machine::host::{self, HostRoot};
@@ -368,6 +369,33 @@ fn the_metadata_directory_of_a_broker_is_a_data_directory() {
     machine.write("data/metadata/meta.properties", &format!("version=1\nnode.id=1\ncluster.id={id}\n"));
     fs::remove_dir(machine.path("data/kafka")).expect("removed");
     assert_eq!(machine.codes(Role::Kafka), ["directory-missing"], "it replaces no log directory");
+}
+
+#[test]
+fn a_configured_class_is_missing_only_if_no_readable_jar_has_it() {
+    let mut machine = Machine::new("127.0.31.41");
+    // The name in a central directory, and the last record of a zip file with the size of that directory.
+    let jar =
+        |class: &str| format!("{}{class}.classPK\x05\x06\0\0\0\0\0\0\0\0\x7f\0\0\0\0\0\0\0\0\0", "x".repeat(99_000));
+    machine.write("opt/kafka/libs/kafka.jar", &jar("kafka/Own")).write("plugins/a.jar", &jar("com/example/A"));
+    machine.write("classes/com/example/B.class", "");
+    machine.config.nodes[0].properties.extend([
+        property("metric.reporters", "kafka.Own, com.example.A,${file:/a:b}", 1),
+        property("listener.name.plaintext.principal.builder.class", "com.example.B", 2),
+        property("listener.name.absent.principal.builder.class", "com.example.C", 3),
+        property("authorizer.class.name", "", 4),
+    ]);
+    let missing = |machine: &Machine| {
+        let found = missing_classes(&machine.plan());
+        found.iter().filter_map(|finding| finding.text.split([' ', ',']).nth(4).map(str::to_owned)).collect::<Vec<_>>()
+    };
+    assert_eq!(missing(&machine), ["com.example.A", "com.example.B"]);
+    machine.config.kafka.class_path = ["nowhere.jar", "plugins/*"].map(|path| machine.path(path)).to_vec();
+    assert_eq!(missing(&machine), ["com.example.B"]);
+    machine.write("plugins/b.jar", "no zip file");
+    assert_eq!(missing(&machine), [""; 0], "not known");
+    machine.config.kafka.class_path = ["plugins/a.jar", "classes"].map(|path| machine.path(path)).to_vec();
+    assert_eq!(missing(&machine), [""; 0]);
 }
 
 #[test]

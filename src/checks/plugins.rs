@@ -1,0 +1,138 @@
+//! Finds classes that the properties of a broker or controller name, but that are not on its class path. Only
+//! `kafka-node check` and `takeover` use it: a start leaves the verdict to the JVM.
+//!
+//! A class counts as missing only if every place in which the JVM would search could be read. Absent on purpose:
+//! classes that a plugin needs, login modules, and plugins with a class path of their own (tiered storage).
+//!
+//! Effects: reads the lists of files at the ends of jars.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs::File;
+use std::io::{ErrorKind, Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+
+use memchr::memmem;
+
+use crate::model::Role;
+use crate::plan::{Plan, ServiceSpec, properties};
+
+use super::data_files::entries;
+use super::{Finding, Weight};
+
+/// Properties whose classes Kafka 2.6 to 4.4 loads during its start.
+const KEYS: [&str; 13] = [
+    "alter.config.policy.class.name",
+    "authorizer.class.name",
+    "client.quota.callback.class",
+    "create.topic.policy.class.name",
+    "kafka.metrics.reporters",
+    "metric.reporters",
+    "principal.builder.class",
+    "replica.selector.class",
+    "sasl.client.callback.handler.class",
+    "sasl.login.callback.handler.class",
+    "sasl.login.class",
+    "sasl.server.callback.handler.class",
+    "ssl.engine.factory.class",
+];
+/// Packages of Java itself.
+const OF_JAVA: [&str; 5] = ["java.", "javax.", "jdk.", "sun.", "com.sun."];
+/// Options with which the JVM finds classes in further places.
+const OTHER_PLACES: [&str; 5] =
+    ["-Xbootclasspath", "-Djava.ext.dirs", "-Djava.system.class.loader", "--module-path", "-XX:VMOptionsFile"];
+
+/// A finding for each configured class that a service of this node cannot load.
+pub fn missing_classes(plan: &Plan) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for service in plan.services.iter().filter(|service| service.role() != Role::ZooKeeper) {
+        let rendered = service.files.first().map(|file| properties::parse(file.text.as_bytes())).unwrap_or_default();
+        let mut classes = configured(&rendered);
+        if search(service, &plan.facts.java.home, &mut classes).is_none() {
+            continue;
+        }
+        found.extend(classes.into_iter().map(|(key, class)| {
+            let text = format!("{key} names the class {class}, which is not on the class path");
+            let remedy = "add the jar of this class to [kafka] class_path, or correct the property";
+            Finding { role: Some(service.role()), ..Finding::new(Weight::Refuse, "plugin-class-missing", text, remedy) }
+        }));
+    }
+    found
+}
+
+/// Each class with the property that names it.
+fn configured(properties: &[(String, String)]) -> Vec<(&str, &str)> {
+    let lists = |key: &str, word: &str| {
+        let values = properties.iter().filter(|(name, _)| name == key).flat_map(|(_, value)| value.split(','));
+        values.filter_map(|item| item.split(':').next()).any(|item| item.trim().eq_ignore_ascii_case(word))
+    };
+    // Kafka ignores the properties of a listener or mechanism that this JVM does not have.
+    let is_loaded = |key: &str| {
+        let Some((listener, rest)) = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else {
+            return KEYS.contains(&key);
+        };
+        let of_mechanism = rest.strip_suffix(".sasl.server.callback.handler.class").is_some_and(|mechanism| {
+            let own = format!("listener.name.{listener}.sasl.enabled.mechanisms");
+            let has_own = properties.iter().any(|(name, _)| *name == own);
+            lists(if has_own { &own } else { "sasl.enabled.mechanisms" }, mechanism)
+        });
+        lists("listeners", listener) && (of_mechanism || rest == "principal.builder.class")
+    };
+    let is_name =
+        |class: &str| !class.is_empty() && class.chars().all(|c| c.is_ascii_alphanumeric() || "._$".contains(c));
+    let loaded = properties.iter().filter(|(key, _)| is_loaded(key));
+    let classes = loaded.flat_map(|(key, value)| value.split(',').map(move |class| (key.as_str(), class.trim())));
+    classes.filter(|(_, class)| is_name(class) && !OF_JAVA.iter().any(|package| class.starts_with(package))).collect()
+}
+
+/// Removes the classes that `service` finds. `None` if it may find others too.
+fn search(service: &ServiceSpec, java: &Path, classes: &mut Vec<(&str, &str)>) -> Option<()> {
+    let args = || service.args.iter().map(|arg| arg.text.as_str());
+    if args().any(|arg| OTHER_PLACES.iter().any(|option| arg.starts_with(option))) {
+        return None;
+    }
+    let class_path = args().skip_while(|arg| *arg != "-cp").nth(1)?.split(':');
+    let agents = args().filter_map(|arg| arg.strip_prefix("-javaagent:")?.split('=').next());
+    let extensions = ["lib/ext/*", "jre/lib/ext/*"].map(|below| java.join(below));
+    let file = |class: &str| class.replace('.', "/") + ".class";
+    for entry in class_path.chain(agents).map(PathBuf::from).chain(extensions) {
+        let is_jar = |path: &PathBuf| path.extension().is_some_and(|end| end.eq_ignore_ascii_case("jar"));
+        let places = match entry.ends_with("*") {
+            true => entries(entry.parent()?).ok()?.into_iter().filter(is_jar).collect(),
+            false => vec![entry],
+        };
+        for place in places {
+            if classes.is_empty() {
+                return Some(());
+            }
+            if place.is_dir() {
+                classes.retain(|(_, class)| matches!(place.join(file(class)).try_exists(), Ok(false)));
+                continue;
+            }
+            let names = match File::open(&place) {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                jar => central_directory(&mut jar.ok()?)?,
+            };
+            classes.retain(|(_, class)| memmem::find(&names, file(class).as_bytes()).is_none());
+        }
+    }
+    Some(())
+}
+
+/// The end of a zip file from its central directory on, which has the names of all its files uncompressed.
+fn central_directory(jar: &mut File) -> Option<Vec<u8>> {
+    /// The last record with the longest comment, and the two records that ZIP64 puts before it.
+    const END: u64 = 22 + 65_535 + 76;
+    /// No real jar has a directory of this size. ZIP64 may write the highest number in place of the size.
+    const LARGEST: u32 = 64 << 20;
+    let length = jar.metadata().ok()?.len();
+    let mut last = |bytes: u64| {
+        let mut tail = Vec::new();
+        jar.seek(SeekFrom::Start(length.saturating_sub(bytes))).and_then(|_| jar.read_to_end(&mut tail)).ok()?;
+        Some(tail)
+    };
+    let end = last(END)?;
+    let record = end.get(memmem::rfind(&end, b"PK\x05\x06")?..)?;
+    let size = Some(u32::from_le_bytes(record.get(12..16)?.try_into().ok()?)).filter(|size| *size <= LARGEST)?;
+    last(END + u64::from(size))
+}
