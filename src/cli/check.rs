@@ -15,8 +15,8 @@ use serde_json::json;
 
 use crate::checks::survey::{self, HostAccess};
 use crate::checks::{
-    Finding, ListedTopic, Survey, Weight, judge_features, judge_release, judge_survey, missing_classes, service_user,
-    sorted,
+    Finding, ListedTopic, Survey, Weight, judge_features, judge_release, judge_survey, missing_classes,
+    native_libraries, service_user, sorted,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::inter_broker::ask_others;
@@ -136,7 +136,7 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
         let (config, user) = (plan.config.clone(), plan.facts.user.clone());
         let secrets = spawn(move || super::check_secrets::findings(&config, &user));
         let for_thread = plan.clone();
-        let libraries = spawn(move || missing_classes(&for_thread));
+        let libraries = spawn(move || [missing_classes(&for_thread), native_libraries(&for_thread)].concat());
         let (machine_facts, features, denied) = collect_facts(&plan.config, access, running.is_some());
         findings.extend(
             judge_survey(plan, &machine_facts).into_iter().filter(|finding| !is_about_our_jvm(finding, running)),

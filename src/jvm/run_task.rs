@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use crate::checks::{preflight, spec_for_start};
+use crate::checks::{preflight, spec_for_start, tmpdir_option};
 use crate::logs::Framer;
 use crate::logs::entries::Journal;
 use crate::machine::host::HostRoot;
@@ -145,6 +145,9 @@ impl RunTask {
                 log_unsaved_protocol(&journal, inter_broker::remember(&plan, &spec));
             }
             spec.args.splice(..0, Archive::of(&plan, &spec).map(|archive| archive.option()));
+            if role == Role::Kafka {
+                spec.args.splice(..0, tmpdir_option(&plan.config));
+            }
             let tag = ProcessTag { state_dir: runs.state_dir().to_owned(), role, run };
             let log_failed_write = |written: io::Result<()>| {
                 written.unwrap_or_else(|error| journal.say(Priority::Warning, unwritten(&error)));

@@ -9,7 +9,7 @@ use crate::config::{FROM_FILE, HIDDEN, Property, masked};
 use crate::model::Role;
 
 use super::dynamic::{UpdateMode, update_mode};
-use super::make::METADATA_DIR;
+use super::make::{METADATA_DIR, OWN_TMPDIR, TMPDIR_OPTION};
 use super::properties::parse;
 use super::{OFFLINE, ServiceSpec};
 
@@ -110,6 +110,12 @@ fn arguments(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
         ["-XX:SharedArchiveFile=", "-XX:DumpLoadedClassList="].iter().any(|prefix| arg.starts_with(prefix))
     };
     let mut present: Vec<&str> = started.argv.iter().map(String::as_str).filter(|arg| !is_class_sharing(arg)).collect();
+    // It may also add a temporary directory, which comes before all options of the plan.
+    let is_own_tmpdir =
+        |arg: &str| arg.strip_prefix(TMPDIR_OPTION).is_some_and(|it| Path::new(it).ends_with(OWN_TMPDIR));
+    if present.get(1).is_some_and(|arg| is_own_tmpdir(arg) && wanted.get(1) != Some(arg)) {
+        present.remove(1);
+    }
     if started.cut {
         // The last argument may be cut in the middle, and the arguments after it are unknown.
         present.pop();
@@ -222,6 +228,15 @@ mod tests {
         let cut =
             Started { argv: BEFORE[..4].iter().map(|arg| (*arg).to_owned()).collect(), cut: true, ..started(text) };
         assert_eq!(check(&spec(BEFORE, text), &cut), [""; 0]);
+    }
+
+    #[test]
+    fn the_temporary_directory_of_kafka_node_is_no_change_of_the_configuration() {
+        for (option, differences) in [("-Djava.io.tmpdir=/state/kafka-tmp", 0), ("-Djava.io.tmpdir=/own", 1)] {
+            let mut started = started("");
+            started.argv.insert(1, option.to_owned());
+            assert_eq!(check(&spec(BEFORE, ""), &started).len(), differences);
+        }
     }
 
     #[test]

@@ -22,6 +22,11 @@ pub const ARGV_LIMIT: usize = 4096;
 /// The property with which a controller takes part in a migration from ZooKeeper.
 pub const MIGRATION_KEY: &str = "zookeeper.metadata.migration.enable";
 
+/// If the broker cannot load libraries from `/tmp`, its start gets this option with a directory of this name
+/// (`checks::native`).
+pub const TMPDIR_OPTION: &str = "-Djava.io.tmpdir=";
+pub const OWN_TMPDIR: &str = "kafka-tmp";
+
 /// First lines of every rendered file.
 const HEAD: &str = "written by kafka-node from its configuration before each start: changes to this file are lost";
 

@@ -25,6 +25,8 @@ mod zookeeper;
 pub(crate) use crate::config::OFFLINE;
 pub use describe::describe;
 pub use make::{ARGV_LIMIT, as_running, make};
-pub(crate) use make::{MIGRATION_KEY, metadata_dir, separate_metadata_dir, without_directories};
+pub(crate) use make::{
+    MIGRATION_KEY, OWN_TMPDIR, TMPDIR_OPTION, metadata_dir, separate_metadata_dir, without_directories,
+};
 pub use spec::{HostFacts, Java, KafkaInstall};
 pub use spec::{MemoryBudget, MemoryShare, Plan, Reasoned, RenderedFile, ServiceSpec};

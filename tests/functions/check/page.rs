@@ -56,6 +56,7 @@ const ELSEWHERE: &[&str] = &[
     "running-already",
     "secret-mode",
     "secret-unreadable",
+    "tmp-noexec",
     "kafka-untried",
     "zookeeper-line",
 ];
