@@ -521,6 +521,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_batch_in_another_format_has_its_own_length_and_checksum() {
+        let plain = batch(&[(b"a".to_vec(), b"x".to_vec())]).expect("a batch");
+        assert_eq!(plain[CHECKSUM], crc(CASTAGNOLI, &plain[CHECKSUM.end..]).to_be_bytes(), "as the encoder does it");
+        for codec in Codec::ALL {
+            let mut rest = compressed(&plain, codec).expect("small");
+            let whole = first_batch(&mut rest).expect("complete");
+            assert!(rest.is_empty() && is_compressed(&whole), "{codec}");
+            assert_eq!(whole[CHECKSUM], crc(CASTAGNOLI, &whole[CHECKSUM.end..]).to_be_bytes());
+        }
+    }
+
+    #[test]
     fn a_compressed_batch_is_told_and_says_where_the_next_one_begins() {
         let record = |key: &[u8]| (key.to_vec(), b"x".to_vec());
         let plain = batch(&[record(b"a"), record(b"b"), record(b"c")]).expect("a batch");

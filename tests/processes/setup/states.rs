@@ -204,6 +204,14 @@ fn the_record_of_a_takeover_stays_with_root() {
 }
 
 #[test]
+fn the_metadata_directory_of_a_broker_is_created() {
+    let more =
+        "[cluster]\nid = \"MkU3OEVBNTcwNTJENDM2Qg\"\n[kafka.properties]\n\"metadata.log.dir\" = \"/data/metadata\"\n";
+    let shown = bare().but(|case| case.config = config(more)).shown();
+    assert!(shown.contains("--mode=0750 /data/metadata"), "{shown}");
+}
+
+#[test]
 fn a_directory_of_the_system_is_never_given_away() {
     for directory in ["/srv", "/link-to-etc"] {
         let case = done().but(|case| {
