@@ -68,6 +68,8 @@ pub struct EvidenceWatch {
     records: u64,
     /// Level of the current record. Output that belongs to no record counts like an ERROR.
     level: Priority,
+    /// First line of the current record, if that is an error.
+    head: Vec<u8>,
     started: bool,
     said_stopped: bool,
     closed: bool,
@@ -106,6 +108,7 @@ impl EvidenceWatch {
             info_lines: 0,
             records: 0,
             level: Priority::Error,
+            head: Vec::new(),
             started: false,
             said_stopped: false,
             closed: false,
@@ -140,7 +143,11 @@ impl EvidenceWatch {
             lines::stated_level(line).filter(|_| !is_jvm_line)
         };
         self.records = self.records.saturating_add(u64::from(is_jvm_line || level.is_some()));
-        self.level = level.unwrap_or(self.level);
+        if let Some(level) = level {
+            self.level = level;
+            self.head.clear();
+            self.head.extend_from_slice(if level <= Priority::Error { line } else { &[] });
+        }
         let level = if is_jvm_line { Priority::Error } else { self.level };
         self.info_lines = self.info_lines.saturating_add(u64::from(level > Priority::Warning));
         if level > Priority::Error && self.role == Role::Kafka {
@@ -207,6 +214,9 @@ impl EvidenceWatch {
     fn search(&mut self, line: &[u8], rows: &'static [Row], level: Priority) {
         let role = self.role;
         for row in rows.iter().filter(|row| row.counts_at(level) && row.is_of(role) && row.is_in(line)) {
+            if !row.in_records.is_empty() && !row.in_records.iter().any(|pattern| pattern.fits(&self.head)) {
+                continue;
+            }
             self.report(row);
             let outlived = row.weight.is_none() || (row.reach == Reach::Start && self.started);
             if !outlived {
@@ -280,6 +290,8 @@ struct Row {
     #[serde(flatten)]
     signature: Signature,
     patterns: Vec<Pattern>,
+    #[serde(default)]
+    in_records: Vec<Pattern>,
     #[serde(default)]
     name_after: Vec<&'static str>,
     /// `None` if this trouble never ends a JVM.

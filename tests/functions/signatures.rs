@@ -266,6 +266,14 @@ fn the_sentence_about_a_missing_class_names_it() {
 }
 
 #[test]
+fn a_corrupt_record_of_a_partition_is_no_damage_of_the_metadata_log() {
+    let text = "[2026-11-22 16:30:00,000] ERROR There was an error in one of the threads during logs loading: x (y)\n\
+                org.apache.kafka.common.errors.CorruptRecordException: Record is corrupt\n";
+    assert_eq!(code_of(Role::Kafka, text), "log-loading");
+    assert!(reported(Role::Kafka, text).is_empty());
+}
+
+#[test]
 fn a_warning_does_not_explain_an_exit() {
     let warned = DISK_FULL.replace("ERROR", "WARN");
     assert_eq!(code_of(Role::Kafka, &warned), "none");
