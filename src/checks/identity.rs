@@ -51,6 +51,7 @@ fn wrong_identity(
         Role::Kafka => node.broker.0,
     };
     let meta = properties::parse(bytes);
+    let cluster_id = value(&meta, "cluster.id");
     let value = |key| value(&meta, key).map(printable);
     let damaged = || {
         let text = format!(
@@ -96,7 +97,7 @@ fn wrong_identity(
                 "the data belongs to another cluster: set {key} to a directory of this cluster, or correct [cluster] id"
             );
             let text = format!("{file} has cluster.id={found}, but [cluster] id is {configured}");
-            return (found != *configured).then_some(("identity-cluster", text, remedy));
+            return (cluster_id != Some(configured)).then_some(("identity-cluster", text, remedy));
         }
         // `BrokerMetadataCheckpoint.read` of Kafka 2.6 requires the version.
         (false, None) => return value("version").is_none().then(damaged),

@@ -32,7 +32,7 @@ pub fn binds(config: &Config, role: Role) -> Vec<(String, Endpoint)> {
         }
         Role::Controller => {
             let each = ["[controller] port", "[controller] second_port"].into_iter().zip(config.controller.listeners());
-            each.map(|(key, (_, port))| member(&(key, port))).collect()
+            each.map(|(key, (_, port))| (key.to_owned(), config.controller_bind(port))).collect()
         }
     }
 }
@@ -41,7 +41,7 @@ pub fn binds(config: &Config, role: Role) -> Vec<(String, Endpoint)> {
 pub(super) fn ports(config: &Config, service: &ServiceSpec, facts: &ServiceFacts, found: &mut Findings) {
     for (host, address) in &facts.own_addresses {
         let ports = binds(config, service.role()).into_iter().filter(|(_, at)| at.host == *host);
-        let OwnAddress::Up(address) = address else { return own_address(host, address, found) };
+        let OwnAddress::Up(address) = address else { return own_address(service.role(), host, address, found) };
         for (key, at) in ports {
             let blocks = |listener: &&Listener| listener.port == at.port && conflicts(listener.address, *address);
             found.0.extend(facts.listeners.iter().find(blocks).map(|listener| port_in_use(service, &key, listener)));
@@ -50,7 +50,7 @@ pub(super) fn ports(config: &Config, service: &ServiceSpec, facts: &ServiceFacts
 }
 
 /// The finding if the service cannot bind `host`.
-fn own_address(host: &str, address: &OwnAddress, found: &mut Findings) {
+fn own_address(role: Role, host: &str, address: &OwnAddress, found: &mut Findings) {
     let (code, text, remedy) = match address {
         OwnAddress::Up(_) => return,
         OwnAddress::NotUp(address) => {
@@ -58,11 +58,15 @@ fn own_address(host: &str, address: &OwnAddress, found: &mut Findings) {
                 Ok(_) => format!("this machine does not have the node's own address {address}"),
                 Err(_) => format!("{host} resolves to {address}, but this machine does not have that address"),
             };
-            (
-                "address-not-up",
-                text,
-                "bring up the network interface, or correct the keys \"address\" and \"bind\" of this [[node]]",
-            )
+            let remedy = match role {
+                Role::Controller => {
+                    "bring up the network interface, or correct the key \"address\" of this [[node]]; behind NAT, set [controller] bind = \"0.0.0.0\""
+                }
+                Role::ZooKeeper | Role::Kafka => {
+                    "bring up the network interface, or correct the keys \"address\" and \"bind\" of this [[node]]"
+                }
+            };
+            ("address-not-up", text, remedy)
         }
         OwnAddress::Unresolved(reason) => (
             "address-unresolved",
@@ -149,10 +153,11 @@ pub(super) fn judge(plan: &Plan, survey: &Survey, found: &mut Findings) {
 }
 
 fn own_name(plan: &Plan, key: &str, host: &str, addresses: &Fact<Vec<IpAddr>>, found: &mut Findings) {
+    let (roles, controller) = (plan.config.this_node().roles, plan.config.controller_bind(plan.config.controller.port));
     let addresses = match addresses {
         Ok(addresses) => addresses,
-        // The checks before a start already cover the address that ZooKeeper binds.
-        Err(_) if key == "address" && plan.config.this_node().roles.member() => return,
+        // The checks before a start already cover the address that the quorum member binds.
+        Err(_) if key == "address" && (roles.zookeeper || roles.controller && controller.host == host) => return,
         Err(reason) => {
             let text = format!(
                 "this node's host {host} (configuration key: {key}) does not resolve on this machine: {reason}; the broker connects to itself by this name"

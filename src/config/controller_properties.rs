@@ -58,13 +58,32 @@ const KAFKAS_WORDS: &str = "add advertised allow alter auto background broker cl
     quota remote replica replication request reserved sasl security server share socket ssl super telemetry transaction transactional unclean \
     unstable zookeeper";
 
-/// Whether controllers get the property `key`. `of_brokers` are all properties of the brokers.
-pub(super) fn is_shared(key: &str, of_brokers: &[Property]) -> bool {
+/// Whether controllers get the property `key`. `of_brokers` are the keys of all properties of the brokers.
+pub fn is_shared<'a>(key: &str, mut of_brokers: impl Iterator<Item = &'a str>) -> bool {
     let first = key.split('.').next().unwrap_or_default();
-    let of_plugin = !KAFKAS_WORDS.split_whitespace().any(|word| word == first)
-        && of_brokers.iter().any(|property| PLUGINS.contains(&property.key.as_str()));
+    let of_plugin =
+        !KAFKAS_WORDS.split_whitespace().any(|word| word == first) && of_brokers.any(|key| PLUGINS.contains(&key));
     let decided = DECIDED.contains(&key) || DECIDED_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
     (decided || of_plugin) && !["log.dir", "log.dirs"].contains(&key)
+}
+
+/// Kafka's defaults of the properties in [`DECIDED`] that files often repeat.
+const DEFAULTS: [(&str, &str); 8] = [
+    ("allow.everyone.if.no.acl.found", "false"),
+    ("auto.leader.rebalance.enable", "true"),
+    ("default.replication.factor", "1"),
+    ("delete.topic.enable", "true"),
+    ("leader.imbalance.check.interval.seconds", "300"),
+    ("min.insync.replicas", "1"),
+    ("num.partitions", "1"),
+    ("unclean.leader.election.enable", "false"),
+];
+
+/// Whether a controller that gets this property of the brokers decides differently than without it. The brokers apply
+/// `log.*` and `group.*` themselves, and a controller only validates with them.
+pub fn changes_controllers<'a>(key: &str, value: &str, of_brokers: impl Iterator<Item = &'a str>) -> bool {
+    let is_default = DEFAULTS.iter().any(|(name, default)| *name == key && default.eq_ignore_ascii_case(value));
+    is_shared(key, of_brokers) && !is_default && !key.starts_with("log.") && !key.starts_with("group.")
 }
 
 /// Kafka's name for a client on a listener without TLS and SASL.

@@ -96,6 +96,8 @@ contradictions are errors: kafka-node then does not start (exit code 78), and a 
 - In a path, `{node}` becomes the name of the node, but not in properties, `jvm_options` or `environment`.
 - In a property, `{name}` and `{address}` become those of the node, and `{id}` becomes the id of its broker, ZooKeeper server or controller:
   `\"EXTERNAL://{name}.example.com:9094\"`. `${name}` is not changed, nor are passwords, except inside `sasl.jaas.config`.
+- In `jvm_options`, the same placeholders are replaced only in a template: `[\"-Xss1m\", { template = \"-Djava.rmi.server.hostname={name}\" }]`.
+- Heaps, JVM options and directories can differ by node: write `kafka.heap = \"6g\"` or `controller.data_dir = \"/ssd/controller\"` in its `[[node]]`.
 ";
 
 const TAIL: &str = "
@@ -120,7 +122,7 @@ value causes a warning. A node checks these three tables only against its own va
 | Kafka, controller: `process.roles`, `node.id` | `[cluster] id`, the roles and `id` or `broker_id` of the `[[node]]`; for a controller `controller_id`, by default 1000 plus `id` |
 | Kafka, controller: `controller.quorum.voters`, `controller.listener.names` | the `[[node]]`s with the role `controller`; `[controller] port`, `listener` and `second_listener` |
 | Kafka, controller: `controller.quorum.bootstrap.servers`, `zookeeper.*` | not allowed in a cluster without ZooKeeper |
-| Controller: `listeners`, `advertised.listeners`, `log.dir`, `log.dirs`, `metadata.log.dir` | not allowed; set `[controller] port` and `data_dir` |
+| Controller: `listeners`, `advertised.listeners`, `log.dir`, `log.dirs`, `metadata.log.dir` | not allowed; set `[controller] port`, `bind` and `data_dir` |
 
 In a cluster without ZooKeeper the controllers decide about topics, permissions and quotas. So they also get the properties in `[kafka.properties]` that
 concern these: policies, authorizer and `super.users`, `delete.topic.enable`, defaults of topics and others. `kafka-node plan` shows them.

@@ -300,6 +300,12 @@ impl Config {
         hosts.collect::<Vec<_>>().join(",") + chroot
     }
 
+    /// Where this node's controller opens `port`. Other nodes connect to the address of the node.
+    pub fn controller_bind(&self, port: u16) -> Endpoint {
+        let host = self.controller.bind.as_ref().filter(|host| *host != "address");
+        Endpoint { host: host.unwrap_or(&self.this_node().address).clone(), port }
+    }
+
     /// `controller.quorum.voters`: every controller; the same on all nodes.
     pub fn voters(&self) -> String {
         let voter = |node: &Node| format!("{}@{}:{}", node.controller, node.address, self.controller.port);

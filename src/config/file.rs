@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Deserializer};
 
+use super::node_keys::node_keys;
 use super::secret::{HIDDEN, contains_secret, is_secret, secret_word_end};
 use super::secret_files::reference;
 use super::valid::{ConfigWarning, Tables};
@@ -139,10 +140,30 @@ impl<'a> File<'a> {
         read.map_err(|error| self.refuse(error.span().unwrap_or_default(), error.to_string().trim_end()))
     }
 
+    /// For each `[[node]]`, the keys of other tables that it overrides, as a file of their own; `None` if it has none.
+    pub fn of_nodes(&self) -> Vec<Option<File<'a>>> {
+        let nodes = self.value(&["node"]).and_then(|nodes| nodes.get_ref().as_array());
+        let of_node = |node: &Spanned<DeValue<'a>>| {
+            let mut tables = DeTable::new();
+            for (key, value) in node.get_ref().as_table()? {
+                if !node_keys(key.get_ref()).is_empty() {
+                    tables.insert(key.clone(), value.clone());
+                }
+            }
+            let root = (!tables.is_empty()).then(|| Spanned::new(node.span(), DeValue::Table(tables)))?;
+            Some(File { name: self.name, text: self.text, root })
+        };
+        nodes.map(|nodes| nodes.iter().map(of_node).collect()).unwrap_or_default()
+    }
+
     /// An error about the value at `span`. If the value is a secret, the message contains only what was expected, not
     /// what was found.
     fn refuse(&self, span: Range<usize>, what: &str) -> ConfigError {
         let mut shown = self.text.as_bytes().to_vec();
+        // The root of `of_nodes` is only a part of the text, and the line may have other keys.
+        if let Ok(whole) = DeTable::parse(self.text) {
+            hide_secrets(&mut shown, "", &Spanned::new(whole.span(), DeValue::Table(whole.into_inner())));
+        }
         hide_secrets(&mut shown, "", &self.root);
         let what = match what.rsplit_once(", expected ") {
             Some((_, expected)) if shown.get(span.clone()).is_some_and(|bytes| bytes.contains(&0)) => {
@@ -157,12 +178,15 @@ impl<'a> File<'a> {
 
     /// The position of the value at `path`. A number in the path is the index in a list.
     fn find(&self, path: &[&str]) -> Option<Range<usize>> {
-        let found = path.iter().try_fold(&self.root, |value, step| match value.get_ref() {
+        self.value(path).map(Spanned::span)
+    }
+
+    fn value(&self, path: &[&str]) -> Option<&Spanned<DeValue<'a>>> {
+        path.iter().try_fold(&self.root, |value, step| match value.get_ref() {
             DeValue::Table(table) => table.get(*step),
             DeValue::Array(items) => items.get(step.parse::<usize>().ok()?),
             _ => None,
-        });
-        found.map(Spanned::span)
+        })
     }
 }
 
@@ -201,11 +225,33 @@ fn prepare(source: &str, tables: &mut DeTable<'_>) -> Result<(), InvalidValue> {
                 for node in nodes.iter_mut() {
                     if let DeValue::Table(keys) = node.get_mut() {
                         flatten_within(source, keys)?;
+                        prepare_node_keys(source, keys)?;
                     }
                 }
             }
             _ => {}
         }
+    }
+    Ok(())
+}
+
+/// Refuses a key of another table in a `[[node]]`, unless it may differ by node.
+fn prepare_node_keys(source: &str, node: &mut DeTable<'_>) -> Result<(), InvalidValue> {
+    for (table, keys) in node.iter_mut() {
+        let (table, allowed) = (table.get_ref(), node_keys(table.get_ref()));
+        let DeValue::Table(keys) = keys.get_mut() else { continue };
+        if allowed.is_empty() {
+            continue;
+        }
+        if let Some((key, _)) = keys.iter().find(|(key, _)| !allowed.contains(&key.get_ref().as_ref())) {
+            let what = format!(
+                "a [[node]] cannot set {table}.{}: write it below [{table}]; of that table, only these keys can differ by node: {}",
+                key.get_ref(),
+                allowed.join(", ")
+            );
+            return Err((key.span(), what));
+        }
+        flatten_within(source, keys)?;
     }
     Ok(())
 }
@@ -346,6 +392,11 @@ impl Files<'_> {
         // A list of nodes replaces the lists of earlier files.
         let nodes = self.0.iter().rposition(|file| path.first() == Some(&"node") && file.find(&["node"]).is_some());
         self.0.iter().skip(nodes.unwrap_or(0)).rev().find_map(|file| Some((file, file.find(path)?)))
+    }
+
+    /// Whether the value at `path` is written as a table.
+    pub fn is_table(&self, path: &[&str]) -> bool {
+        self.find(path).and_then(|(file, _)| file.value(path)).is_some_and(|value| value.get_ref().is_table())
     }
 
     /// An error at the first of `paths` that a file contains. Defaults have no line.

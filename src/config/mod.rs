@@ -18,6 +18,7 @@ mod kind;
 mod loader;
 mod loopback;
 mod migration;
+mod node_keys;
 mod notation;
 mod origin;
 mod ports;
@@ -32,6 +33,7 @@ mod zookeeper_ports;
 
 pub(crate) use controller_listeners::CONTROLLER_MECHANISM;
 pub use controller_listeners::ControllerListener;
+pub(crate) use controller_properties::{changes_controllers, is_shared};
 pub(crate) use defaults::keys;
 pub use defaults::{DEFAULT_FILE, Key, reference};
 pub(crate) use endpoints::{DEFAULT_PROTOCOLS, MECHANISMS};
@@ -42,6 +44,7 @@ pub(crate) use loader::load_as;
 pub use loader::{Source, load};
 pub(crate) use loopback::{LOGIN_KEY, PLANNED_LOGIN, PLANNED_USER};
 pub use migration::rewritten;
+pub(crate) use node_keys::node_keys;
 pub use notation::WindowTimes;
 pub(crate) use notation::window_times;
 pub use origin::Origin;
@@ -110,14 +113,27 @@ fn read_as<T: AsRef<[u8]>>(
         let file = File::parse(name, file::text(name, bytes.as_ref())?)?;
         // First check each file alone, so that an error has the right file, line and column.
         file::tables([&defaults, &file])?;
+        for of_node in file.of_nodes().iter().flatten() {
+            file::tables([&defaults, of_node])?;
+        }
         all.0.push(file);
     }
-    let mut tables = file::tables(std::iter::once(&defaults).chain(&all.0))?;
-    if let Some(cluster) = cluster {
-        migration::without_zookeeper(&mut tables, cluster);
+    let merged = |all: &Files<'_>| {
+        let mut tables = file::tables(std::iter::once(&defaults).chain(&all.0))?;
+        if let Some(cluster) = cluster {
+            migration::without_zookeeper(&mut tables, cluster);
+        }
+        Ok::<_, ConfigError>(tables)
+    };
+    let mut tables = merged(&all)?;
+    let this = rules::this_index(&all, &tables, node, host_names)?;
+    let of_nodes = all.0.iter().map(File::of_nodes).rfind(|nodes| !nodes.is_empty());
+    if let Some(own) = of_nodes.and_then(|nodes| nodes.into_iter().nth(this)?) {
+        all.0.push(own);
+        tables = merged(&all)?;
     }
-    let mut config = rules::validate(&all, tables, node, host_names)?;
-    config.fingerprint = fingerprint::fingerprint(&defaults, &all.0)?;
+    let mut config = rules::validate(&all, tables, this)?;
+    config.fingerprint = fingerprint::fingerprint(&defaults, &all.0[..files.len()])?;
     let text = |bytes: &T| String::from_utf8_lossy(bytes.as_ref()).into_owned();
     config.origin.files = files.iter().map(|(name, bytes)| (name.clone(), text(bytes))).collect();
     config.origin.node = config.this_node().name.to_string();

@@ -83,10 +83,10 @@ pub(super) fn label<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Err
     })
 }
 
-/// An id as `kafka-storage.sh random-uuid` creates it: 128 bits in base64url. `None` for "".
+/// Any text, because Kafka formats directories with any id since 3.7, and an id can never be changed. `None` for "".
 pub(super) fn cluster_id<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
-    let expected = "\"\" (a cluster with ZooKeeper), or 22 letters, digits, - and _ such as \"MkU3OEVBNTcwNTJENDM2Qg\"";
-    let is_valid = |text: &str| text.len() == 22 && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    let expected = "\"\" (a cluster with ZooKeeper), or one line of text such as \"MkU3OEVBNTcwNTJENDM2Qg\"";
+    let is_valid = |text: &str| !text.trim().is_empty() && !text.contains(char::is_control) && text.len() <= 1_000;
     let id = text(from, expected, |text| text.is_empty() || is_valid(text))?;
     Ok(Some(id).filter(|id| !id.is_empty()))
 }
@@ -230,7 +230,12 @@ pub(super) fn span<'de, const LEAST: u64, const MOST: u64, D: Deserializer<'de>>
 /// The options are validated after all files are merged, because a later list replaces an earlier one.
 pub(super) fn options<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<JvmOption>, D::Error> {
     let example = "a list of JVM options, one argument each, such as [\"-XX:+AlwaysPreTouch\"]";
-    let options = read(from, example, strings)?.into_iter();
+    let option = |item: &Value| {
+        let template = item.as_table().filter(|table| table.len() == 1).and_then(|table| table.get("template"));
+        template.unwrap_or(item).as_str().map(str::to_owned)
+    };
+    let options: Vec<String> = read(from, example, |list| list.as_array()?.iter().map(option).collect())?;
+    let options = options.into_iter();
     Ok(options.map(|text| JvmOption { text, place: String::new() }).collect())
 }
 

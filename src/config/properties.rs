@@ -96,9 +96,10 @@ fn service_properties(
     let index = index.to_string();
     let of_brokers = &config.kafka.properties;
     let inherits = |key: &str| role == Role::Controller && is_inherited(config, key);
-    let shared = of_brokers
-        .iter()
-        .filter(|property| inherits(&property.key) || role == Role::Controller && is_shared(&property.key, of_brokers));
+    let shared = of_brokers.iter().filter(|property| {
+        inherits(&property.key)
+            || role == Role::Controller && is_shared(&property.key, of_brokers.iter().map(|it| it.key.as_str()))
+    });
     let shared = shared.map(|property| (vec!["kafka", "properties", &property.key], property));
     let common = common.iter().map(|property| (vec![role.as_str(), "properties", &property.key], property));
     let of_node = of_node.iter().map(|property| (vec!["node", &index, "properties", &property.key], property));
@@ -210,10 +211,15 @@ fn broker_listeners(
 /// The value with `{name}`, `{address}` and `{id}` replaced by those of the node. Passwords stay unchanged, and so does
 /// `${name}`, which is a variable of another program.
 fn with_node_values(property: &Property, node: &Node, id: &str) -> String {
-    let mut text = property.value.clone();
-    if is_secret(&property.key) && !property.key.ends_with("jaas.config") && super::why_unread(&text).is_none() {
-        return text;
+    let text = &property.value;
+    if is_secret(&property.key) && !property.key.ends_with("jaas.config") && super::why_unread(text).is_none() {
+        return text.clone();
     }
+    filled(text, node, id)
+}
+
+pub(super) fn filled(text: &str, node: &Node, id: &str) -> String {
+    let mut text = text.to_owned();
     for (placeholder, value) in [("{name}", node.name.as_str()), ("{address}", &node.address), ("{id}", id)] {
         let mut parts = text.split(placeholder);
         let mut filled = parts.next().unwrap_or_default().to_owned();
@@ -270,7 +276,7 @@ fn on_controller(config: &Config, node: &Node, key: &str) -> Option<Reserved> {
         "process.roles" => reserved(["controller".to_owned()], "set the roles of the [[node]] instead"),
         "node.id" => reserved([node.controller.to_string()], "set the id or controller_id of the [[node]] instead"),
         "listeners" | "advertised.listeners" => {
-            reserved([], "set [controller] port, or the address of the [[node]] instead")
+            reserved([], "set [controller] port and bind, or the address of the [[node]] instead")
         }
         "log.dir" | "log.dirs" | "metadata.log.dir" => reserved([], "set [controller] data_dir instead"),
         _ => on_kraft(config, key),

@@ -24,16 +24,19 @@ const LONGEST_RUNTIME_DIR: usize = 90;
 
 type Checked = Result<(), ConfigError>;
 
-/// Validates the merged configuration and returns it for one node: the node called `requested`, else the node with one
-/// of `host_names`.
-pub(super) fn validate(
+/// The index of this machine's node: the node called `requested`, else the node with one of `host_names`.
+pub(super) fn this_index(
     files: &Files<'_>,
-    mut tables: Tables,
+    tables: &Tables,
     requested: Option<&str>,
     host_names: &[String],
-) -> Result<Config, ConfigError> {
+) -> Result<usize, ConfigError> {
+    this_node(files, &nodes(files, tables)?, requested, host_names)
+}
+
+/// Validates the merged configuration and returns it for the node with the index `this`.
+pub(super) fn validate(files: &Files<'_>, mut tables: Tables, this: usize) -> Result<Config, ConfigError> {
     let nodes = nodes(files, &tables)?;
-    let this = this_node(files, &nodes, requested, host_names)?;
     let mut config = Config {
         cluster: tables.cluster.name,
         kind: tables.cluster.id.map_or(ClusterKind::ZooKeeper, |id| ClusterKind::Kraft { id }),
@@ -63,10 +66,12 @@ pub(super) fn validate(
     controller_listeners::validate(files, &config)?;
     ports::validate(files, &mut config)?;
     environment(files, "zookeeper", &mut config.zookeeper.environment)?;
+    environment(files, "controller", &mut config.controller.environment)?;
     environment(files, "kafka", &mut config.kafka.environment)?;
     jvm_options(files, "zookeeper", config.zookeeper.heap, &mut config.zookeeper.jvm_options)?;
     jvm_options(files, "controller", config.controller.heap, &mut config.controller.jvm_options)?;
     jvm_options(files, "kafka", config.kafka.heap, &mut config.kafka.jvm_options)?;
+    fill_templates(files, &mut config);
     replace_placeholders(&mut config);
     directories(files, &mut config)?;
     add_warnings(files, &mut config);
@@ -133,6 +138,7 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
             listeners: Vec::new(),
             properties: Vec::new(),
             member_properties: Vec::new(),
+            own_keys: node.own_keys(),
         });
     }
     let is_controllers = |id: i32| nodes.iter().any(|node| node.roles.controller && node.controller == id);
@@ -346,6 +352,28 @@ fn jvm_options(files: &Files<'_>, service: &str, heap: Heap, options: &mut [JvmO
     Ok(())
 }
 
+/// Replaces the placeholders in each option that is written as `{ template = ".." }`. A plain string stays as it is,
+/// because released configurations may contain braces that are meant for the JVM.
+fn fill_templates(files: &Files<'_>, config: &mut Config) {
+    let node = config.this_node().clone();
+    for (table, id, options) in [
+        ("zookeeper", node.my_id.to_string(), &mut config.zookeeper.jvm_options),
+        ("controller", node.controller.to_string(), &mut config.controller.jvm_options),
+        ("kafka", node.broker.to_string(), &mut config.kafka.jvm_options),
+    ] {
+        for (index, option) in options.iter_mut().enumerate() {
+            let path = [table, "jvm_options", &index.to_string()];
+            let filled = properties::filled(&option.text, &node, &id);
+            if files.is_table(&path) {
+                option.text = filled;
+            } else if filled != option.text {
+                let text = "the JVM gets this option as it is written: to replace {name}, {address} and {id}, write { template = \"..\" } instead of the string";
+                config.warnings.push(files.warning(&[&path], text.to_owned()));
+            }
+        }
+    }
+}
+
 /// Replaces `{node}` with the node's name, and removes duplicate and trailing slashes.
 fn replace_placeholders(config: &mut Config) {
     let name = config.this_node().name.to_string();
@@ -444,11 +472,8 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
                 .any(|prefix| option.text.starts_with(prefix))
         };
         if let Some(option) = options.iter().find(is_set) {
-            let remedy = match table {
-                "controller" => "remove it, because the controller always uses kafka-node's log4j file".to_owned(),
-                _ => format!("set [{table}] log4j to the path of your log4j file instead"),
-            };
-            let text = format!("{} has no effect: {remedy}", option.text);
+            let text =
+                format!("{} has no effect: set [{table}] log4j to the path of your log4j file instead", option.text);
             warn(&[&[table, "jvm_options"]], text);
         }
     }

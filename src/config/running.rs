@@ -195,8 +195,11 @@ impl Config {
         }
         self.follow_voters(&properties);
         let map = value(&properties, MAP).unwrap_or_default();
-        let second =
-            value(&properties, "listeners").and_then(|list| endpoints::parse_listener(list.split(',').nth(1)?));
+        let listener = |index| endpoints::parse_listener(value(&properties, "listeners")?.split(',').nth(index)?);
+        if let Some((_, at)) = listener(0).filter(|(_, at)| *at != self.controller_bind(at.port)) {
+            self.controller.bind = Some(at.host);
+        }
+        let second = listener(1);
         self.controller.second_listener = second.as_ref().and_then(|(name, _)| ControllerListener::in_map(map, name));
         self.controller.second_port = second.map_or(self.controller.second_port, |(_, at)| at.port);
         self.controller.jvm_options = controller.options();

@@ -141,7 +141,8 @@ impl Config {
     pub fn secret_values(&self) -> Vec<String> {
         let mut found = FoundSecrets::default();
         let node = self.this_node();
-        let variables = self.kafka.environment.iter().chain(&self.zookeeper.environment);
+        let variables =
+            self.kafka.environment.iter().chain(&self.zookeeper.environment).chain(&self.controller.environment);
         let other_member = self.other_member().into_iter().flat_map(|other| &other.this_node().member_properties);
         let members = node.member_properties.iter().chain(other_member);
         for property in node.properties.iter().chain(members).chain(variables).chain(&self.secrets.provided) {

@@ -86,6 +86,27 @@ pub(super) struct NodeTable {
     pub advertised: Option<String>,
     #[serde(default, deserialize_with = "notation::properties")]
     pub properties: Vec<Property>,
+    /// This table and the next three have the keys of `node_keys`. Their values are read like those of a drop-in.
+    #[serde(default)]
+    java: toml::Table,
+    #[serde(default)]
+    zookeeper: toml::Table,
+    #[serde(default)]
+    controller: toml::Table,
+    #[serde(default)]
+    kafka: toml::Table,
+}
+
+impl NodeTable {
+    pub fn own_keys(&self) -> Vec<String> {
+        let tables = [
+            ("java", &self.java),
+            ("zookeeper", &self.zookeeper),
+            ("controller", &self.controller),
+            ("kafka", &self.kafka),
+        ];
+        tables.into_iter().flat_map(|(name, table)| table.keys().map(move |key| format!("{name}.{key}"))).collect()
+    }
 }
 
 /// The whole configuration of a cluster, from the point of view of one node.
@@ -147,6 +168,15 @@ pub struct Node {
     pub properties: Vec<Property>,
     /// The operator's properties for its quorum member: `[zookeeper.properties]` or `[controller.properties]`.
     pub member_properties: Vec<Property>,
+    /// The keys of other tables that its `[[node]]` overrides, such as `kafka.heap`.
+    pub(super) own_keys: Vec<String>,
+}
+
+impl Node {
+    /// Whether its `[[node]]` overrides this key of the table of `role`.
+    pub fn overrides(&self, role: Role, key: &str) -> bool {
+        self.own_keys.contains(&format!("{role}.{key}"))
+    }
 }
 
 /// Default difference between the `node.id` of a node's controller and the node's `id`.
@@ -239,6 +269,9 @@ pub struct ZooKeeperConfig {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ControllerConfig {
+    /// [`Config::controller_bind`] has the host.
+    #[serde(deserialize_with = "notation::bind")]
+    pub(super) bind: Option<String>,
     #[serde(deserialize_with = "notation::port")]
     pub port: u16,
     #[serde(deserialize_with = "notation::controller_listener")]
@@ -254,6 +287,12 @@ pub struct ControllerConfig {
     /// In the order of the file. They are the last options on the command line.
     #[serde(deserialize_with = "notation::options")]
     pub jvm_options: Vec<JvmOption>,
+    /// The operator's own log4j file; `None` for "auto".
+    #[serde(deserialize_with = "notation::auto_path")]
+    pub log4j: Option<PathBuf>,
+    /// Sorted by key.
+    #[serde(default, deserialize_with = "notation::properties")]
+    pub environment: Vec<Property>,
     /// `[controller.properties]` as written. `Node::member_properties` has the values for each node.
     #[serde(default, deserialize_with = "notation::properties")]
     pub(super) properties: Vec<Property>,
@@ -457,7 +496,7 @@ impl Config {
     pub fn log4j(&self, role: Role) -> Option<&PathBuf> {
         match role {
             Role::ZooKeeper => self.zookeeper.log4j.as_ref(),
-            Role::Controller => None,
+            Role::Controller => self.controller.log4j.as_ref(),
             Role::Kafka => self.kafka.log4j.as_ref(),
         }
     }
@@ -486,7 +525,7 @@ impl Config {
         let single = data.into_iter().chain([&mut kafka.home, &mut paths.runtime_dir, &mut paths.state_dir]);
         let lists = [&mut kafka.log_dirs, &mut kafka.class_path, &mut zookeeper.class_path];
         let chosen = [&mut zookeeper.home, &mut zookeeper.log4j, &mut kafka.log4j, &mut kafka.client.properties_file];
-        let chosen = chosen.into_iter().flatten();
+        let chosen = chosen.into_iter().chain([&mut self.controller.log4j]).flatten();
         let all = single.chain([&mut paths.cache_dir, &mut paths.log_dir]).chain(chosen).chain(java);
         all.chain(lists.into_iter().flatten())
     }

@@ -9,17 +9,22 @@
 use std::path::Path;
 
 use crate::config::{CONTROLLER_MECHANISM, CONTROLLERS, Config, ControllerListener, DEFAULT_PROTOCOLS, Node};
-use crate::model::{GIB, Role};
+use crate::model::{GIB, Role, Version};
 
-use super::properties::Properties;
+use super::properties::{Properties, escape_value};
 use super::{MIGRATION_KEY, RenderedFile, features};
 
 /// The heap that a broker gets on a node with 8 GB. A full garbage collection of a larger one may take more than 5 s.
 const SMALL_HEAP: u64 = 2 * GIB;
 
 /// `zookeeper` is the configuration with ZooKeeper while the cluster migrates from it. `broker_heap` is the heap of
-/// the brokers, if this node knows it.
-pub(super) fn properties(config: &Config, zookeeper: Option<&Config>, broker_heap: Option<u64>) -> Properties {
+/// the brokers, if this node knows it. `release` is the version of the controller's Kafka.
+pub(super) fn properties(
+    config: &Config,
+    zookeeper: Option<&Config>,
+    broker_heap: Option<u64>,
+    release: Option<&str>,
+) -> Properties {
     let node = config.this_node();
     let brokers = config.nodes_with(Role::Kafka).count();
     let mut file = Properties::default();
@@ -34,11 +39,7 @@ pub(super) fn properties(config: &Config, zookeeper: Option<&Config>, broker_hea
     };
     file.own("node.id", node.controller.to_string(), id_reason);
     quorum(&mut file, config, if zookeeper.is_some() { protocols(node) } else { "" });
-    let listener_reason =
-        "this node's address with [controller] port; only brokers and other controllers connect to this listener";
-    let listeners =
-        config.controller.listeners().map(|(listener, port)| format!("{}://{}:{port}", listener.name, node.address));
-    file.own("listeners", listeners.collect::<Vec<_>>().join(","), listener_reason);
+    listeners(&mut file, config, release);
     if config.controller.has_sasl() {
         file.set_default(
             "sasl.enabled.mechanisms",
@@ -67,6 +68,21 @@ pub(super) fn properties(config: &Config, zookeeper: Option<&Config>, broker_hea
         file.pass_through(&property.key, &property.value, &property.place);
     }
     file
+}
+
+fn listeners(file: &mut Properties, config: &Config, release: Option<&str>) {
+    let at = |host: &str| {
+        let each = config.controller.listeners().map(|(listener, port)| format!("{}://{host}:{port}", listener.name));
+        each.collect::<Vec<_>>().join(",")
+    };
+    let (address, bind) = (&config.this_node().address, config.controller_bind(config.controller.port).host);
+    let host = if bind == *address { "this node's address" } else { "[controller] bind" };
+    let why = format!("{host} with [controller] port; only brokers and other controllers connect to this listener");
+    file.own("listeners", at(&bind), why);
+    // Before 3.9 Kafka refuses this property for a controller; 3.9.0 refuses 0.0.0.0 without it (`KafkaConfig`).
+    if bind != *address && release.is_none_or(|release| Version::of(release).line() >= Some((3, 9))) {
+        file.own("advertised.listeners", at(address), "this node's address, as in controller.quorum.voters");
+    }
 }
 
 /// Turns the migration on, for a controller or for a broker with ZooKeeper.
@@ -108,7 +124,7 @@ pub(super) fn quorum(file: &mut Properties, config: &Config, protocols: &str) {
 
 /// The `meta.properties` that marks `directory` as the data of `node` in this cluster.
 pub(super) fn meta(directory: &Path, cluster: &str, node: i32) -> RenderedFile {
-    let text = format!("version=1\ncluster.id={cluster}\nnode.id={node}\n");
+    let text = format!("version=1\ncluster.id={}\nnode.id={node}\n", escape_value(cluster));
     RenderedFile { path: directory.join("meta.properties"), text }
 }
 

@@ -127,10 +127,15 @@ fn service(
             &config.zookeeper.environment,
         ),
         Role::Controller => (
-            controller::properties(config, zookeeper, memory::broker_heap(config, budget)),
+            controller::properties(
+                config,
+                zookeeper,
+                memory::broker_heap(config, budget),
+                facts.kafka.kafka.as_deref(),
+            ),
             runtime_dir.join("controller.properties"),
             "kafka.Kafka",
-            &Vec::new(),
+            &config.controller.environment,
         ),
         Role::Kafka => (
             kafka::properties(config, facts.cores, &facts.kafka),
@@ -192,7 +197,7 @@ fn probe_address(role: Role, config: &Config) -> String {
     let node = config.this_node();
     match (role, node.client_listener()) {
         (Role::ZooKeeper, _) => config.zookeeper_plain(node).to_string(),
-        (Role::Controller, _) => format!("{}:{}", node.address, config.controller.port),
+        (Role::Controller, _) => config.controller_bind(config.controller.port).on_this_machine().to_string(),
         (Role::Kafka, Some(listener)) => listener.bind.on_this_machine().to_string(),
         (Role::Kafka, None) => String::new(), // the configuration requires such a listener
     }

@@ -5,7 +5,7 @@
 //! tree in the heap. A heap that does not fit is refused only later, by `checks`, so that `kafka-node plan` can still
 //! print the problem.
 
-use crate::config::{Config, ConfigWarning, Heap, JvmOption};
+use crate::config::{Config, ConfigWarning, Heap, JvmOption, Node};
 use crate::model::{GIB, HeapOption, MIB, Role, Roles, parse_size, size};
 
 use super::{HostFacts, MemoryBudget, MemoryShare};
@@ -124,9 +124,11 @@ pub(crate) fn jvm_memory(memory: &MemoryBudget) -> u64 {
 }
 
 /// The heap of this node's broker, or the size that the configuration gives to all brokers. `None` if it depends on the
-/// memory of other machines.
+/// memory of other machines, or may differ by node.
 pub(super) fn broker_heap(config: &Config, memory: &MemoryBudget) -> Option<u64> {
+    let has_own = |node: &Node| node.overrides(Role::Kafka, "heap") || node.overrides(Role::Kafka, "jvm_options");
     match config.jvm(Role::Kafka) {
+        _ if config.nodes.iter().any(has_own) => None,
         _ if config.this_node().roles.kafka => Some(memory.kafka_heap.bytes),
         (Heap::Bytes(bytes), _) => Some(bytes),
         // Only an absolute size is the same for every amount of memory.
@@ -163,6 +165,9 @@ fn service_heap(role: Role, config: &Config, total: u64, roles: Roles) -> Servic
     let (heap, options) = config.jvm(role);
     let (bytes, why) = match (operator_heap(options, total).max, heap) {
         (Some((bytes, place)), _) => (bytes, format!("[{role}] jvm_options, {place}")),
+        (None, Heap::Bytes(bytes)) if config.this_node().overrides(role, "heap") => {
+            (bytes, format!("[[node]] {role}.heap"))
+        }
         (None, Heap::Bytes(bytes)) => (bytes, format!("[{role}] heap")),
         (None, Heap::Auto) => {
             let share = MemoryShare { bytes: rule, why: rule_why.to_owned() };

@@ -5,6 +5,7 @@ mod defaults;
 mod every_plan;
 mod machine;
 mod migration;
+mod node_keys;
 mod running;
 mod secrets;
 mod snapshots;

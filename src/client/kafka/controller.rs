@@ -63,10 +63,14 @@ impl Controller {
             return all;
         }
         let connector = Connector::to_controllers(config);
-        let controller = |node: &Node| Controller {
-            connector: connector.clone(),
-            target: if node.name == config.this_node().name { Target::Own } else { Target::Any },
-            ..Controller::plain(node.controller, format!("{}:{}", node.address, config.controller.port))
+        let port = config.controller.port;
+        let controller = |node: &Node| {
+            // Behind NAT a machine may not reach its own public address.
+            let (target, address) = match node.name == config.this_node().name {
+                true => (Target::Own, config.controller_bind(port).on_this_machine().to_string()),
+                false => (Target::Any, format!("{}:{port}", node.address)),
+            };
+            Controller { connector: connector.clone(), target, ..Controller::plain(node.controller, address) }
         };
         let all: Vec<Controller> = config.nodes_with(Role::Controller).map(controller).collect();
         if connector.is_secured() {

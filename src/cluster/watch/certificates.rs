@@ -114,8 +114,7 @@ pub(crate) fn tls_listeners(config: &Config) -> Vec<(Role, Listener)> {
     let node = config.this_node();
     let of_controller = config.controller.listeners().filter(|_| node.roles.controller).map(|(listener, port)| {
         let (name, protocol) = (listener.name.clone(), listener.protocol.clone());
-        let bind = Endpoint { host: node.address.clone(), port };
-        let advertised = bind.clone();
+        let (bind, advertised) = (config.controller_bind(port), Endpoint { host: node.address.clone(), port });
         (
             Role::Controller,
             Listener {

@@ -131,9 +131,11 @@ fn jars(plan: &Plan) -> String {
 /// Kafka 4 replaced log4j 1 by log4j 2, which has another file format.
 fn old_log4j(present: &Plan, next: &Plan) -> Option<String> {
     let is_new = |plan: &Plan| plan.facts.kafka.kafka.as_deref().and_then(|it| Version::of(it).line()) >= Some((4, 0));
-    let log4j_file = next.config.log4j(Role::Kafka).filter(|_| is_new(next) && !is_new(present))?;
+    let mut files =
+        [Role::Kafka, Role::Controller].into_iter().filter_map(|role| Some((role, next.config.log4j(role)?)));
+    let (role, log4j_file) = files.next().filter(|_| is_new(next) && !is_new(present))?;
     Some(format!(
-        "[kafka] log4j: {} is for log4j 1, but Kafka 4 reads only log4j 2: remove [kafka] log4j; after the upgrade, you can set it to a log4j 2 file",
+        "[{role}] log4j: {} is for log4j 1, but Kafka 4 reads only log4j 2: remove [{role}] log4j; after the upgrade, you can set it to a log4j 2 file",
         log4j_file.display()
     ))
 }

@@ -163,6 +163,12 @@ const FINE: &[(&str, Role, Change)] = &[
     }),
     ("/tmpdata is not below /tmp", ZOOKEEPER, |_, s| s.directories[0] = directory(ZOOKEEPER, "/tmpdata", b"1\n")),
     ("another address", ZOOKEEPER, |_, s| held(s, "10.9.9.9", &[])),
+    ("a long cluster id", CONTROLLER, |c, s| {
+        kraft(c);
+        let id = "0b7e1c9a-52f3-4d0e-9a41-6f2d8c3e7b15";
+        c.kind = ClusterKind::Kraft { id: id.into() };
+        s.directories[0].identity = bytes(format!("node.id=1001\ncluster.id={id}\nversion=1\n").as_bytes());
+    }),
     ("only ZooKeeper waits for names", KAFKA, |_, s| s.unresolved = vec![NodeName::new("kafkanode2")]),
 ];
 

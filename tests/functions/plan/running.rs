@@ -69,7 +69,9 @@ fn kafka_node_connects_to_what_the_jvms_were_started_with() {
         sasl("two"),
     ];
     let of_zookeeper = ["zookeeper.client_port = 2281\n", "zookeeper.connect = \"/kafka\"\n", zookeeper_tls];
-    for (kind, own) in [("", &of_zookeeper[..]), (KRAFT, &["controller.port = 9193\n"])] {
+    for (kind, own) in
+        [("", &of_zookeeper[..]), (KRAFT, &["controller.port = 9193\n", "controller.bind = \"0.0.0.0\"\n"])]
+    {
         let all = common.iter().map(String::as_str).chain(own.iter().copied());
         let plans: Vec<_> = all.map(|keys| (keys, plan(&format!("{kind}{keys}")))).collect();
         for ((from, old), (to, new)) in plans.iter().flat_map(|old| plans.iter().map(move |new| (old, new))) {
