@@ -1,6 +1,7 @@
 //! `kafka-node import` of stock files, of files with changes, and of invalid files.
 
 mod joined;
+mod kraft;
 mod layouts;
 mod living;
 mod moves;

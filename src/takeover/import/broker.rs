@@ -2,6 +2,7 @@
 //! `import` calls this after `nodes`; `me` is the `[[node]]` of this machine in the draft (the new configuration).
 
 use std::net::IpAddr;
+use std::path::Path;
 
 use crate::model::Role;
 
@@ -9,6 +10,8 @@ use super::draft::DraftNode;
 use super::{Effective, Import, NoteKind, Service, data, shown};
 
 pub(super) const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+/// Directories with data that stay properties in the configuration.
+const SEPARATE_LOGS: [(Role, &str); 2] = [(Role::ZooKeeper, "dataLogDir"), (Role::Kafka, "metadata.log.dir")];
 
 /// Whether a listener's host means all addresses of the machine, or is empty.
 pub(super) fn is_wildcard(host: &str) -> bool {
@@ -35,6 +38,9 @@ impl Import<'_> {
             let dir = self.directory(key, &data(role, properties).concat(), &format!("[{role}] data_dir"), me);
             self.draft.set(&format!("{role}.data_dir"), dir);
         }
+        for (role, key) in SEPARATE_LOGS {
+            self.check_temporary(key, found.property(role, key), &format!("{key} in [{role}.properties]"));
+        }
         let Some(file) = found.file(Role::Kafka) else { return };
         let dirs = data(Role::Kafka, file).into_iter();
         let dirs: Vec<String> = dirs.map(|dir| self.directory("log.dirs", dir, "[kafka] log_dirs", me)).collect();
@@ -48,14 +54,26 @@ impl Import<'_> {
     /// Returns a data directory as the configuration names it: a path component that is the node's name becomes
     /// `{node}`.
     fn directory(&mut self, key: &str, dir: &str, to: &str, me: &DraftNode) -> String {
-        if dir.starts_with("/tmp/") || dir.starts_with("/var/tmp/") {
-            let why = format!(
-                "the system deletes old files in /tmp and /var/tmp, so data can be lost: stop the service, move the data (mv {dir} /data/), and set the new \
-                 path as {to}. kafka-node does not start with this path, unless [paths] allow_temporary = true"
-            );
-            self.warn(shown(key, dir), why);
-        }
+        self.check_temporary(key, dir, to);
         dir.split('/').map(|part| if part == me.name { "{node}" } else { part }).collect::<Vec<_>>().join("/")
+    }
+
+    /// Reports data in a directory that the system empties. `to` is its place in the configuration.
+    fn check_temporary(&mut self, key: &str, dir: &str, to: &str) {
+        let cause = match Path::new(dir) {
+            path if path.starts_with("/tmp") || path.starts_with("/var/tmp") => {
+                "deletes old files in /tmp and /var/tmp"
+            }
+            path if path.starts_with("/dev/shm") => "empties /dev/shm at each boot",
+            _ => return,
+        };
+        let mut why = format!(
+            "the system {cause}, so data can be lost: stop the service, move the data (mv {dir} /data/), and set the new path as {to}"
+        );
+        if SEPARATE_LOGS.iter().all(|(_, name)| *name != key) {
+            why += ". kafka-node does not start with this path, unless [paths] allow_temporary = true";
+        }
+        self.warn(shown(key, dir), why);
     }
 
     /// Imports `zookeeper.connect`. If this machine has a ZooKeeper server, the broker must use the same ensemble, and

@@ -1,18 +1,71 @@
 //! Imports the listener of the controllers, and the controller's settings for TLS and SASL, into the draft (the new
-//! configuration). `nodes` and `import` call it.
+//! configuration), and reports the broker's settings that controllers get now. `nodes`, `lines` and `import` call it.
 
-use crate::config::{CONTROLLER_MECHANISM, ControllerListener};
+use crate::config::{CONTROLLER_MECHANISM, ControllerListener, changes_controllers};
 use crate::model::Role;
 
-use super::broker::replaced;
+use super::broker::{host_and_port, replaced};
 use super::draft::DraftNode;
+use super::lines::labelled;
 use super::nodes::ImportError;
-use super::{Effective, Import, Service};
+use super::{Effective, Import, NoteKind, Service, shown};
 
 const NAMES: &str = "controller.listener.names";
 const MAP: &str = "listener.security.protocol.map";
+/// The end of the note about a property of the brokers that is new for a controller.
+pub(super) const NOW_EFFECTIVE: &str = "but kafka-node gives it to them, and they decide about topics, permissions and quotas. Check that it \
+    should take effect; otherwise set Kafka's default in [controller.properties]";
 
 impl Import<'_> {
+    /// Imports the address on which the controller listens, which need not be the one that other nodes connect to.
+    pub fn controller_bind(&mut self, me: &DraftNode) {
+        let Some(Service { text, properties, .. }) = self.found.service(Role::Controller) else { return };
+        let listener = properties.get("listeners").and_then(|list| host_and_port(list.split_once("://")?.1));
+        let Some((host, port)) = listener else { return };
+        let voter = self.found.property(Role::Controller, "controller.quorum.voters").split(',').next();
+        if let Some((_, used)) = voter.and_then(host_and_port).filter(|(_, used)| *used != port) {
+            let why = format!(
+                "other nodes connect to port {used}, but kafka-node does not support a controller that listens on another port: use the same port, and import again"
+            );
+            return self.refuse(text.line("listeners"), why);
+        }
+        match host {
+            "" | "0.0.0.0" => self.draft.set("controller.bind", "0.0.0.0"),
+            "::" => self.draft.set("controller.bind", host),
+            _ if host == me.address() => {}
+            _ => {
+                let nodes = self.draft.node.iter_mut().filter(|node| node.name == me.name);
+                nodes.for_each(|node| node.set(&["controller", "bind"], host.into()));
+                self.note(
+                    NoteKind::ByNode,
+                    "",
+                    format!("the controller listens on {host}"),
+                    "controller.bind of the [[node]]",
+                );
+            }
+        }
+    }
+
+    /// Reports the properties of the broker that change what the controllers decide, unless the controller has them.
+    pub fn dormant_properties(&mut self) {
+        let found = self.found;
+        if !found.kraft() {
+            return;
+        }
+        let written = self.draft.for_all_brokers();
+        for (key, value) in written.iter().filter_map(|(key, value)| Some((key, value.as_str()?))) {
+            let why = match found.file(Role::Controller) {
+                _ if !changes_controllers(key, value, written.keys().map(String::as_str)) => continue,
+                Some(file) if file.contains_key(key) => continue,
+                Some(_) => format!("the controllers did not have this line, {NOW_EFFECTIVE}"),
+                None => format!(
+                    "the controllers may not have this line (import --join compares their files), {NOW_EFFECTIVE}"
+                ),
+            };
+            self.note(NoteKind::Dangerous, &labelled(Role::Controller, key), shown(key, value), why);
+        }
+    }
+
     /// Imports the name and the security protocol of the listener.
     pub fn controller_listener(&mut self) -> Result<(), ImportError> {
         let mut first = None;

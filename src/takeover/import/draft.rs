@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::config::{CONTROLLERS, is_secret, keys, masked};
+use crate::config::{CONTROLLERS, is_secret, keys, masked, node_keys};
 use crate::model::Role;
 
 /// One `[[node]]` table.
@@ -31,9 +31,22 @@ pub(super) struct DraftNode {
     pub roles: Vec<Role>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub properties: BTreeMap<String, String>,
+    /// Its other keys; above all the tables with the keys that differ by node, such as `kafka` -> `heap` -> `4g`.
+    #[serde(flatten)]
+    pub own: Map<String, Value>,
 }
 
 impl DraftNode {
+    /// Sets a key of another table for this node. `path` has the table, the key, and the name of the entry if the key
+    /// is a nested table.
+    pub fn set(&mut self, path: &[&str], value: Value) {
+        let Some((last, tables)) = path.split_last() else { return };
+        let table = tables
+            .iter()
+            .try_fold(&mut self.own, |table, name| table.entry(*name).or_insert(json!({})).as_object_mut());
+        table.map(|table| table.insert((*last).to_owned(), value));
+    }
+
     pub fn address(&self) -> &str {
         self.address.as_ref().unwrap_or(&self.name)
     }
@@ -75,6 +88,15 @@ impl Draft {
         lines.as_object_mut().map(|lines| lines.insert(key.to_owned(), json!(value)));
     }
 
+    /// `[kafka.properties]`, with the replication factor that kafka-node gives to brokers and controllers by default.
+    pub fn for_all_brokers(&self) -> Map<String, Value> {
+        let written = self.tables.get("kafka").and_then(|kafka| kafka.get("properties")?.as_object());
+        let mut all = written.cloned().unwrap_or_default();
+        let brokers = self.node.iter().filter(|node| node.has(Role::Kafka)).count();
+        all.entry("default.replication.factor").or_insert(json!(brokers.clamp(1, 3).to_string()));
+        all
+    }
+
     /// Whether the text contains secrets, such as passwords.
     pub fn has_secrets(&self) -> bool {
         let reveals_secret = |text: &str| is_secret(text) && text.contains('=') || masked(text) != text;
@@ -92,7 +114,11 @@ impl Draft {
             let node = serde_json::to_value(node).unwrap_or_default();
             text += "\n[[node]]\n";
             for key in keys.iter().filter(|key| key.table == "node") {
-                node.get(key.name).iter().for_each(|value| text += &format!("{} = {}\n", key.name, toml(value)));
+                match node.get(key.name) {
+                    Some(value) if !node_keys(key.name).is_empty() => text += &dotted(key.name, value),
+                    Some(value) => text += &format!("{} = {}\n", key.name, toml(value)),
+                    None => {}
+                }
             }
         }
         let mut tables: Vec<&str> = keys.iter().map(|key| key.table).collect();
@@ -140,4 +166,12 @@ fn toml(value: &Value) -> String {
         }
         value => value.to_string(),
     }
+}
+
+/// One line for each value below `path`, such as `kafka.heap = "4g"`.
+fn dotted(path: &str, value: &Value) -> String {
+    let Value::Object(table) = value else { return format!("{path} = {}\n", toml(value)) };
+    let is_bare = |key: &str| key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    let name = |key: &String| if is_bare(key) { key.clone() } else { json!(key).to_string() };
+    table.iter().map(|(key, value)| dotted(&format!("{path}.{}", name(key)), value)).collect()
 }

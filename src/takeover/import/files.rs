@@ -275,12 +275,18 @@ impl Reader<'_> {
         jvm.class_path.retain(|part| jvm.pid == 0 || self.below(part.to_string_lossy().trim_end_matches('*')).exists());
         self.check_unit(&jvm, &properties);
         let changed = self.is_newer(&text.path, &jvm).unwrap_or(false);
-        let files = data(jvm.role, &properties).into_iter().map(|dir| self.below(dir).join(identity_file(jvm.role)));
+        let (mut dirs, is_kraft) = (data(jvm.role, &properties), properties.contains_key("process.roles"));
+        let metadata =
+            properties.get("metadata.log.dir").map(String::as_str).or(dirs.first().copied()).filter(|_| is_kraft);
+        dirs.extend(metadata.filter(|dir| !dirs.contains(dir)));
+        let quorum_state =
+            metadata.and_then(|dir| self.read_optional(&self.below(dir).join("__cluster_metadata-0/quorum-state")));
+        let files = dirs.into_iter().map(|dir| self.below(dir).join(identity_file(jvm.role)));
         let files: Vec<PathBuf> = files.collect();
         let identity = files.iter().filter_map(|file| self.read_optional(file)).collect();
         let log4j = log4j(&jvm).and_then(|(_, file)| self.read_optional(&self.below(file)));
         let own_log4j = log4j.is_some_and(|text| !is_stock(&String::from_utf8_lossy(&text.bytes)));
-        Some(Service { jvm, text, properties, identity, changed, own_log4j })
+        Some(Service { jvm, text, properties, identity, quorum_state, changed, own_log4j })
     }
 
     /// Warns about settings of the old unit that import does not transfer.

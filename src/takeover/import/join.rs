@@ -1,8 +1,8 @@
 //! `kafka-node import --join`: merges the files of all nodes into one file for the cluster.
 //!
 //! Each file describes the node from which it was imported. Settings that are the same on all nodes are written once. A
-//! broker property that differs is written to its `[[node]]`. Any other difference is refused, with the name of the
-//! setting.
+//! setting that differs is written to its `[[node]]`. If the configuration does not allow that, the join is refused,
+//! with the name of the setting.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,10 @@ use serde_json::{Value, json};
 use crate::config;
 use crate::model::Role;
 
+use super::broker::replaced;
+use super::controller::NOW_EFFECTIVE;
 use super::draft::{Draft, DraftNode, whose};
-use super::{FileContent, Imported, Note, NoteKind};
+use super::{FileContent, Imported, Note, NoteKind, shown};
 
 /// Table and key; and the name of the entry if the key is a nested table, such as `[kafka.properties]`.
 type Path = [String; 3];
@@ -31,13 +33,15 @@ impl NodeFile<'_> {
     fn read(FileContent { path, bytes }: &FileContent) -> Result<NodeFile<'_>, String> {
         let Draft { node: listed, tables } = config::written(path, bytes).map_err(|error| error.to_string())?;
         let text = String::from_utf8_lossy(bytes);
-        let Some(node) = listed.iter().find(|node| whose(&text) == Some(&node.name)).cloned() else {
+        let Some(mut node) = listed.iter().find(|node| whose(&text) == Some(&node.name)).cloned() else {
             return Err(format!(
                 "{path}: the first line must name a [[node]] of this file, in this form: # Taken over from NAME by kafka-node import"
             ));
         };
         let mut settings = BTreeMap::new();
-        for (table, keys) in tables {
+        // The keys of the `[[node]]` come last, because they take precedence.
+        let own = node.own.iter().filter_map(|(table, keys)| Some((table.clone(), keys.as_object()?.clone())));
+        for (table, keys) in tables.into_iter().chain(own) {
             for (key, value) in keys {
                 match value {
                     Value::Object(lines) => settings
@@ -46,6 +50,7 @@ impl NodeFile<'_> {
                 }
             }
         }
+        node.own.retain(|_, value| !value.is_object());
         // The properties of the `[[node]]` take precedence over `[kafka.properties]`.
         let node_properties =
             node.properties.iter().map(|(line, text)| (["kafka", "properties", line].map(str::to_owned), json!(text)));
@@ -53,11 +58,24 @@ impl NodeFile<'_> {
         Ok(NodeFile { file: path, node, settings, listed })
     }
 
+    fn get(&self, table: &str, key: &str, line: &str) -> Option<&Value> {
+        self.settings.get(&[table, key, line].map(str::to_owned))
+    }
+
+    /// The keys of the properties that this file has for all brokers.
+    fn common_properties(&self) -> impl Iterator<Item = &str> {
+        let of_brokers = self.settings.keys().filter(|[table, key, _]| [table, key] == ["kafka", "properties"]);
+        of_brokers.map(|[.., line]| line.as_str()).filter(|line| !self.node.properties.contains_key(*line))
+    }
+
     /// Whether this node must have the setting. A node that does not run a service may leave out the settings of that
     /// service.
     fn needs(&self, path @ [table, key, _]: &Path) -> bool {
         let of = |role: Role| role.as_str() == table && key != "connect" || role == Role::Kafka && key == "connect";
+        // Every service runs from Kafka's jars, unless ZooKeeper has its own.
+        let runs_from_it = [table, key] == ["kafka", "home"] && self.get("zookeeper", "home", "").is_none();
         self.settings.contains_key(path)
+            || runs_from_it
             || Role::ALL.into_iter().find(|role| of(*role)).is_none_or(|role| self.node.has(role))
     }
 }
@@ -108,8 +126,9 @@ pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
     for path @ [table, key, line] in paths {
         let needing: Vec<&NodeFile> = sources.iter().filter(|source| source.needs(path)).collect();
         let values: Vec<Option<&Value>> = needing.iter().map(|source| source.settings.get(path)).collect();
-        match values.first().copied().flatten().filter(|first| values.iter().all(|value| *value == Some(first))) {
-            Some(value) if line.is_empty() => joined.set(&format!("{table}.{key}"), value.clone()),
+        let same = values.first().copied().flatten().filter(|first| values.iter().all(|value| *value == Some(first)));
+        match same.cloned().or_else(|| with_templates(&needing, path)) {
+            Some(value) if line.is_empty() => joined.set(&format!("{table}.{key}"), value),
             Some(value) => joined.set_nested(table, key, line, value.as_str().unwrap_or_default()),
             None if [table, key] == ["kafka", "properties"] => {
                 for node in &mut joined.node {
@@ -121,6 +140,22 @@ pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
                     NoteKind::ByNode,
                     line.clone(),
                     "differs between the nodes, so import wrote it to the properties of each [[node]]".to_owned(),
+                );
+            }
+            // Brokers and kafka-node connect to `secureClientPort` of every server.
+            None if config::node_keys(table).contains(&key.as_str()) && line != "secureClientPort" => {
+                let steps: Vec<&str> = path.iter().map(String::as_str).filter(|step| !step.is_empty()).collect();
+                // A node without a broker needs the common options too: it logs in with the brokers' JAAS file.
+                let shared = shared_items(&values).filter(|_| key == "jvm_options");
+                shared.iter().for_each(|options| joined.set(&format!("{table}.{key}"), options.clone()));
+                for (node, source) in joined.node.iter_mut().zip(&sources) {
+                    let own = source.settings.get(path).filter(|value| Some(*value) != shared.as_ref());
+                    own.into_iter().for_each(|value| node.set(&steps, value.clone()));
+                }
+                add_note(
+                    NoteKind::ByNode,
+                    format!("[{table}] {key} {line}").trim_end().to_owned(),
+                    "differs between the nodes, so import wrote it to each [[node]] that has it".to_owned(),
                 );
             }
             None => {
@@ -139,11 +174,14 @@ pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
             }
         }
     }
+    if joined.tables.get("cluster").is_some_and(|cluster| cluster.contains_key("id")) {
+        notes.extend(controllers(&sources, &mut joined));
+    }
     let names: Vec<&str> = sources.iter().map(|source| source.node.name.as_str()).collect();
     let source_nodes = names.join(", ");
-    let text = joined.toml(&source_nodes);
+    let files = [("the joined file".to_owned(), joined.toml(&source_nodes))];
     if notes.iter().all(|note| note.kind != NoteKind::Refused)
-        && let Err(error) = config::read(&[("the joined file".to_owned(), text)], names.first().copied(), &[])
+        && let Some(error) = names.iter().find_map(|name| config::read(&files, Some(name), &[]).err())
     {
         notes.push(Note {
             kind: NoteKind::Refused,
@@ -153,4 +191,66 @@ pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
         });
     }
     Ok(Imported::new(&joined, &source_nodes, notes))
+}
+
+/// The JVM options of all `sources` as one list, if they differ only in the name or address of the node.
+fn with_templates(sources: &[&NodeFile], path @ [_, key, _]: &Path) -> Option<Value> {
+    let lists = sources.iter().map(|source| source.settings.get(path)?.as_array().filter(|_| key == "jvm_options"));
+    let lists: Vec<&Vec<Value>> = lists.collect::<Option<_>>()?;
+    let length = common(lists.iter().map(|list| Some(list.len())))?;
+    let option = |index: usize| {
+        let options = || lists.iter().map(move |list| list.get(index));
+        let template = |placeholder: &str| {
+            common(options().zip(sources).map(|(option, NodeFile { node, .. })| {
+                let host = if placeholder == "{name}" { node.name.as_str() } else { node.address() };
+                // These characters can keep a placeholder from being replaced, and an IPv6 address would get brackets.
+                let option = option?.as_str().filter(|text| !text.contains(['{', '$', '%']) && !host.contains(':'))?;
+                Some(replaced(option, host, placeholder))
+            }))
+        };
+        let template =
+            || ["{name}", "{address}"].into_iter().find_map(template).map(|text| json!({ "template": text }));
+        common(options()).cloned().or_else(template)
+    };
+    (0..length).map(option).collect::<Option<_>>().map(Value::Array)
+}
+
+/// The items that are in every list.
+fn shared_items(lists: &[Option<&Value>]) -> Option<Value> {
+    let lists: Vec<&Vec<Value>> = lists.iter().map(|list| (*list)?.as_array()).collect::<Option<_>>()?;
+    Some(lists.first()?.iter().filter(|item| lists.iter().all(|list| list.contains(item))).cloned().collect())
+}
+
+/// The value that all items have.
+fn common<T: PartialEq>(mut items: impl Iterator<Item = Option<T>>) -> Option<T> {
+    let first = items.next()??;
+    items.all(|item| item.as_ref() == Some(&first)).then_some(first)
+}
+
+/// Controllers get a part of `[kafka.properties]`, which the join changes. A controller keeps what it had from the
+/// broker of its node; what it gets from other nodes is reported.
+fn controllers(sources: &[NodeFile], joined: &mut Draft) -> Vec<Note> {
+    let for_all = joined.for_all_brokers();
+    let lacks = |source: &NodeFile, line: &str| {
+        source.node.has(Role::Controller) && source.get("controller", "properties", line).is_none()
+    };
+    for (node, source) in joined.node.iter_mut().zip(sources) {
+        let moved = source
+            .common_properties()
+            .filter(|line| for_all.get(*line) != source.get("kafka", "properties", line) && lacks(source, line));
+        for line in moved.filter(|line| config::is_shared(line, source.common_properties())) {
+            let value = source.get("kafka", "properties", line).cloned().unwrap_or_default();
+            node.set(&["controller", "properties", line], value);
+        }
+    }
+    let note = |(line, value): (&String, &Value)| {
+        let value = value.as_str()?;
+        let without = sources.iter().filter(|source| !source.node.has(Role::Kafka) && lacks(source, line));
+        let without: Vec<&str> = without.map(|source| source.node.name.as_str()).collect();
+        let is_new =
+            !without.is_empty() && config::changes_controllers(line, value, for_all.keys().map(String::as_str));
+        let why = format!("the controllers on {} did not have this line, {NOW_EFFECTIVE}", without.join(", "));
+        is_new.then(|| Note { kind: NoteKind::Dangerous, key: line.clone(), what: shown(line, value), why })
+    };
+    for_all.iter().filter_map(note).collect()
 }

@@ -6,6 +6,8 @@
 
 use std::path::{Path, PathBuf};
 
+use serde_json::Value;
+
 use crate::config::masked_command;
 use crate::model::{HeapOption, Role, jvm_size, parse_size};
 use crate::plan::properties::parse;
@@ -30,6 +32,8 @@ const STOCK_LOG4J: [&str; 5] = [
     "etc/kafka/log4j2.yaml",
 ];
 const STOCK_LINES: &str = include_str!("stock-log4j.txt");
+/// The loggers with the level WARN in Kafka's `log4j2.yaml`. All others have INFO.
+const REQUEST_LOGGERS: [&str; 2] = ["kafka.request.logger", "kafka.network.RequestChannel$"];
 /// Environment variables from which Java reads options.
 const OPTIONS: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];
 /// The variable whose options take precedence over the command line.
@@ -42,16 +46,28 @@ const SHELL: &str = "PATH PWD OLDPWD HOME SHELL SHLVL USER LOGNAME LANG LC_ TERM
                      MEMORY_PRESSURE SYSTEMD_ XDG_ SSH_ SUDO_ LS_COLORS LESS HIST MANAGERPID KAFKA_ ZOO ZK JVMFLAGS SERVER_JVMFLAGS CLIENT_JVMFLAGS \
                      JMX JAVA_HOME CLASSPATH LOG_DIR SUPERVISOR_ JDK_JAVA_OPTIONS JAVA_TOOL_OPTIONS _JAVA_OPTIONS INCLUDE_TEST_JARS";
 
-/// Finds the installation of a service by the directory of its jars. Returns its home; the directory (home or below)
-/// whose jars all belong to the installation; and whether it is a Kafka installation, which includes ZooKeeper. `None`
-/// if the jars are in a directory shared with other programs.
-fn jars(Jvm { class_path, .. }: &Jvm) -> Option<(&Path, &Path, bool)> {
-    // Confluent's packages; Kafka's tarball and similar layouts; ZooKeeper's tarball.
-    [("share/java/kafka", 3), ("libs", 1), ("lib", 1)].into_iter().find_map(|(place, steps)| {
-        let directory = class_path.iter().filter_map(|jar| jar.parent()).find(|parent| parent.ends_with(place))?;
-        let home = directory.ancestors().nth(steps)?;
-        Some((home, if steps > 1 { directory } else { home }, place != "lib"))
-    })
+/// Finds the installation of a service by the directory of its jars. Returns its home; the directory with the jars; and
+/// whether it is a Kafka installation, which includes ZooKeeper. `None` if the jars are in a directory shared with
+/// other programs.
+fn jars(jvm: &Jvm) -> Option<(&Path, &Path, bool)> {
+    let find = |is_candidate: &dyn Fn(&Path) -> bool| {
+        // Confluent's packages; Kafka's tarball and similar layouts; ZooKeeper's tarball.
+        [("share/java/kafka", 3), ("libs", 1), ("lib", 1)].into_iter().find_map(|(place, steps)| {
+            let jars = jvm.class_path.iter().filter(|jar| is_candidate(jar));
+            let directory = jars.filter_map(|jar| jar.parent()).find(|parent| parent.ends_with(place))?;
+            Some((directory.ancestors().nth(steps)?, directory, place != "lib"))
+        })
+    };
+    // A plugin may have a directory `libs` too, and Kafka's scripts put it first.
+    let is_kafka = |jar: &Path| jar.file_name().is_some_and(|name| name.to_string_lossy().starts_with("kafka_2"));
+    find(&is_kafka).or_else(|| find(&|jar| !is_added(jvm, jar))).or_else(|| find(&|_| true))
+}
+
+/// Whether the unit of a stopped service adds this entry to the class path. In the environment of a running JVM, the
+/// script has added its own jars to the variable.
+fn is_added(jvm: &Jvm, entry: &Path) -> bool {
+    let variable = jvm.environment.get("CLASSPATH").filter(|_| jvm.pid == 0);
+    variable.is_some_and(|list| list.split(':').any(|part| absolute(&jvm.directory, part) == entry))
 }
 
 /// The option that names the log4j file of a JVM, and the path of that file.
@@ -66,7 +82,15 @@ pub(super) fn log4j(jvm: &Jvm) -> Option<(&String, PathBuf)> {
 pub(super) fn is_stock(text: &str) -> bool {
     let plain = |line: &str| line.split('=').map(str::trim).collect::<Vec<_>>().join("=");
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', '!']));
-    lines.all(|line| STOCK_LINES.lines().any(|stock| stock == plain(line)))
+    // In YAML, a level belongs to the logger that the lines above it name.
+    let mut logger = "";
+    lines.all(|line| {
+        logger = if line == "Root:" { "" } else { line.strip_prefix("- name: ").unwrap_or(logger) };
+        match line.strip_prefix("level: ") {
+            Some(level) => level == if REQUEST_LOGGERS.contains(&logger) { "WARN" } else { "INFO" },
+            None => STOCK_LINES.lines().any(|stock| stock == plain(line)),
+        }
+    })
 }
 
 impl Import<'_> {
@@ -100,35 +124,49 @@ impl Import<'_> {
 
     fn jars(&mut self, jvm: &Jvm, broker: Option<&Path>) {
         let role = jvm.role;
-        let Some((home, within, kafka)) = jars(jvm) else {
+        let Some((home, directory, kafka)) = jars(jvm) else {
             let why = "kafka-node runs the service from [kafka] home: check that this directory has the Kafka version that you want to run";
             return self.warn(format!("import cannot determine where {role} is installed"), why);
         };
+        let what = format!("{role} in {}", home.display());
         // ZooKeeper runs from Kafka's jars, unless it has its own installation.
-        let home_role = if broker.map_or(kafka, |broker| broker == home) { Role::Kafka } else { role };
-        self.draft.set(&format!("{home_role}.home"), home.display().to_string());
-        self.take(home_role, format!("{role} in {}", home.display()), format!("[{home_role}] home"));
-        // Skip the configuration directories: they are on the class path for the log4j file, and kafka-node names that
-        // file itself.
-        let is_extra =
-            |part: &&PathBuf| !part.starts_with(within) && !part.iter().any(|name| name == "conf" || name == "config");
+        let is_in_kafka = broker.map_or(kafka || role == Role::Controller, |broker| broker == home);
+        let table = if is_in_kafka { Role::Kafka } else { role };
+        if table == Role::Controller {
+            self.warn(what, "kafka-node runs the controller from [kafka] home, like the broker: check that the controller works with that version of Kafka");
+        } else {
+            self.draft.set(&format!("{table}.home"), home.display().to_string());
+            self.note(NoteKind::Taken, "", what, format!("[{table}] home"));
+        }
+        let is_extra = |part: &&PathBuf| {
+            let has = |names: &[&str]| part.iter().any(|name| names.iter().any(|wanted| name == *wanted));
+            let is_jars = part.ends_with("*") || part.extension().is_some_and(|extension| extension == "jar");
+            // The scripts add the directories of a build from source, and ZooKeeper has jars in several places.
+            let is_of_scripts = part.starts_with(home) && !is_added(jvm, part) && (!kafka || has(&["build"]));
+            // Configuration directories are on the class path for the log4j file, which kafka-node names itself.
+            part.parent() != Some(directory) && !is_of_scripts && (is_jars || !has(&["conf", "config"]))
+        };
         let extra_jars: Vec<String> =
             jvm.class_path.iter().filter(is_extra).map(|part| part.display().to_string()).collect();
-        if !extra_jars.is_empty() {
-            self.take(role, format!("jars of {role}: {}", extra_jars.join(":")), format!("[{role}] class_path"));
-            self.draft.set(&format!("{role}.class_path"), extra_jars);
+        if extra_jars.is_empty() {
+            return;
         }
-    }
-
-    /// Reports that a value was imported into a key of its service. `[controller]` has no such keys.
-    fn take(&mut self, role: Role, what: String, place: String) {
-        match role {
-            Role::Controller => self.warn(
-                what,
-                "not imported, because [controller] has no key for this setting: check that the controller works without it. The controller uses the jars of [kafka] home and [kafka] class_path",
-            ),
-            Role::ZooKeeper | Role::Kafka => self.note(NoteKind::Taken, "", what, place),
+        // Broker and controller share one key.
+        let table = if role == Role::Controller { Role::Kafka } else { role };
+        self.note(
+            NoteKind::Taken,
+            "",
+            format!("jars of {role}: {}", extra_jars.join(":")),
+            format!("[{table}] class_path"),
+        );
+        let earlier = self.draft.tables.get(table.as_str()).and_then(|keys| keys.get("class_path")?.as_array());
+        let mut all = earlier.cloned().unwrap_or_default();
+        for jar in extra_jars.into_iter().map(Value::from) {
+            if !all.contains(&jar) {
+                all.push(jar);
+            }
         }
+        self.draft.set(&format!("{table}.class_path"), all);
     }
 
     fn options(&mut self, Service { jvm, text, own_log4j, .. }: &Service) {
@@ -189,7 +227,7 @@ impl Import<'_> {
             let why = format!(
                 "[{role}] log4j in the new configuration names this file, so logging stays the same; without that setting, logs go to the journal"
             );
-            self.take(role, format!("{option} ({role})"), why);
+            self.note(NoteKind::Taken, "", format!("{option} ({role})"), why);
             self.draft.set(&format!("{role}.log4j"), file.display().to_string());
             options.retain(|kept| kept != *option);
         }
@@ -230,7 +268,7 @@ impl Import<'_> {
             .filter(|(name, _)| !is_ignored(name))
             .partition(|(name, _)| matches!(jvm.manager, ServiceManager::Unit(_)) || begins(name, NEEDED));
         for (name, value) in taken {
-            self.take(role, format!("{} ({role})", shown(name, value)), format!("[{role}.environment]"));
+            self.note(NoteKind::Taken, "", format!("{} ({role})", shown(name, value)), format!("[{role}.environment]"));
             self.draft.set_nested(role.as_str(), "environment", name, value);
         }
         if !left.is_empty() {

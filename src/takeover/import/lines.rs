@@ -155,6 +155,7 @@ impl<'a> Import<'a> {
                 }
             }
         }
+        self.dormant_properties();
         let Some(plan) = self.plan(&me.name) else { return };
         for (role, file, planned) in self.old_and_new(&plan) {
             if role == Role::Kafka {
@@ -304,7 +305,8 @@ impl<'a> Import<'a> {
             }
         }
         let is_reported = |key: &String| {
-            INTERNAL_TOPICS.iter().any(|(name, _)| name == key) && self.notes.iter().any(|note| note.key == *key)
+            let may_have_note = role == Role::Controller || INTERNAL_TOPICS.iter().any(|(name, _)| name == key);
+            may_have_note && self.notes.iter().any(|note| note.key == labelled(role, key))
         };
         let new =
             planned.keys().filter(|key| !file.contains_key(*key) && !key.starts_with("server.") && !is_reported(key));
@@ -317,7 +319,7 @@ impl<'a> Import<'a> {
 }
 
 /// Marks a controller's property with "(controller)", since brokers have many properties of the same name.
-fn labelled(role: Role, property: &str) -> String {
+pub(super) fn labelled(role: Role, property: &str) -> String {
     if role == Role::Controller { format!("{property} ({role})") } else { property.to_owned() }
 }
 

@@ -61,6 +61,8 @@ struct Service {
     /// The `myid` or `meta.properties` file of each data directory that has one. It identifies the server that owns the
     /// data.
     identity: Vec<FileContent>,
+    /// The file `quorum-state` beside the metadata log, with KRaft.
+    quorum_state: Option<FileContent>,
     /// `text` was modified after the service had started.
     changed: bool,
     /// The log4j file contains lines that neither Kafka nor ZooKeeper ships, whatever its path is.
@@ -178,6 +180,7 @@ pub fn import(
         }
         Ok(me) => {
             import.broker(&me);
+            import.controller_bind(&me);
             import.controller_security(&me);
             import.jvms();
             import.lines(&me);

@@ -279,13 +279,21 @@ impl Import<'_> {
     /// Returns the controllers, and the index of this node's controller if it has one.
     fn controllers(&mut self, cluster: Option<String>) -> Result<(Vec<Member>, Option<usize>), ImportError> {
         let services = &self.found.services;
+        if let Some(state) =
+            services.iter().filter_map(|service| service.quorum_state.as_ref()).find(|state| is_dynamic(state))
+        {
+            let why = "kafka-node does not support a dynamic quorum: it would count a controller with a new disk as a voter, although Kafka does not. Kafka \
+                       cannot make the quorum static again, so keep running this cluster without kafka-node";
+            return import_error(format!("the quorum is dynamic (kraft.version 1), according to {}", state.path), why);
+        }
         self.controller_listener()?;
         let find = |key| services.iter().find_map(|service| Some((&service.text, service.properties.get(key)?)));
         let key = "controller.quorum.voters";
         let Some((text, voters)) = find(key).filter(|(_, voters)| !voters.is_empty()) else {
             let key = "controller.quorum.bootstrap.servers";
-            let why = "kafka-node needs the ids of all controllers: add controller.quorum.voters=ID@HOST:PORT,.. to this file, with the CurrentVoters of \
-                       kafka-metadata-quorum.sh describe --status, and import again";
+            let why = "without controller.quorum.voters the quorum is probably dynamic, which kafka-node does not support. If kafka-features.sh describe shows \
+                       kraft.version with FinalizedVersionLevel 1, keep running this cluster without kafka-node. If the level is 0, the quorum is static: copy \
+                       controller.quorum.voters from the file of a controller, and import again";
             return import_error(find(key).map_or(key.to_owned(), |(text, _)| text.line(key)), why);
         };
         let Some(members) = voters.split(',').map(Member::parse_voter).collect::<Option<Vec<_>>>() else {
@@ -338,6 +346,13 @@ impl Import<'_> {
             format!("node{id}")
         })
     }
+}
+
+/// Kafka writes version 1 of `quorum-state` only with `kraft.version` 1 (`KRaftVersion.quorumStateVersion`). It then
+/// ignores `controller.quorum.voters`, so the properties do not tell.
+fn is_dynamic(quorum_state: &FileContent) -> bool {
+    let state: serde_json::Value = serde_json::from_slice(&quorum_state.bytes).unwrap_or_default();
+    state.get("data_version").and_then(serde_json::Value::as_u64) > Some(0)
 }
 
 /// ZooKeeper reads only the first line of `myid`.

@@ -25,6 +25,9 @@ const SCRIPTS: [(&str, &str, &str, &str); 7] = [
 /// Environment variables with Java options, in the order in which the scripts add them to the command line.
 const OPTIONS: &str =
     "KAFKA_HEAP_OPTS KAFKA_JVM_PERFORMANCE_OPTS KAFKA_JMX_OPTS KAFKA_LOG4J_OPTS KAFKA_OPTS SERVER_JVMFLAGS JVMFLAGS";
+/// The default log4j files with their options, in the order in which the scripts look for them.
+const LOG4J: [(&str, &str); 2] =
+    [("-Dlog4j.configuration=file:", "log4j.properties"), ("-Dlog4j2.configurationFile=", "log4j2.yaml")];
 /// Files that `zkServer.sh` reads from its configuration directory (`bin/zkEnv.sh`).
 const ZOOKEEPER_ENVIRONMENT: [&str; 2] = ["zookeeper-env.sh", "java.env"];
 
@@ -53,6 +56,12 @@ pub(super) fn command_line(words: &[String], shell: &mut Shell<'_>) -> Option<Ve
     let mut rest = rest.iter().map(String::as_str).peekable();
     let mut class = (*class).to_owned();
     let mut properties = below(properties);
+    // Without the variable, Kafka's start scripts name the log4j file beside the default properties file.
+    let has_default_log4j = name.contains("server-start") && !shell.environment.contains_key("KAFKA_LOG4J_OPTS");
+    let log4j = LOG4J.iter().filter(|_| has_default_log4j).find_map(|(option, file)| {
+        let file = Path::new(&properties).with_file_name(file);
+        (shell.read)(&file).map(|_| format!("{option}{}", file.display()))
+    });
     if *name == "zkServer.sh" {
         let is_given = rest.next_if_eq(&"--config").is_some();
         let given =
@@ -92,8 +101,13 @@ pub(super) fn command_line(words: &[String], shell: &mut Shell<'_>) -> Option<Ve
         line.push(format!("{jmx}.port={port}"));
         line.extend((!environment.contains_key("KAFKA_JMX_OPTS")).then(|| format!("{jmx}.authenticate=false")));
     }
-    line.extend(environment.get("LOG_DIR").map(|directory| format!("-Dkafka.logs.dir={directory}")));
-    line.extend(["-cp".to_owned(), below(jars), class, properties]);
+    let logs = environment.get("LOG_DIR").cloned().or_else(|| log4j.as_ref().map(|_| below("logs")));
+    line.extend(logs.map(|directory| format!("-Dkafka.logs.dir={directory}")).into_iter().chain(log4j));
+    // The scripts add their jars to CLASSPATH. systemd does not expand a variable in `Environment=`.
+    let added = environment.get("CLASSPATH").into_iter().flat_map(|list| list.split(':'));
+    let class_path: Vec<String> =
+        added.filter(|part| !part.contains('$')).map(str::to_owned).chain([below(jars)]).collect();
+    line.extend(["-cp".to_owned(), class_path.join(":"), class, properties]);
     line.extend(rest.map(str::to_owned));
     Some(line)
 }

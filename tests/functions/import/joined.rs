@@ -46,6 +46,16 @@ fn settings_that_differ_are_written_to_their_node() {
         tree.append(SERVER, "listener.security.protocol.map=IN:PLAINTEXT,OUT:PLAINTEXT\n");
     });
     text += &format!("=== numbers that Kafka made up, racks, listeners\n{}", joined(&from_0));
+    let machines = nodes(|tree, number| {
+        let unit = format!(
+            "[Service]\nEnvironment=\"KAFKA_HEAP_OPTS=-Xmx{number}g\" JAVA_HOME=/jdk{number} ZONE=z{number}\n\
+             Environment=KAFKA_OPTS=-Djava.rmi.server.hostname=kafkanode{number}.example.com\n"
+        );
+        tree.write("etc/systemd/system/kafka.service.d/own.conf", unit);
+        tree.append(ZOOKEEPER, &format!("dataLogDir=/ssd{number}/zookeeper\n"));
+        tree.replace(SERVER, "/tmp/kafka-logs", if number == 3 { "/a,/b,/c" } else { "/data/kafka" });
+    });
+    text += &format!("=== heaps, options, directories\n{}", joined(&machines));
     text += &format!("=== one file is missing\n{}", joined(&from_0[..2]));
     let mut apart = nodes(|tree, _| {
         fs::remove_file(tree.at(SERVER)).expect("removed");
@@ -92,11 +102,8 @@ fn controllers_and_brokers_are_joined() {
 
 #[test]
 fn contradictions_are_refused() {
-    let heaps = nodes(|tree, number| {
-        let unit = format!("[Service]\nEnvironment=\"KAFKA_HEAP_OPTS=-Xmx{number}g -Xms{number}g\"\n");
-        tree.write("etc/systemd/system/kafka.service.d/heap.conf", if number == 3 { String::new() } else { unit });
-    });
-    let mut text = format!("=== heaps\n{}", joined(&heaps));
+    let ports = nodes(|tree, number| tree.replace(ZOOKEEPER, "2888:", &format!("288{number}:")));
+    let mut text = format!("=== ports\n{}", joined(&ports));
     let tree = Tree::empty();
     tree.write("a.toml", "[[node]]\nname = \"a\"\nid = 1\n");
     tree.write("b.toml", "# Taken over from b by kafka-node import.\n[[node]\n");

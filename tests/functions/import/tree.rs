@@ -96,7 +96,7 @@ impl Tree {
         tree
     }
 
-    fn process(&self, path: &str, text: &str) {
+    pub fn process(&self, path: &str, text: &str) {
         let mut told = BTreeMap::from([
             ("parent", "1"),
             ("name", "java"),
