@@ -29,3 +29,13 @@ const REPLACED: &[(&str, &str)] = &[
 pub fn remedy(key: &str) -> &'static str {
     REPLACED.iter().find(|(removed, _)| *removed == key).map_or("remove it", |(_, remedy)| remedy)
 }
+
+/// What to do with the class of a plugin that the new release cannot load.
+pub fn class_remedy(class: &str) -> &'static str {
+    match class {
+        "kafka.security.auth.SimpleAclAuthorizer" => {
+            "replace it by kafka.security.authorizer.AclAuthorizer, which reads the same ACLs"
+        }
+        _ => "add a jar for this release to [kafka] class_path, or remove the class from the property",
+    }
+}

@@ -36,6 +36,32 @@ fn a_java_that_is_too_old_for_the_next_release_is_named_before_the_upgrade() {
     assert!(problems.len() == 1 && problems[0].contains("Java 17"), "{problems:#?}");
 }
 
+/// A node of 2.6.0 with ZooKeeper. Its broker would load these classes only after it has connected to ZooKeeper.
+#[test]
+fn a_plugin_that_the_next_release_lacks_is_named_before_the_upgrade() {
+    let machine = tempfile::tempdir().expect("a directory");
+    for (name, release) in [("kafka", "KAFKA_NODE_TEST_KAFKA_HOME"), ("kafka-3.9.1", "KAFKA_NODE_TEST_KAFKA_3_HOME")] {
+        symlink(provided(release), machine.path().join(name)).expect("a link");
+    }
+    let text = r#"
+        [kafka.properties]
+        "authorizer.class.name" = "kafka.security.auth.SimpleAclAuthorizer"
+        "replica.selector.class" = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
+        [[node]]
+        name = "alone"
+        id = 1
+        address = "127.0.31.9"
+    "#;
+    let mut config = read("alone", text);
+    config.kafka.home = machine.path().join("kafka");
+    config.paths.cache_dir = machine.path().join("cache");
+    config.java = JavaHome::Path(provided("KAFKA_NODE_TEST_JAVA_17"));
+    let next = Release { kafka: "3.9.1".to_owned(), protocol: None, migration: None };
+    let report = examine(&config, &config, next);
+    let plugins: Vec<&String> = report.problems.iter().filter(|it| it.contains("cannot load")).collect();
+    assert!(plugins.len() == 1 && plugins[0].contains("replace it by kafka.security.authorizer."), "{report:#?}");
+}
+
 #[test]
 fn each_release_has_every_property_that_is_written_for_it() {
     let cache = tempfile::tempdir().expect("a directory");

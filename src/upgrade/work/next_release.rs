@@ -35,6 +35,24 @@ const NOWHERE: &str = "/dev/null/none";
 const ACCEPTED: [&str; 2] = ["ZooKeeperClientTimeoutException", "meta.properties"];
 /// Errors about a value.
 const REFUSED: [&str; 2] = ["ConfigException: ", "IllegalArgumentException: "];
+/// Errors about a class: it is missing, it needs a class that is missing, or it needs a newer Java.
+const UNLOADABLE: [&str; 4] = [
+    "NoClassDefFoundError: ",
+    "ClassNotFoundException: ",
+    "UnsupportedClassVersionError: ",
+    "IncompatibleClassChangeError: ",
+];
+/// Properties whose classes a broker loads only after it has reached ZooKeeper or its data. The same holds for the
+/// classes of a single listener.
+const PLUGINS: [&str; 5] = [
+    "authorizer.class.name",
+    "kafka.metrics.reporters",
+    "metric.reporters",
+    "replica.selector.class",
+    "security.providers",
+];
+/// A broker loads the class in this property when it reads its configuration, but creates no object of it until later.
+const LOADS_CLASS: &str = "alter.config.policy.class.name";
 /// Kafka before 4.0 logs nothing without a configuration of log4j 1.
 const LOG4J: &str = "log4j.rootLogger=ERROR,c\nlog4j.appender.c=org.apache.log4j.ConsoleAppender\n\
                      log4j.appender.c.layout=org.apache.log4j.PatternLayout\nlog4j.appender.c.layout.ConversionPattern=%m%n\n";
@@ -74,8 +92,8 @@ pub fn examine(config: &Config, next: &Config, release: Release) -> ReleaseRepor
     report.problems.extend(old_log4j(&present, &next));
     if config.this_node().roles.kafka {
         report.problems.extend(removed_properties(&present, &next, version));
-        match rehearse(&next, None) {
-            Ok(None) => {}
+        match rehearse(&next, None, None) {
+            Ok(None) => report.problems.extend(missing_plugins(&next, version)),
             Ok(Some(refusal)) => {
                 report.problems.push(format!("Kafka {version} does not accept the configuration: {refusal}"));
             }
@@ -101,7 +119,7 @@ pub fn prepare(config: &Config, version: &str) -> Result<Vec<String>, String> {
         let before = present.service(service.role()).and_then(|service| Archive::of(&present, service));
         if !before.is_some_and(|before| archive.copy_class_list(&before)) && service.role() == Role::Kafka {
             // This lists the classes of the first second of a start.
-            let _ = rehearse(&next, Some(archive.class_list()));
+            let _ = rehearse(&next, Some(archive.class_list()), None);
         }
         // The upgrade waits for this. With a low priority it would take many minutes on a busy node.
         lines.push(match archive.create(service, 0, || false) {
@@ -166,6 +184,23 @@ fn removed_properties(present: &Plan, next: &Plan, version: &str) -> Vec<String>
     problems
 }
 
+/// One problem for each plugin that the next release cannot load. Blocks for some seconds for each plugin.
+fn missing_plugins(next: &Plan, version: &str) -> Vec<String> {
+    let is_plugin = |key: &str| PLUGINS.contains(&key) || key.starts_with("listener.name.") && key.ends_with(".class");
+    let mut problems = Vec::new();
+    for Property { key, value, place } in next.config.this_node().properties.iter().filter(|it| is_plugin(&it.key)) {
+        // Only the broker can resolve a reference to a config provider.
+        for class in value.split(',').map(str::trim).filter(|class| !class.is_empty() && !value.contains("${")) {
+            if let Ok(Some(error)) = rehearse(next, None, Some(class)) {
+                let remedy = removed::class_remedy(class);
+                let error = error.rsplit_once(&format!("{LOADS_CLASS}: ")).map_or(error.as_str(), |(_, cause)| cause);
+                problems.push(format!("{place}: Kafka {version} cannot load {class} of {key} ({error}): {remedy}"));
+            }
+        }
+    }
+    problems
+}
+
 /// The names of all broker properties of the planned release, from its own documentation. Blocks for some seconds.
 pub fn property_names(plan: &Plan) -> Result<BTreeSet<String>, String> {
     let service = plan.service(Role::Kafka).ok_or("this node has no broker")?;
@@ -180,8 +215,9 @@ fn documented(html: &str) -> BTreeSet<String> {
 }
 
 /// Starts a broker of the planned release that cannot get further than the check of its configuration. Returns the
-/// error about a value, if there is one. With `class_list` the JVM writes the list of its classes there.
-fn rehearse(plan: &Plan, class_list: Option<&Path>) -> Result<Option<String>, String> {
+/// error about a value, if there is one. With `class_list` the JVM writes the list of its classes there. The broker
+/// also loads the class `plugin`.
+fn rehearse(plan: &Plan, class_list: Option<&Path>, plugin: Option<&str>) -> Result<Option<String>, String> {
     let service = plan.service(Role::Kafka).ok_or("this node has no broker")?;
     let rendered = service.files.iter().find(|file| service.properties_path() == file.path.to_str());
     let text = &rendered.ok_or("the broker has no properties")?.text;
@@ -193,6 +229,7 @@ fn rehearse(plan: &Plan, class_list: Option<&Path>) -> Result<Option<String>, St
     let mut options = vec![format!("-Dlog4j.configuration=file:{}", log4j.display())];
     options.extend(class_list.map(|path| format!("-XX:DumpLoadedClassList={}", path.display())));
     let mut changes = vec![format!("log.dirs={NOWHERE}")];
+    changes.extend(plugin.map(|class| format!("{LOADS_CLASS}={class}")));
     if properties::parse(text.as_bytes()).iter().any(|(key, _)| key == "zookeeper.connect") {
         // No process listens on port 1.
         changes.extend(["zookeeper.connect=127.0.0.1:1", "zookeeper.connection.timeout.ms=1"].map(str::to_owned));
@@ -219,7 +256,8 @@ fn config_verdict(output: &str) -> Option<Option<String>> {
     if ACCEPTED.iter().any(|line| output.contains(line)) {
         return Some(None);
     }
-    output.lines().find_map(error).map(Some)
+    let unloadable = |line: &str| UNLOADABLE.iter().find_map(|kind| Some(line.get(line.find(kind)?..)?.to_owned()));
+    output.lines().find_map(error).or_else(|| output.lines().find_map(unloadable)).map(Some)
 }
 
 fn java(service: &ServiceSpec, plan: &Plan, options: &[String], args: &[&str]) -> Result<ProgramOutput, String> {
@@ -252,6 +290,8 @@ mod tests {
         let value = "Invalid value 100000 for configuration log.segment.bytes: Value must be at least 1048576";
         let refused = format!("Exiting Kafka\norg.apache.kafka.common.config.ConfigException: {value}\n\tat x");
         assert_eq!(config_verdict(&refused), Some(Some(value.to_owned())));
+        let class = "ClassNotFoundException: com.example.Reporter";
+        assert_eq!(config_verdict(&format!("Exiting Kafka\njava.lang.{class}\n\tat x")), Some(Some(class.to_owned())));
         assert_eq!(config_verdict("java.lang.OutOfMemoryError: Java heap space"), None);
     }
 }
