@@ -5,5 +5,6 @@
 //! `work::execute` have their effects.
 
 pub mod kraft;
+pub mod settings;
 pub mod stages;
 pub mod work;

@@ -22,3 +22,4 @@ mod states;
 mod tidy;
 mod units;
 mod upgrade;
+mod upgrade_settings;

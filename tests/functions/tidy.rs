@@ -28,6 +28,7 @@ const FOLDERS: &[&str] = &[
     "report",
     "upgrade/stages",
     "upgrade/kraft",
+    "upgrade/settings",
     "upgrade/work",
     "setup",
     "takeover",

@@ -12,4 +12,5 @@ mod names;
 mod quorum;
 mod secured;
 mod server_jvm;
+mod settings;
 mod zookeeper;

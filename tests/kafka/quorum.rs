@@ -19,7 +19,10 @@ use kafka_node::model::{
     BrokerId, FenceOutcome, LockSeen, NodeName, OffScope, Presence, SharedOutcome, SharedState, TOKEN_WITHHELD,
     TokenOutcome, WatchdogOff,
 };
+use kafka_node::upgrade::settings::apply;
 use kafka_node::upgrade::stages::document::UpgradeDoc;
+
+use crate::server_jvm::provided;
 
 const CLUSTER: &str = "kafka-node-test-quorum";
 /// The same cluster for kafka-node, once broker 4 is dead.
@@ -55,15 +58,10 @@ const LIMIT: Duration = Duration::from_secs(5);
 const SHELL: &str = r#""$@" </dev/null & pid=$!; read -r _; kill -9 $pid; wait $pid"#;
 
 /// The shell, and the file with the JVM's output.
-struct Jvm(Child, PathBuf);
+pub struct Jvm(Child, PathBuf);
 
 impl Jvm {
     fn start(dir: &Path, id: usize) -> Jvm {
-        let provided = |variable: &str| {
-            std::env::var(variable).unwrap_or_else(|_| {
-                panic!("{variable} is not set: this test runs real JVMs; run `cargo xtask test`, which sets it")
-            })
-        };
         let (data, file, roles) = (dir.join(id.to_string()), dir.join(format!("{id}.properties")), ROLES[id - 1]);
         fs::create_dir(&data).expect("its directory");
         let identity = format!("version=1\ncluster.id={CLUSTER}\nnode.id={id}\n");
@@ -81,12 +79,16 @@ impl Jvm {
             data.display()
         );
         fs::write(&file, text).expect("its configuration");
-        let path = log_of(dir, id);
+        Jvm::run("KAFKA_NODE_TEST_KAFKA_4_HOME", &file, log_of(dir, id))
+    }
+
+    /// Starts the release that this variable names, with the properties in `file` and its output in `path`.
+    pub fn run(release: &str, file: &Path, path: PathBuf) -> Jvm {
         let log = fs::File::create(&path).expect("its log");
         let mut shell = Command::new("sh");
         shell.args(["-c", SHELL, "sh", &format!("{}/bin/java", provided("KAFKA_NODE_TEST_JAVA_17"))]);
         shell.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dlog4j2.level=INFO", "-cp"]);
-        shell.arg(format!("{}/libs/*", provided("KAFKA_NODE_TEST_KAFKA_4_HOME"))).arg("kafka.Kafka").arg(file);
+        shell.arg(format!("{}/libs/*", provided(release))).arg("kafka.Kafka").arg(file);
         let errors = log.try_clone().expect("its log again");
         Jvm(shell.stdin(Stdio::piped()).stdout(log).stderr(errors).spawn().expect("a shell"), path)
     }
@@ -114,7 +116,7 @@ fn log_of(dir: &Path, id: usize) -> PathBuf {
 }
 
 /// Polls until there is a result, and prints how long that took.
-async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
+pub async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
     let begun = Instant::now();
     loop {
         if let Some(seen) = look().await {
@@ -251,6 +253,10 @@ fn a_killed_broker_is_fenced_and_a_killed_leader_succeeded_at_once() {
         println!("fenced and known {:.2} s after its death", killed.elapsed().as_secs_f32());
 
         documents_are_shared_in_a_topic().await;
+
+        let config = config::read(&[("test".to_owned(), CONFIG)], Some("kafkanode1"), &[]).expect("a configuration");
+        let stored = apply::read(&config, LIMIT).await.expect("the settings");
+        assert_eq!((stored.strangers, stored.is_before_4), ([BrokerId(VICTIM)].into(), false));
 
         let quorum = led(&controllers).await.expect("a leader still");
         jvms[quorum.leader as usize - 1] = None;

@@ -18,6 +18,7 @@ use kafka_node::cluster::watch::certificates::{ListenerCertificate, examine, rel
 use kafka_node::cluster::watch::next_start::check_key_stores;
 use kafka_node::config::{self, Config};
 use kafka_node::model::{BrokerId, BrokerOutcome, FenceOutcome, InSyncOutcome, NodeName, SessionId, TokenOutcome};
+use kafka_node::upgrade::settings::apply;
 use zookeeper_client::{Acl, Acls, Client, CreateMode, Permission, SaslOptions};
 
 const LIMIT: Duration = Duration::from_secs(20);
@@ -88,6 +89,14 @@ async fn every_supported_protocol_and_login_works() {
         let config = config(server, listener, &[(MECHANISM, mechanism)]);
         assert_eq!(answer(&config).await, Ok(()), "{listener} {mechanism}");
     }
+}
+
+#[tokio::test]
+async fn the_check_before_an_upgrade_reads_the_settings_of_an_old_broker() {
+    let config = config(server(), "LOGIN", &[(MECHANISM, "PLAIN")]);
+    assert_eq!(answer(&config).await, Ok(()));
+    let stored = apply::read(&config, LIMIT).await.expect("the settings");
+    assert_eq!(stored.brokers[&BrokerId(1)].file["broker.id"], "1");
 }
 
 #[tokio::test]

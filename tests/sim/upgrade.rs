@@ -213,6 +213,7 @@ impl World {
                 Err(Unplanned::Needs(Need::Way)) => {
                     known.way = Some(Way { bridge: "3.9.1".to_owned(), cluster: "the-cluster".to_owned() })
                 }
+                Err(Unplanned::Needs(Need::Settings)) => known.settings = Some(Default::default()),
                 Err(Unplanned::Needs(Need::Features)) => known.features = Some(BTreeMap::new()),
             }
         }

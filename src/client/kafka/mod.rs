@@ -15,3 +15,4 @@ pub mod prober;
 pub mod quorum;
 pub mod requests;
 pub mod rights;
+pub mod settings;

@@ -18,7 +18,6 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
@@ -35,6 +34,7 @@ use crate::model::{BrokerId, PartitionSeen};
 
 use super::broker::{Api, BrokerClient, KafkaError, KafkaErrorKind};
 use super::compression::{CASTAGNOLI, Codec, crc};
+use super::settings::{Alteration, Resource};
 
 /// Since v4, a Metadata request can forbid the broker to create the topics it names.
 const METADATA: Api = (ApiKey::Metadata, 4, 8);
@@ -43,11 +43,8 @@ const DELETE_TOPICS: Api = (ApiKey::DeleteTopics, 1, 3);
 /// Since v3, the reply contains the finalized features of the cluster.
 const API_VERSIONS: Api = (ApiKey::ApiVersions, 3, 3);
 pub(crate) const DESCRIBE_CONFIGS: Api = (ApiKey::DescribeConfigs, 1, 2);
-const ALTER_CONFIGS: Api = (ApiKey::IncrementalAlterConfigs, 0, 0);
-/// DescribeConfigs, IncrementalAlterConfigs: the resource is a topic.
+/// DescribeConfigs: the resource is a topic.
 const TOPIC: i8 = 2;
-/// IncrementalAlterConfigs: set the key to a value.
-const SET: i8 = 0;
 /// Since Kafka 2.4.
 const REASSIGNMENTS: Api = (ApiKey::ListPartitionReassignments, 0, 0);
 /// Since v1 (Kafka 2.4), the request names the kind of election.
@@ -228,15 +225,8 @@ impl BrokerClient {
     /// Configures the topic so that brokers store its records as produced, without compressing them.
     pub async fn leave_uncompressed(&mut self, topic: &str, limit: Duration) -> Result<(), KafkaError> {
         let (key, value) = UNCOMPRESSED;
-        let config = AlterableConfig::default().with_name(StrBytes::from_static_str(key)).with_config_operation(SET);
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(StrBytes::from_string(topic.to_owned()))
-            .with_configs(vec![config.with_value(Some(StrBytes::from_static_str(value)))]);
-        let request = api::IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        let answer: api::IncrementalAlterConfigsResponse = self.call(ALTER_CONFIGS, limit, &request).await?;
-        let result = answer.responses.first().ok_or_else(|| self.missing(ALTER_CONFIGS, topic))?;
-        self.check_code(ALTER_CONFIGS, result.error_code, result.error_message.as_ref())
+        let values = [(key, Some(value.to_owned()))].into();
+        self.alter(&[Alteration { resource: Resource::Topic(topic.to_owned()), values }], limit).await
     }
 
     /// Reads the finalized features of a KRaft cluster and their levels. A feature that is missing has level 0.

@@ -13,6 +13,7 @@ use crate::client::kafka::bootstrap::connect_to_any;
 use crate::client::kafka::broker::{BrokerClient, KafkaErrorKind};
 use crate::client::kafka::entities::{self, ConfigZnode};
 use crate::client::kafka::quorum::{self, Controller};
+use crate::client::kafka::settings::Settings;
 use crate::client::zookeeper::session::{ZooKeeperError, ZooKeeperSession};
 use crate::client::zookeeper::znode::{AT_ONCE, read_all};
 use crate::config::Config;
@@ -23,7 +24,7 @@ use super::proofs::with_session;
 
 const TOPICS: &str = "/brokers/topics";
 const CONFIG: &str = "/config";
-const BROKER_CONFIGS: &str = "/config/brokers";
+const DELETIONS: &str = "/admin/delete_topics";
 /// Topics in one request.
 const BATCH: usize = 50;
 
@@ -35,6 +36,10 @@ pub(crate) struct TopicZnode {
     pub(crate) topic_id: Option<String>,
     /// The brokers of each partition.
     pub(crate) partitions: BTreeMap<i32, Vec<i32>>,
+    /// It is marked for deletion, which never ends while the broker of a replica is down. The controllers do not copy
+    /// such a topic (`ZkTopicMigrationClient.iterateTopics`).
+    #[serde(skip)]
+    pub(crate) is_deleted: bool,
 }
 
 /// Checks, within `limit`, whether the controllers have the same topics and settings as ZooKeeper. Brokers report
@@ -78,7 +83,7 @@ pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
     }
     let mut broker = connect_to_any(config, deadline, |_| true).await?;
     let seen = broker.metadata(None, deadline.left()).await.map_err(|error| error.to_string())?;
-    for (name, topic) in &topics {
+    for (name, topic) in topics.iter().filter(|(_, topic)| !topic.is_deleted) {
         let Some(theirs) = seen.topics.get(name) else {
             absent.add(format!("topic {name}"));
             continue;
@@ -112,10 +117,13 @@ pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
     }
 }
 
-/// Whether two values of a setting are equal. Kafka writes numbers in its own form.
+/// Whether two values of a setting are equal. ZooKeeper has what the client sent, but Kafka reports numbers, lists and
+/// booleans in its own form.
 fn is_same(one: &str, other: &str) -> bool {
-    let (one, other) = (one.trim(), other.trim());
-    one == other || one.parse::<f64>().is_ok_and(|one| other.parse() == Ok(one))
+    let items = |list: &str| list.split(',').map(|item| item.trim().to_ascii_lowercase()).collect::<Vec<_>>();
+    // Java accepts a letter for the type at the end of a fraction.
+    let number = |text: &str| text.trim().trim_end_matches(['d', 'D', 'f', 'F']).parse::<f64>().ok();
+    items(one) == items(other) || number(one).is_some() && number(one) == number(other)
 }
 
 /// All topics, by name.
@@ -123,36 +131,43 @@ pub(crate) async fn topics(
     session: &ZooKeeperSession,
     limit: Duration,
 ) -> Result<BTreeMap<String, TopicZnode>, String> {
-    let topics = session.ask(limit, |client| async move {
-        let names = match client.list_children(TOPICS).await {
+    let deleted = children(session, DELETIONS, limit).await?;
+    let topic = |(name, data): (String, Vec<u8>)| {
+        let topic =
+            TopicZnode { is_deleted: deleted.contains_key(&name), ..serde_json::from_slice(&data).unwrap_or_default() };
+        (name, topic)
+    };
+    Ok(children(session, TOPICS, limit).await?.into_iter().map(topic).collect())
+}
+
+/// The settings of all `topics` or `brokers`, by name.
+pub(crate) async fn settings(
+    session: &ZooKeeperSession,
+    kind: &str,
+    limit: Duration,
+) -> Result<BTreeMap<String, Settings>, String> {
+    let znodes = children(session, &format!("{CONFIG}/{kind}"), limit).await?;
+    let settings = |data: &[u8]| serde_json::from_slice::<ConfigZnode>(data).unwrap_or_default().config;
+    Ok(znodes.into_iter().map(|(name, data)| (name, settings(&data))).collect())
+}
+
+/// The content of the znodes directly below `parent`, by name.
+async fn children(
+    session: &ZooKeeperSession,
+    parent: &str,
+    limit: Duration,
+) -> Result<BTreeMap<String, Vec<u8>>, String> {
+    let children = session.ask(limit, |client| async move {
+        let names = match client.list_children(parent).await {
             Err(Error::NoNode) => Vec::new(), // no broker has ever registered in this cluster
             names => names?,
         };
-        let paths: Vec<String> = names.iter().map(|name| format!("{TOPICS}/{name}")).collect();
+        let paths: Vec<String> = names.iter().map(|name| format!("{parent}/{name}")).collect();
         let existing =
             names.into_iter().zip(read_all(&client, &paths).await?).filter(|(_, znode)| znode.stat.is_some());
-        Ok(existing.map(|(name, znode)| (name, serde_json::from_slice(&znode.data).unwrap_or_default())).collect())
+        Ok(existing.map(|(name, znode)| (name, znode.data)).collect())
     });
-    topics.await.map_err(|error| error.to_string())
-}
-
-/// The passwords among the settings of brokers that were set with `kafka-configs.sh`, within `limit`.
-pub(crate) async fn passwords(session: &ZooKeeperSession, limit: Duration) -> Result<Vec<String>, String> {
-    let read = session.ask(limit, |client| async move { tree(&client, BROKER_CONFIGS).await });
-    let znodes = match read.await {
-        Err(ZooKeeperError::NoNode) => return Ok(Vec::new()),
-        znodes => znodes.map_err(|error| error.to_string())?,
-    };
-    let settings = znodes.into_iter().flat_map(|(path, text)| {
-        let znode: ConfigZnode = serde_json::from_str(&text).unwrap_or_default();
-        znode.config.into_keys().map(move |key| (path.clone(), key))
-    });
-    let is_secret = |key: &str| key.ends_with("password") || key.ends_with("sasl.jaas.config");
-    let name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
-    Ok(settings
-        .filter(|(_, key)| is_secret(key))
-        .map(|(path, key)| format!("{key} of broker {}", name(&path)))
-        .collect())
+    children.await.map_err(|error| error.to_string())
 }
 
 /// All znodes and their content as JSON, within `limit`.
@@ -187,4 +202,21 @@ async fn tree(client: &Client, above: &str) -> Result<BTreeMap<String, String>, 
         }
     }
     Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_client_sent_equals_what_kafka_reports() {
+        for (sent, reported) in
+            [("compact, delete", "compact,delete"), ("False", "false"), (" +5", "5"), (".50", "0.5"), ("0.5d", "0.5")]
+        {
+            assert!(is_same(sent, reported), "{sent}");
+        }
+        for (sent, reported) in [("compact", "compact,delete"), ("true", "false"), ("5", "50"), ("gzip", "zstd")] {
+            assert!(!is_same(sent, reported), "{sent}");
+        }
+    }
 }

@@ -12,7 +12,6 @@
 //! Effects: sends requests to brokers, controllers and ZooKeeper; deletes these two znodes, and raises
 //! `/controller_epoch`.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -29,7 +28,7 @@ use crate::config::{Config, Node};
 use crate::machine::deadline::{Deadline, poll};
 use crate::model::{MigrationPhase, Role};
 
-use super::inventory::{self, TopicZnode};
+use super::inventory;
 
 const CONTROLLER: &str = "/controller";
 const CONTROLLER_EPOCH: &str = "/controller_epoch";
@@ -266,34 +265,9 @@ async fn is_copied(session: &ZooKeeperSession, limit: Duration) -> Result<(), St
 /// Whether each topic has an id. A broker cannot migrate a replica whose topic has none.
 async fn have_ids(session: &ZooKeeperSession, limit: Duration) -> Result<(), String> {
     let topics = inventory::topics(session, limit).await?;
-    let without: Vec<&str> =
-        topics.iter().filter(|(_, topic)| topic.topic_id.is_none()).map(|(name, _)| name.as_str()).collect();
+    let without = topics.iter().filter(|(_, topic)| topic.topic_id.is_none() && !topic.is_deleted);
+    let without: Vec<&str> = without.map(|(name, _)| name.as_str()).collect();
     without.first().map_or(Ok(()), |name| Err(format!("{} topics have no id yet, e.g. {name}", without.len())))
-}
-
-/// Checks, within `limit`, whether the controllers can copy everything. They wait for every broker that has a replica,
-/// also for one that does not exist any more. And they copy a password that was set with `kafka-configs.sh` in its
-/// encrypted form, which brokers without ZooKeeper cannot read.
-pub async fn can_be_copied(config: &Config, limit: Duration) -> Result<(), String> {
-    let deadline = Deadline::after(limit);
-    let (topics, passwords) = with_session(config, async |session| {
-        let topics = inventory::topics(session, deadline.left()).await?;
-        Ok((topics, inventory::passwords(session, deadline.left()).await?))
-    })
-    .await?;
-    let known: BTreeSet<i32> = config.nodes_with(Role::Kafka).map(|node| node.broker.0).collect();
-    let of = |topic: &TopicZnode| topic.partitions.values().flatten().copied().find(|broker| !known.contains(broker));
-    if let Some((name, broker)) = topics.iter().find_map(|(name, topic)| Some((name, of(topic)?))) {
-        let help = "move these replicas to other brokers with kafka-reassign-partitions.sh, or delete the topic";
-        return Err(format!(
-            "the topic {name} has replicas on broker {broker}, which is not in the configuration: {help}"
-        ));
-    }
-    missing(passwords.is_empty(), || {
-        let help =
-            "set them in [kafka.properties], and delete the dynamic settings with kafka-configs.sh --delete-config";
-        format!("passwords that were set with kafka-configs.sh cannot be migrated ({}): {help}", passwords.join(", "))
-    })
 }
 
 pub(crate) async fn with_session<T>(

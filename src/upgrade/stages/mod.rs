@@ -4,5 +4,6 @@ pub mod document;
 pub mod order;
 pub mod refusal;
 pub mod release_check;
+mod settings;
 pub mod stage;
 pub mod step;

@@ -35,6 +35,9 @@ pub enum Task {
     MakeArchives(String),
     /// Saves what this node runs next.
     Choose(Release),
+    /// Gives topics and brokers the settings with which Kafka 4 behaves as the release before it, and deletes those
+    /// that Kafka 4 has dropped.
+    CarrySettings { keeps_dropped: bool },
     /// Raises the features of the cluster to those of this version of Kafka.
     RaiseFeatures(String),
     /// Deletes what controllers have left in ZooKeeper, so that a broker becomes the controller again. Fails while they
@@ -63,6 +66,8 @@ pub enum Proof {
     Written,
     /// This node's controller may stop permanently.
     MayWithdraw,
+    /// The release at the end of the upgrade accepts the settings that the cluster stores.
+    Settings,
     /// The state of the cluster can be read completely.
     Readable,
     /// Each broker runs what the stage gave it. If one does not, the upgrade stops.
@@ -106,7 +111,7 @@ impl Upgrade {
             ),
             Stage::Migration(_) => ([self.before_phase(stage.phase()), vec![Task::KeepCopy]].concat(), Vec::new()),
         };
-        Step { before, at_once, proof }
+        Step { before: [before, self.before_kafka_4(stage)].concat(), at_once, proof }
     }
 
     /// What must be true before the nodes enter a phase. Later it would be too late: a broker that starts without

@@ -15,6 +15,7 @@ use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::bridge_version;
 use crate::model::Version;
 use crate::upgrade::kraft::proofs;
+use crate::upgrade::settings::apply;
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use crate::upgrade::stages::order::{Order, stopping_node};
 use crate::upgrade::stages::refusal::Refusal;
@@ -176,6 +177,9 @@ impl<O: Operator> Command<'_, O> {
                 known.answers.insert(question, answers);
             }
             Need::Way => known.way = Some(self.way(request.version(known)?).await?),
+            Need::Settings => {
+                known.settings = Some(apply::read(self.config, CLUSTER_TIMEOUT).await.map_err(CommandError::Failed)?)
+            }
             Need::Features => {
                 known.features = Some(of_cluster(self.config, CLUSTER_TIMEOUT).await.map_err(CommandError::Failed)?)
             }
@@ -201,10 +205,6 @@ impl<O: Operator> Command<'_, O> {
             Some(cluster) => cluster.to_owned(),
             None => proofs::cluster_id(config, REQUEST_TIMEOUT).await.map_err(CommandError::Unavailable)?,
         };
-        // Later the controllers have all data, and ZooKeeper may have no quorum any more.
-        if config.uses_zookeeper() {
-            proofs::can_be_copied(config, CLUSTER_TIMEOUT).await.map_err(|error| refuse(&error))?;
-        }
         Ok(Way { bridge, cluster })
     }
 

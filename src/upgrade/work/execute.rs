@@ -16,6 +16,7 @@ use crate::config::Config;
 use crate::machine::last_broker::in_phase;
 use crate::model::{NodeName, UpgradeWork};
 use crate::upgrade::kraft::{copies, inventory, proofs};
+use crate::upgrade::settings::apply;
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::upgrade::stages::step::{Change, Proof, Task};
 
@@ -148,7 +149,10 @@ impl Worker<'_> {
                 let chosen = choose(config, Some(release.clone())).await;
                 chosen.map_err(|error| format!("cannot save which Kafka release this node will run: {error}"))?;
             }
-            Task::RaiseFeatures(kafka) => raise(config, kafka, CLUSTER_TIMEOUT).await?,
+            Task::CarrySettings { keeps_dropped } => {
+                self.lines.extend(apply::carry_over(config, *keeps_dropped, CLUSTER_TIMEOUT).await?);
+            }
+            Task::RaiseFeatures(kafka) => self.lines.extend(raise(config, kafka, CLUSTER_TIMEOUT).await?),
             Task::ClearZnodes => proofs::clear(config, REQUEST_TIMEOUT).await?,
             Task::KeepCopy => copies::keep(config, &work.upgrade.roll_id()).await?,
             Task::ChangeController => {
@@ -170,6 +174,7 @@ impl Worker<'_> {
             Proof::SameMetadata => inventory::compare(config, CLUSTER_TIMEOUT).await?,
             Proof::Written => await_written(config, CLUSTER_TIMEOUT).await?,
             Proof::MayWithdraw => proofs::may_withdraw(config, CLUSTER_TIMEOUT).await?,
+            Proof::Settings => apply::prove(config, &work.upgrade.to.kafka, CLUSTER_TIMEOUT).await?,
             Proof::Readable => {
                 let snapshot = read_snapshot(config, CLUSTER_TIMEOUT).await;
                 if let Some(unread) = snapshot.unread.first() {

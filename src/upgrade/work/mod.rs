@@ -4,7 +4,7 @@ pub(crate) mod answer;
 pub(crate) mod choose;
 pub(crate) mod command;
 pub(crate) mod execute;
-pub(crate) mod features;
+pub mod features;
 pub mod next_release;
 pub mod planning;
 pub(crate) mod recall;

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use crate::cluster::documents::roll::RollDoc;
 use crate::model::{MigrationPhase, Release, Version};
 use crate::plan::features::{UNREADABLE_OFFSETS, lower_than, may_change, newer_than, suits};
+use crate::upgrade::settings::judge;
+use crate::upgrade::settings::stored::Stored;
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use crate::upgrade::stages::refusal::Refusal;
 use crate::upgrade::stages::release_check::{CheckAnswer, obstacles};
@@ -35,6 +37,7 @@ pub struct Known {
     pub answers: BTreeMap<Question, Vec<CheckAnswer>>,
     pub way: Option<Way>,
     pub features: Option<BTreeMap<String, i16>>,
+    pub settings: Option<Stored>,
 }
 
 /// Whether a node can run this version of Kafka. `cluster` is the id of the cluster, if the question is about the time
@@ -62,6 +65,8 @@ pub enum Need {
     Way,
     /// The feature levels of the cluster.
     Features,
+    /// The settings that the cluster stores.
+    Settings,
 }
 
 /// Why there is no plan yet.
@@ -116,6 +121,13 @@ impl Known {
     /// Whether `to` needs a cluster without ZooKeeper, and this one still has it.
     fn migrates_for(&self, to: &str) -> bool {
         self.has_zookeeper && Version::of(to).major() >= Some(4)
+    }
+
+    /// The notes about the stored settings for an upgrade to Kafka 4, unless they block it.
+    fn judge_settings(&self, to: &str) -> Result<Vec<String>, Unplanned> {
+        let stored = self.settings.as_ref().ok_or(Unplanned::Needs(Need::Settings))?;
+        refuse(to, judge::obstacles(stored, to))?;
+        Ok(judge::notes(stored, to))
     }
 
     fn answers(&self, kafka: &str, cluster: Option<&str>) -> Result<&[CheckAnswer], Unplanned> {
@@ -179,13 +191,15 @@ fn change_of_release(
     }
     refuse(to, obstacles)?;
     let raises_features = known.uses_controllers && !is_downgrade && !lower_than(features, to).is_empty();
+    let advances = raises_features || !is_downgrade && runs.iter().any(|runs| runs.kafka != to);
+    let notes = if advances && Version::of(to).major() >= Some(4) { known.judge_settings(to)? } else { Vec::new() };
     let target = target(to, &runs);
     let to = match known.last.as_ref().filter(|_| request.to.is_none()).map(|last| &last.from) {
         Some(from) if from.migration == target.migration => from.clone(),
         // The cluster has migrated since, and its brokers have no protocol any more.
         Some(_) | None => target,
     };
-    Ok(Planned { upgrade: Upgrade::plan(to, nodes(answers), raises_features, request.soak_seconds), notes: Vec::new() })
+    Ok(Planned { upgrade: Upgrade::plan(to, nodes(answers), raises_features, request.soak_seconds), notes })
 }
 
 /// The upgrade from ZooKeeper to a release without it, if every node can run that release and the one in between.
@@ -197,10 +211,11 @@ fn migration(request: &Request, known: &Known, to: &str) -> Result<Planned, Unpl
     let need_bridge = answers.iter().filter(|answer| answer.runs.phase() < Some(MigrationPhase::Done));
     refuse(bridge, obstacles(&need_bridge.cloned().collect::<Vec<_>>()))?;
     refuse(to, obstacles(known.answers(to, Some(cluster))?))?;
+    let notes = known.judge_settings(to)?;
     let path = MigrationPath { kafka: to, bridge, cluster, fast: request.fast };
     let upgrade = Upgrade::migrate(path, nodes(answers), request.soak_seconds);
     let leaves_zookeeper = known.last.as_ref().is_some_and(|last| last.leaves_zookeeper);
-    Ok(Planned { upgrade: Upgrade { leaves_zookeeper, through: request.through, ..upgrade }, notes: Vec::new() })
+    Ok(Planned { upgrade: Upgrade { leaves_zookeeper, through: request.through, ..upgrade }, notes })
 }
 
 /// The way back to ZooKeeper from the middle of the migration `undone`, if there is one.

@@ -1,5 +1,5 @@
 //! The way back from a migration to KRaft: what it leaves in ZooKeeper for the broker that becomes the controller, and
-//! the copy of all znodes.
+//! the copy of all znodes. Also what the check before a migration finds in ZooKeeper.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,7 @@ use kafka_node::config::{self, Config};
 use kafka_node::model::MigrationPhase;
 use kafka_node::upgrade::kraft::inventory;
 use kafka_node::upgrade::kraft::proofs::clear;
+use kafka_node::upgrade::settings::{apply, judge};
 use zookeeper_client::{Acls, CreateMode};
 
 use super::ensemble::{CONTROLLER, CONTROLLER_EPOCH, LIMIT, Room};
@@ -58,4 +59,31 @@ async fn the_copy_has_every_znode_of_a_tree_that_is_read_in_parts() {
     let copy: BTreeMap<String, String> = serde_json::from_str(&copy).expect("JSON");
     assert!((0..450).all(|index| copy.contains_key(&state(index))), "{:?}", copy.keys());
     assert_eq!(copy[CONTROLLER_EPOCH], "1");
+}
+
+#[tokio::test]
+async fn the_check_reads_topics_and_dynamic_settings_but_no_topic_that_is_being_deleted() {
+    let room = Room::new("settings").await;
+    let persistent = CreateMode::Persistent.with_acls(Acls::anyone_all());
+    for (path, data) in [
+        ("/brokers/topics/small", r#"{"partitions":{"0":[1]}}"#),
+        ("/brokers/topics/stray", r#"{"partitions":{"0":[1,7]}}"#),
+        ("/brokers/topics/deleted", r#"{"partitions":{"0":[8]}}"#),
+        ("/admin/delete_topics/deleted", ""),
+        ("/config/topics/small", r#"{"version":1,"config":{"segment.bytes":"1024"}}"#),
+        ("/config/topics/deleted", r#"{"version":1,"config":{"segment.bytes":"1024"}}"#),
+        ("/config/brokers/1", r#"{"version":1,"config":{"listener.name.tls.ssl.keystore.key":"encrypted"}}"#),
+        ("/config/brokers/8", r#"{"version":1,"config":{"listeners":"PLAINTEXT://:9092"}}"#),
+        ("/config/brokers/<default>", r#"{"version":1,"config":{"log.segment.bytes":"2048"}}"#),
+    ] {
+        room.hand.mkdir(path, &persistent).await.expect("a znode");
+        room.hand.set_data(path, data.as_bytes(), None).await.expect("its content");
+    }
+    let found = judge::obstacles(&apply::read(&withdrawn(&room), LIMIT).await.expect("the settings"), "4.4.0");
+    let expected = [
+        "(segment.bytes=1024 of topic small, log.segment.bytes=2048 of the cluster default)",
+        "broker 7 is not in the configuration, but has replicas of these topics: stray;",
+        "(listener.name.tls.ssl.keystore.key of broker 1)",
+    ];
+    assert!(found.len() == 3 && found.iter().zip(expected).all(|(text, part)| text.contains(part)), "{found:#?}");
 }

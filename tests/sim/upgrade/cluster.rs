@@ -63,6 +63,7 @@ impl World {
                 (self.nodes[at].runs, self.nodes[at].chosen) = (release.clone(), release.clone());
                 self.note_controllers();
             }
+            Task::CarrySettings { .. } => {}
             Task::RaiseFeatures(kafka) => {
                 self.require(
                     self.nodes.iter().all(|node| node.runs.kafka >= *kafka),
@@ -97,7 +98,7 @@ impl World {
             Proof::NoController => self.phases().all(|phase| phase < Some(MigrationPhase::Copying)),
             Proof::SameMetadata => self.is_written,
             Proof::Written | Proof::MayWithdraw => self.is_written || !self.has_majority(),
-            Proof::Readable => true,
+            Proof::Settings | Proof::Readable => true,
             Proof::Releases => work.judge_releases(&[]) == Ok(None),
         }
     }
