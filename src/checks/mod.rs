@@ -44,7 +44,7 @@ pub(crate) use native::{native_libraries, tmpdir_option};
 pub use network::binds;
 pub use plugins::missing_classes;
 pub(crate) use release::protocol_unknown;
-pub use release::{judge_features, judge_release};
+pub use release::{CLUSTER_DEFAULTS, judge_cluster_defaults, judge_features, judge_release};
 pub use sandbox::{UnitFacts, forbidden_paths, to_resolve};
 pub use start::spec_for_start;
 pub(crate) use unit::{service_user, unit_lines};

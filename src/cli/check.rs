@@ -15,12 +15,13 @@ use serde_json::json;
 
 use crate::checks::survey::{self, HostAccess};
 use crate::checks::{
-    Finding, ListedTopic, Survey, Weight, judge_features, judge_release, judge_survey, missing_classes,
-    native_libraries, service_user, sorted,
+    CLUSTER_DEFAULTS, Finding, ListedTopic, Survey, Weight, judge_cluster_defaults, judge_features, judge_release,
+    judge_survey, missing_classes, native_libraries, service_user, sorted,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::inter_broker::ask_others;
 use crate::client::kafka::rights::DeniedRights;
+use crate::client::kafka::settings::{Resource, Settings};
 use crate::cluster::watch::certificates::{self, ListenerCertificate};
 use crate::config::Config;
 use crate::machine::background::spawn;
@@ -137,7 +138,7 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
         let secrets = spawn(move || super::check_secrets::findings(&config, &user));
         let for_thread = plan.clone();
         let libraries = spawn(move || [missing_classes(&for_thread), native_libraries(&for_thread)].concat());
-        let (machine_facts, features, denied) = collect_facts(&plan.config, access, running.is_some());
+        let (machine_facts, features, defaults, denied) = collect_facts(&plan.config, access, running.is_some());
         findings.extend(
             judge_survey(plan, &machine_facts).into_iter().filter(|finding| !is_about_our_jvm(finding, running)),
         );
@@ -147,6 +148,7 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
             findings.push(Finding::new(Weight::Advise, RIGHTS_CODE, denied.text(), denied.remedy()));
         }
         findings.extend(judge_features(plan, &features));
+        findings.extend(judge_cluster_defaults(plan, &defaults));
         findings.extend(certificates.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
         findings.extend(secrets.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
         findings.extend(libraries.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
@@ -183,6 +185,7 @@ type Features = BTreeMap<String, i16>;
 struct ClusterFacts {
     topics: (Vec<ListedTopic>, usize),
     features: Features,
+    defaults: Settings,
     denied: Option<DeniedRights>,
 }
 
@@ -232,16 +235,20 @@ fn certificate_findings(config: &Config) -> Vec<Finding> {
 }
 
 /// Collects the facts of machine and cluster at the same time.
-fn collect_facts(config: &Config, access: &HostAccess, running: bool) -> (Survey, Features, Option<DeniedRights>) {
+fn collect_facts(
+    config: &Config,
+    access: &HostAccess,
+    running: bool,
+) -> (Survey, Features, Settings, Option<DeniedRights>) {
     let deadline = Deadline::after(LIMIT);
     let thread_config = config.clone();
     let cluster = spawn(move || cluster(&thread_config));
     let machine_facts = survey::examine(access, config, deadline);
     match cluster.wait(deadline).flatten() {
-        Some(ClusterFacts { topics, features, denied }) => {
-            (Survey { topics: Some(topics), running, ..machine_facts }, features, denied)
+        Some(ClusterFacts { topics, features, defaults, denied }) => {
+            (Survey { topics: Some(topics), running, ..machine_facts }, features, defaults, denied)
         }
-        None => (Survey { topics: None, running, ..machine_facts }, Features::new(), None),
+        None => (Survey { topics: None, running, ..machine_facts }, Features::new(), Settings::new(), None),
     }
 }
 
@@ -266,7 +273,9 @@ fn cluster(config: &Config) -> Option<ClusterFacts> {
                     None => Features::new(),
                 };
                 let denied = broker.denied_rights(BROKER_LIMIT).await.ok().flatten();
-                return Some(ClusterFacts { topics, features, denied });
+                let defaults = broker.settings(&[Resource::Cluster], &CLUSTER_DEFAULTS, BROKER_LIMIT).await;
+                let defaults = defaults.unwrap_or_default().pop().unwrap_or_default().cluster;
+                return Some(ClusterFacts { topics, features, defaults, denied });
             }
         }
         None
