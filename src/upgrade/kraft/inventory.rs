@@ -195,10 +195,18 @@ async fn tree(client: &Client, above: &str) -> Result<BTreeMap<String, String>, 
             }
         }
         children.retain(|path| path != "/zookeeper");
-        for (znode, path) in read_all(client, &children).await?.into_iter().zip(children) {
-            let Some(stat) = znode.stat else { continue }; // deleted meanwhile
-            parents.extend((stat.num_children > 0).then(|| path.clone()));
-            all.insert(path, String::from_utf8_lossy(&znode.data).into_owned());
+        for some in children.chunks(AT_ONCE) {
+            let pending: Vec<_> = some.iter().map(|path| (client.get_data(path), path)).collect();
+            for (znode, path) in pending {
+                let (data, stat) = match znode.await {
+                    // Deleted meanwhile; or it belongs to another application, because Kafka's are readable without a
+                    // login.
+                    Err(Error::NoNode | Error::NoAuth) => continue,
+                    znode => znode?,
+                };
+                parents.extend((stat.num_children > 0).then(|| path.clone()));
+                all.insert(path.clone(), String::from_utf8_lossy(&data).into_owned());
+            }
         }
     }
     Ok(all)

@@ -67,7 +67,8 @@ pub async fn work(config: &Config) -> Result<Vec<String>, String> {
     store.close().await;
     match done {
         Ok(()) | Err(TaskError::Ended) => Ok(worker.lines),
-        Err(TaskError::Failed(error)) => Err(error),
+        // What was changed before the failure belongs in the journal too.
+        Err(TaskError::Failed(error)) => Err([worker.lines, vec![error]].concat().join("; ")),
     }
 }
 
