@@ -492,7 +492,9 @@ impl Upgrade {
     /// waits for that.
     pub fn resume(&self, agrees: bool) -> Upgrade {
         let through = self.through || (agrees && self.waits_for_operator(None));
-        Upgrade { state: RollState::Running, through, rewritten: false, ..self.clone() }
+        // During a pause the active controller may have lost another write.
+        let rewritten = self.rewritten && self.state == RollState::Running;
+        Upgrade { state: RollState::Running, through, rewritten, ..self.clone() }
     }
 
     /// Ends the upgrade. All nodes keep what they run.
