@@ -59,6 +59,7 @@ src=%{source_}
 into 0755 %{binary_} /usr/bin/kafka-node
 into 0644 $src/units/kafka-node.service %{unitdir}/kafka-node.service
 for unit in service path timer; do into 0644 $src/units/kafka-node-reboot.$unit %{unitdir}/kafka-node-reboot.$unit; done
+for unit in service path; do into 0644 $src/units/kafka-node-reload.$unit %{unitdir}/kafka-node-reload.$unit; done
 into 0644 $src/units/systemd-231.conf %{newer}
 install -d -m 0755 %{buildroot}%{unitdir}/kafka-node.service.d
 ln -s %{newer} %{buildroot}%{newer_link}
@@ -142,6 +143,8 @@ pid=${pid#MainPID=}
 [ "${pid:-0}" -gt 0 ] 2>/dev/null || exit 0
 case $(systemctl is-active $unit 2>/dev/null) in
 active | reloading)
+    # A node that an older package has started runs without this unit.
+    timeout 60 systemctl start kafka-node-reload.path >/dev/null 2>&1 || :
     timeout 60 systemctl reload $unit || echo "kafka-node: systemctl reload did not succeed" >&2
     ;;
 activating)
@@ -178,7 +181,7 @@ active | activating | deactivating | reloading)
     exit 1
     ;;
 esac
-systemctl stop kafka-node-reboot.timer kafka-node-reboot.path >/dev/null 2>&1 || :
+systemctl stop kafka-node-reboot.timer kafka-node-reboot.path kafka-node-reload.path >/dev/null 2>&1 || :
 systemctl --no-reload disable kafka-node.service kafka-node-reboot.path kafka-node-reboot.timer >/dev/null 2>&1 || :
 # A zone that names a service which nobody describes any more is an error at firewalld's next start. One that was described by
 # hand, in /etc, stays.
@@ -211,6 +214,7 @@ exit 0
 %attr(0755,root,root) /usr/bin/kafka-node
 %attr(0644,root,root) %{unitdir}/kafka-node.service
 %attr(0644,root,root) %{unitdir}/kafka-node-reboot.*
+%attr(0644,root,root) %{unitdir}/kafka-node-reload.*
 %dir %attr(0755,root,root) /usr/share/kafka-node
 %attr(0644,root,root) %{newer}
 # Made where systemd knows what is in it, and removed with the package.

@@ -26,7 +26,7 @@ pub mod plan;
 pub mod report;
 #[cfg(feature = "program")]
 pub mod runtime;
-pub(crate) mod security;
+pub mod security;
 #[cfg(feature = "program")]
 pub mod setup;
 pub mod supervisor;

@@ -13,8 +13,8 @@ use crate::plan::{Plan, metadata_dir, separate_metadata_dir};
 use super::Weight::{Advise, Refuse, Wait, Warn};
 use super::identity::{clusters, identity};
 use super::{
-    Defect, DirectoryFacts, DirectoryState, DiskFacts, Finding, Findings, ServiceFacts, Survey, TOO_MANY_VOTERS,
-    service_user,
+    ClosedPath, Defect, DirectoryFacts, DirectoryState, DiskFacts, Finding, Findings, ServiceFacts, Survey,
+    TOO_MANY_VOTERS, service_user,
 };
 
 /// A finding warns if less than 1/20 of the disk, or less than `LOW_BYTES`, is free.
@@ -95,6 +95,27 @@ pub fn offline_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<WaitRea
 
 /// Kafka brings a log directory back online only when the broker starts.
 const RESTART: &str = "systemctl restart kafka-node";
+
+/// The finding about the directory `path`, which is no longer in `log_dirs` but still has `partitions`. No other broker
+/// has them in sync; or that is `unknown`, for the reason given.
+pub fn removed_directory(path: &Path, partitions: &[(String, i32)], unknown: Option<&str>) -> Option<Finding> {
+    let (topic, index) = partitions.first()?;
+    let more = if partitions.len() > 1 { format!(" and {} more", partitions.len() - 1) } else { String::new() };
+    let (path, which) = (path.display(), format!("{topic}-{index}{more}"));
+    let (weight, what) = match unknown {
+        None => (Refuse, format!("has the only copy of {which}")),
+        Some(reason) => (Wait, format!("may have the only copy of {which} ({reason})")),
+    };
+    let text = format!("{path} is no longer in [kafka] log_dirs, but {what}");
+    let remedy = format!(
+        "add it to log_dirs again, reload, and move the partitions with kafka-reassign-partitions.sh; to give up their records: mv {path} {path}.removed"
+    );
+    let wait = WaitReason::Finding { text: format!("{text}; help: {remedy}") };
+    Some(Finding {
+        role: Some(Role::Kafka),
+        ..Finding::new(weight, "directory-only-copy", text, remedy).waits_for(wait)
+    })
+}
 
 /// Whether the finding makes this directory unusable, but not the others. An error in the configuration does not count
 /// as a failed directory, nor does a slow disk.
@@ -341,11 +362,15 @@ pub(super) fn disks(plan: &Plan, survey: &Survey, found: &mut Findings) {
         let within = disk.stranger.as_ref().map(|(file, owner)| (file.display().to_string(), owner));
         let foreign = |user| of_directory.into_iter().chain(within).find(|(_, owner)| *owner != user);
         if let Some(user) = &user
+            && !survey.closed.iter().any(|closed| closed.path == disk.path)
             && let Some((what, owner)) = foreign(user)
         {
             let text = format!("{what} belongs to {owner}, but the service runs as {user}");
             found.add(Warn, "directory-owner", text, format!("stop the service, then: chown -R {user} {path}"));
         }
+    }
+    if let Some(user) = &user {
+        found.0.extend(survey.closed.iter().map(|closed| closed_path(closed, survey, user)));
     }
     shared_disk(&survey.disks, found);
     let config = &plan.config;
@@ -372,6 +397,21 @@ pub(super) fn disks(plan: &Plan, survey: &Survey, found: &mut Findings) {
             );
         }
     }
+}
+
+fn closed_path(ClosedPath { key, path, obstacle, owner }: &ClosedPath, survey: &Survey, user: &str) -> Finding {
+    let is_open = |disk: &DiskFacts| !survey.closed.iter().any(|closed| closed.path == disk.path);
+    // Kafka runs as long as one of its log directories works.
+    let has_other = survey.disks.iter().any(|disk| disk.key == *key && is_open(disk));
+    let (shown, obstacle_shown) = (path.display(), obstacle.display());
+    let text = format!(
+        "user {user} cannot use {key} {shown}: {obstacle_shown} belongs to {owner}, and its mode does not allow it"
+    );
+    let remedy = match obstacle.starts_with(path) {
+        true => format!("stop the service, then: chown -R {user} {shown} && chmod -R u+rwX {shown}"),
+        false => format!("let {user} enter {obstacle_shown} (chmod o+x), and run kafka-node setup"),
+    };
+    Finding::new(if has_other { Warn } else { Refuse }, "directory-owner", text, remedy)
 }
 
 fn file_system(plan: &Plan, disk: &DiskFacts, mount: &Mount, if_read_only: super::Weight, found: &mut Findings) {

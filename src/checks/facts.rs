@@ -156,6 +156,8 @@ pub struct Survey {
     pub logging: Vec<(Role, String)>,
     /// One for each data directory.
     pub disks: Vec<DiskFacts>,
+    /// Paths that a start needs, but whose owner and mode keep the user of the unit out.
+    pub closed: Vec<ClosedPath>,
     /// Number of log segments in all log directories.
     pub segments: Fact<u64>,
     /// Host names of this node: the key (e.g. `advertised`), the name as configured, and the addresses to which it
@@ -190,6 +192,18 @@ pub struct DiskFacts {
     pub stranger: Option<(PathBuf, String)>,
 }
 
+/// A directory that the user of the unit cannot use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClosedPath {
+    /// The config key that names the directory.
+    pub key: &'static str,
+    pub path: PathBuf,
+    /// The directory itself, one above it, or a file in it.
+    pub obstacle: PathBuf,
+    /// The owner of `obstacle`.
+    pub owner: String,
+}
+
 /// A port of another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerPort {
@@ -219,4 +233,6 @@ pub struct ListedTopic {
     pub internal: bool,
     /// Number of replicas of the partition that has the fewest.
     pub replicas: usize,
+    /// `min.insync.replicas`, if the broker has told it.
+    pub min_insync: Option<u32>,
 }

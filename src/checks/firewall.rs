@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use crate::config::Config;
 use crate::machine::Fact;
 use crate::machine::programs::{ProgramOutput, Programs};
+use crate::model::NodeName;
 use crate::plan::firewall::{ACCEPT, Zone, from};
 
 use super::preflight::{first, resolve};
@@ -35,8 +36,10 @@ pub fn zone(programs: &mut dyn Programs, chosen: Option<&str>, config: &Config) 
         Some(zone) => zone,
         None => programs.stdout_of(&["firewall-cmd", "--get-default-zone"])?.trim().to_owned(),
     };
+    let others = config.nodes.iter().filter(|node| node.name != config.this_node().name);
+    let nodes: Vec<_> = others.map(|node| (node.name.clone(), resolve(&node.address).unwrap_or_default())).collect();
     let (mut permanent, mut present) = (rules_of(programs, &name, true)?, rules_of(programs, &name, false)?);
-    for (other, sources) in of_other_nodes(programs, config).into_iter().filter(|(other, _)| *other != name) {
+    for (other, sources) in of_other_nodes(programs, &nodes).into_iter().filter(|(other, _)| *other != name) {
         let limited = |rules: Vec<String>| rules.into_iter().map(|rule| from(&sources, &rule)).collect::<Vec<_>>();
         permanent.extend(limited(rules_of(programs, &other, true)?));
         present.extend(limited(rules_of(programs, &other, false)?));
@@ -46,7 +49,7 @@ pub fn zone(programs: &mut dyn Programs, chosen: Option<&str>, config: &Config) 
     let services = services.map(|(service, ports)| {
         (service, ports.iter().filter_map(|port| port.strip_suffix("/tcp")?.parse().ok()).collect())
     });
-    Ok(Some(Zone { services: services.collect(), name, permanent, present }))
+    Ok(Some(Zone { services: services.collect(), name, permanent, present, nodes }))
 }
 
 /// The zone of the interface that has the address of this node.
@@ -64,14 +67,10 @@ fn of_this_node(programs: &mut dyn Programs, config: &Config) -> Option<String> 
 
 /// The zones that have the address of another node among their sources, with those sources. firewalld matches sources
 /// before interfaces.
-fn of_other_nodes(programs: &mut dyn Programs, config: &Config) -> Vec<(String, String)> {
+fn of_other_nodes(programs: &mut dyn Programs, nodes: &[(NodeName, Vec<IpAddr>)]) -> Vec<(String, String)> {
     let output = programs.stdout_of(&["firewall-cmd", "--get-active-zones"]).unwrap_or_default();
     let zones = sources(&output);
-    if zones.is_empty() {
-        return zones;
-    }
-    let others = config.nodes.iter().filter(|node| node.name != config.this_node().name);
-    let others: Vec<IpAddr> = others.flat_map(|node| resolve(&node.address).unwrap_or_default()).collect();
+    let others: Vec<IpAddr> = nodes.iter().flat_map(|(_, addresses)| addresses).copied().collect();
     let mut has_node = |(_, sources): &(String, String)| {
         sources.split_whitespace().any(|source| {
             let entries = source.strip_prefix("ipset:").map(|set| {

@@ -1,7 +1,7 @@
 //! Findings about memory, the kernel, limits, the clock, heap dumps and logs, the versions in `libs/`, and topics.
 //! `checks::judge` and `judge_survey` call it.
 
-use crate::model::{MIB, Version, size};
+use crate::model::{MIB, Role, Version, size};
 use crate::plan::memory::jvm_memory;
 use crate::plan::{Plan, ServiceSpec};
 
@@ -204,7 +204,8 @@ fn limits(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, found: &mut
                     "{whose} is allowed to open {files} files, but the broker needs {wanted}: three for each of its {segments} log segments, and one \
                      for each connection"
                 );
-                found.add(Warn, "open-files", text, remedy);
+                // A broker opens every segment when it starts.
+                found.add(if files <= segments { Refuse } else { Warn }, "open-files", text, remedy);
             }
             None if unit.is_some() => {
                 let text = format!(
@@ -291,6 +292,32 @@ pub(super) fn topics(survey: &Survey, found: &mut Findings) {
         let remedy = "unless one replica is intended, add replicas with kafka-reassign-partitions.sh; for new topics, check default.replication.factor";
         found.add(Advise, "topic-one-replica", text, remedy);
     }
+}
+
+/// With `min.insync.replicas` 1, a leader that is alone in sync acknowledges writes, and its failure loses them. With
+/// fewer than three replicas a higher value would block writes at each restart, so those topics are not reported.
+pub(super) fn min_insync(plan: &Plan, survey: &Survey, found: &mut Findings) {
+    const KEY: &str = "min.insync.replicas";
+    let subject = match survey.topics.as_ref().filter(|(topics, _)| topics.iter().any(|it| it.min_insync.is_some())) {
+        Some((topics, _)) => {
+            let exposed: Vec<_> = topics.iter().filter(|it| it.replicas > 2 && it.min_insync == Some(1)).collect();
+            (!exposed.is_empty()).then(|| format!("for {} of the topics ({})", exposed.len(), names(&exposed)))
+        }
+        None => {
+            let (config, node) = (&plan.config, plan.config.this_node());
+            let value = node.properties.iter().rfind(|it| it.key == KEY).map_or("1", |it| it.value.trim());
+            let is_exposed = node.roles.kafka && config.nodes_with(Role::Kafka).count() > 2 && value == "1";
+            is_exposed.then(|| "in the configuration".to_owned())
+        }
+    };
+    let Some(subject) = subject else { return };
+    let text = format!(
+        "{KEY} is 1 {subject}: the failure of one broker can lose records that were acknowledged with acks=all"
+    );
+    let remedy = format!(
+        "set \"{KEY}\" = 2 in [kafka.properties], or for single topics with kafka-configs.sh; topics with fewer than three replicas need a 1 of their own"
+    );
+    found.add(Warn, "min-insync-one", text, remedy);
 }
 
 fn names(topics: &[&ListedTopic]) -> String {

@@ -37,7 +37,9 @@ use crate::model::{PreflightOutcome, Role, WaitReason};
 use crate::plan::Plan;
 
 pub use data::{DATA_LOG_DIR, failed_directories};
-pub(crate) use data::{METADATA_LOG_DIR, MOUNTS, data_directories, data_log_dir, offline_directories};
+pub(crate) use data::{
+    METADATA_LOG_DIR, MOUNTS, data_directories, data_log_dir, offline_directories, removed_directory,
+};
 pub use facts::*;
 pub(crate) use identity::{identity_file, is_blank};
 pub(crate) use native::{native_libraries, tmpdir_option};
@@ -49,7 +51,9 @@ pub use sandbox::{UnitFacts, forbidden_paths, to_resolve};
 pub use start::spec_for_start;
 pub(crate) use unit::{service_user, unit_lines};
 pub use used_paths::UsedPath;
-pub(crate) use voters::{TOO_MANY_VOTERS, VOTERS, is_safe_change, voters};
+pub(crate) use voters::{
+    EmptyStart, START_EMPTY, TOO_MANY_VOTERS, VOTERS, Voter, empty_member, empty_start, is_safe_change, voters,
+};
 
 use unit::UnitSettings;
 
@@ -202,6 +206,7 @@ pub fn judge_survey(plan: &Plan, survey: &Survey) -> Vec<Finding> {
     unit::judge(plan, survey, unit.as_ref(), &mut found);
     found.0.extend(forbidden_paths(&plan.config, &survey.unit, &survey.unit_facts));
     machine::topics(survey, &mut found);
+    machine::min_insync(plan, survey, &mut found);
     machine::versions(plan, &mut found);
     sorted(found.0)
 }

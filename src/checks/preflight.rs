@@ -27,7 +27,7 @@ use crate::machine::{Fact, mounts, sockets};
 use crate::model::Role;
 use crate::plan::Plan;
 
-use super::data_files::{ZooKeeperFiles, damaged_epochs, file_defects, not_partitions};
+use super::data_files::{ZooKeeperFiles, damaged_epochs, entries, file_defects, is_partition, name, not_partitions};
 use super::directory_check::DirectoryCheck;
 use super::{
     Defect, DirectoryFacts, DirectoryState, METADATA_LOG_DIR, MOUNTS, OwnAddress, ServiceFacts, Space, VOTERS, binds,
@@ -40,6 +40,8 @@ pub(crate) use crate::machine::mounts::unmounted;
 const LIMIT: Duration = Duration::from_secs(2);
 /// Maximum number of bytes read from a small file; `myid` has 2 bytes, `meta.properties` 100.
 const SMALL: u64 = 64 * 1024;
+/// The directory of KRaft's metadata log.
+const METADATA_LOG: &str = "__cluster_metadata-0";
 
 /// Examines this machine for a start of `role`.
 pub fn examine(plan: &Plan, role: Role) -> ServiceFacts {
@@ -63,6 +65,31 @@ pub fn changed_voters(config: &Config, role: Role) -> Option<PathBuf> {
     let before = fs::read_to_string(&record).unwrap_or_default();
     let is_member = config.this_node().roles.has(role);
     (is_member && !is_safe_change(&before, &voters(config, role))).then_some(record)
+}
+
+/// Whether the quorum member `role` has never run with its data directory. An unreadable directory is not empty.
+pub(crate) fn is_member_empty(config: &Config, role: Role) -> bool {
+    let lacks = |path: PathBuf, starts: &str| {
+        entries(&path).is_ok_and(|files| !files.iter().any(|file| name(file).starts_with(starts)))
+    };
+    if role == Role::Controller {
+        let own = config.this_node().member_properties.iter().rfind(|property| property.key == "metadata.log.dir");
+        let directory = own.map_or(config.controller.data_dir.clone(), |property| property.value.trim().into());
+        return lacks(directory.join(METADATA_LOG), "");
+    }
+    let logs = data_log_dir(config).map_or(config.zookeeper.data_dir.clone(), |(_, path)| path);
+    lacks(config.zookeeper.data_dir.join("version-2"), "snapshot.") && lacks(logs.join("version-2"), "log.")
+}
+
+/// The partitions in the former log directory `removed` that none of the configured ones has, by topic and index.
+pub(crate) fn left_behind(config: &Config, removed: &Path) -> Vec<(String, i32)> {
+    let is_kept = |name: &str| config.kafka.log_dirs.iter().any(|directory| directory.join(name).exists());
+    let mut found = entries(removed).unwrap_or_default();
+    found
+        .retain(|path| is_partition(name(path)) && name(path) != METADATA_LOG && path.is_dir() && !is_kept(name(path)));
+    found.sort();
+    let parts = found.iter().filter_map(|path| name(path).rsplit_once('-'));
+    parts.filter_map(|(topic, index)| Some((topic.to_owned(), index.parse().ok()?))).collect()
 }
 
 /// Starts all queries at once. The returned function waits for their results until a deadline.
@@ -200,7 +227,7 @@ fn directory(root: &HostRoot, config: &Config, role: Role, key: &'static str, pa
             }
         }
         Role::Controller => {
-            let (identity_copy, log) = (service_dir.join(identity_file(role)), path.join("__cluster_metadata-0"));
+            let (identity_copy, log) = (service_dir.join(identity_file(role)), path.join(METADATA_LOG));
             let is_lost = match &identity {
                 Ok(Some(bytes)) => is_blank(bytes) && !log.exists(),
                 Ok(None) => true,

@@ -6,7 +6,7 @@ use crate::model::{RIGHTS, Role};
 use crate::plan::Plan;
 
 use super::Findings;
-use super::Weight::{Advise, Warn};
+use super::Weight::{Advise, Refuse, Warn};
 
 /// With one of these settings, ZooKeeper closes each session that has not logged in. They exist since 3.6 and 3.7.
 const LOGIN: [&str; 2] = ["sessionRequireClientSASLAuth", "enforce.auth.enabled"];
@@ -29,8 +29,11 @@ pub(super) fn judge(plan: &Plan, found: &mut Findings) {
         let text = format!(
             "{key} makes ZooKeeper reject clients without a login, but kafka-node has no SASL login: the node never becomes ready"
         );
+        // With another scheme, a client certificate may be enough.
+        let mut schemes =
+            plan.config.this_node().member_properties.iter().filter(|it| it.key == "enforce.auth.schemes");
         found.add(
-            Warn,
+            if schemes.all(|it| it.value.trim() == "sasl") { Refuse } else { Warn },
             "zookeeper-login",
             text,
             format!("add {JAAS_FILE}FILE with a section Client to [kafka] jvm_options (kafka-node uses the broker's login); or remove {key}"),

@@ -32,8 +32,8 @@ use crate::model::{NodeName, Role};
 use super::data_files::{entries, is_partition, name, opened_files};
 use super::preflight::{self, first, resolve, space};
 use super::{
-    DiskFacts, Finding, PeerPort, PortState, Survey, UnitFacts, data_directories, data_log_dir, firewall,
-    forbidden_paths, to_resolve,
+    ClosedPath, DiskFacts, Finding, PeerPort, PortState, Survey, UnitFacts, data_directories, data_log_dir, firewall,
+    forbidden_paths, service_user, to_resolve,
 };
 
 /// Time limit for one connection; a machine in the same network responds faster. Four connections in sequence stay
@@ -74,6 +74,8 @@ pub fn examine(access: &HostAccess, config: &Config, deadline: Deadline) -> Surv
     let clock =
         query(access, config, |access, _| programs::clock_synchronized(&access.root, (access.programs)().as_mut()));
     let unit = unit(root);
+    let user = service_user(&unit).filter(|_| access.as_root);
+    let closed = query(access, config, move |_, config| user.map(|user| closed_paths(config, &user)));
     let files = unit.clone();
     let unit_facts = query(access, config, move |access, config| {
         unit_facts(&access.root, config, &files, (access.programs)().as_mut())
@@ -127,6 +129,7 @@ pub fn examine(access: &HostAccess, config: &Config, deadline: Deadline) -> Surv
         unit,
         unit_facts: unit_facts.wait(deadline).unwrap_or_default(),
         disks,
+        closed: closed.wait(deadline).flatten().unwrap_or_default(),
         logging,
         state_space,
         segments: segments
@@ -229,7 +232,6 @@ fn disks(root: &HostRoot, config: &Config) -> Vec<DiskFacts> {
     let (mounts, node_roles) = (mounts(root), config.this_node().roles);
     let roles = Role::ALL.into_iter().filter(|role| node_roles.has(*role));
     let places = roles.flat_map(|role| data_directories(config, role).into_iter().map(move |place| (role, place)));
-    let name = |uid: u32| User::from_uid(Uid::from_raw(uid)).ok().flatten().map_or(uid.to_string(), |user| user.name);
     let disk_facts = |(role, (key, path)): (Role, (&'static str, PathBuf))| {
         let owner = fs::metadata(&path).ok().map(|meta| meta.uid());
         // Root can open every file, so only owner and mode show which files the service cannot open.
@@ -241,13 +243,51 @@ fn disks(root: &HostRoot, config: &Config) -> Vec<DiskFacts> {
         DiskFacts {
             key,
             mount: mounts.as_ref().map_err(Clone::clone).and_then(|mounts| mount_of(&path, mounts)),
-            owner: owner.map(name),
-            stranger: stranger.map(|(uid, file)| (file, name(uid))),
+            owner: owner.map(user_name),
+            stranger: stranger.map(|(uid, file)| (file, user_name(uid))),
             path,
         }
     };
     let log = data_log_dir(config).filter(|_| node_roles.zookeeper).map(|place| (Role::ZooKeeper, place));
     places.chain(log).map(disk_facts).collect()
+}
+
+fn user_name(uid: u32) -> String {
+    User::from_uid(Uid::from_raw(uid)).ok().flatten().map_or(uid.to_string(), |user| user.name)
+}
+
+/// The directories of a start that `user` certainly cannot use, judged by owners and modes because root can use all of
+/// them. Whatever a group may do counts as allowed: those bits also stand for the entries of an ACL.
+pub fn closed_paths(config: &Config, user: &str) -> Vec<ClosedPath> {
+    const ENTER: u32 = 0o1;
+    const READ: u32 = 0o4;
+    const WRITE: u32 = 0o2;
+    let Some(uid) = User::from_name(user).ok().flatten().map(|user| user.uid.as_raw()).filter(|uid| *uid != 0) else {
+        return Vec::new();
+    };
+    let denied = |path: &Path, needed: u32| {
+        let meta = fs::metadata(path).ok()?;
+        let allowed = if meta.uid() == uid { meta.mode() >> 6 } else { meta.mode() >> 3 | meta.mode() };
+        (allowed & needed != needed).then(|| (path.to_owned(), user_name(meta.uid())))
+    };
+    let roles = Role::ALL.into_iter().filter(|role| config.this_node().roles.has(*role));
+    let data = roles.flat_map(|role| data_directories(config, role).into_iter().map(move |it| (Some(role), it)));
+    let log = data_log_dir(config).filter(|_| config.this_node().roles.zookeeper).map(|it| (Some(Role::ZooKeeper), it));
+    let own = [("[paths] state_dir", &config.paths.state_dir), ("[paths] runtime_dir", &config.paths.runtime_dir)];
+    let own = own.map(|(key, path)| (None, (key, path.clone())));
+    let closed = data.chain(log).chain(own).filter_map(|(role, (key, path))| {
+        let above = path.ancestors().skip(1).find_map(|above| denied(above, ENTER));
+        // A start creates its own directories.
+        let created_in = || denied(path.ancestors().find(|it| role.is_none() && it.exists())?, WRITE | ENTER);
+        let within = || {
+            opened_files(&path, role?)
+                .find_map(|file| denied(&file.path, if file.is_written { READ | WRITE } else { READ }))
+        };
+        let (obstacle, owner) =
+            above.or_else(|| denied(&path, READ | WRITE | ENTER)).or_else(created_in).or_else(within)?;
+        Some(ClosedPath { key, path, obstacle, owner })
+    });
+    closed.collect()
 }
 
 /// Counts the log segments in all log directories. If a directory cannot be opened, the result is an error, not a

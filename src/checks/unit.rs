@@ -8,7 +8,7 @@ use crate::model::{parse_size, size, systemd_span};
 use crate::plan::Plan;
 use crate::plan::memory::jvm_memory;
 
-use super::Weight::{Note, Warn};
+use super::Weight::{Note, Refuse, Warn};
 use super::{Findings, Survey};
 
 /// Settings that may break a guarantee: their names, the code of the finding, and what systemd's default breaks.
@@ -47,7 +47,8 @@ pub(super) fn judge(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, f
         if let Some(Setting { key, value, place }) = unit.last(names) {
             let remedy = "remove this line from the drop-in to use the package's setting, or correct the value; then systemctl daemon-reload (systemctl cat kafka-node shows the whole unit)";
             if let Some(effect) = broken(plan, code, value) {
-                found.add(Warn, code, format!("{place}: {key}={value}: {effect}"), remedy);
+                let weight = if prevents_start(plan, survey, code, value) { Refuse } else { Warn };
+                found.add(weight, code, format!("{place}: {key}={value}: {effect}"), remedy);
             }
         } else if let Some(effect) = unset {
             let text = format!("kafka-node.service: {}= is not set: {effect}", names.concat());
@@ -58,6 +59,19 @@ pub(super) fn judge(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, f
                 "use the unit of the package: remove your own kafka-node.service from /etc/systemd/system, then systemctl daemon-reload",
             );
         }
+    }
+}
+
+/// Whether a setting that breaks a guarantee also keeps the node from ever becoming ready.
+fn prevents_start(plan: &Plan, survey: &Survey, code: &str, value: &str) -> bool {
+    match code {
+        "unit-write-execute" => true,
+        "unit-private-network" => plan.config.nodes.len() > 1,
+        "unit-start-timeout" => {
+            systemd_span(value) == Some(Duration::MAX)
+                && survey.unit_facts.systemd.is_some_and(|version| version <= 219)
+        }
+        _ => false,
     }
 }
 

@@ -74,14 +74,14 @@ pub fn used_paths(config: &Config) -> Vec<UsedPath> {
         for property in properties {
             let (written, required) = of_property(property, prefix);
             let key = format!("[{role}.properties] {}", property.key);
-            in_text(property.shown()).for_each(|path| add(&key, path, written, required));
+            in_text(property.unless_secret()).for_each(|path| add(&key, path, written, required));
         }
         for option in options {
             let (written, required) = of_option(option);
             // The stock log4j files of Kafka write there.
             let written = written || (config.log4j(role).is_some() && option.text.starts_with("-Dkafka.logs.dir="));
             let key = format!("[{role}] jvm_options");
-            for path in in_text(&option.shown()) {
+            for path in in_text(&option.unless_secret()) {
                 // The path of a log or a dump, such as gc.log. The file need not exist yet, but its directory must be
                 // writable.
                 let directory = path.parent().filter(|_| written && path.extension().is_some());

@@ -1,11 +1,15 @@
-//! Compares the voters of the quorum in the configuration with those of the last start. If too many change while other
-//! members still run with the old configuration, the old voters and the new ones can each elect a leader. `preflight`
-//! calls it.
+//! Decides whether a quorum member may vote.
+//!
+//! If the configuration changes too many voters while other members still run with the old one, the old voters and the
+//! new ones can each elect a leader (`preflight` asks). A member without data votes for any candidate, also for one
+//! that missed the last changes (`cluster::watch::empty_member` asks).
 
 use std::collections::BTreeSet;
 
 use crate::config::Config;
-use crate::model::Role;
+use crate::model::{NodeName, Role, WaitReason};
+
+use super::{Finding, Weight};
 
 /// The file that records the voters of the last start, in the service's directory below `state_dir`.
 pub const VOTERS: &str = "voters";
@@ -28,9 +32,81 @@ pub fn is_safe_change(before: &str, now: &str) -> bool {
     before.is_empty() || majority(&before) + majority(&now) > before.union(&now).count()
 }
 
+/// The file in `runtime_dir` with which an operator lets a member without data start once.
+pub const START_EMPTY: &str = "start-empty";
+
+/// The state of a voter, as a member without data sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Voter {
+    InQuorum,
+    /// Its JVM runs without a quorum. It may have missed the last changes.
+    Running,
+    /// It may be the only one with the last changes.
+    Silent,
+    /// It waits without data, on a node that has never run.
+    New,
+    /// It waits without data, on a node that has run before.
+    Emptied,
+}
+
+/// What a member without data does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EmptyStart {
+    /// It starts, and copies the data of the others.
+    Join,
+    /// It starts together with the other members without data, as a new cluster.
+    Form,
+    Wait,
+}
+
+/// Decides for the member at the index `own` of `voters`, which are in the order of the configuration.
+pub fn empty_start(voters: &[Voter], own: usize) -> EmptyStart {
+    let count = |state| voters.iter().filter(|voter| **voter == state).count();
+    let (majority, all_respond) = (voters.len() / 2 + 1, count(Voter::Silent) == 0);
+    if count(Voter::InQuorum) > 0 {
+        return EmptyStart::Join;
+    }
+    if count(Voter::Running) == 0 {
+        let is_new = count(Voter::Emptied) == 0 && count(Voter::New) >= majority;
+        return if all_respond || is_new { EmptyStart::Form } else { EmptyStart::Wait };
+    }
+    // A majority elects its leader without help. A minority gets one vote after the other, so that the first quorum
+    // needs every member with data; two empty members could elect each other.
+    let is_next = voters.iter().position(|voter| matches!(voter, Voter::New | Voter::Emptied)) == Some(own);
+    if all_respond && count(Voter::Running) < majority && is_next { EmptyStart::Join } else { EmptyStart::Wait }
+}
+
+/// The finding for a member that has to wait. `names` belong to `voters`.
+pub fn empty_member(config: &Config, role: Role, names: &[NodeName], voters: &[Voter]) -> Finding {
+    let others = |is_silent: bool| -> Vec<NodeName> {
+        let each = names.iter().zip(voters).filter(|(name, _)| **name != config.this_node().name);
+        each.filter(|(_, voter)| (**voter == Voter::Silent) == is_silent).map(|(name, _)| name.clone()).collect()
+    };
+    let (silent, not_serving) = (others(true), others(false));
+    let is_old = voters.iter().any(|voter| matches!(voter, Voter::Running | Voter::Emptied));
+    let missing = silent.iter().map(NodeName::to_string).collect::<Vec<_>>().join(", ");
+    if is_old && !silent.is_empty() {
+        let text = format!(
+            "{role} has no data and the others have no quorum: its vote could lose the latest metadata, which may exist only on {missing}"
+        );
+        let remedy = format!(
+            "start or replace {missing}; to start without their data: touch {}",
+            config.paths.runtime_dir.join(START_EMPTY).display()
+        );
+        let wait = WaitReason::Finding { text: format!("{text}; help: {remedy}") };
+        return Finding { role: Some(role), ..Finding::new(Weight::Wait, EMPTY_CODE, text, remedy).waits_for(wait) };
+    }
+    let text =
+        format!("{role} has no data yet: it starts when the others have a quorum, or with most nodes of a new cluster");
+    let wait = WaitReason::Quorum { role, silent, not_serving };
+    Finding { role: Some(role), ..Finding::new(Weight::Note, EMPTY_CODE, text, "").waits_for(wait) }
+}
+
+const EMPTY_CODE: &str = "quorum-member-empty";
+
 #[cfg(test)]
 mod tests {
-    use super::is_safe_change;
+    use super::*;
 
     #[test]
     fn one_voter_may_come_or_go_and_two_may_not() {
@@ -42,6 +118,34 @@ mod tests {
         }
         for (before, now) in [("1", "1 2 3"), ("1 2 3", "1 2 3 4 5"), ("1 2 3 4 5", "1 2 3"), ("1 2 3", "1 2 4")] {
             assert!(!is_safe(before, now), "{before} to {now}");
+        }
+    }
+
+    #[test]
+    fn a_member_without_data_votes_only_if_no_change_can_be_lost() {
+        use EmptyStart::{Form, Join, Wait};
+        use Voter::{Emptied, InQuorum, New, Running, Silent};
+        let cases: [(&[Voter], usize, EmptyStart); 17] = [
+            (&[InQuorum, InQuorum, New], 2, Join),
+            (&[InQuorum, Silent, InQuorum, InQuorum, Emptied], 4, Join),
+            (&[Silent, Running, New], 2, Wait),
+            (&[Silent, Running, Emptied], 2, Wait),
+            (&[Silent, Silent, New], 2, Wait),
+            (&[Running, Running, New], 2, Wait),
+            (&[Running, Running, Silent, New, New], 3, Wait),
+            (&[Running, Silent, New, New, New], 2, Wait),
+            (&[Running, New], 1, Join),
+            (&[Running, New, Emptied], 1, Join),
+            (&[Running, New, Emptied], 2, Wait),
+            (&[Silent, New, New], 2, Form),
+            (&[Silent, Silent, Silent, New, New], 4, Wait),
+            (&[Silent, Silent, New, New, New], 4, Form),
+            (&[Silent, Emptied, New], 2, Wait),
+            (&[Silent, Emptied, Emptied], 2, Wait),
+            (&[Emptied, Emptied, Emptied], 1, Form),
+        ];
+        for (voters, own, expected) in cases {
+            assert_eq!(empty_start(voters, own), expected, "{own} of {voters:?}");
         }
     }
 }

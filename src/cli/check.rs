@@ -22,8 +22,11 @@ use crate::client::connection::connector::Connector;
 use crate::client::kafka::inter_broker::ask_others;
 use crate::client::kafka::rights::DeniedRights;
 use crate::client::kafka::settings::{Resource, Settings};
-use crate::cluster::watch::certificates::{self, ListenerCertificate};
+use crate::cluster::safety::snapshot::min_insync;
+use crate::cluster::watch::certificates::{self, ListenerCertificate, StoreSource};
+use crate::cluster::watch::{empty_member, removed_directories};
 use crate::config::Config;
+use crate::jvm::started;
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostError, HostRoot, as_root};
@@ -35,6 +38,8 @@ use crate::plan::inter_broker::BrokerProtocol;
 use crate::plan::{self, Java, KafkaInstall, Plan};
 use crate::report::ask;
 use crate::report::status::{StatusReport, jvms};
+use crate::security::access::AccessError;
+use crate::security::listener_stores::Harm;
 
 use super::Exit;
 use super::common::{print, print_or_log};
@@ -54,7 +59,9 @@ pub(super) fn check(config: Config, json: bool) -> Exit {
     // If the node runs, its own JVMs use the ports, which is no finding.
     let running = ask::status(&config.paths.runtime_dir).ok();
     let (mut findings, plan) = examine(config, &access(), running.as_ref());
+    let losses = plan.clone().map(|plan| spawn(move || data_loss_findings(&plan)));
     findings.extend(plan.into_iter().flat_map(jvm_option_findings));
+    findings.extend(losses.and_then(|losses| losses.wait(Deadline::after(LIMIT * 2))).unwrap_or_default());
     let findings = sorted(findings);
     if json {
         print(&as_json(&node, &findings));
@@ -73,6 +80,12 @@ pub(super) fn check(config: Config, json: bool) -> Exit {
     if ok(&findings) { Exit::Yes } else { Exit::No }
 }
 
+/// The findings about a start that could lose metadata or records.
+fn data_loss_findings(plan: &Plan) -> Vec<Finding> {
+    let members = plan.services.iter().filter_map(|service| empty_member::finding(plan, service.role()));
+    members.chain(removed_directories::finding(&plan.config, started::last_log_dirs(&plan.config))).collect()
+}
+
 pub(super) fn access() -> HostAccess {
     HostAccess { root: HostRoot::machine(), as_root: as_root(), programs: || Box::new(SystemPrograms(PROGRAM_LIMIT)) }
 }
@@ -84,7 +97,12 @@ fn ok(findings: &[Finding]) -> bool {
 
 /// The last line for people.
 pub fn summary(node: &str, findings: &[Finding]) -> String {
-    format!("{node}: {}", if ok(findings) { "can start" } else { "cannot start, see the findings marked as refused" })
+    let verdict = match findings.iter().map(|finding| finding.weight).max() {
+        Some(Weight::Refuse) => "cannot start, see the findings marked as refused",
+        Some(Weight::Wait) => "would wait before it starts, see the findings marked so",
+        Some(Weight::Warn | Weight::Advise | Weight::Note) | None => "can start",
+    };
+    format!("{node}: {verdict}")
 }
 
 /// The output of `--json`. Fields may be added, but never renamed.
@@ -199,11 +217,21 @@ fn certificate_finding(certificate: &ListenerCertificate, now: i64) -> Option<Fi
     let place = format!("certificate of the listener {listener} in {file}");
     let days = expires.map(|expires| (expires - now).div_euclid(24 * 3600));
     let service = certificate.service();
-    let remedy =
-        format!("replace the key store file; kafka-node makes the {service} load the new file within a minute");
-    match (certificate.code(), problem, days) {
+    let remedy = match certificate.source {
+        StoreSource::Configuration | StoreSource::Dynamic => {
+            format!("replace the key store file; kafka-node makes the {service} load the new file within a minute")
+        }
+        StoreSource::DynamicSecret => "renew the certificate with kafka-configs.sh".to_owned(),
+        StoreSource::ForZooKeeper => "replace the key store file, then run kafka-node roll restart".to_owned(),
+    };
+    match (certificate.code(), problem.as_ref().filter(|it| !it.is_limit()), days) {
         (Some(code), Some(problem), _) => {
-            Some(Finding::new(Weight::Warn, code, format!("{place}: {}", problem.about(certificate.role)), remedy))
+            let weight = if certificate.harm == Harm::Start { Weight::Refuse } else { Weight::Warn };
+            let remedy = match problem {
+                AccessError::Store { .. } => "correct this store, or its ssl.* properties".to_owned(),
+                _ => remedy,
+            };
+            Some(Finding::new(weight, code, format!("{place}: {}", problem.about(certificate.role)), remedy))
         }
         (Some(code), None, _) => {
             let text = format!("{place}: the {service} still serves the previous certificate");
@@ -220,7 +248,15 @@ fn certificate_finding(certificate: &ListenerCertificate, now: i64) -> Option<Fi
             let text = format!("{place}: expires in {days} days");
             Some(Finding::new(Weight::Advise, "certificate-expires", text, remedy))
         }
-        (None, ..) => None,
+        (None, ..) if matches!(certificate.source, StoreSource::Dynamic | StoreSource::DynamicSecret) => {
+            let text = format!("{place}: a dynamic setting of the {service} overrides the configured key store");
+            let remedy = "put this key store into the configuration too, and keep the configured one valid until then";
+            Some(Finding::new(Weight::Advise, "certificate-dynamic", text, remedy))
+        }
+        (None, ..) => problem.as_ref().map(|limit| {
+            let remedy = "if kafka-node has no access, use a store that it supports (docs/security.md)";
+            Finding::new(Weight::Advise, "certificate-unsupported", format!("{place}: {limit}"), remedy)
+        }),
     }
 }
 
@@ -259,15 +295,12 @@ fn cluster(config: &Config) -> Option<ClusterFacts> {
         config.nodes.iter().filter_map(|node| Some((&node.name, node.client_listener()?))).collect();
     nodes.sort_by_key(|(name, _)| *name != this_node);
     let connector = Connector::of(config);
+    // In a large cluster only some settings arrive in time. The other facts must not be lost for that.
+    let settings_until = Deadline::after(ALL_BROKERS_LIMIT - BROKER_LIMIT / 2);
     let first_answer = async {
         for (_, listener) in nodes {
             let mut broker = connector.client(listener.advertised.to_string());
             if let Ok(metadata) = broker.metadata(None, BROKER_LIMIT).await {
-                let listed = metadata.topics.into_iter().filter_map(|(name, topic)| {
-                    let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).min()?;
-                    Some(ListedTopic { name, internal: topic.internal, replicas })
-                });
-                let topics = (listed.collect(), metadata.brokers.len());
                 let features = match config.cluster_id() {
                     Some(_) => broker.features(BROKER_LIMIT).await.unwrap_or_default(),
                     None => Features::new(),
@@ -275,6 +308,13 @@ fn cluster(config: &Config) -> Option<ClusterFacts> {
                 let denied = broker.denied_rights(BROKER_LIMIT).await.ok().flatten();
                 let defaults = broker.settings(&[Resource::Cluster], &CLUSTER_DEFAULTS, BROKER_LIMIT).await;
                 let defaults = defaults.unwrap_or_default().pop().unwrap_or_default().cluster;
+                let minimums = min_insync(&broker, &metadata, settings_until).await;
+                let listed = metadata.topics.into_iter().filter_map(|(name, topic)| {
+                    let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).min()?;
+                    let min_insync = minimums.get(&name).and_then(|number| number.as_ref().ok()).copied();
+                    Some(ListedTopic { name, internal: topic.internal, replicas, min_insync })
+                });
+                let topics = (listed.collect(), metadata.brokers.len());
                 return Some(ClusterFacts { topics, features, defaults, denied });
             }
         }
@@ -296,10 +336,16 @@ pub(super) fn other_brokers(config: &Config) -> Vec<(NodeName, Option<BrokerProt
     releases
 }
 
-/// Whether the finding is about a JVM that the running kafka-node has started.
+/// Whether the finding is about a JVM that the running kafka-node has started, or about a port on which it listens in
+/// the place of a quorum member without data.
 fn is_about_our_jvm(finding: &Finding, running: Option<&StatusReport>) -> bool {
-    let (Some(WaitReason::EarlierRun { pid }), Some(report)) = (&finding.wait, running) else { return false };
-    jvms(report).iter().any(|(_, ours)| ours == pid)
+    match (&finding.wait, running) {
+        (Some(WaitReason::EarlierRun { pid }), Some(report)) => jvms(report).iter().any(|(_, ours)| ours == pid),
+        (Some(WaitReason::PortHeld { holder, .. }), Some(report)) => {
+            holder.starts_with(&format!("pid {} ", report.node.supervisor_pid))
+        }
+        _ => false,
+    }
 }
 
 /// Lets the JVMs check their options. A start stores the result in `cache_dir`. This command must not change that
@@ -334,5 +380,29 @@ pub(super) fn option_findings(result: Result<Vec<(Role, String)>, JvmOptionsErro
                 format!("fix [{}] heap or jvm_options; kafka-node plan shows the source of each option", error.role);
             vec![Finding::new(Weight::Refuse, "jvm-refuses", error.to_string(), remedy)]
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_store_that_kafka_cannot_load_is_refused_and_a_limit_of_kafka_node_is_not() {
+        let address = std::net::TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a free port");
+        let findings = |file: &str, key_password: &str| {
+            let text = format!(
+                "[[node]]\nname = \"a\"\nid = 1\n[kafka.properties]\nlisteners = \"SSL://{address}\"\n\
+                 \"security.inter.broker.protocol\" = \"SSL\"\n\"ssl.endpoint.identification.algorithm\" = \"\"\n\
+                 \"ssl.keystore.location\" = \"{}/tests/stores/{file}\"\n\"ssl.keystore.password\" = \"changeit\"\n\
+                 \"ssl.key.password\" = \"{key_password}\"\n",
+                env!("CARGO_MANIFEST_DIR")
+            );
+            let config = crate::config::read(&[("test".to_owned(), text)], Some("a"), &[]);
+            let findings = certificate_findings(&config.unwrap_or_else(|error| panic!("{error}")));
+            findings.iter().map(|it| (it.weight, it.code)).collect::<Vec<_>>()
+        };
+        assert_eq!(findings("aes.p12", "otherpass"), [(Weight::Refuse, "certificate-unreadable")]);
+        assert_eq!(findings("costly.p12", "changeit"), [(Weight::Advise, "certificate-unsupported")]);
     }
 }

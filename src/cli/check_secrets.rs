@@ -1,4 +1,5 @@
-//! The findings of `kafka-node check` about files with secrets: whether they can be read, and by whom.
+//! The findings of `kafka-node check` about files with secrets: whether they can be read, and by whom. And those about
+//! logins and passwords.
 //!
 //! Effects: reads the modes of files.
 
@@ -8,11 +9,16 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::checks::{Finding, Weight};
-use crate::client::connection::connector::jaas_file;
+use crate::cluster::watch::logins;
 use crate::config::Config;
+use crate::machine::host::as_root;
+use crate::model::Role;
+use crate::security::jaas::JaasFile;
 use crate::security::providers::provided;
 
 const UNREADABLE: &str = "secret-unreadable";
+/// systemd provides the files below this directory only while the unit runs.
+const CREDENTIALS: &str = "/run/credentials/";
 const CREATE_REMEDY: &str = "create or correct the file, and let the user of the service read it; if the service may read it but your user may not, run this check with sudo";
 
 /// Checks every file with a secret that the configuration names. `user` is the user that runs the service.
@@ -35,24 +41,46 @@ pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {
     for (file, problem) in provided(config).files {
         if let (true, Some(problem)) = (files.insert(file), problem) {
             found.push(Finding::new(
-                Weight::Warn,
+                // Only root is sure to read whatever the service can read.
+                if as_root() && !problem.to_string().contains(CREDENTIALS) { Weight::Refuse } else { Weight::Warn },
                 UNREADABLE,
                 format!("a config provider cannot read {problem}"),
                 CREATE_REMEDY,
             ));
         }
     }
+    found.extend(config.guessable_secrets().into_iter().map(|(key, place)| {
+        let text =
+            format!("{place}: a password in {key} is an ordinary word of the log, so hiding it there reveals it");
+        Finding::new(Weight::Warn, "secret-guessable", text, "choose a random password")
+    }));
+    found.extend(logins::problems(config).into_iter().map(|problem| {
+        let weight = if problem.stops_start { Weight::Refuse } else { Weight::Warn };
+        let remedy =
+            "correct it; put each value in double quotes, and end each login module and each section with a semicolon";
+        Finding::new(weight, "login-invalid", problem.text, remedy)
+    }));
     let node = config.this_node();
+    let mut needed = files.clone();
+    let jaas_file = JaasFile::of(config, Role::Kafka).map(|file| file.path);
+    needed.extend(jaas_file.clone());
     let key_stores = node
         .properties
         .iter()
         .chain(&node.member_properties)
         .filter(|it| it.key.to_ascii_lowercase().ends_with("keystore.location"));
-    files.extend(key_stores.map(|it| PathBuf::from(it.shown().trim())));
-    files.extend(jaas_file(config).into_iter().chain(config.kafka.client.properties_file.clone()));
+    let key_stores: Vec<PathBuf> = key_stores.map(|it| PathBuf::from(it.unless_secret().trim())).collect();
+    if node.listeners.iter().any(|it| it.protocol.ends_with("SSL")) {
+        needed.extend(key_stores.clone());
+    }
+    files.extend(key_stores);
+    files.extend(jaas_file.into_iter().chain(config.kafka.client.properties_file.clone()));
     found.extend(files.iter().filter_map(|file| {
         let metadata = fs::metadata(file).ok()?;
-        judge(file, metadata.mode() & 0o777, (metadata.uid(), metadata.gid()), user)
+        let finding = judge(file, metadata.mode() & 0o777, (metadata.uid(), metadata.gid()), user)?;
+        // With the group's permission, an ACL may let the service read the file.
+        let fails = finding.code == UNREADABLE && metadata.mode() & 0o040 == 0 && needed.contains(file);
+        Some(if fails { Finding { weight: Weight::Refuse, ..finding } } else { finding })
     }));
     found
 }

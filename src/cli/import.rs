@@ -1,5 +1,8 @@
 //! `kafka-node import`: prints or writes the configuration that `takeover::import` creates.
+//!
+//! Effects: asks whether stdout is a terminal.
 
+use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use serde_json::json;
@@ -78,13 +81,35 @@ pub(super) fn import(args: ImportArgs) -> Exit {
         (false, Some(out)) => drop(print(&format!("{outcome}\nwrote {}", out.display()))),
         (false, None) => {
             print_error(&outcome.to_string());
-            print(toml);
+            print(&for_stdout(&outcome, toml, std::io::stdout().is_terminal()));
         }
     }
     Exit::Yes
 }
 
+/// A file or a pipe gets the real values, a terminal does not. The last line is invalid TOML on purpose, so that a copy
+/// from the terminal is refused.
+fn for_stdout(outcome: &Imported, toml: &str, is_terminal: bool) -> String {
+    match is_terminal && outcome.secrets {
+        true => format!("{}\nsecrets are hidden on a terminal; write the file with --out FILE", outcome.shown_toml),
+        false => toml.to_owned(),
+    }
+}
+
 fn as_json(outcome: &Imported) -> String {
     let report = json!({ "ok": outcome.toml.is_some(), "secrets": outcome.secrets, "notes": outcome.notes });
     serde_json::to_string_pretty(&report).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_terminal_gets_the_configuration_without_its_secrets() {
+        let outcome = Imported { toml: None, notes: Vec::new(), secrets: true, shown_toml: "a = \"…\"\n".to_owned() };
+        assert_eq!(for_stdout(&outcome, "a = \"QZ\"", false), "a = \"QZ\"");
+        let shown = for_stdout(&outcome, "a = \"QZ\"", true);
+        assert!(!shown.contains("QZ") && shown.parse::<toml::Table>().is_err(), "{shown}");
+    }
 }

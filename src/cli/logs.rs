@@ -7,13 +7,14 @@
 //!
 //! Works without a running kafka-node and with an invalid configuration, because that is when logs are read.
 //!
-//! Effects: checks whether this user can read the journal; replaces this process by journalctl.
+//! Effects: checks whether this user can read the journal; runs journalctl, and replaces this process by it.
 
+use std::collections::VecDeque;
 use std::fs::{self, File};
-use std::io::ErrorKind;
+use std::io::{BufRead, BufReader, ErrorKind};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use clap::Args;
 
@@ -111,7 +112,10 @@ pub(super) fn logs(source: &SourceArgs, mut args: LogsArgs) -> Exit {
             return fail(Exit::Unavailable, &message);
         }
     }
-    let error = Command::new(PROGRAM).args(argv(&args)).exec();
+    let cursor = first_of_last(&args).map(|cursor| format!("--cursor={cursor}"));
+    // journalctl accepts only one beginning.
+    args.since = args.since.filter(|_| cursor.is_none());
+    let error = Command::new(PROGRAM).args(cursor).args(argv(&args)).exec();
     let message = match error.kind() {
         ErrorKind::NotFound => {
             "journalctl is not in PATH; it is part of systemd\n  help: without systemd, kafka-node logs to stderr: read the \
@@ -121,6 +125,25 @@ pub(super) fn logs(source: &SourceArgs, mut args: LogsArgs) -> Exit {
         _ => format!("cannot run journalctl: {error}"),
     };
     fail(Exit::Unavailable, &message)
+}
+
+/// The cursor of the first of the last `--lines` records in a period. Within a period, journalctl itself counts from
+/// its beginning, or from the end of the whole journal.
+fn first_of_last(args: &LogsArgs) -> Option<String> {
+    let count = usize::try_from(args.lines?).ok().filter(|_| args.since.is_some() || args.until.is_some())?;
+    let all = LogsArgs { lines: None, follow: false, explain: false, output: Some("json".to_owned()), ..args.clone() };
+    let mut child = Command::new(PROGRAM).args(argv(&all)).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().ok()?;
+    let mut last = VecDeque::new();
+    let lines = child.stdout.take().into_iter().flat_map(|output| BufReader::new(output).split(b'\n'));
+    for record in lines.map_while(Result::ok).filter(|line| line.starts_with(b"{")) {
+        last.push_back(record);
+        if last.len() > count {
+            last.pop_front();
+        }
+    }
+    child.wait().ok().filter(|status| status.success())?;
+    let record: serde_json::Value = serde_json::from_slice(last.front()?).ok()?;
+    record.get("__CURSOR")?.as_str().map(str::to_owned)
 }
 
 /// journalctl's arguments.

@@ -311,7 +311,7 @@ Exit codes:
     /// Stop this node, or with --cluster all nodes, until the next start or boot
     ///
     /// Like systemctl stop kafka-node, but the user that runs kafka-node can do it too, not only root. Waits for the
-    /// safety check only if [stop] gate is "always".
+    /// safety check only if [stop] gate is "always". By default, at a terminal, it asks before a stop that is not safe.
     #[command(after_help = "\
 Exit codes:
   0   stopped; with --cluster: the request to stop all nodes was stored

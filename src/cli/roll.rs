@@ -132,7 +132,7 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
     }
     obstacles.extend(in_upgrade(config, store).await);
     if verb != RollVerb::Reload {
-        obstacles.extend(config.origin.config().ok().and_then(|next| next.check_rolling(&config.origin.running).err()));
+        obstacles.extend(config.origin.config().ok().and_then(|next| super::run::check_restart(&next).err()));
     }
     if !obstacles.is_empty() {
         return fail(Exit::No, &format!("cannot start the rolling restart:\n  {}", obstacles.join("\n  ")));

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, preflight, waits_for_fix};
-use crate::cluster::watch::next_start;
+use crate::cluster::watch::logins::check_logins;
+use crate::cluster::watch::{next_start, removed_directories};
 use crate::config::Config;
 use crate::jvm::{RunFile, alive, started};
 use crate::logs::oneshot::is_for_the_journal;
@@ -136,10 +137,11 @@ fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> Successor
         let config = last_broker::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string())?;
         config.require_secrets()?;
         if matches!(before, Before::RollStep(RollVerb::Restart | RollVerb::Reboot)) {
-            config.check_rolling(&started::running(&config))?;
+            check_restart(&config)?;
         }
         if before != Before::Reload {
             next_start::check_key_stores(&config)?;
+            check_logins(&config)?;
         }
         if preflight::changed_voters(&config, config.quorum()).is_some() {
             return Err(TOO_MANY_VOTERS.to_owned());
@@ -154,6 +156,16 @@ fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> Successor
         }
         Ok(())
     })
+}
+
+/// Fails with the reason if a rolling restart must not apply `config`, which is that of the files, to this node.
+pub(super) fn check_restart(config: &Config) -> Result<(), String> {
+    let running = started::running(config);
+    config.check_rolling(&running)?;
+    let zookeeper = host::facts(config, &host::HostRoot::machine()).ok().and_then(|facts| facts.kafka.zookeeper);
+    zookeeper.map_or(Ok(()), |version| config.check_added_server(&running, &version))?;
+    let lost = removed_directories::finding(config, started::last_log_dirs(config));
+    lost.map_or(Ok(()), |finding| Err(format!("{}: {}; {}", finding.code, finding.text, finding.remedy)))
 }
 
 /// `check --reload`, which systemd runs before a reload. Systemd only reports "Job failed", so the reason is also sent

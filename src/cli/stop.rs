@@ -7,13 +7,17 @@
 //! Effects: queries the supervisor, or writes to ZooKeeper; the terminal and the clock; stops processes through
 //! `jvm::sweep`.
 
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::Args;
 
+use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::safety::permission::check_safety;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
+use crate::config::Gate;
 use crate::config::{Config, Node};
 use crate::jvm;
 use crate::machine::deadline::{Deadline, poll, poll_forever};
@@ -23,8 +27,10 @@ use crate::machine::reboot::ask_going_down;
 use crate::machine::{NodeLock, stop_was_intended};
 use crate::model::{Presence, Priority, SystemOutcome};
 use crate::report::ask::{self, ControlError};
+use crate::supervisor::SAFETY_LIMIT;
 use crate::upgrade::stages::document::UpgradeDoc;
 
+use super::can_reboot::denial_lines;
 use super::common::{block_on, confirm, fail, interrupted, log_change, print, print_or_log, user_and_node, with_store};
 use super::status::describe_control_error;
 use super::{Exit, reset};
@@ -64,6 +70,9 @@ pub(super) fn stop(config: &Config, args: &StopArgs) -> Exit {
     if args.cluster {
         return cluster(config, args);
     }
+    if let Err(exit) = confirm_unsafe_stop(config, args) {
+        return exit;
+    }
     if let Err(error) = ask::stop(&config.paths.runtime_dir, args.now) {
         let exit = if matches!(error, ControlError::NotRunning { .. }) { Exit::Unavailable } else { Exit::No };
         return fail(exit, &describe_control_error(&error));
@@ -74,6 +83,28 @@ pub(super) fn stop(config: &Config, args: &StopArgs) -> Exit {
             _ = interrupted() => fail(Exit::TryLater, "\nstopped watching; the node continues to stop. To see its progress: kafka-node why"),
         }
     })
+}
+
+/// Asks an operator at a terminal before a stop that is not safe for the cluster. A script is never asked.
+fn confirm_unsafe_stop(config: &Config, args: &StopArgs) -> Result<(), Exit> {
+    let is_asked = !args.now && !args.yes && config.stop.gate == Gate::Shutdown && config.nodes.len() > 1;
+    let is_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+    let is_ready = || ask::status(&config.paths.runtime_dir).is_ok_and(|report| report.node.ready);
+    if !is_asked || !is_terminal || !is_ready() {
+        return Ok(());
+    }
+    print("checking whether the cluster can do without this node; --yes skips this");
+    let mut denials = Vec::new();
+    with_store(config, async |store| {
+        let identity = NodeIdentity::here(config, String::new()).ok();
+        denials = check_safety(config, store, identity.as_ref(), false, SAFETY_LIMIT).await.denials;
+        Exit::Yes
+    });
+    if denials.is_empty() {
+        return Ok(());
+    }
+    print(&format!("{} is not safe to stop now\n  {}", config.this_node().name, denial_lines(&denials).join("\n  ")));
+    confirm("Stop it anyway?", "the node was not stopped")
 }
 
 /// Prints what the stop is waiting for, until the supervisor has exited.

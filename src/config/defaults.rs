@@ -79,8 +79,8 @@ The configuration is the same on every node: `/etc/kafka-node/kafka-node.toml`, 
 overrides an earlier one key by key. A list is one value; properties are merged one by one. A file with a `[[node]]` replaces the whole list of nodes.
 
 To change a key, edit the file and copy it to every node. `kafka-node roll reload` applies the settings of kafka-node itself; a changed `state_dir` makes it fail. Apply a change for ZooKeeper or Kafka, such
-as `heap` or a listener, with `kafka-node roll restart`. Do not reload after a change of a port or listener: the health checks would use the new one while the JVM has the old one.
-A rolling restart cannot change `peer_port`, `election_port`, or the controllers' `port` or `listener` in one step.
+as `heap` or a listener, with `kafka-node roll restart`.
+It refuses a change that [needs more steps](maintenance.md#changing-ports-listeners-and-roles).
 `kafka-node plan --diff` shows what a restart would change in command lines and generated files. For example, a larger heap for Kafka:
 
 ```toml

@@ -12,7 +12,8 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue, Deserializer};
 
 use super::node_keys::node_keys;
-use super::secret::{HIDDEN, contains_secret, is_secret, secret_word_end};
+use super::passwords::{names_password, word_end};
+use super::secret::{HIDDEN, contains_secret, is_secret, masked, may_show, may_show_variable};
 use super::secret_files::reference;
 use super::valid::{ConfigWarning, Tables};
 use super::{DEFAULT_FILE, invisible};
@@ -52,7 +53,7 @@ impl ConfigError {
         // Show only the part of a long line around the error.
         let cut = column.saturating_sub(100);
         let line: String = line.chars().skip(cut).take(140).collect();
-        let (line, hides) = match (line.split_once('\0'), secret_word_end(&line)) {
+        let (line, hides) = match (line.split_once('\0'), word_end(&line)) {
             (Some((before, _)), _) => (before, HIDDEN),
             // A comment in the line mentions a secret: hide the rest of the line.
             (None, Some(end)) => (&line[..end], HIDDEN),
@@ -363,7 +364,14 @@ fn hide_secrets(shown: &mut [u8], path: &str, value: &Spanned<DeValue<'_>>) {
                 .for_each(|(key, value)| hide_secrets(shown, &format!("{path}.{}", key.get_ref()), value));
         }
         DeValue::Array(items) => return items.iter().for_each(|item| hide_secrets(shown, path, item)),
-        DeValue::String(text) => is_secret(path) || is_secret(text) || contains_secret(text),
+        DeValue::String(text) => {
+            let is_shown = match (path.split_once(".environment."), path.split_once(".properties.")) {
+                (Some((_, name)), _) => may_show_variable(name, text),
+                (None, Some((_, name))) => may_show(name, text),
+                (None, None) => !path.ends_with(".jvm_options") || masked(text) == *text,
+            };
+            !is_shown || is_secret(path) || names_password(text) || contains_secret(text)
+        }
         _ => is_secret(path),
     };
     if must_hide && let Some(bytes) = shown.get_mut(value.span()) {
@@ -372,12 +380,22 @@ fn hide_secrets(shown: &mut [u8], path: &str, value: &Spanned<DeValue<'_>>) {
 }
 
 /// The text of a file that is not valid TOML, without secrets. A syntax error can make a secret part of any later line.
-/// So everything after a word that indicates a secret is hidden, up to the next table that kafka-node knows.
-fn hidden_by_words(text: &str) -> String {
-    let mut hides = false;
-    let line = |line: &str| {
+/// So everything from the first line that may have one is hidden, up to the next table that kafka-node knows.
+fn hidden_by_words<'a>(text: &'a str) -> String {
+    let (mut hides, mut table) = (false, "");
+    let line = |line: &'a str| {
         hides &= !(line.starts_with('[') && DEFAULT_FILE.lines().any(|default_line| default_line == line.trim_end()));
-        hides |= is_secret(line);
+        let plain = line.replace(['"', '\'', '[', ']', '{', '}'], " ");
+        let (key, value) = plain.split_once('=').map_or(("", plain.trim()), |(key, value)| (key.trim(), value.trim()));
+        if line.starts_with('[') && key.is_empty() {
+            table = line;
+        } else {
+            let is_in = |name: &str| table.contains(name) || key.contains(name);
+            hides |= is_in("environment") && !key.is_empty() && !may_show_variable(key, value)
+                || is_in("properties") && !key.is_empty() && !may_show(key, value)
+                || plain.split([' ', ',']).any(|word| word.starts_with('-') && masked(word.trim()) != word.trim());
+        }
+        hides |= names_password(line) || contains_secret(&plain);
         if hides { line.bytes().map(|byte| if byte == b'\n' { '\n' } else { '\0' }).collect() } else { line.to_owned() }
     };
     text.split_inclusive('\n').map(line).collect()

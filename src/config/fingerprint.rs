@@ -4,8 +4,8 @@
 //! The same files have the same fingerprint on every node and in every version of kafka-node. So the hash covers the
 //! keys as they are written in the files, not the values that a version derives from them: a key that a new version
 //! adds does not change the fingerprint of files without it. The hash ignores the order, comments, keys that are set to
-//! their default, and the node's own name in paths. It also ignores secrets, since anyone who can read ZooKeeper could
-//! test guesses against the hash.
+//! their default, and the node's own name in paths. It also ignores passwords, since anyone who can read ZooKeeper
+//! could test guesses against the hash.
 //!
 //! Neither the rules here nor the default of a key may change without a new [`SCHEME`]: nodes only compare fingerprints
 //! of the same scheme.
@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 use toml::{Table, Value};
 
 use super::file::{ConfigError, File};
-use super::secret::{HIDDEN, contains_secret, is_secret, masked};
+use super::passwords::{contains_password, names_password, without_password};
+use super::secret::HIDDEN;
 
 /// Prefix of the hash. The first release had no prefix, and hashed its own data structures.
 const SCHEME: &str = "2-";
@@ -80,12 +81,12 @@ fn add(keys: &mut Written, key: String, value: &Value) {
             items.iter().enumerate().for_each(|(index, item)| add(keys, format!("{key}.{index}"), item));
         }
         Value::Array(items) => {
-            let items: Vec<String> = items.iter().map(|item| masked(&scalar(item))).collect();
+            let items: Vec<String> = items.iter().map(|item| without_password(&scalar(item))).collect();
             keys.insert(key, items.join("\n"));
         }
         single => {
             let text = scalar(single);
-            let hides = is_secret(&key) || contains_secret(&text);
+            let hides = names_password(&key) || contains_password(&text);
             keys.insert(key, if hides { HIDDEN.to_owned() } else { text });
         }
     }

@@ -15,7 +15,7 @@ use super::controller_properties::{authorize_brokers, is_shared};
 use super::endpoints::{CLIENT_LISTENER, Endpoint, Listener, has_plaintext_at, listeners};
 use super::file::{ConfigError, Files};
 use super::loopback;
-use super::secret::is_secret;
+use super::passwords::names_password;
 use super::valid::{Config, Node, NodeTable, Property};
 use super::zookeeper_ports::is_loopback;
 
@@ -212,7 +212,7 @@ fn broker_listeners(
 /// `${name}`, which is a variable of another program.
 fn with_node_values(property: &Property, node: &Node, id: &str) -> String {
     let text = &property.value;
-    if is_secret(&property.key) && !property.key.ends_with("jaas.config") && super::why_unread(text).is_none() {
+    if names_password(&property.key) && !property.key.ends_with("jaas.config") && super::why_unread(text).is_none() {
         return text.clone();
     }
     filled(text, node, id)

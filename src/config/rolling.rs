@@ -2,7 +2,7 @@
 //! new ones, and each side must still reach the other. `cli::roll` asks before it begins, and each node before its
 //! step.
 
-use crate::model::Role;
+use crate::model::{Role, Version};
 
 use super::endpoints::{Listener, MECHANISMS};
 use super::running::Running;
@@ -26,6 +26,25 @@ impl Config {
         };
         let problem = kind(self, running).or(quorum).or_else(|| brokers(old.this_node(), self.this_node()));
         problem.map_or(Ok(()), |problem| Err(format!("a rolling restart cannot change {problem}")))
+    }
+
+    /// Fails if this configuration adds a voter to servers of a ZooKeeper `version` that can refuse all writes as soon
+    /// as the new server leads (ZOOKEEPER-3829, fixed in 3.5.9 and 3.6.2).
+    pub fn check_added_server(&self, running: &Running, version: &str) -> Result<(), String> {
+        let is_below = |fixed: &str| Version::of(version) < Version::of(fixed);
+        let has_bug = is_below("3.5.9") || !is_below("3.6.0") && is_below("3.6.2");
+        let Some(server) = running.jvm(Role::ZooKeeper).filter(|_| has_bug) else { return Ok(()) };
+        let is_known = |node: &&Node| {
+            let key = format!("server.{}", node.my_id);
+            node.name == self.this_node().name || server.properties.iter().any(|(known, _)| *known == key)
+        };
+        self.nodes_with(Role::ZooKeeper).find(|node| node.votes && !is_known(node)).map_or(Ok(()), |node| {
+            Err(format!(
+                "a rolling restart cannot add the ZooKeeper server of {}, because ZooKeeper {version} could then refuse \
+                 all writes (ZOOKEEPER-3829): {ALL_AT_ONCE}",
+                node.name
+            ))
+        })
     }
 }
 

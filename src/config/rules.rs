@@ -75,6 +75,7 @@ pub(super) fn validate(files: &Files<'_>, mut tables: Tables, this: usize) -> Re
     replace_placeholders(&mut config);
     directories(files, &mut config)?;
     add_warnings(files, &mut config);
+    config.warnings.extend(super::secret_files::mistaken_references(&config));
     properties::correct_other_brokers(&mut config, &tables.node);
     config.warnings.sort_by(|a, b| (&a.place, &a.text).cmp(&(&b.place, &b.text)));
     config.warnings.dedup();

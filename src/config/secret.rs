@@ -1,8 +1,8 @@
 //! Which keys and texts contain secrets, how they are printed, and the list of secret values that no log may show. Code
-//! that prints a property or a command line calls it.
+//! that prints a property, a variable or a command line calls it.
 //!
-//! For text that kafka-node prints itself, the key tells whether the value is a secret. The output of a JVM can only be
-//! searched for the secret values.
+//! kafka-node itself prints only values that are known to be `harmless`. The output of a JVM can only be searched for
+//! values, so there it hides those that are known to be secrets: hiding an ordinary word would ruin the log.
 //!
 //! Absent on purpose: masking the output (`logs`), and secrets in files that the configuration refers to, such as key
 //! stores and JAAS files.
@@ -11,39 +11,44 @@ use std::fmt;
 
 use crate::model::Role;
 
+use super::harmless;
+use super::passwords::{WORDS, contains_password, url_users};
 use super::secret_files::{FROM_FILE, why_unread};
 use super::valid::{Config, JvmOption, Property};
 
-/// If a key contains one of these words, its value is a secret. Kafka hides the values of the same keys in its own log.
-const WORDS: [&str; 14] = [
-    "password",
-    "passwd",
-    "passphrase",
-    "jaas",
-    "secret",
-    "credential",
-    "master.key",
-    "keystore.key",
-    "private.key",
-    "privatekey",
-    "api.key",
-    "apikey",
-    // For ZooKeeper's -Dzookeeper.DigestAuthenticationProvider.superDigest=super:..
-    "superdigest",
-    "access.key",
-];
+/// These words make a secret only at the end of a name: `sas.token` is one, `delegation.token.max.lifetime.ms` is not.
+const ENDINGS: &str = "token tokens key keys pass pw pwd pin salt sig signature hmac license licence userinfo \
+    connectionstring authorization bearer jwt cookie headers dsn webhook";
 
 /// Printed instead of a secret.
 pub const HIDDEN: &str = "…";
 
-/// Whether the value of this key or JVM option must never be printed.
+/// Whether the name of a property, a variable or a JVM option says that its value is a secret. Case, separators and a
+/// number at the end make no difference.
 pub fn is_secret(key: &str) -> bool {
-    secret_word_end(key).is_some()
+    let letters = |text: &str| text.to_ascii_lowercase().replace(|c: char| !c.is_ascii_alphabetic(), "");
+    let key = letters(key);
+    WORDS.iter().any(|word| key.contains(&letters(word))) || ENDINGS.split_whitespace().any(|word| key.ends_with(word))
+}
+
+/// Whether the value of a property or a JVM option may be printed.
+pub fn may_show(key: &str, value: &str) -> bool {
+    !is_secret(key) && !contains_secret(value) && harmless::is_setting(key, value)
+}
+
+/// Whether the value of an environment variable may be printed.
+pub fn may_show_variable(name: &str, value: &str) -> bool {
+    harmless::is_variable(name) && !contains_secret(value)
 }
 
 impl Property {
-    /// The value, or [`HIDDEN`] if it is a secret.
+    /// The value, or [`HIDDEN`] if it may be a secret.
     pub fn shown(&self) -> &str {
+        if may_show(&self.key, &self.value) { self.unless_secret() } else { HIDDEN }
+    }
+
+    /// The value, or [`HIDDEN`] if it is known to be a secret. For code that prints at most the paths in it.
+    pub fn unless_secret(&self) -> &str {
         let hides = is_secret(&self.key) || contains_secret(&self.value) || self.place.contains(FROM_FILE);
         if hides { HIDDEN } else { &self.value }
     }
@@ -60,6 +65,11 @@ impl JvmOption {
     pub fn shown(&self) -> String {
         masked(&self.text)
     }
+
+    /// As [`Property::unless_secret`].
+    pub fn unless_secret(&self) -> String {
+        if contains_secret(&self.text) { self.shown() } else { self.text.clone() }
+    }
 }
 
 impl fmt::Debug for JvmOption {
@@ -68,15 +78,23 @@ impl fmt::Debug for JvmOption {
     }
 }
 
-/// Hides the value of `key=value` if it is a secret. Works for properties, JVM options and arguments of any program.
+/// Hides the value of `key=value` if it may be a secret. Works for properties, JVM options and arguments of any
+/// program. A key in capitals is a variable.
 pub fn masked(text: &str) -> String {
     match split_pair(text) {
-        Some((key, value)) if is_secret(key) || contains_secret(value) => format!("{key}={HIDDEN}"),
-        Some(_) => text.to_owned(),
+        // The `=` is part of a secret: `https://user:pass=word@host`.
+        Some((key, _)) if key.contains("://") || contains_secret(key) && !key.starts_with("-X") => HIDDEN.to_owned(),
+        Some((key, value)) if !key.starts_with('-') && !key.contains(char::is_lowercase) => masked_variable(key, value),
+        Some((key, value)) if !may_show(key, value) => format!("{key}={HIDDEN}"),
         // `-Dpassword:x`, `https://user:password@host`: without a key, hide the whole text.
         None if contains_secret(text) => HIDDEN.to_owned(),
-        None => text.to_owned(),
+        Some(_) | None => text.to_owned(),
     }
+}
+
+/// `name=value` of an environment variable, for printing.
+pub fn masked_variable(name: &str, value: &str) -> String {
+    format!("{name}={}", if may_show_variable(name, value) { value } else { HIDDEN })
 }
 
 /// A command line with secrets hidden: in each argument, and in the argument after an option such as `--password`.
@@ -91,8 +109,26 @@ pub fn masked_command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Strin
     shown.join(" ")
 }
 
+/// As [`masked_command`], for a line of a script or a unit. Quotes keep a value together only if they follow its name:
+/// other quotes may contain a whole command.
+pub fn masked_line(line: &str) -> String {
+    let (mut quote, mut has_name) = (None, false);
+    let words = line.split(|c: char| {
+        match c {
+            c if quote == Some(c) => quote = None,
+            '"' | '\'' if quote.is_none() && has_name => quote = Some(c),
+            '=' => has_name = true,
+            _ => {}
+        }
+        let separates = c.is_whitespace() && quote.is_none();
+        has_name &= !separates;
+        separates
+    });
+    masked_command(words.filter(|word| !word.is_empty()))
+}
+
 /// Splits at the first `=` without a backslash before it, because a rendered key may contain `\=`.
-fn split_pair(text: &str) -> Option<(&str, &str)> {
+pub(super) fn split_pair(text: &str) -> Option<(&str, &str)> {
     let mut escaped = false;
     let end = text.find(|c| {
         let separates = c == '=' && !escaped;
@@ -102,25 +138,22 @@ fn split_pair(text: &str) -> Option<(&str, &str)> {
     Some((text.get(..end)?, text.get(end + 1..)?))
 }
 
-/// Whether a value contains a secret although its key does not say so: `a password=x`, `{"secret": "x"}`, or a URL with
-/// a password. A path that only contains such a word is not a secret.
+/// Whether a value contains a secret although its key does not say so: `a token=x`, `{"secret": "x"}`, `Bearer x`, or a
+/// URL with a user.
 pub(super) fn contains_secret(value: &str) -> bool {
-    secret_word_end(value).is_some_and(|end| value.get(end..).unwrap_or("").contains(['=', ':']))
-        || url_passwords(value).next().is_some()
+    let ends_with_name = |before: &str| is_secret(last_name(before.trim_end_matches(['\\', ' '])));
+    let names_secret = |sign: &str| value.rsplit(sign).skip(1).any(ends_with_name);
+    contains_password(value)
+        || names_secret("=")
+        || names_secret("\":")
+        || value.starts_with("-D") && names_secret(":")
+        || url_users(value).next().is_some()
+        || ["Bearer ", "Basic ", "PRIVATE KEY"].iter().any(|mark| value.contains(mark))
 }
 
-/// The password of each `scheme://user:password@host` in the value.
-fn url_passwords(value: &str) -> impl Iterator<Item = &str> {
-    value.split("://").skip(1).filter_map(|rest| {
-        let authority = rest.split(['/', ',', ' ']).next().unwrap_or("");
-        Some(authority.rsplit_once('@')?.0.split_once(':')?.1)
-    })
-}
-
-/// The position after the first word that indicates a secret.
-pub(super) fn secret_word_end(text: &str) -> Option<usize> {
-    let lower = text.to_ascii_lowercase();
-    WORDS.iter().filter_map(|word| lower.find(word).map(|at| at + word.len())).min()
+/// The name at the end of a text.
+fn last_name(text: &str) -> &str {
+    text.rsplit(|c: char| c.is_whitespace() || ",;{\"'=?&/".contains(c)).next().unwrap_or("")
 }
 
 /// Minimum length in bytes of a secret that is hidden in logs. Shorter values occur in many ordinary words: hiding them
@@ -131,6 +164,9 @@ const SHORTEST: usize = 4;
 const ENCODER: &str = "password.encoder.";
 /// Values that are never secrets, but occur often in logs.
 const COMMON: [&str; 5] = ["true", "false", "null", "none", "required"];
+/// Words that Kafka and ZooKeeper log at every start.
+const ORDINARY: &str = "admin apache broker client cluster config consumer controller kafka password producer server \
+    topic user zookeeper";
 /// Options of JAAS's PlainLoginModule with this prefix contain the passwords of a listener's users: `user_alice="..."`.
 const USER: &str = "user_";
 
@@ -153,6 +189,25 @@ impl Config {
         }
         Role::ALL.into_iter().flat_map(|role| self.jvm(role).1).for_each(|option| found.option(&option.text));
         found.longest_first()
+    }
+
+    /// The key and the place of each property of this node with a password that the JVMs' ordinary messages contain
+    /// too.
+    pub fn guessable_secrets(&self) -> Vec<(&str, &str)> {
+        let node = self.this_node();
+        let is_ordinary = |value: &String| {
+            value == node.name.as_str() || ORDINARY.split_whitespace().any(|word| word.eq_ignore_ascii_case(value))
+        };
+        let has_one = |property: &&Property| {
+            let mut found = FoundSecrets::default();
+            found.pair(&property.key, &property.value);
+            found.values.iter().any(is_ordinary)
+        };
+        let properties = node.properties.iter().chain(&node.member_properties).filter(has_one);
+        let mut found: Vec<_> = properties.map(|it| (it.key.as_str(), it.place.as_str())).collect();
+        found.sort_unstable();
+        found.dedup_by_key(|(key, _)| *key);
+        found
     }
 }
 
@@ -191,18 +246,20 @@ impl FoundSecrets {
             self.add(value);
         }
         self.within(value);
-        url_passwords(value).for_each(|password| self.add(password));
+        // A user without a password is a token.
+        url_users(value).for_each(|user| self.add(user.split_once(':').map_or(user, |(_, password)| password)));
     }
 
     /// Adds the secrets in the `name=value` pairs of a text. The values may be in quotes.
     fn within(&mut self, text: &str) {
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('=') {
-            let name =
-                before.trim_end().rsplit(|c: char| c.is_whitespace() || ",;{\"'=".contains(c)).next().unwrap_or("");
+            let name = last_name(before.trim_end());
             let (value, remainder) = one_value(after);
             if is_secret(name) || name.starts_with(USER) {
                 self.add(value);
+                // In the query of a URL, `&` ends the value.
+                self.add(value.split('&').next().unwrap_or(value));
             }
             rest = remainder;
         }

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use toml::de::DeTable;
 
-use super::valid::{Config, Property};
+use super::valid::{Config, ConfigWarning, Property};
 
 /// Begins a value that has not been read. No value of an operator can contain this character.
 const UNREAD: char = '\0';
@@ -61,21 +61,45 @@ pub fn why_unread(value: &str) -> Option<&str> {
 
 /// The unread value of the property `name`, if its inline table refers to a file or a credential. Only the path of a
 /// file begins with a slash.
+///
+/// In 0.1.0 such a table was the property `name.file` or `name.credential`. It still is, if its value cannot be a
+/// reference.
 pub(super) fn reference(name: &str, table: &DeTable<'_>) -> Result<Option<String>, String> {
     let Some((key, value)) = table.iter().next().filter(|_| table.len() == 1) else { return Ok(None) };
     let text = value.get_ref().as_str().filter(|text| !text.contains(char::is_control)).unwrap_or_default();
-    let expected = match key.get_ref().as_ref() {
-        "file" | "credential" if PUBLIC.contains(&name) => {
-            "the value itself instead of a file or credential, because other nodes need the value too"
-        }
-        "file" if !text.starts_with('/') => "an absolute path, such as { file = \"/etc/kafka-node/secrets/store\" }",
-        "credential" if ["", ".", ".."].contains(&text) || text.contains('/') => {
-            "only the credential's name, as in the unit's LoadCredential=, such as { credential = \"store\" }"
-        }
-        "file" | "credential" => return Ok(Some(unread(text))),
-        _ => return Ok(None),
+    let refers = match key.get_ref().as_ref() {
+        "file" => text.starts_with('/'),
+        "credential" => !["", ".", ".."].contains(&text) && !text.contains('/'),
+        _ => false,
     };
-    Err(format!("the property \"{name}\" cannot have this value: write {expected}"))
+    if refers && PUBLIC.contains(&name) {
+        return Err(format!(
+            "the property \"{name}\" cannot have this value: write the value itself instead of a file or credential, because other nodes need the value too"
+        ));
+    }
+    Ok(refers.then(|| unread(text)))
+}
+
+/// A warning for each password that was probably meant to come from a file or a credential, but does not.
+pub(super) fn mistaken_references(config: &Config) -> Vec<ConfigWarning> {
+    let node = config.this_node();
+    let warning = |Property { key, place, .. }: &Property| {
+        let (name, expected) = match key.rsplit_once('.')? {
+            (name, "file") => (name, "an absolute path"),
+            (name, "credential") => (name, "only the name from the unit's LoadCredential="),
+            _ => return None,
+        };
+        let is_of_kafka = name.ends_with("jaas.config") || name.contains("ssl.") && name.ends_with(".password");
+        let text = format!(
+            "this line sets the property {key}, not {name}; a secret's {} needs braces and {expected}",
+            &key[name.len() + 1..]
+        );
+        is_of_kafka.then(|| ConfigWarning { place: place.clone(), text })
+    };
+    let mut warnings: Vec<_> = node.properties.iter().chain(&node.member_properties).filter_map(warning).collect();
+    warnings.sort_by(|one, other| one.text.cmp(&other.text));
+    warnings.dedup_by(|one, other| one.text == other.text);
+    warnings
 }
 
 /// The path at which a file or a credential was looked for, and its content or the reason why it cannot be read.

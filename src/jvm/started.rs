@@ -15,6 +15,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::config::OFFLINE;
 use crate::config::{Config, Running, StartedWith, pairs};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::processes::{command_line, strings};
@@ -89,6 +90,18 @@ pub fn running(config: &Config) -> Running {
     let jvms = records.iter().rev().filter_map(|record| started_with(config, record).ok().flatten()).collect();
     let brokers = fs::read(state_dir.join(BROKERS)).ok().and_then(|text| serde_json::from_slice(&text).ok());
     Running { jvms, brokers: brokers.unwrap_or_default() }
+}
+
+/// The log directories of the broker's last start, whether it still runs or not. Blocks.
+pub fn last_log_dirs(config: &Config) -> Vec<PathBuf> {
+    let rendered = fs::read(config.paths.runtime_dir.join("server.properties")).ok().map(|text| parse(&text));
+    let recorded = || {
+        let text = fs::read(record_file(&config.paths.state_dir, Role::Kafka)).ok()?;
+        serde_json::from_slice::<(u64, Properties)>(&text).ok().map(|(_, properties)| properties)
+    };
+    let properties = rendered.or_else(recorded).unwrap_or_default();
+    let list = properties.iter().rfind(|(key, _)| key == "log.dirs").into_iter().flat_map(|(_, list)| list.split(','));
+    list.map(|path| PathBuf::from(path.strip_prefix(OFFLINE).unwrap_or(path))).collect()
 }
 
 /// Saves [`Running::brokers`] for commands and later supervisors. Blocks.

@@ -139,6 +139,11 @@ const PLACES: [&str; 5] = ["etc", "run", "usr/local/lib", "usr/lib", "lib"];
 /// The limit if none is configured: that of systemd 219, the lowest of all versions.
 const LOWEST: Limit = Limit { burst: 1000, interval: Duration::from_secs(30) };
 
+/// Path and content of the package's file. Its first installation restarts journald; an upgrade only renews the ctime.
+/// A version that changes the settings in it must restart journald again.
+const PACKAGED: (&str, &[u8]) =
+    ("usr/lib/systemd/journald.conf.d/60-kafka-node.conf", include_bytes!("../../config/kafka-node.journald"));
+
 /// journald's rate limit for this unit, from its configuration below `root`, which is `/` except in tests. `None` means
 /// no limit. Also returns one sentence for each file that has no effect yet or cannot be read.
 ///
@@ -157,7 +162,8 @@ pub(super) fn limit(root: &Path, since: impl FnOnce() -> Option<SystemTime>) -> 
     let since = if newest > booted { since().or(booted) } else { None };
     let (Limit { mut burst, mut interval }, mut warnings) = (LOWEST, Vec::new());
     for path in paths {
-        if since.is_some_and(|since| changed(&path).is_some_and(|changed| changed > since)) {
+        let is_packaged = || path == root.join(PACKAGED.0) && fs::read(&path).is_ok_and(|text| text == PACKAGED.1);
+        if since.is_some_and(|since| changed(&path).is_some_and(|changed| changed > since)) && !is_packaged() {
             warnings.push(format!(
                 "{} has changed since journald started and has no effect yet: run systemctl restart systemd-journald",
                 path.display()
@@ -370,5 +376,12 @@ mod tests {
         fs::create_dir_all(root.path().join("etc/systemd/journald.conf.d/10-a.conf")).expect("in the way");
         let (_, warnings) = limit(root.path(), || Some(SystemTime::now()));
         assert!(warnings.len() == 1 && warnings[0].contains("10-a.conf cannot be read"), "{warnings:?}");
+    }
+
+    #[test]
+    fn an_upgrade_of_the_package_does_not_change_its_file() {
+        let root = check(&[(OURS, &String::from_utf8_lossy(PACKAGED.1))], 20_000, 30);
+        let (found, warnings) = limit(root.path(), || SystemTime::now().checked_sub(Duration::from_secs(60)));
+        assert_eq!((found.map(|limit| limit.burst), warnings), (Some(20_000), Vec::new()));
     }
 }

@@ -212,6 +212,8 @@ fn without_line_feeds(mut text: &[u8]) -> &[u8] {
 
 /// Shorter values are not treated as secrets, because they appear in many lines by chance.
 const SHORTEST: usize = 4;
+/// More letters are no ordinary word.
+const LONGEST_WORD: usize = 12;
 
 /// The values to hide, and a buffer for the text without them.
 #[derive(Clone, Debug, Default)]
@@ -246,12 +248,29 @@ impl Mask {
         self.text.clear();
         let mut rest = text;
         while let Some((first, behind)) = rest.split_first() {
-            let hidden = self.secrets.iter().find_map(|secret| rest.strip_prefix(secret.as_slice()));
+            let before = &text[..text.len() - rest.len()];
+            let hidden = self.secrets.iter().find_map(|secret| {
+                rest.strip_prefix(secret.as_slice()).filter(|after| !is_part_of_name(before, secret, after))
+            });
             self.text.extend_from_slice(if hidden.is_some() { HIDDEN.as_bytes() } else { std::slice::from_ref(first) });
             rest = hidden.unwrap_or(behind);
         }
         &self.text
     }
+}
+
+/// Whether a secret that is an ordinary word is here only a part of a longer name or path. A gap in
+/// `org.apache.….common` would reveal the password to every reader.
+fn is_part_of_name(before: &[u8], secret: &[u8], after: &[u8]) -> bool {
+    let continues = |next: Option<&u8>, second: Option<&u8>| match next {
+        Some(b'.' | b'/' | b'-' | b'_') => second.is_some_and(u8::is_ascii_alphanumeric),
+        next => next.is_some_and(u8::is_ascii_alphanumeric),
+    };
+    let is_word = secret.len() <= LONGEST_WORD && secret.iter().all(u8::is_ascii_alphabetic);
+    // `user/password@host` is a login.
+    is_word
+        && after.first() != Some(&b'@')
+        && (continues(before.last(), before.iter().nth_back(1)) || continues(after.first(), after.get(1)))
 }
 
 #[cfg(test)]
@@ -270,5 +289,13 @@ mod tests {
         assert_eq!(masked(&["abc", ""], "abc stays: it is too short"), "abc stays: it is too short");
         assert_eq!(masked(&[], "x"), "x");
         assert_eq!(masked(&["first line\nsecond line"], "a second line of it"), "a … of it");
+    }
+
+    #[test]
+    fn a_password_that_is_a_word_leaves_no_gap_in_names_and_paths() {
+        let names = "org.apache.kafka.common /tmp/kafka-logs /opt/kafka kafkanode1 kafka.Kafka";
+        assert_eq!(masked(&["kafka"], names), names);
+        assert_eq!(masked(&["kafka"], "user_app=\"kafka\" app/kafka@db"), "user_app=\"…\" app/…@db");
+        assert_eq!(masked(&["s3cret"], "https://host/s3cret/x"), "https://host/…/x");
     }
 }

@@ -42,6 +42,22 @@ pub fn spawn<T: Send + 'static>(operation: impl FnOnce() -> T + Send + 'static) 
     Pending(spawned.ok().map(|_| result))
 }
 
+/// Runs requests on a thread with an event loop of its own, for a caller that may block. `None` if they have not
+/// finished by `deadline`.
+pub fn block_on<T: Send + 'static>(
+    deadline: Deadline,
+    requests: impl AsyncFnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    let run = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+        let result = runtime.block_on(async { tokio::time::timeout(deadline.left(), requests()).await.ok() });
+        // Do not wait for a thread that hangs in a DNS lookup.
+        runtime.shutdown_background();
+        result
+    };
+    spawn(run).wait(deadline).flatten()
+}
+
 impl<T> Pending<T> {
     /// The result; `None` if the operation has not finished by `deadline`.
     pub fn wait(&self, deadline: Deadline) -> Option<T> {

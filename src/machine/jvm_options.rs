@@ -183,7 +183,11 @@ fn without_secrets(service: &ServiceSpec, message: String) -> String {
         let shown = masked(arg);
         // The JVM may quote "-XX:Foo=bar" as 'Foo=bar', or only its value.
         match arg.split_once('=') {
-            Some((_, value)) if shown != *arg && !value.is_empty() => message.replace(value, HIDDEN),
+            // A short value is part of many words.
+            Some((_, value)) if shown != *arg && value.len() < 4 => {
+                message.replace(&format!("={value}"), &format!("={HIDDEN}"))
+            }
+            Some((_, value)) if shown != *arg => message.replace(value, HIDDEN),
             _ if shown != *arg => message.replace(arg.as_str(), HIDDEN),
             _ => message,
         }

@@ -56,6 +56,30 @@ pub fn is_own_connection(from: SocketAddr, to: SocketAddr) -> bool {
     sockets.any(|(address, inode)| address == from && has_socket(process, inode))
 }
 
+/// Whether a user other than `user` and root listens at this local address, or has accepted a connection there.
+pub(crate) fn is_served_by_stranger(address: SocketAddr, user: u32) -> bool {
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter_map(|table| fs::read_to_string(table).ok());
+    tables.into_iter().any(|table| has_stranger(&table, address, user))
+}
+
+/// A socket that no process has accepted yet, or that is closed, belongs to root.
+fn has_stranger(table: &str, address: SocketAddr, user: u32) -> bool {
+    let is_foreign = |line: &&str| {
+        line.split_ascii_whitespace()
+            .nth(7)
+            .and_then(|uid| uid.parse().ok())
+            .is_some_and(|uid| ![0, user].contains(&uid))
+    };
+    let mut found = table
+        .lines()
+        .filter(is_foreign)
+        .flat_map(|line| [LISTEN, CONNECTED].map(|it| sockets(line.as_bytes(), it)))
+        .flatten();
+    found.any(|(at, _)| {
+        at.port() == address.port() && (at.ip().is_unspecified() || at.ip().to_canonical() == address.ip())
+    })
+}
+
 /// Local address and inode of each line of `/proc/net/tcp{,6}` in the state `wanted`.
 fn sockets(bytes: &[u8], wanted: &str) -> Vec<(SocketAddr, u64)> {
     let text = String::from_utf8_lossy(bytes);
@@ -125,6 +149,19 @@ mod tests {
         assert_eq!(sockets(table, LISTEN), [("10.0.2.4:2181".parse().expect("an address"), 4711)]);
         let table = b"   0: 00000000000000000000000001000000:2384 00000000000000000000000000000000:0000 0A 0:0 00:0 0 0 0 99 1\n";
         assert_eq!(sockets(table, LISTEN), [("[::1]:9092".parse().expect("an address"), 99)]);
+    }
+
+    #[test]
+    fn a_socket_of_another_user_is_found_whether_it_listens_or_has_accepted() {
+        let has = |local: &str, state: &str, uid: u32| {
+            let table = format!("0: {local} 00000000:0000 {state} 0:0 00:0 0 {uid} 0 99 1\n");
+            has_stranger(&table, "127.0.0.1:9646".parse().expect("an address"), 995)
+        };
+        for local in ["0100007F:25AE", "00000000:25AE", "0000000000000000FFFF00000100007F:25AE"] {
+            assert!(has(local, LISTEN, 1000) && has(local, CONNECTED, 1000), "{local}");
+            assert!(!has(local, LISTEN, 995) && !has(local, CONNECTED, 0), "{local}");
+        }
+        assert!(!has("0200007F:25AE", LISTEN, 1000) && !has("0100007F:25AF", LISTEN, 1000));
     }
 
     proptest! {

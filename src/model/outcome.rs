@@ -20,6 +20,8 @@ pub enum QuorumAnswer {
     NotServing,
     /// A controller follows the leader, but the leader lists it only as an observer.
     NotVoter,
+    /// The controller runs, but kafka-node has no access to it, so its state is unknown. Contains the reason.
+    NoAccess(String),
     Refused,
     /// No complete response in time.
     TimedOut,

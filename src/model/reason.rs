@@ -52,6 +52,8 @@ pub enum WaitReason {
         "the controller has no vote: the quorum is dynamic, and Kafka lists this controller only as an observer, as it does after a disk was replaced; run kafka-metadata-quorum.sh remove-controller with the old directory id, then add-controller"
     )]
     ControllerObserver,
+    #[error("kafka-node has no access to a controller, so it cannot tell whether there is a quorum: {error}")]
+    ControllerAccess { error: String },
     /// `error` is empty while the registration is being read.
     #[error(
         "{}{}",
@@ -220,6 +222,7 @@ impl WaitReason {
             WaitReason::MemberSilent { .. } => "zookeeper-silent",
             WaitReason::Quorum { .. } => "quorum",
             WaitReason::ControllerObserver => "controller-observer",
+            WaitReason::ControllerAccess { .. } => "controller-access",
             WaitReason::RegistrationUnread { .. } => "registration-unread",
             WaitReason::StaleRegistration { .. } => "stale-registration",
             WaitReason::RegistrationTaken { .. } => "registration-taken",

@@ -1,7 +1,7 @@
 //! The plan as text, for an operator's review: every number with its reason, every file with its text, secrets masked.
 //! `kafka-node plan` prints it.
 
-use crate::config::{Config, FROM_FILE, HIDDEN, Listener, Node, masked};
+use crate::config::{Config, FROM_FILE, HIDDEN, Listener, Node, masked, masked_variable};
 use crate::model::{Role, size};
 
 use super::{ARGV_LIMIT, Plan, RenderedFile, ServiceSpec};
@@ -114,15 +114,16 @@ fn one_service(text: &mut String, service: &ServiceSpec, config: &Config) {
     }
     text.push_str("\n  environment (complete)\n");
     for (key, value) in &service.environment {
-        line(text, &format!("    {}", masked(&format!("{key}={value}"))));
+        line(text, &format!("    {}", masked_variable(key, value)));
     }
     for file in &service.files {
         line(text, &format!("\n  file {}", file.path.display()));
-        rendered(text, file);
+        // The other files configure the logging, and have no text of the operator.
+        rendered(text, file, service.properties_path() == file.path.to_str());
     }
     for file in service.identity.iter().filter(|file| !file.text.is_empty()) {
         line(text, &format!("\n  file {} (written once, never overwritten)", file.path.display()));
-        rendered(text, file);
+        rendered(text, file, false);
     }
 }
 
@@ -139,7 +140,7 @@ fn with_reason(text: &mut String, value: &str, why: &str) {
 }
 
 /// Adds each property with its comment, which is on the line above in the file, in a second column.
-fn rendered(text: &mut String, file: &RenderedFile) {
+fn rendered(text: &mut String, file: &RenderedFile, may_have_secrets: bool) {
     let mut why = String::new();
     for row in file.text.lines() {
         match row.strip_prefix("# ") {
@@ -153,7 +154,8 @@ fn rendered(text: &mut String, file: &RenderedFile) {
                 let key = row.split('=').next().unwrap_or_default();
                 with_reason(text, &format!("{key}={HIDDEN}"), &std::mem::take(&mut why));
             }
-            None => with_reason(text, &masked(row), &std::mem::take(&mut why)),
+            None if may_have_secrets => with_reason(text, &masked(row), &std::mem::take(&mut why)),
+            None => with_reason(text, row, &std::mem::take(&mut why)),
         }
     }
 }

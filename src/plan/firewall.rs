@@ -1,10 +1,15 @@
 //! firewalld: which ports clients and the other nodes need, and which of them a zone does not open.
 //!
 //! `check` reports the closed ports and `setup` opens them; both use the same judgement. The firewalld services `kafka`
-//! and `zookeeper` come with the package. A port that is not in these services gets a rule of its own. A port that is
-//! open only to some addresses was restricted on purpose, and is left as it is.
+//! and `zookeeper` come with the package. A port that is not in these services gets a rule of its own.
+//!
+//! The ports of ZooKeeper and of the controller have no authentication by default, so they are opened only to the other
+//! nodes, with one rich rule for each address. What an operator or an earlier version has opened is left as it is.
+
+use std::net::IpAddr;
 
 use crate::config::Config;
+use crate::model::NodeName;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Zone {
@@ -17,6 +22,8 @@ pub struct Zone {
     pub permanent: Vec<String>,
     /// What is open now, in the same form.
     pub present: Vec<String>,
+    /// The other nodes, each with the addresses to which its `address` resolves.
+    pub nodes: Vec<(NodeName, Vec<IpAddr>)>,
 }
 
 /// The target of the zone accepts every packet that no rule matches.
@@ -49,12 +56,25 @@ fn listed(ports: &[u16]) -> String {
     ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ")
 }
 
+/// In the place of a service's name, for the ports of the controller.
+const CONTROLLER: &str = "controller";
+
+/// The rich rule that opens `port` to one address, as firewalld lists it.
+fn node_rule(address: IpAddr, port: u16) -> String {
+    let family = if address.is_ipv4() { "ipv4" } else { "ipv6" };
+    format!("rule family=\"{family}\" source address=\"{address}\" port port=\"{port}\" protocol=\"tcp\" accept")
+}
+
+fn is_node_rule(rule: &str, port: u16) -> bool {
+    rule.split('"').nth(3).and_then(|address| address.parse().ok()).is_some_and(|it| node_rule(it, port) == rule)
+}
+
 fn needed(config: &Config) -> Vec<(&'static str, u16)> {
     let (roles, zookeeper) = (config.this_node().roles, &config.zookeeper);
     let ports = [config.zookeeper_network_port(), zookeeper.peer_port, zookeeper.election_port];
     let kafka =
         config.this_node().listeners.iter().filter(|it| !it.is_loopback).map(|listener| ("kafka", listener.bind.port));
-    let controller = config.controller.listeners().filter(|_| roles.controller).map(|(_, port)| ("kafka", port));
+    let controller = config.controller.listeners().filter(|_| roles.controller).map(|(_, port)| (CONTROLLER, port));
     kafka
         .chain(controller)
         .chain(ports.map(|port| ("zookeeper", port)).into_iter().filter(|_| roles.zookeeper))
@@ -78,18 +98,48 @@ impl Zone {
 
     /// The ports that are open only to some addresses, in words; `None` if there are none.
     pub fn limited(&self, config: &Config) -> Option<String> {
-        let is_limited = |port: &u16| self.access(&self.permanent, *port) == Access::Restricted;
-        let ports: Vec<u16> = needed(config).into_iter().map(|(_, port)| port).filter(is_limited).collect();
+        let is_limited = |(service, port): &(&str, u16)| {
+            self.access(&self.permanent, *port) == Access::Restricted
+                && !self.is_for_nodes(&self.permanent, service, *port)
+        };
+        let ports: Vec<u16> = needed(config).into_iter().filter(is_limited).map(|(_, port)| port).collect();
         let opens = |rule: &&String| ports.iter().any(|port| self.access_by(rule, *port) > Access::Closed);
         let rules: Vec<&str> = self.permanent.iter().filter(opens).map(String::as_str).collect();
         let (ports, rules) = (listed(&ports), rules.join("; "));
         (!ports.is_empty()).then(|| format!("zone {}: TCP {ports} is open only to some addresses: {rules}", self.name))
     }
 
+    /// The nodes to which a port cannot be opened, because their addresses do not resolve.
+    pub fn unresolved(&self, config: &Config) -> Vec<String> {
+        let has_rules = needed(config).iter().any(|(service, port)| self.is_for_nodes(&self.permanent, service, *port));
+        let nodes = self.nodes.iter().filter(|(_, addresses)| has_rules && addresses.is_empty());
+        nodes.map(|(name, _)| name.to_string()).collect()
+    }
+
+    /// Whether `port` gets a rule for each node. Clients may be using a port that is open now, even if not permanently.
+    fn is_for_nodes(&self, rules: &[String], service: &str, port: u16) -> bool {
+        service != "kafka"
+            && match self.access(rules, port) {
+                Access::Closed => self.access(&self.present, port) != Access::Open,
+                Access::Restricted => rules.iter().any(|rule| is_node_rule(rule, port)),
+                Access::Open => false,
+            }
+    }
+
     /// The options that add the missing ports to `rules`.
     fn missing(&self, rules: &[String], config: &Config) -> Vec<String> {
         let mut options = Vec::new();
         for (service, port) in needed(config) {
+            if self.is_for_nodes(rules, service, port) {
+                let wanted = self.nodes.iter().flat_map(|(_, addresses)| addresses).map(|it| node_rule(*it, port));
+                for option in wanted.filter(|rule| !rules.contains(rule)).map(|rule| format!("--add-rich-rule={rule}"))
+                {
+                    if !options.contains(&option) {
+                        options.push(option);
+                    }
+                }
+                continue;
+            }
             if self.access(rules, port) > Access::Closed {
                 continue;
             }
@@ -98,7 +148,9 @@ impl Zone {
             let suits = |(name, ports): &(&str, Vec<u16>)| {
                 *name == service
                     && ports.contains(&port)
-                    && ports.iter().all(|port| self.access(rules, *port) != Access::Restricted)
+                    && ports.iter().all(|port| {
+                        self.access(rules, *port) != Access::Restricted && !self.is_for_nodes(rules, service, *port)
+                    })
             };
             let option = match self.services.iter().any(suits) {
                 true => format!("--add-service={service}"),
@@ -163,7 +215,7 @@ mod tests {
     fn zone(rules: &[&str]) -> Zone {
         let rules: Vec<String> = rules.iter().map(|rule| (*rule).to_owned()).collect();
         let services = vec![("kafka", vec![9092]), ("zookeeper", vec![2181, 2888, 3888])];
-        Zone { name: "public".into(), services, permanent: rules.clone(), present: rules }
+        Zone { name: "public".into(), services, permanent: rules.clone(), present: rules, nodes: Vec::new() }
     }
 
     #[test]
@@ -199,5 +251,41 @@ mod tests {
         ] {
             assert_eq!([2181, 9092].map(|port| zone(&[]).access_by(rule, port)), expected, "{rule}");
         }
+    }
+
+    /// What `setup` adds on the first of three nodes, if the zone has these rules.
+    fn added(keys: &str, permanent: &[&str], present: &[&str]) -> Vec<String> {
+        let files = [("a".to_owned(), include_str!("../../config/three-nodes.toml")), ("b".to_owned(), keys)];
+        let config = crate::config::read(&files, Some("kafkanode1"), &[]).expect("valid");
+        let node = |name, address: &str| (NodeName::new(name), vec![address.parse().expect("an address")]);
+        let nodes = vec![node("kafkanode2", "192.0.2.2"), node("kafkanode3", "2001:db8::3")];
+        let zone = Zone { nodes, present: zone(present).present, ..zone(permanent) };
+        zone.closed(&config).map(|(_, options)| options).unwrap_or_default()
+    }
+
+    #[test]
+    fn the_ports_of_the_quorum_are_opened_only_to_the_nodes() {
+        let new = added("", &[], &[]);
+        assert_eq!((new.len(), new[0].as_str()), (7, "--add-service=kafka"), "{new:#?}");
+        let second =
+            r#"--add-rich-rule=rule family="ipv6" source address="2001:db8::3" port port="2181" protocol="tcp" accept"#;
+        assert_eq!(new[2], second);
+        let mut rules: Vec<&str> = new.iter().filter_map(|option| Some(option.split_once('=')?.1)).collect();
+        assert_eq!(added("", &rules, &rules), [""; 0]);
+        rules.retain(|rule| !rule.contains("ipv6"));
+        assert_eq!(added("", &rules, &rules), [&new[2], &new[4], &new[6]].map(String::clone), "a node was added");
+        let kraft = added("cluster.id = \"MkU3OEVBNTcwNTJENDM2Qg\"", &["kafka"], &["kafka"]);
+        assert!(kraft.len() == 2 && kraft.iter().all(|option| option.contains("port=\"9093\"")), "{kraft:#?}");
+    }
+
+    #[test]
+    fn what_is_open_or_restricted_already_stays_so() {
+        let network = r#"rule family="ipv4" source address="192.0.2.0/24" service name="zookeeper" accept"#;
+        for rules in [["kafka", "zookeeper"], ["kafka", network]] {
+            assert_eq!(added("", &rules, &rules), [""; 0]);
+        }
+        assert_eq!(added("", &["kafka"], &["kafka", "zookeeper"]), ["--add-service=zookeeper"]);
+        let clients = added("", &["kafka"], &["kafka", "2181/tcp"]);
+        assert_eq!((clients.len(), clients[0].as_str()), (5, "--add-port=2181/tcp"), "{clients:#?}");
     }
 }

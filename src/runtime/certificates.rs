@@ -8,7 +8,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::cluster::watch::certificates::{ListenerCertificate, examine, reload};
+use crate::cluster::watch::certificates::{ListenerCertificate, StoreSource, examine, reload};
 use crate::logs::entries::Journal;
 use crate::model::Priority;
 use crate::plan::Plan;
@@ -62,6 +62,9 @@ impl WatchedCertificates {
         if let Some(problem) = &certificate.problem {
             self.journal
                 .say(Priority::Warning, format!("{place}: {}; for the remedy: kafka-node check", problem.about(role)));
+        }
+        if matches!(certificate.source, StoreSource::Dynamic | StoreSource::DynamicSecret) {
+            self.journal.say(Priority::Info, format!("{place}: a dynamic setting overrides the configured key store"));
         }
         if certificate.is_usable() && certificate.is_served == Some(false) {
             match reload(&self.plan.config, certificate).await {

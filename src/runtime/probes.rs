@@ -26,14 +26,18 @@ use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::srvr;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::watch::controllers::Controllers;
+use crate::cluster::watch::empty_member::EmptyMember;
 use crate::cluster::watch::isr::in_sync;
 use crate::cluster::watch::liveness::{BrokerLiveness, LATE_LIMIT, MemberLiveness};
 use crate::cluster::watch::peer_machine::PeerMachine;
+use crate::cluster::watch::removed_directories;
 use crate::jvm::hsperf;
+use crate::jvm::started;
 use crate::logs::entries::Journal;
 use crate::machine::disks::Disks;
 use crate::machine::progress::{self, ProcessCounters};
 use crate::machine::reboot;
+use crate::model::PreflightOutcome;
 use crate::model::{
     Denial, EnsembleView, FenceOutcome, MachineAnswer, NodeName, PeerView, Priority, ProcessState, Progress,
     QuorumAnswer, RegistrationOutcome, Role, RunId, SafetyOutcome, UpgradeSeen,
@@ -86,6 +90,7 @@ pub struct Probes {
     connections: Option<BrokerConnections>,
     /// The requests to the current run of each quorum member.
     members: HashMap<Role, (RunId, Arc<Mutex<MemberLiveness>>)>,
+    empty_members: HashMap<Role, Arc<Lock<EmptyMember>>>,
     pub disks: Disks,
     awaited_turn: Arc<Lock<Option<Instant>>>,
     pub directories: FailedDirectories,
@@ -131,6 +136,7 @@ impl Probes {
             journal,
             connections: None,
             members: HashMap::new(),
+            empty_members: HashMap::new(),
             disks: Disks::default(),
             awaited_turn: Arc::default(),
             response_times: Arc::new(Lock::new(
@@ -179,11 +185,11 @@ impl Probes {
         let late = probe.unanswered("no response in time");
         match probe {
             Probe::Preflight { role } => {
-                let plan = Arc::clone(&self.planned);
+                let (plan, member) =
+                    (Arc::clone(&self.planned), Arc::clone(self.empty_members.entry(role).or_default()));
                 self.begin_blocking(kind, move || {
-                    let sightings = preflight::examine(&plan, role);
-                    let findings = checks::judge(&plan, role, &sightings);
-                    Event::Preflight { role, outcome: checks::outcome(&findings) }
+                    let outcome = before_start(&plan, role, &mut member.lock().unwrap_or_else(PoisonError::into_inner));
+                    Event::Preflight { role, outcome }
                 });
             }
             Probe::QuorumMember { role, run } => {
@@ -449,6 +455,23 @@ impl Probes {
             }
         }
     }
+}
+
+/// Checks the machine for a start of `role`, and then whether the start could lose data of the cluster. Blocks.
+fn before_start(plan: &Plan, role: Role, member: &mut EmptyMember) -> PreflightOutcome {
+    let mut facts = preflight::examine(plan, role);
+    facts.listeners.retain(|listener| Some(listener.port) != member.port());
+    let outcome = checks::outcome(&checks::judge(plan, role, &facts));
+    if outcome != PreflightOutcome::Passed {
+        // The other members must not count on one that cannot start.
+        *member = EmptyMember::default();
+        return outcome;
+    }
+    let obstacle = match role {
+        Role::Kafka => removed_directories::finding(&plan.config, started::last_log_dirs(&plan.config)),
+        Role::ZooKeeper | Role::Controller => member.obstacle(plan, role),
+    };
+    checks::outcome(obstacle.as_slice())
 }
 
 /// Records the response time of a probe that started at `begun`, whether the service responded or not.

@@ -7,14 +7,15 @@
 //!
 //! Absent on purpose: reading files (`connector`), and the formats of the stores (`keystore`).
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
 use crate::config::{MECHANISMS, why_unread};
 use crate::model::Role;
 
-use super::jaas;
+use super::jaas::{self, JaasFile};
+use super::keystore::KeystoreError;
 
 /// Why kafka-node gets no access to a broker that accepts connections.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -40,6 +41,9 @@ pub enum AccessError {
     WrongName { expected: String, presented: String },
     #[error("the broker's certificate is invalid: {0}")]
     InvalidCertificate(String),
+    /// A limit of kafka-node that Java does not have.
+    #[error("kafka-node does not support {0}; Kafka may still work")]
+    Unsupported(String),
     #[error(
         "kafka-node and the broker have no TLS version or cipher suite in common; kafka-node supports TLS 1.2 and 1.3: check ssl.enabled.protocols \
          and ssl.cipher.suites"
@@ -69,10 +73,19 @@ pub enum AccessError {
 }
 
 impl AccessError {
+    /// Whether only kafka-node has this problem, as far as is known.
+    pub fn is_limit(&self) -> bool {
+        matches!(self, AccessError::Unsupported(_))
+    }
+
     /// The sentence for a connection to a broker, or to a controller.
     pub fn about(&self, role: Role) -> String {
         let text = self.to_string();
-        if role == Role::Controller { text.replace("the broker", "the controller") } else { text }
+        match role {
+            Role::Controller => text.replace("the broker", "the controller"),
+            Role::Kafka => text,
+            Role::ZooKeeper => text.replace("the broker", "the ZooKeeper server"),
+        }
     }
 }
 
@@ -86,8 +99,8 @@ pub(crate) struct Access {
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct TlsSettings {
     pub trust: StoreSettings,
-    /// The client certificate. Only brokers with `ssl.client.auth` require one.
-    pub identity: Option<StoreSettings>,
+    /// The client certificate. Only brokers with `ssl.client.auth` require one, so an error may not matter.
+    pub identity: Result<Option<StoreSettings>, AccessError>,
     /// Whether the certificate must be for the host that kafka-node connects to.
     pub checks_names: bool,
 }
@@ -98,6 +111,30 @@ pub(crate) struct StoreSettings {
     pub password: Option<String>,
     /// The password of the private key, if it differs.
     pub key_password: Option<String>,
+}
+
+impl StoreSettings {
+    /// The file of the store, for messages.
+    pub fn name(&self) -> String {
+        match &self.content {
+            StoreContent::File(file) => file.display().to_string(),
+            StoreContent::Pem(_) => "the PEM text in the properties".to_owned(),
+        }
+    }
+
+    pub fn bytes(&self, read: &mut impl FnMut(&Path) -> Result<Vec<u8>, AccessError>) -> Result<Vec<u8>, AccessError> {
+        match &self.content {
+            StoreContent::File(file) => read(file),
+            StoreContent::Pem(text) => Ok(text.clone().into_bytes()),
+        }
+    }
+
+    pub fn error(&self, error: KeystoreError) -> AccessError {
+        match error {
+            KeystoreError::Unsupported(what) => AccessError::Unsupported(format!("{what} in {}", self.name())),
+            error => AccessError::Store { file: self.name(), problem: error.to_string() },
+        }
+    }
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -119,8 +156,8 @@ pub(crate) struct Settings<'a> {
     pub properties: &'a [(String, String)],
     /// For the properties of a broker: the listener that kafka-node connects to. `None` for those of a client.
     pub listener: Option<&'a str>,
-    /// The text of the broker's JAAS file (`java.security.auth.login.config`).
-    pub jaas_file: Option<&'a str>,
+    /// The broker's JAAS file (`java.security.auth.login.config`), and its content.
+    pub jaas_file: Option<(&'a JaasFile, &'a Result<Vec<u8>, AccessError>)>,
 }
 
 impl Settings<'_> {
@@ -179,7 +216,7 @@ impl Settings<'_> {
             let what = "ssl.truststore.location is not set, so kafka-node cannot check server certificates; set it, because Java's default trust store is not used";
             AccessError::Settings(what.to_owned())
         })?;
-        Ok(TlsSettings { trust, identity: self.store("keystore")?, checks_names: self.checks_names()? })
+        Ok(TlsSettings { trust, identity: self.store("keystore"), checks_names: self.checks_names()? })
     }
 
     fn login(&self) -> Result<LoginSettings, AccessError> {
@@ -197,21 +234,24 @@ impl Settings<'_> {
             true => format!("{}.sasl.jaas.config", mechanism.to_ascii_lowercase()),
             false => "sasl.jaas.config".to_owned(),
         };
-        let inline = self.get(&key)?;
-        let sections = self.listener.map(|name| format!("{}.KafkaServer", name.to_ascii_lowercase()));
-        let sections = [sections.as_deref().unwrap_or_default(), "KafkaServer"];
-        let options = match (inline, self.jaas_file) {
-            (Some(text), _) => jaas::options(text),
-            (None, Some(file)) => sections.iter().find_map(|name| jaas::section(file, name)),
-            (None, None) => None,
+        let (login, place) = match (self.get(&key)?, self.jaas_file) {
+            (None, Some((file, content))) => {
+                let text = String::from_utf8_lossy(content.as_ref().map_err(AccessError::clone)?);
+                let sections = self.jaas_sections();
+                let login = file.login(&text, &sections.each_ref().map(String::as_str), &mechanism);
+                (login, format!("the section KafkaServer of {}", file.path.display()))
+            }
+            (inline, _) => (inline.and_then(jaas::property_login), key),
         };
-        let option = |name| options.as_ref()?.get(name).cloned();
-        match (option("username"), option("password")) {
-            (Some(user), Some(password)) => Ok(LoginSettings { mechanism, user, password }),
-            _ => Err(AccessError::Settings(format!(
-                "{key} has no username and password for {mechanism}; add both to it"
-            ))),
-        }
+        let (user, password) = login.ok_or_else(|| {
+            AccessError::Settings(format!("{place} has no username and password for {mechanism}; add both to it"))
+        })?;
+        Ok(LoginSettings { mechanism, user, password })
+    }
+
+    /// The sections of the JAAS file that Kafka tries for this listener, in their order.
+    pub fn jaas_sections(&self) -> [String; 2] {
+        [format!("{}.KafkaServer", self.listener.unwrap_or_default().to_ascii_lowercase()), "KafkaServer".to_owned()]
     }
 }
 
@@ -241,7 +281,7 @@ mod tests {
         let seen = access(Some("INSIDE"), "SASL_SSL", BROKER).expect("access");
         let (tls, login) = (seen.tls.expect("TLS"), seen.login.expect("a login"));
         assert_eq!(tls.trust.password.as_deref(), Some("two"));
-        assert!(tls.checks_names && tls.identity.is_some());
+        assert!(tls.checks_names && tls.identity.is_ok_and(|store| store.is_some()));
         assert_eq!((login.mechanism.as_str(), login.user.as_str()), ("SCRAM-SHA-512", "broker"));
         assert_eq!(login.password, "a \"b\"");
         let other = access(Some("OUTSIDE"), "SSL", BROKER).ok().and_then(|seen| seen.tls).expect("TLS");
@@ -281,10 +321,24 @@ mod tests {
         let properties = [("sasl.mechanism.inter.broker.protocol".to_owned(), "PLAIN".to_owned())];
         let file = "KafkaServer { x.PlainLoginModule required username=\"b\" password=\"c\"; };\n\
                     a.KafkaServer { x.PlainLoginModule required username=\"own\" password=\"d\"; };";
+        let (jaas, content) = (JaasFile::example(), Ok(file.into()));
         let login = |listener| {
-            let settings = Settings { properties: &properties, listener: Some(listener), jaas_file: Some(file) };
+            let settings =
+                Settings { properties: &properties, listener: Some(listener), jaas_file: Some((&jaas, &content)) };
             settings.access("SASL_PLAINTEXT").ok().and_then(|seen| seen.login).map(|login| login.user)
         };
         assert_eq!((login("A").as_deref(), login("B").as_deref()), (Some("own"), Some("b")));
+    }
+
+    #[test]
+    fn a_jaas_file_is_named_and_matters_only_if_it_is_used() {
+        let mut properties = vec![("sasl.mechanism.inter.broker.protocol".to_owned(), "PLAIN".to_owned())];
+        let access = |properties: &[(String, String)], content| {
+            let jaas_file = Some((&JaasFile::example(), &content));
+            Settings { properties, listener: Some("A"), jaas_file }.access("SASL_PLAINTEXT")
+        };
+        assert!(refused(access(&properties, Ok(Vec::new()))).starts_with("the section KafkaServer of /etc/jaas.conf"));
+        properties.push(("plain.sasl.jaas.config".to_owned(), "a.B required username=a password=b;".to_owned()));
+        assert!(access(&properties, Err(AccessError::Settings("unreadable".to_owned()))).is_ok());
     }
 }

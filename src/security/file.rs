@@ -28,3 +28,8 @@ pub(crate) fn read_file(file: &Path) -> Result<Vec<u8>, AccessError> {
         false => Ok(bytes),
     }
 }
+
+/// Whether the file certainly does not exist. A directory that this user may not enter proves nothing. Blocks.
+pub(crate) fn is_missing(file: &Path) -> bool {
+    file.try_exists().is_ok_and(|exists| !exists)
+}

@@ -3,42 +3,67 @@
 //!
 //! JKS has its own parser here, because the available crate allocates memory by lengths that it reads from the file.
 
+use memchr::memmem;
 use p12_keystore::error::Error as Pkcs12Error;
-use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
+use p12_keystore::{CertificateBag, Pkcs12Archive, PrivateKeyBag};
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
 use thiserror::Error;
-use tokio_rustls::rustls::pki_types::pem::{PemObject, SectionKind};
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::asn1_rs::{Any, FromDer, OctetString, Sequence, Tag};
+use x509_parser::certificate::X509Certificate;
 
 use crate::model::Fields;
+
+use super::access::AccessError;
+use super::der::{self, EXPLICIT, OCTET_STRING, SEQUENCE, encode};
+use super::{chain, pem};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum KeystoreError {
     #[error("the password is wrong, or the file is damaged")]
     Password,
+    #[error(
+        "the password of the private key is wrong; correct ssl.key.password, or remove it if the key has no password of its own"
+    )]
+    KeyPassword,
     #[error("the file is damaged or incomplete")]
     Damaged,
     #[error("the file is not in the format JKS, PKCS12 or PEM")]
     Unknown,
-    #[error("the format JCEKS is not supported; convert the store with keytool -importkeystore -deststoretype pkcs12")]
+    #[error("Kafka reads a PEM key only in the format PKCS#8; convert it with openssl pkcs8 -topk8 -nocrypt")]
+    NotPkcs8,
+    #[error("Kafka refuses a PEM key store with several private keys; remove all but one")]
+    SeveralKeys,
+    #[error("Java ignores a private key that is not encrypted in a PKCS12 store; export it without -keypbe NONE")]
+    PlainKey,
+    /// What Java may be able to read.
+    #[error("{0}")]
+    Unsupported(&'static str),
+}
+
+const CIPHER: KeystoreError = KeystoreError::Unsupported("the cipher or encoding");
+const COSTLY: KeystoreError = KeystoreError::Unsupported("scrypt or more than 2 million iterations");
+const JCEKS_KEYS: KeystoreError = KeystoreError::Unsupported("the keys of the format JCEKS");
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Format {
+    #[default]
+    Jks,
     Jceks,
-    #[error("the private key in this PEM file is encrypted, which kafka-node does not support; use a PKCS12 store")]
-    EncryptedPem,
-    #[error(
-        "the store uses scrypt or more than {MOST_ITERATIONS} iterations to derive its keys, which is too slow for kafka-node; export the store again \
-         with keytool -importkeystore"
-    )]
-    Costly,
+    Pkcs12,
+    Pem,
 }
 
 /// The content of a store.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Certificates {
-    /// The certificates that Java trusts if this is a trust store.
+    pub format: Format,
+    /// The certificates that Java trusts if this is a trust store. That includes the certificate of a private key.
     pub trusted: Vec<CertificateDer<'static>>,
-    /// The first private key.
-    pub identity: Option<Identity>,
+    /// The private keys that kafka-node can read, even if Kafka cannot.
+    pub identities: Vec<Identity>,
+    /// Why Kafka or kafka-node cannot read a private key. It does not matter in a trust store.
+    pub key_problem: Option<KeystoreError>,
 }
 
 /// A private key and the chain of its certificate, which is first.
@@ -48,11 +73,15 @@ pub(crate) struct Identity {
     pub key: PrivateKeyDer<'static>,
 }
 
-impl Certificates {
-    fn add_identity(&mut self, chain: Vec<CertificateDer<'static>>, key: PrivateKeyDer<'static>) {
-        // Java also trusts the certificate of a private key in a trust store.
-        self.trusted.extend(chain.first().cloned());
-        self.identity.get_or_insert(Identity { chain, key });
+impl Clone for Identity {
+    fn clone(&self) -> Identity {
+        Identity { chain: self.chain.clone(), key: self.key.clone_key() }
+    }
+}
+
+impl Identity {
+    pub(super) fn leaf(&self) -> Result<X509Certificate<'_>, AccessError> {
+        chain::parse(self.chain.first().ok_or_else(|| chain::invalid("the private key has no certificate"))?)
     }
 }
 
@@ -63,34 +92,56 @@ pub(crate) fn read(
     key_password: Option<&str>,
 ) -> Result<Certificates, KeystoreError> {
     match bytes {
-        [0xfe, 0xed, 0xfe, 0xed, ..] => jks(bytes, password, key_password.or(password).unwrap_or_default()),
-        [0xce, 0xce, 0xce, 0xce, ..] => Err(KeystoreError::Jceks),
-        [0x30, ..] => pkcs12(bytes, password.unwrap_or_default()),
-        _ if bytes.windows(BEGIN.len()).any(|some| some == BEGIN) => pem(bytes),
+        [0xfe, 0xed, 0xfe, 0xed, ..] => jks(bytes, Format::Jks, password, key_password),
+        [0xce, 0xce, 0xce, 0xce, ..] => jks(bytes, Format::Jceks, password, key_password),
+        [SEQUENCE, 0x80..=0x84, ..] => pkcs12(bytes, password, key_password),
+        _ if contains(bytes, pem::BEGIN.as_bytes()) => pem_store(&String::from_utf8_lossy(bytes), key_password),
+        [SEQUENCE, ..] => pkcs12(bytes, password, key_password),
         _ => Err(KeystoreError::Unknown),
     }
 }
 
-const BEGIN: &[u8] = b"-----BEGIN ";
+fn contains(bytes: &[u8], part: &[u8]) -> bool {
+    memmem::find(bytes, part).is_some()
+}
 
-fn pem(bytes: &[u8]) -> Result<Certificates, KeystoreError> {
-    let (mut chain, mut key) = (Vec::new(), None);
-    for section in <(SectionKind, Vec<u8>)>::pem_slice_iter(bytes) {
-        let (kind, content) = section.map_err(|_| KeystoreError::Damaged)?;
-        match kind {
-            SectionKind::Certificate => chain.push(CertificateDer::from(content)),
-            kind => key = key.or(PrivateKeyDer::from_pem(kind, content)),
-        }
+fn pem_store(text: &str, key_password: Option<&str>) -> Result<Certificates, KeystoreError> {
+    let mut store = Certificates { format: Format::Pem, ..Certificates::default() };
+    for block in pem::blocks(text, "CERTIFICATE") {
+        let bytes = block.der.ok_or(KeystoreError::Damaged)?;
+        // `openssl x509 -trustout` appends its own data.
+        let certificate = der::values(&bytes).next().map_or(&bytes[..], |value| value.whole);
+        store.trusted.push(certificate.to_vec().into());
     }
-    let mut certificates = Certificates::default();
-    match key {
-        Some(key) => certificates.add_identity(chain, key),
-        None if String::from_utf8_lossy(bytes).contains("BEGIN ENCRYPTED PRIVATE KEY") => {
-            return Err(KeystoreError::EncryptedPem);
-        }
-        None => certificates.trusted = chain,
+    let keys = pem::blocks(text, "PRIVATE KEY");
+    let Some(block) = keys.first().filter(|_| !store.trusted.is_empty()) else { return Ok(store) };
+    let (key, problem) = match (block.label.as_str(), block.der.clone()) {
+        (_, None) => (None, Some(KeystoreError::Damaged)),
+        ("ENCRYPTED PRIVATE KEY", Some(sealed)) => match decrypt_pkcs8(&sealed, key_password) {
+            Ok(key) => (Some(key), None),
+            Err(problem) => (None, Some(problem)),
+        },
+        (_, Some(bytes)) => match PrivateKeyDer::try_from(bytes).ok() {
+            // With a password Kafka expects an encrypted key.
+            key @ Some(PrivateKeyDer::Pkcs8(_)) => (key, key_password.map(|_| KeystoreError::KeyPassword)),
+            key => (key, Some(KeystoreError::NotPkcs8)),
+        },
+    };
+    store.identities.extend(key.map(|key| Identity { chain: store.trusted.clone(), key }));
+    store.key_problem = if keys.len() > 1 { Some(KeystoreError::SeveralKeys) } else { problem };
+    Ok(store)
+}
+
+/// An encrypted PKCS#8 key is the same as a key in a PKCS12 store, so it is read as one.
+fn decrypt_pkcs8(sealed: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, KeystoreError> {
+    if iterations(sealed, 0) > MOST_ITERATIONS {
+        return Err(COSTLY);
     }
-    Ok(certificates)
+    let bag = encode(SEQUENCE, &[ENCRYPTED_KEY_BAG, &encode(EXPLICIT, &[sealed])]);
+    let archive = open_part(&plain_part(&bag), password.ok_or(KeystoreError::KeyPassword)?);
+    let archive =
+        archive.map_err(|error| if is_wrong_password(&error) { KeystoreError::KeyPassword } else { CIPHER })?;
+    archive.keys.first().map(private_key).ok_or(KeystoreError::Damaged)
 }
 
 /// The limit for all key derivations of a store together. Java uses at most 200,000 for a store with one key. The crate
@@ -121,26 +172,108 @@ fn iterations(mut der: &[u8], depth: u32) -> u64 {
     sum
 }
 
-fn pkcs12(bytes: &[u8], password: &str) -> Result<Certificates, KeystoreError> {
+/// Object identifiers of PKCS12, with tag and length.
+const DATA: &[u8] = &[6, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 1];
+const PLAIN_KEY_BAG: &[u8] = &[6, 11, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 10, 1, 1];
+const ENCRYPTED_KEY_BAG: &[u8] = &[6, 11, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 10, 1, 2];
+
+fn pkcs12(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Certificates, KeystoreError> {
     if iterations(bytes, 0) > MOST_ITERATIONS {
-        return Err(KeystoreError::Costly);
+        return Err(COSTLY);
     }
-    let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|error| match error {
-        Pkcs12Error::MacError(_) | Pkcs12Error::Pkcs5Error(_) | Pkcs12Error::UnpadError => KeystoreError::Password,
-        _ => KeystoreError::Damaged,
-    })?;
-    let mut certificates = Certificates::default();
-    for (_, entry) in store.entries() {
-        match entry {
-            KeyStoreEntry::Certificate(certificate) => certificates.trusted.push(certificate.as_der().to_vec().into()),
-            KeyStoreEntry::PrivateKeyChain(key_chain) => {
-                let chain = key_chain.certs().iter().map(|certificate| certificate.as_der().to_vec().into()).collect();
-                certificates.add_identity(chain, PrivatePkcs8KeyDer::from(key_chain.key().as_der().to_vec()).into());
+    // The crate verifies the MAC first. After a failed decryption the store is therefore known to be intact.
+    let (archive, key_problem) = match Pkcs12Archive::from_pkcs12(bytes, password.unwrap_or_default()) {
+        Ok(archive) if contains(bytes, PLAIN_KEY_BAG) && archive.keys.len() == 1 => {
+            (archive, Some(KeystoreError::PlainKey))
+        }
+        Ok(archive) => {
+            let is_stale = key_password.is_some() && key_password != password && !archive.keys.is_empty();
+            (archive, is_stale.then_some(KeystoreError::KeyPassword))
+        }
+        Err(Pkcs12Error::MacError(_)) if password.is_some() => return Err(KeystoreError::Password),
+        Err(error) if matches!(error, Pkcs12Error::MacError(_)) || is_wrong_password(&error) => {
+            open_parts(bytes, password, key_password)?
+        }
+        // Java also reads BER, whose lengths can be indefinite.
+        Err(_) if parts(bytes).is_some() || bytes.get(1) == Some(&0x80) => return Err(CIPHER),
+        Err(_) => return Err(KeystoreError::Damaged),
+    };
+    let mut store = Certificates { format: Format::Pkcs12, key_problem, ..Certificates::default() };
+    let has_key = !archive.keys.is_empty() || key_problem.is_some();
+    let trusted = archive.certs.iter().filter(|it| it.trusted || has_key && it.local_key_id.is_some());
+    store.trusted.extend(trusted.map(|it| it.cert.as_der().to_vec().into()));
+    store.identities.extend(archive.keys.iter().filter_map(|key| identity(key, &archive.certs)));
+    Ok(store)
+}
+
+/// Opens the parts of a store one by one, because the crate knows only one password. The keys can have their own.
+/// Without a password Java skips the MAC and the encrypted parts.
+fn open_parts(
+    bytes: &[u8],
+    password: Option<&str>,
+    key_password: Option<&str>,
+) -> Result<(Pkcs12Archive, Option<KeystoreError>), KeystoreError> {
+    let (mut archive, mut key_problem) = (Pkcs12Archive::default(), None);
+    for part in der::values(parts(bytes).ok_or(KeystoreError::Damaged)?) {
+        let has_keys = contains(part.whole, ENCRYPTED_KEY_BAG);
+        match open_part(part.whole, key_password.filter(|_| has_keys).or(password).unwrap_or_default()) {
+            Ok(opened) => {
+                archive.keys.extend(opened.keys);
+                archive.certs.extend(opened.certs);
             }
-            KeyStoreEntry::Secret(_) => {}
+            Err(error) if has_keys => {
+                key_problem = Some(if is_wrong_password(&error) { KeystoreError::KeyPassword } else { CIPHER });
+            }
+            Err(_) if password.is_none() => {}
+            Err(_) => return Err(KeystoreError::Password),
         }
     }
-    Ok(certificates)
+    if archive.certs.is_empty() { Err(KeystoreError::Password) } else { Ok((archive, key_problem)) }
+}
+
+/// The list of `ContentInfo` in a PKCS12 store.
+fn parts(store: &[u8]) -> Option<&[u8]> {
+    der::at(store, &[0, 1, 1, 0, 0])
+}
+
+/// Opens one `ContentInfo` as a store without a MAC.
+fn open_part(part: &[u8], password: &str) -> Result<Pkcs12Archive, Pkcs12Error> {
+    const VERSION_3: &[u8] = &[2, 1, 3];
+    Pkcs12Archive::from_pkcs12(&encode(SEQUENCE, &[VERSION_3, &plain_part(part)]), password)
+}
+
+/// An unencrypted `ContentInfo` with a list of one value.
+fn plain_part(value: &[u8]) -> Vec<u8> {
+    encode(SEQUENCE, &[DATA, &encode(EXPLICIT, &[&encode(OCTET_STRING, &[&encode(SEQUENCE, &[value])])])])
+}
+
+fn is_wrong_password(error: &Pkcs12Error) -> bool {
+    match error {
+        Pkcs12Error::Pkcs5Error(text) => !text.contains("supported"),
+        error => matches!(error, Pkcs12Error::UnpadError | Pkcs12Error::InvalidPrivateKey),
+    }
+}
+
+/// A key with its certificate and the intermediate authorities. A peer that trusts the root has it already.
+fn identity(key: &PrivateKeyBag, all: &[CertificateBag]) -> Option<Identity> {
+    let leaf = match &key.local_key_id {
+        Some(id) => all.iter().find(|it| it.local_key_id.as_ref() == Some(&id.0)),
+        None => all.iter().find(|it| it.friendly_name == key.friendly_name),
+    };
+    let (mut chain, mut done) = (vec![&leaf?.cert], 0);
+    while let Some(issuer) = chain.get(done).copied().map(|it| it.issuer()) {
+        for other in all.iter().map(|it| &it.cert).filter(|it| it.subject() == issuer && it.issuer() != issuer) {
+            if !chain.contains(&other) {
+                chain.push(other);
+            }
+        }
+        done += 1;
+    }
+    Some(Identity { chain: chain.iter().map(|it| it.as_der().to_vec().into()).collect(), key: private_key(key) })
+}
+
+fn private_key(bag: &PrivateKeyBag) -> PrivateKeyDer<'static> {
+    PrivateKeyDer::Pkcs8(bag.key.as_der().to_vec().into())
 }
 
 /// Entries of a JKS store: a private key with its chain, or a trusted certificate.
@@ -149,22 +282,32 @@ const TRUSTED: i32 = 2;
 /// Java hashes this text between the password and the content of the store.
 const WHITENER: &[u8] = b"Mighty Aphrodite";
 
-/// The format is that of `sun.security.provider.JavaKeyStore`. Its last bytes are a hash of password and content.
-fn jks(bytes: &[u8], password: Option<&str>, key_password: &str) -> Result<Certificates, KeystoreError> {
+/// The format is that of `sun.security.provider.JavaKeyStore`. Its last bytes are a hash of password and content. JCEKS
+/// differs in the cipher of its keys, and can also have secret keys.
+fn jks(
+    bytes: &[u8],
+    format: Format,
+    password: Option<&str>,
+    key_password: Option<&str>,
+) -> Result<Certificates, KeystoreError> {
     let end = bytes.len().checked_sub(SHA1_OUTPUT_LEN).ok_or(KeystoreError::Damaged)?;
     let (content, digest) = bytes.split_at(end);
     if password.is_some_and(|password| sha1(&[&utf16(password), WHITENER, content]) != digest) {
         return Err(KeystoreError::Password);
     }
-    let entries = jks_entries(content).map_err(|_| KeystoreError::Damaged)?;
-    let mut certificates = Certificates::default();
+    let is_jks = format == Format::Jks;
+    let entries = jks_entries(content).map_err(|_| if is_jks { KeystoreError::Damaged } else { JCEKS_KEYS })?;
+    let mut store = Certificates { format, ..Certificates::default() };
+    let key_password = key_password.or(password).unwrap_or_default();
     for (key, chain) in entries {
-        match key {
-            None => certificates.trusted.extend(chain),
-            Some(key) => certificates.add_identity(chain, PrivatePkcs8KeyDer::from(unseal(key, key_password)?).into()),
+        store.trusted.extend(chain.first().cloned());
+        match key.map(|key| if is_jks { unseal(key, key_password) } else { Err(JCEKS_KEYS) }) {
+            Some(Ok(key)) => store.identities.push(Identity { chain, key: PrivateKeyDer::Pkcs8(key.into()) }),
+            Some(Err(problem)) => store.key_problem = Some(problem),
+            None => {}
         }
     }
-    Ok(certificates)
+    Ok(store)
 }
 
 /// Encrypted private keys with their chains; trusted certificates have no key.
@@ -219,7 +362,7 @@ fn unseal(sealed: &[u8], password: &str) -> Result<Vec<u8>, KeystoreError> {
         hash = sha1(&[&password, &hash]);
         key.extend(part.iter().zip(&hash).map(|(sealed, mask)| sealed ^ mask));
     }
-    if sha1(&[&password, &key]) == digest { Ok(key) } else { Err(KeystoreError::Password) }
+    if sha1(&[&password, &key]) == digest { Ok(key) } else { Err(KeystoreError::KeyPassword) }
 }
 
 fn sha1(parts: &[&[u8]]) -> Vec<u8> {
@@ -242,18 +385,16 @@ mod tests {
     #[test]
     fn a_format_is_recognised_by_its_first_bytes() {
         assert_eq!(read(b"keystore", None, None).err(), Some(KeystoreError::Unknown));
-        assert_eq!(read(&[0xce, 0xce, 0xce, 0xce, 0, 0], None, None).err(), Some(KeystoreError::Jceks));
+        assert_eq!(read(&[0xce; 40], None, None).err(), Some(JCEKS_KEYS));
         assert_eq!(read(&[0x30, 0x82, 0xff], None, None).err(), Some(KeystoreError::Damaged));
-        let pem = b"-----BEGIN ENCRYPTED PRIVATE KEY-----\nAA==\n-----END ENCRYPTED PRIVATE KEY-----\n";
-        assert_eq!(read(pem, None, None).err(), Some(KeystoreError::EncryptedPem));
     }
 
     #[test]
     fn a_costly_store_is_refused_before_any_key_is_derived() {
         let costly = include_bytes!("../../tests/stores/costly.p12");
         assert_eq!(iterations(costly, 0), 3_000_000);
-        assert_eq!(read(costly, Some("changeit"), None).err(), Some(KeystoreError::Costly));
-        assert_eq!(read(&[&[0x30, 11, 6, 9], SCRYPT].concat(), None, None).err(), Some(KeystoreError::Costly));
+        assert_eq!(read(costly, Some("changeit"), None).err(), Some(COSTLY));
+        assert_eq!(read(&[&[0x30, 11, 6, 9], SCRYPT].concat(), None, None).err(), Some(COSTLY));
     }
 
     #[test]
@@ -268,7 +409,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_bytes_are_read_or_refused(kind in 0_usize..3, bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let start: [&[u8]; 3] = [&[0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2, 0, 0, 0, 1, 0, 0, 0, 1, 0, 0], &[0x30], BEGIN];
+            let start: [&[u8]; 3] = [&[0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2, 0, 0, 0, 1, 0, 0, 0, 1, 0, 0], &[0x30], b"-----BEGIN "];
             let _ = read(&[start[kind], &bytes].concat(), None, None);
             let _ = unseal(&bytes, "changeit");
         }

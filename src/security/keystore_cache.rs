@@ -5,7 +5,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use super::access::StoreSettings;
-use super::keystore::{self, Certificates, Identity, KeystoreError};
+use super::keystore::{self, Certificates, KeystoreError};
 
 /// A key store and a trust store for the broker, and for the controller.
 const KEPT: usize = 4;
@@ -19,18 +19,13 @@ pub(crate) fn read(settings: &StoreSettings, bytes: Vec<u8>) -> Result<Certifica
     if let Some((.., content)) =
         cache.iter().find(|(cached_settings, cached_bytes, _)| cached_settings == settings && *cached_bytes == bytes)
     {
-        return Ok(copy(content));
+        return Ok(content.clone());
     }
     let content = keystore::read(&bytes, settings.password.as_deref(), settings.key_password.as_deref())?;
     cache.retain(|(cached_settings, ..)| cached_settings != settings);
-    cache.insert(0, (settings.clone(), bytes, copy(&content)));
+    cache.insert(0, (settings.clone(), bytes, content.clone()));
     cache.truncate(KEPT);
     Ok(content)
-}
-
-fn copy(Certificates { trusted, identity }: &Certificates) -> Certificates {
-    let identity = identity.as_ref().map(|it| Identity { chain: it.chain.clone(), key: it.key.clone_key() });
-    Certificates { trusted: trusted.clone(), identity }
 }
 
 #[cfg(test)]

@@ -2,10 +2,14 @@
 //! logins. `client::connection` uses it.
 
 pub(crate) mod access;
+mod chain;
+mod der;
 pub(crate) mod file;
-pub(crate) mod jaas;
+pub mod jaas;
 pub(crate) mod keystore;
 pub(crate) mod keystore_cache;
+pub(crate) mod listener_stores;
+mod pem;
 pub(crate) mod providers;
 pub(crate) mod tls;
 

@@ -70,10 +70,10 @@ const TARGETS: [Target; 11] = [
     ("PKCS12 without MAC", 15, include_bytes!("../../tests/stores/no-mac.p12"), store),
     ("PKCS12 with RC2", 5, include_bytes!("../../tests/stores/legacy.p12"), store),
     ("JAAS file", 100, b"/* a */ C { a.B required u=\"\\\"\"; }; // b\n", |it| {
-        jaas::section(&String::from_utf8_lossy(it), "C").is_some()
+        jaas::JaasFile::example().sections(&String::from_utf8_lossy(it)).is_ok()
     }),
     ("JAAS property", 100, b"a.B required u='a' p=\"b\\n\";", |it| {
-        jaas::options(&String::from_utf8_lossy(it)).is_some()
+        jaas::property(&String::from_utf8_lossy(it)).is_ok()
     }),
     ("SaslHandshake", 200, b"\0\0\0\x11\0\0\0\x01\0\x21\0\0\0\x01\0\x05PLAIN", |it| sasl::offered(it, 1).is_ok()),
     ("SaslAuthenticate", 217, b"\0\0\0\x18\0\0\0\x01\0\0\0\x02no\0\0\0\x02ab\0\0\0\0\0\0\xea\x60", |it| {
@@ -90,7 +90,9 @@ fn store(bytes: &[u8]) -> bool {
 fn certificate(bytes: &[u8]) -> bool {
     let seen = keystore::read(bytes, None, Some("changeit")).unwrap_or_default();
     let now = UnixTime::since_unix_epoch(Duration::from_secs(3_000_000_000));
-    seen.identity.is_some_and(|own| tls::judge(&own, &seen.trusted, Some("test"), now).is_ok())
+    // The original is the authority, so that a mutated certificate is verified and not just found in the trust store.
+    let trusted = keystore::read(include_bytes!("../../tests/stores/own.jks"), None, None).unwrap_or_default().trusted;
+    seen.identities.first().is_some_and(|own| tls::problems(own, Some(&trusted), Some("test"), now).is_empty())
 }
 
 /// A whole login. `|` separates the messages of the server, and `#` stands for the client's nonce. Accepted: only the
@@ -118,7 +120,11 @@ fn scram(messages: &[u8]) -> bool {
     };
     let login = LoginSettings { mechanism: "SCRAM-SHA-256".into(), user: "a".into(), password: "b".into() };
     let log_in = async move {
-        sasl::log_in(&mut Link { stream: Box::new(client), has_identity: false, renew_at: None }, &login).await
+        sasl::log_in(
+            &mut Link { stream: Box::new(client), certificate: tls::ClientCertificate::Absent, renew_at: None },
+            &login,
+        )
+        .await
     };
     let mut both = pin!(async { tokio::join!(log_in, serve).0 });
     for _ in 0..100 {

@@ -1,38 +1,38 @@
 //! TLS for `connector` and `certificates`, with the rules of Java's clients: which certificates of brokers are
 //! accepted, and one sentence for each kind of failed handshake.
 //!
-//! rustls alone would reject certificates that are common in Kafka clusters and that Java accepts: with a common name
-//! but without alternative names, of X.509 version 1 (as `openssl x509 -req` writes them without an extension file),
-//! and certificates of authorities that servers use themselves.
+//! rustls alone would reject a certificate with a common name but without alternative names, which is common in Kafka
+//! clusters. `chain` has the rules for authorities.
 
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
+use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use tokio_rustls::rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use tokio_rustls::rustls::crypto::{
     CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
 };
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, alg_id};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{
-    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, Error, InvalidMessage, RootCertStore,
+    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, Error, InvalidMessage, OtherError,
     SignatureScheme,
 };
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::objects::{oid_registry, oid2abbrev};
-use x509_parser::prelude::FromDer;
 use x509_parser::x509::AttributeTypeAndValue;
 
 use super::access::AccessError;
+use super::chain::{self, Side, invalid, parse, unsupported};
+use super::der::{self, BIT_STRING, EXPLICIT, OCTET_STRING, SEQUENCE, encode};
 use super::keystore::Identity;
 
 /// Sessions that are remembered to make later handshakes shorter. A command connects to each broker a few times.
 const SESSIONS: usize = 16;
-pub(crate) const OTHER_KEY: &str = "the certificate does not belong to the private key";
+pub(super) const OTHER_KEY: &str = "the certificate does not belong to the private key";
 
 /// What a broker's certificate must prove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +43,15 @@ pub(crate) enum Proof {
     Authority,
     /// Nothing: for a connection without login and without secrets.
     Nothing,
+}
+
+/// What kafka-node shows to a server that asks for a client certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ClientCertificate {
+    Absent,
+    Present,
+    /// There is a key store, but kafka-node cannot use it for this reason.
+    Unusable(Arc<AccessError>),
 }
 
 /// The configuration of a TLS client. `trusted` are the certificates in the trust store.
@@ -60,6 +69,7 @@ pub(crate) type Shown = Arc<OnceLock<CertificateDer<'static>>>;
 /// A client for one handshake that accepts every certificate, and the cell that receives the server's certificate.
 pub(crate) fn observer(identity: Option<&Identity>) -> Result<(ClientConfig, Shown), AccessError> {
     let shown = Shown::default();
+    let identity = identity.filter(|it| certified(it).is_ok());
     Ok((client_with(&[], identity, Proof::Nothing, Arc::clone(&shown))?, shown))
 }
 
@@ -70,11 +80,12 @@ fn client_with(
     shown: Shown,
 ) -> Result<ClientConfig, AccessError> {
     let provider = Arc::new(provider());
-    let invalid = |error: Error| AccessError::Settings(format!("the client certificate cannot be used: {error}"));
-    let verifier = Verifier::new(&provider, trusted, proof, shown);
-    let key = identity.map(|it| certified(&provider, it)).transpose().map_err(invalid)?;
+    let algorithms = provider.signature_verification_algorithms;
+    let verifier = Verifier { trusted: trusted.to_vec(), algorithms, proof, shown };
+    let key = identity.map(certified).transpose()?;
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let config = config.map_err(invalid)?.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    let config = config.map_err(|error| AccessError::Handshake(error.to_string()))?;
+    let config = config.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match key {
         Some(key) => config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
         None => config.with_no_client_auth(),
@@ -90,9 +101,53 @@ fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
-fn certified(provider: &CryptoProvider, identity: &Identity) -> Result<CertifiedKey, Error> {
-    let key = provider.key_provider.load_private_key(identity.key.clone_key())?;
-    Ok(CertifiedKey::new(identity.chain.clone(), key))
+/// The key that kafka-node uses as a client: if possible one that a server with the same trust store accepts.
+pub(crate) fn client_identity<'a>(
+    identities: &'a [Identity],
+    trusted: &[CertificateDer<'static>],
+    now: UnixTime,
+) -> Option<Result<&'a Identity, AccessError>> {
+    let usable = identities.iter().map(|identity| certified(identity).map(|_| identity));
+    let is_accepted = |identity: &Identity| {
+        identity.leaf().is_ok_and(|leaf| chain::verify_purpose(&leaf, Side::Client).is_ok())
+            && verify_issuer(identity, trusted, now).is_ok()
+    };
+    usable.min_by_key(|it| (it.is_err(), identities.len() > 1 && !it.as_ref().is_ok_and(|it| is_accepted(it))))
+}
+
+fn certified(identity: &Identity) -> Result<CertifiedKey, AccessError> {
+    let leaf = identity.leaf()?;
+    let public = &leaf.public_key().subject_public_key.data;
+    let load = |key| provider().key_provider.load_private_key(key).ok();
+    let key = match (load(identity.key.clone_key()), with_public_point(&identity.key, &leaf)) {
+        (Some(key), _) => key,
+        // ring compares the point with the private key.
+        (None, Some(completed)) => load(completed).ok_or_else(|| invalid(OTHER_KEY))?,
+        (None, None) => return Err(unsupported(&format!("{} as its client key", chain::key_name(&leaf)))),
+    };
+    match key.public_key().is_some_and(|key| !key.as_ref().ends_with(public)) {
+        true => Err(invalid(OTHER_KEY)),
+        false => Ok(CertifiedKey::new(identity.chain.clone(), key)),
+    }
+}
+
+/// An EC key with the public point of its certificate. Java saves keys without this optional point, but ring needs it.
+/// `None` for other keys, and for curves that ring lacks.
+fn with_public_point(key: &PrivateKeyDer<'_>, leaf: &X509Certificate<'_>) -> Option<PrivateKeyDer<'static>> {
+    const VERSION_1: &[u8] = &[2, 1, 1];
+    const UNCOMPRESSED: u8 = 4;
+    let (pkcs8, point) = (key.secret_der(), &leaf.public_key().subject_public_key.data);
+    let curve = der::at(pkcs8, &[0, 1]).filter(|curve| Some(*curve) == chain::key_algorithm(leaf))?;
+    if ![alg_id::ECDSA_P256, alg_id::ECDSA_P384].iter().any(|it| it.as_ref() == curve)
+        || point.first() != Some(&UNCOMPRESSED)
+    {
+        return None;
+    }
+    // Old releases of Java write the number without leading zeros, or with one more.
+    let number: Vec<u8> = der::at(pkcs8, &[0, 2, 0, 1])?.iter().copied().skip_while(|byte| *byte == 0).collect();
+    let zeros = vec![0; (point.len() / 2).checked_sub(number.len())?];
+    let point = encode(EXPLICIT + 1, &[&encode(BIT_STRING, &[&[0], point])]);
+    Some(PrivateKeyDer::Sec1(encode(SEQUENCE, &[VERSION_1, &encode(OCTET_STRING, &[&zeros, &number]), &point]).into()))
 }
 
 /// When a certificate expires, in seconds since 1970.
@@ -100,55 +155,37 @@ pub(crate) fn expiry(certificate: &CertificateDer<'_>) -> Option<i64> {
     parse(certificate).ok().map(|it| it.validity().not_after.timestamp())
 }
 
-/// Whether other nodes would accept this certificate for `host`. `host` is `None` if they do not check names. `trusted`
-/// are the certificates in the trust store; without any, the authority is not checked.
-pub(crate) fn judge(
+/// Why other nodes would reject this certificate of a server. Its authority is checked only with `trusted`, and its
+/// names only with `host`.
+pub(super) fn problems(
     identity: &Identity,
-    trusted: &[CertificateDer<'static>],
+    trusted: Option<&[CertificateDer<'static>]>,
     host: Option<&str>,
     now: UnixTime,
-) -> Result<(), AccessError> {
-    let judged = || -> Result<(), Error> {
-        let provider = provider();
-        let (leaf, chain) = identity.chain.split_first().ok_or(Error::NoCertificatesPresented)?;
-        let certificate = parse(leaf)?;
-        verify_dates(&certificate, now)?;
-        let pair = certified(&provider, identity)?;
-        let key = pair.key.public_key();
-        if key.is_some_and(|key| !key.as_ref().ends_with(&certificate.public_key().subject_public_key.data)) {
-            return Err(Error::General(OTHER_KEY.to_owned()));
-        }
-        if !trusted.is_empty() {
-            let verifier = Verifier::new(&provider, trusted, Proof::Authority, Shown::default());
-            let any = ServerName::IpAddress(std::net::Ipv4Addr::LOCALHOST.into());
-            verifier.verify_server_cert(leaf, chain, &any, &[], now)?;
-        }
-        if let Some(host) = host {
-            let name = ServerName::try_from(host.to_owned()).map_err(|_| CertificateError::NotValidForName)?;
-            verify_name(&certificate, &name)?;
-        }
-        Ok(())
+) -> Vec<AccessError> {
+    let leaf = match identity.leaf() {
+        Ok(leaf) => leaf,
+        Err(problem) => return vec![problem],
     };
-    judged().map_err(|error| match error {
-        Error::General(problem) => AccessError::InvalidCertificate(problem),
-        error => explain(&error, true),
-    })
+    let name = host.and_then(|host| ServerName::try_from(host).ok());
+    let results = [
+        chain::verify_dates(&leaf, now),
+        chain::verify_key(&leaf, provider().signature_verification_algorithms.all),
+        certified(identity).map(drop),
+        trusted.map_or(Ok(()), |trusted| verify_issuer(identity, trusted, now)),
+        chain::verify_purpose(&leaf, Side::Server),
+        name.map_or(Ok(()), |name| verify_name(&leaf, &name)),
+    ];
+    results.into_iter().filter_map(Result::err).collect()
 }
 
-fn verify_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
-    let (now, validity) = (now.as_secs().cast_signed(), certificate.validity());
-    if now > validity.not_after.timestamp() {
-        return Err(CertificateError::Expired.into());
-    }
-    if now < validity.not_before.timestamp() {
-        return Err(CertificateError::NotValidYet.into());
-    }
-    Ok(())
+fn verify_issuer(identity: &Identity, trusted: &[CertificateDer<'static>], now: UnixTime) -> Result<(), AccessError> {
+    let (leaf, others) = identity.chain.split_first().ok_or(AccessError::UnknownAuthority)?;
+    chain::verify(leaf, others, trusted, provider().signature_verification_algorithms.all, now)
 }
 
 #[derive(Debug)]
 struct Verifier {
-    roots: RootCertStore,
     trusted: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
     proof: Proof,
@@ -165,19 +202,7 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let _ = self.shown.set(leaf.clone().into_owned()); // keeps the first one
-        // Java accepts a certificate that is in the trust store itself without any further check.
-        if self.proof != Proof::Nothing && !self.trusted.contains(leaf) {
-            match ParsedCertificate::try_from(leaf) {
-                Ok(parsed) => {
-                    let algorithms = self.algorithms.all;
-                    verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, algorithms)?;
-                }
-                Err(_) => self.verify_version_1(&parse(leaf)?, now)?,
-            }
-        }
-        if self.proof == Proof::AuthorityAndName {
-            verify_name(&parse(leaf)?, name)?;
-        }
+        self.verify(leaf, chain, name, now).map_err(rejected)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -208,35 +233,30 @@ impl ServerCertVerifier for Verifier {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        // With the last two a server shows a certificate that kafka-node cannot verify, so the error can name its key.
+        [self.algorithms.supported_schemes(), vec![SignatureScheme::ECDSA_NISTP521_SHA512, SignatureScheme::ED448]]
+            .concat()
     }
 }
 
 impl Verifier {
-    fn new(provider: &CryptoProvider, trusted: &[CertificateDer<'static>], proof: Proof, shown: Shown) -> Verifier {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted.iter().cloned());
-        let algorithms = provider.signature_verification_algorithms;
-        Verifier { roots, trusted: trusted.to_vec(), algorithms, proof, shown }
-    }
-
-    /// Verifies a certificate of X.509 version 1, which rustls cannot read. An authority in the trust store must have
-    /// issued it directly.
-    fn verify_version_1(&self, leaf: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
-        verify_dates(leaf, now)?;
-        let is_issuer = |authority: &CertificateDer<'_>| {
-            let Ok(authority) = parse(authority) else { return false };
-            let (content, signature) = (leaf.tbs_certificate.as_ref(), &leaf.signature_value.data);
-            authority.subject().as_raw() == leaf.issuer().as_raw()
-                && is_signed(self.algorithms.all, &authority, content, signature)
-        };
-        match self.trusted.iter().any(is_issuer) {
-            true => Ok(()),
-            false => Err(CertificateError::UnknownIssuer.into()),
+    fn verify(
+        &self,
+        leaf: &CertificateDer<'_>,
+        sent: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        now: UnixTime,
+    ) -> Result<(), AccessError> {
+        let parsed = parse(leaf)?;
+        chain::verify_key(&parsed, self.algorithms.all)?;
+        if self.proof != Proof::Nothing && !self.trusted.contains(leaf) {
+            chain::verify(leaf, sent, &self.trusted, self.algorithms.all, now)?;
+            chain::verify_purpose(&parsed, Side::Server)?;
         }
+        if self.proof == Proof::AuthorityAndName { verify_name(&parsed, name) } else { Ok(()) }
     }
 
-    /// The signature of a handshake, if the certificate is of X.509 version 1.
+    /// The signature of a handshake, if rustls cannot read the certificate, as with X.509 version 1.
     fn verify_signature(
         &self,
         message: &[u8],
@@ -245,10 +265,21 @@ impl Verifier {
     ) -> Result<HandshakeSignatureValid, Error> {
         let scheme = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
         let algorithms = scheme.map_or(&[][..], |(_, algorithms)| *algorithms);
-        match is_signed(algorithms, &parse(leaf)?, message, signed.signature()) {
+        let leaf = parse(leaf).map_err(rejected)?;
+        let key = &leaf.public_key().subject_public_key.data;
+        match algorithms.iter().any(|it| it.verify_signature(key, message, signed.signature()).is_ok()) {
             true => Ok(HandshakeSignatureValid::assertion()),
             false => Err(CertificateError::BadSignature.into()),
         }
+    }
+}
+
+/// Passes the reason through rustls to [`explain`]. The variant decides which alert the server logs.
+fn rejected(reason: AccessError) -> Error {
+    match reason {
+        AccessError::Expired => CertificateError::Expired.into(),
+        AccessError::UnknownAuthority => CertificateError::UnknownIssuer.into(),
+        reason => CertificateError::Other(OtherError(Arc::new(reason))).into(),
     }
 }
 
@@ -267,25 +298,9 @@ pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
     Some(parts.join(","))
 }
 
-fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Error> {
-    let parsed = X509Certificate::from_der(certificate);
-    parsed.map(|(_, certificate)| certificate).map_err(|_| CertificateError::BadEncoding.into())
-}
-
-/// Whether the key of `signer` has signed the message, by any of these algorithms.
-fn is_signed(
-    algorithms: &[&dyn SignatureVerificationAlgorithm],
-    signer: &X509Certificate<'_>,
-    message: &[u8],
-    signature: &[u8],
-) -> bool {
-    let key = &signer.public_key().subject_public_key.data;
-    algorithms.iter().any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())
-}
-
 /// Java's rules (`sun.security.util.HostnameChecker`): an IP address must be among the alternative names. So must a
 /// host name, but if the certificate has no alternative host names, its common name counts.
-fn verify_name(leaf: &X509Certificate<'_>, expected: &ServerName<'_>) -> Result<(), Error> {
+fn verify_name(leaf: &X509Certificate<'_>, expected: &ServerName<'_>) -> Result<(), AccessError> {
     let alternative = leaf.subject_alternative_name().ok().flatten();
     let names = alternative.map(|it| it.value.general_names.as_slice()).unwrap_or_default();
     let addresses = names.iter().filter_map(|name| match name {
@@ -307,11 +322,17 @@ fn verify_name(leaf: &X509Certificate<'_>, expected: &ServerName<'_>) -> Result<
         ServerName::DnsName(expected) => hosts.iter().any(|host| fits(host, expected.as_ref())),
         _ => false,
     };
-    let presented = hosts.into_iter().map(str::to_owned).chain(addresses.map(|it| it.to_string())).collect();
-    match is_for {
-        true => Ok(()),
-        false => Err(CertificateError::NotValidForNameContext { expected: expected.to_owned(), presented }.into()),
+    if is_for {
+        return Ok(());
     }
+    // Java 17 accepts them, but Java 25 does not.
+    let has_later_wildcard = |host: &&str| host.split_once('.').is_some_and(|(_, domain)| domain.contains('*'));
+    if matches!(expected, ServerName::DnsName(_)) && hosts.iter().any(has_later_wildcard) {
+        return Err(unsupported("a wildcard after the first label of a name"));
+    }
+    let presented: Vec<_> = hosts.into_iter().map(str::to_owned).chain(addresses.map(|it| it.to_string())).collect();
+    let presented = if presented.is_empty() { "no host".to_owned() } else { presented.join(", ") };
+    Err(AccessError::WrongName { expected: expected.to_str().into_owned(), presented })
 }
 
 fn address(bytes: &[u8]) -> Option<IpAddr> {
@@ -338,22 +359,27 @@ fn fits(pattern: &str, host: &str) -> bool {
 }
 
 /// The reason for a failed handshake if TLS is the cause. In TLS 1.3 a server rejects the client only after the
-/// handshake, so the error can come from the first read. `has_identity`: kafka-node has a client certificate.
-pub(crate) fn reason(error: &io::Error, has_identity: bool) -> Option<AccessError> {
-    error.get_ref()?.downcast_ref::<Error>().map(|error| explain(error, has_identity))
+/// handshake, so the error can come from the first read.
+pub(crate) fn reason(error: &io::Error, own: &ClientCertificate) -> Option<AccessError> {
+    let reason = explain(error.get_ref()?.downcast_ref::<Error>()?, *own == ClientCertificate::Present);
+    Some(match (reason, own) {
+        (AccessError::ClientCertificateRequired, ClientCertificate::Unusable(problem)) => AccessError::Settings(
+            format!("the broker requires a client certificate, but kafka-node cannot use its key store: {problem}"),
+        ),
+        (reason, _) => reason,
+    })
 }
 
 fn explain(error: &Error, has_identity: bool) -> AccessError {
     match error {
         Error::InvalidCertificate(problem) => match problem {
-            CertificateError::Expired | CertificateError::ExpiredContext { .. } => AccessError::Expired,
-            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => AccessError::NotYetValid,
+            CertificateError::Expired => AccessError::Expired,
             CertificateError::UnknownIssuer => AccessError::UnknownAuthority,
-            CertificateError::NotValidForNameContext { expected, presented } => AccessError::WrongName {
-                expected: expected.to_str().into_owned(),
-                presented: if presented.is_empty() { "no host".to_owned() } else { presented.join(", ") },
-            },
-            other => AccessError::InvalidCertificate(other.to_string()),
+            CertificateError::BadSignature => invalid(OTHER_KEY),
+            CertificateError::Other(OtherError(reason)) => {
+                reason.downcast_ref().cloned().unwrap_or_else(|| unsupported("the encoding of the certificate"))
+            }
+            _ => unsupported("the signature of the TLS handshake"),
         },
         Error::AlertReceived(alert) => match alert {
             AlertDescription::ProtocolVersion
@@ -410,9 +436,12 @@ mod tests {
 
     #[test]
     fn only_errors_of_tls_are_explained() {
-        let explained = |error: Error, has_identity| reason(&io::Error::other(error), has_identity);
+        let explained = |error: Error, has_identity| {
+            let own = if has_identity { ClientCertificate::Present } else { ClientCertificate::Absent };
+            reason(&io::Error::other(error), &own)
+        };
         let alert = |alert| Error::AlertReceived(alert);
-        assert_eq!(reason(&io::Error::from(io::ErrorKind::BrokenPipe), false), None);
+        assert_eq!(reason(&io::Error::from(io::ErrorKind::BrokenPipe), &ClientCertificate::Absent), None);
         let required = explained(alert(AlertDescription::BadCertificate), false);
         assert_eq!(required, Some(AccessError::ClientCertificateRequired));
         let rejected = explained(alert(AlertDescription::BadCertificate), true);

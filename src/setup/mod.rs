@@ -360,8 +360,11 @@ impl<'a> Machine<'a> {
             Err(detail) => return step(State::Cannot, detail),
         };
         let limited = zone.limited(self.config);
+        let unresolved = Some(zone.unresolved(self.config).join(", ")).filter(|names| !names.is_empty()).map(|names| {
+            format!("the ports of the quorum stay closed to {names}: run setup again when their addresses resolve")
+        });
         let Some((detail, options)) = zone.closed(self.config) else {
-            return match limited {
+            return match unresolved.or(limited) {
                 Some(detail) => step(State::Left, detail),
                 None => step(State::Already, format!("zone {} allows the ports", zone.name)),
             };
@@ -371,6 +374,7 @@ impl<'a> Machine<'a> {
         let mut step =
             step(State::Change, detail).actions(add.chain([Action::run(&["firewall-cmd", "--reload"])]).collect());
         step.warnings.extend(limited.map(|detail| format!("{detail}; setup does not change that")));
+        step.warnings.extend(unresolved);
         let lost: Vec<String> = zone.present.into_iter().filter(|rule| !zone.permanent.contains(rule)).collect();
         if !lost.is_empty() {
             let detail = "the reload of firewalld removes rules that are not permanent";

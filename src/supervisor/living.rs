@@ -46,6 +46,8 @@ pub(super) struct LiveRun {
     pub(super) role: Option<QuorumRole>,
     /// The last probe found that the controller is only an observer.
     lacks_vote: bool,
+    /// Why kafka-node had no access to the controller at the last probe.
+    pub(super) no_access: Option<String>,
     /// Polls the broker's registration. Idle until the broker responds.
     pub(super) registration: PollTimer,
     /// Polls whether the broker is in sync. Idle until the broker is ready.
@@ -87,6 +89,7 @@ impl LiveRun {
             unready_since: now,
             role: None,
             lacks_vote: false,
+            no_access: None,
             registration: PollTimer::default(),
             in_sync: PollTimer::default(),
             sync: None,
@@ -198,6 +201,7 @@ impl Service {
     pub(super) fn handle_srvr(&mut self, now: Moment, run: RunId, outcome: QuorumAnswer, out: &mut Context) {
         let Some(live) = self.live_run(run) else { return };
         live.lacks_vote = outcome == QuorumAnswer::NotVoter;
+        live.no_access = None;
         let probed = match outcome {
             QuorumAnswer::Serving(role) => {
                 live.role = Some(role);
@@ -205,6 +209,10 @@ impl Service {
             }
             QuorumAnswer::NotServing | QuorumAnswer::NotVoter => {
                 live.role = None;
+                Probed::Responds
+            }
+            QuorumAnswer::NoAccess(reason) => {
+                (live.role, live.no_access) = (None, Some(reason));
                 Probed::Responds
             }
             QuorumAnswer::Refused | QuorumAnswer::TimedOut => Probed::Silent,

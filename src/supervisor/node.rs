@@ -179,7 +179,11 @@ impl Supervisor {
                 let waited = matches!(self.jvms.broker().state, State::Waiting(_));
                 self.jvms.broker_mut().handle_registration(now, ask, outcome, &mut self.out);
                 let started = waited && self.jvms.broker().live().is_some();
-                if started && self.out.policy.roles.member() && self.local_unready.is_some() {
+                if started
+                    && self.out.policy.roles.member()
+                    && self.local_unready.is_some()
+                    && self.missing_access().is_none()
+                {
                     self.out.say(Notice::StartsOnPeers { member: self.jvms.quorum() });
                 }
             }
@@ -354,7 +358,9 @@ impl Supervisor {
             let serves = self.jvms.member().ready().is_some();
             self.local_unready = if serves { None } else { self.local_unready.or(Some(now)) };
             let (quorum, is_fencing) = (self.quorum(now), self.fencing.pending_since().is_some());
-            self.jvms.broker_mut().tick(now, quorum, is_fencing, &mut self.out);
+            // Without access a quorum can never be proven. A broker that starts without one waits for it.
+            let unprovable = matches!(self.jvms.broker().state, State::Waiting(_)) && self.missing_access().is_some();
+            self.jvms.broker_mut().tick(now, quorum || unprovable, is_fencing, &mut self.out);
             self.note_registration(now);
             self.watch_machines(now);
             self.watchdog.begin_round();
@@ -425,6 +431,23 @@ impl Supervisor {
         self.local_unready.is_none() || registered || (fresh && others)
     }
 
+    /// Why kafka-node has no access to this node's controller, or to another one while none reports a quorum.
+    pub(super) fn missing_access(&self) -> Option<&str> {
+        let own = self.jvms.member().live().and_then(|live| live.no_access.as_deref());
+        let mut peers = self.others.iter().filter(|_| self.others_serve.is_none()).flat_map(|(_, view)| &view.peers);
+        own.or_else(|| {
+            peers.find_map(|peer| match &peer.answer {
+                QuorumAnswer::NoAccess(reason) => Some(reason.as_str()),
+                QuorumAnswer::Serving(_)
+                | QuorumAnswer::NotServing
+                | QuorumAnswer::NotVoter
+                | QuorumAnswer::Refused
+                | QuorumAnswer::TimedOut
+                | QuorumAnswer::Invalid(_) => None,
+            })
+        })
+    }
+
     /// Whether another member reports that it is serving: there is a quorum without this node's own server.
     pub(super) fn others_serve(&self, now: Moment) -> bool {
         self.others_serve.is_some() && self.ensemble_view_is_fresh(now)
@@ -445,7 +468,9 @@ impl Supervisor {
 
     /// Whether enough members respond to elect a leader, this node's own among them.
     pub(super) fn may_elect(&self) -> bool {
-        let answers = |peer: &&PeerView| matches!(peer.answer, QuorumAnswer::Serving(_) | QuorumAnswer::NotServing);
+        let answers = |peer: &&PeerView| {
+            matches!(peer.answer, QuorumAnswer::Serving(_) | QuorumAnswer::NotServing | QuorumAnswer::NoAccess(_))
+        };
         let peers = self.others.iter().flat_map(|(_, view)| &view.peers);
         let members = self.out.policy.peers.len() + usize::from(self.out.policy.roles.member());
         peers.filter(|peer| !answers(peer)).count() * 2 < members

@@ -179,11 +179,16 @@ impl Supervisor {
 
     /// The missing quorum, with the names of the missing members if they were polled.
     pub(super) fn missing_quorum(&self) -> WaitReason {
+        if let Some(error) = self.missing_access() {
+            return WaitReason::ControllerAccess { error: error.to_owned() };
+        }
         let (mut silent, mut not_serving): (Vec<NodeName>, Vec<NodeName>) = (Vec::new(), Vec::new());
         for peer in self.others.iter().flat_map(|(_, view)| &view.peers) {
             match &peer.answer {
                 QuorumAnswer::Serving(_) => {}
-                QuorumAnswer::NotServing | QuorumAnswer::NotVoter => not_serving.push(peer.name.clone()),
+                QuorumAnswer::NotServing | QuorumAnswer::NotVoter | QuorumAnswer::NoAccess(_) => {
+                    not_serving.push(peer.name.clone())
+                }
                 QuorumAnswer::Refused | QuorumAnswer::TimedOut | QuorumAnswer::Invalid(_) => {
                     silent.push(peer.name.clone());
                 }

@@ -7,6 +7,7 @@ mod living;
 mod moves;
 mod odd;
 mod same;
+mod secrets;
 mod tree;
 mod units;
 

@@ -690,3 +690,28 @@ fn a_controller_beside_zookeeper_blocks_nothing_and_stops_after_the_broker() {
     driver.stopped(Role::Controller);
     assert!(driver.done.contains(&Action::Finish { clean: true }), "{:?}", driver.done);
 }
+
+#[test]
+fn a_broker_starts_although_kafka_node_has_no_access_to_the_controllers() {
+    let denied = || QuorumAnswer::NoAccess("the key is too long".to_owned());
+    // Whether the node has a controller, and its answer. Its own certificate needs no authority.
+    for own in [Some(denied()), Some(QuorumAnswer::NotServing), None] {
+        let mut driver = Driver::new(Roles { zookeeper: false, controller: own.is_some(), kafka: true });
+        driver.tell(Event::Preflight { role: Role::Kafka, outcome: PreflightOutcome::Passed });
+        if let Some(outcome) = own.clone() {
+            driver.tell(Event::Preflight { role: Role::Controller, outcome: PreflightOutcome::Passed });
+            driver.tell(Event::Spawned { role: Role::Controller, run: driver.zookeeper, pid: 12 });
+            driver.tell(Event::QuorumMember { run: driver.zookeeper, outcome });
+        }
+        if own != Some(denied()) {
+            assert_eq!(driver.ask, 0, "nothing proves a quorum, or that it cannot be proven");
+            let peers = vec![PeerView { name: NodeName::new("kafkanode2"), answer: denied() }];
+            driver.tell(Event::Ensemble { view: EnsembleView { peers, ..EnsembleView::default() } });
+        }
+        let view = driver.supervisor.view(driver.now);
+        let reason = WaitReason::ControllerAccess { error: "the key is too long".to_owned() };
+        assert!(view.waiting_for.iter().any(|it| it.reason == reason), "{own:?}: {view:?}");
+        driver.absent();
+        assert!(driver.done.iter().any(|it| matches!(it, Action::Spawn { role: Role::Kafka, .. })), "{own:?}");
+    }
+}

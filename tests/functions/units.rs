@@ -6,7 +6,13 @@ use std::path::Path;
 /// The part of the service's unit that only later versions of systemd read.
 const LATER: &str = "systemd-231.conf";
 /// The units in addition to that of the service.
-const BESIDE: [&str; 3] = ["kafka-node-reboot.service", "kafka-node-reboot.path", "kafka-node-reboot.timer"];
+const BESIDE: [&str; 5] = [
+    "kafka-node-reboot.service",
+    "kafka-node-reboot.path",
+    "kafka-node-reboot.timer",
+    "kafka-node-reload.path",
+    "kafka-node-reload.service",
+];
 
 /// A directive that a unit may contain.
 struct Allowed {
@@ -72,6 +78,7 @@ const KNOWN_TO_219: &[Allowed] = &[
     service("DevicePolicy", 208, "closed: null, zero, full, random, urandom, /dev/tty, terminals of remote logins"),
     service("DeviceAllow", 208, "by path, and char- with a name of /proc/devices"),
     path("PathExists", 0, "looked at again whenever the service has ended"),
+    path("PathChanged", 0, "also when the file is created"),
     path("Unit", 0, "by name"),
     timer("OnCalendar", 196, "minutes and hours alone"),
     timer("AccuracySec", 209, "a moment of its own for each machine, always the same"),
@@ -229,17 +236,40 @@ fn a_roll_reboots_by_the_path_unit_and_nothing_reboots_unasked() {
     assert!(value_of("Wants").split(' ').any(|unit| unit == "kafka-node-reboot.path"), "a roll would wait for ever");
     assert!(value_of("After").split(' ').any(|unit| unit == "dbus.service"), "systemd is asked through it in a stop");
     assert_eq!(value_of("SupplementaryGroups"), "tty", "wall reaches nobody without it");
-    let [service, path, timer] = BESIDE;
+    let [service, path, timer, ..] = BESIDE;
     let file = "/var/lib/kafka-node/reboot-wanted";
     assert_eq!(of(path, "PathExists"), [file]);
     assert_eq!([of(path, "Unit"), of(timer, "Unit")], [[service], [service]]);
     assert_eq!(of(service, "ExecStart"), ["/usr/bin/kafka-node reboot --if-needed"]);
     // If the file remained, the path unit would start the service again immediately, forever.
     assert_eq!(of(service, "ExecStopPost"), [format!("-/bin/rm -f {file}")]);
-    assert_eq!(of(service, "SuccessExitStatus"), ["75"]);
+    assert_eq!(of(service, "SuccessExitStatus"), ["75 SIGTERM"]);
     assert_eq!((of(service, "User"), of(service, "WantedBy")), (vec![], vec![]));
     let preset = read("config/kafka-node.preset");
     assert!(preset.lines().any(|line| line == format!("disable {timer}")), "{preset}");
+}
+
+#[test]
+fn a_refused_reload_fails_and_its_result_is_cleared_afterwards() {
+    let of = |unit: &str, name: &str| -> Vec<String> {
+        directives_of(unit).into_iter().filter(|it| it.name == name).map(|it| it.value).collect()
+    };
+    let [.., path, service] = BESIDE;
+    let reload = of("kafka-node.service", "ExecReload");
+    assert_eq!(reload[0], format!("-/bin/touch {}", of(path, "PathChanged")[0]), "no command runs after a failed one");
+    assert_eq!(reload[1], "/usr/bin/kafka-node check --reload");
+    assert!(value_of("Wants").split(' ').any(|unit| unit == path));
+    assert_eq!([of(path, "Unit"), of(service, "After")], [[service], ["kafka-node.service"]]);
+    let start = of(service, "ExecStart").concat();
+    let script = start.strip_prefix("/bin/sh -c \"").and_then(|rest| rest.strip_suffix('"')).expect("a shell command");
+    let reset = "reset-failed kafka-node.service\n";
+    // A unit that has really failed stays failed.
+    for (is_active, result, expected) in [(true, "success", ""), (true, "exit-code", reset), (false, "exit-code", "")] {
+        let cases = format!("is-active) {is_active};; show) echo Result={result};; *) echo $*;;");
+        let stub = format!("systemctl() {{ case $1 in {cases} esac; }}; {script}");
+        let output = std::process::Command::new("/bin/sh").args(["-c", &stub]).output().expect("a shell");
+        assert_eq!((String::from_utf8_lossy(&output.stdout).as_ref(), output.status.success()), (expected, true));
+    }
 }
 
 #[test]

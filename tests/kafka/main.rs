@@ -8,9 +8,11 @@
 mod builder;
 mod cluster;
 mod hsperf;
+mod jaas;
 mod names;
 mod quorum;
 mod secured;
 mod server_jvm;
 mod settings;
+mod stores;
 mod zookeeper;

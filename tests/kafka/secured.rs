@@ -14,7 +14,7 @@ use kafka_node::client::kafka::broker::{BrokerClient, KafkaErrorKind};
 use kafka_node::client::kafka::rights::Right;
 use kafka_node::client::zookeeper::session::ZooKeeperSession;
 use kafka_node::cluster::store::Store;
-use kafka_node::cluster::watch::certificates::{ListenerCertificate, examine, reload};
+use kafka_node::cluster::watch::certificates::{ListenerCertificate, StoreSource, examine, reload};
 use kafka_node::cluster::watch::next_start::check_key_stores;
 use kafka_node::config::{self, Config};
 use kafka_node::model::{BrokerId, BrokerOutcome, FenceOutcome, InSyncOutcome, NodeName, SessionId, TokenOutcome};
@@ -97,6 +97,13 @@ async fn the_check_before_an_upgrade_reads_the_settings_of_an_old_broker() {
     assert_eq!(answer(&config).await, Ok(()));
     let stored = apply::read(&config, LIMIT).await.expect("the settings");
     assert_eq!(stored.brokers[&BrokerId(1)].file["broker.id"], "1");
+}
+
+#[tokio::test]
+async fn a_scram_user_may_have_the_characters_that_scram_escapes() {
+    let login = "a.LoginModule required username=\"CN=kafka,O=x\" password=\"scrampw\";";
+    let more = [(MECHANISM, "SCRAM-SHA-256"), ("listener.name.open.scram-sha-256.sasl.jaas.config", login)];
+    assert_eq!(answer(&config(server(), "OPEN", &more)).await, Ok(()));
 }
 
 #[tokio::test]
@@ -196,6 +203,14 @@ async fn unusable_stores_are_named() {
     }
 }
 
+#[tokio::test]
+async fn an_unusable_key_store_matters_only_if_the_broker_requires_a_client_certificate() {
+    let missing = [("ssl.keystore.location", "/missing.p12")];
+    assert_eq!(answer(&config(server(), "TLS", &missing)).await, Ok(()));
+    let words = answer(&config(server(), "MUTUAL", &missing)).await.expect_err("no certificate");
+    assert!(words.starts_with("the broker requires a client certificate") && words.contains("/missing.p12"), "{words}");
+}
+
 /// The configuration of kafka-node must never make a broker that works look hung.
 #[tokio::test]
 async fn a_broker_responds_even_if_kafka_node_has_no_access() {
@@ -280,16 +295,59 @@ async fn certificates_are_examined_and_a_renewed_one_is_loaded_without_a_restart
     assert!(reload(&config, &broken).await.is_err_and(|reason| reason.contains("renewed.p12")));
 }
 
+/// Sets a dynamic setting of the broker, as `kafka-configs.sh` does (IncrementalAlterConfigs v0).
+fn set_dynamically(config: &Config, key: &str, value: &str) {
+    use std::io::{Read, Write};
+
+    let text = |text: &str| [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat();
+    let head = [0, 44, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 1, 4];
+    let request = [&head[..], &text("1"), &[0, 0, 0, 1], &text(key), &[0], &text(value), &[0]].concat();
+    let address = config.this_node().client_listener().expect("a listener").advertised.to_string();
+    let mut stream = std::net::TcpStream::connect(address).expect("a connection");
+    stream.write_all(&[&(request.len() as u32).to_be_bytes()[..], &request].concat()).expect("sent");
+    let mut reply = [0; 18];
+    stream.read_exact(&mut reply).expect("a reply");
+    assert_eq!(reply[16..], [0, 0], "the error code");
+}
+
+#[tokio::test]
+async fn a_key_store_that_the_operator_has_set_dynamically_stays() {
+    let server = server();
+    let mut config = config(server, "INSIDE", &[]);
+    config.nodes[0].listeners.retain(|listener| ["INSIDE", "MOVED"].contains(&listener.name.as_str()));
+    assert_eq!(answer(&config).await, Ok(()));
+    let configured = certificate(&config, "MOVED").await;
+    let moved = server.dir.join("moved.p12");
+    std::fs::copy(server.dir.join("next.p12"), &moved).expect("a store");
+    set_dynamically(&config, "listener.name.moved.ssl.keystore.location", &moved.display().to_string());
+    let until = async |wanted: (StoreSource, Option<bool>)| {
+        let begun = Instant::now();
+        loop {
+            let seen = certificate(&config, "MOVED").await;
+            if (seen.source, seen.is_served) == wanted {
+                return seen;
+            }
+            assert!(begun.elapsed() < LIMIT, "{seen:?}");
+        }
+    };
+    let seen = until((StoreSource::Dynamic, Some(true))).await;
+    assert!(seen.code().is_none() && seen.file.ends_with("moved.p12") && seen.expires > configured.expires, "{seen:?}");
+    assert!(reload(&config, &configured).await.is_err_and(|reason| reason.contains("overrides the configuration")));
+    // A renewal of the operator's file is loaded, and the setting is still there afterwards.
+    std::fs::copy(server.dir.join("again.p12"), &moved).expect("a store");
+    assert_eq!(reload(&config, &until((StoreSource::Dynamic, Some(false))).await).await, Ok(()));
+    assert!(reload(&config, &configured).await.is_err_and(|reason| reason.contains("overrides the configuration")));
+    until((StoreSource::Dynamic, Some(true))).await;
+}
+
 #[test]
 fn only_a_store_that_would_not_work_blocks_a_restart() {
     let server = server();
     let read = |file: &str| std::fs::read(server.dir.join(file)).expect("a file");
     std::fs::write(server.dir.join("mixed.pem"), [read("own.crt"), read("other.key")].concat()).expect("a file");
-    std::fs::write(server.dir.join("own.jceks"), [0xce; 8]).expect("a file");
     // The last column: whether a listener that only clients use is refused too.
     for (file, expected, for_clients) in [
         ("own.p12", None, false),
-        ("own.jceks", None, false),
         ("expired.p12", Some("has expired"), true),
         ("missing.p12", Some("No such file"), true),
         ("trust.jks", Some("no private key"), true),
@@ -298,7 +356,10 @@ fn only_a_store_that_would_not_work_blocks_a_restart() {
         ("other.p12", Some("not valid for"), false),
     ] {
         let path = server.dir.join(file).display().to_string();
-        let mut config = config(server, "INSIDE", &[("ssl.keystore.location", &path)]);
+        let pem = [("ssl.keystore.type", "PEM"), ("ssl.keystore.password", ""), ("ssl.key.password", "")];
+        let more =
+            [("ssl.keystore.location", &*path)].into_iter().chain(pem.into_iter().filter(|_| file.ends_with("pem")));
+        let mut config = config(server, "INSIDE", &more.collect::<Vec<_>>());
         config.nodes[0].listeners.retain(|listener| listener.name == "TLS");
         assert_eq!(check_key_stores(&config).is_err(), for_clients, "{file}");
         config.nodes[0].listeners[0].between_brokers = true;

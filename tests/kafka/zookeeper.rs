@@ -12,6 +12,7 @@ mod isr;
 mod lock;
 mod proxy;
 mod released;
+mod removed_directory;
 mod repair;
 mod roll;
 mod token;

@@ -81,6 +81,24 @@ fn it_becomes_journalctl_with_the_right_match_and_its_exit_code() {
 }
 
 #[test]
+fn lines_are_the_last_ones_of_a_period_too() {
+    let dir = machine();
+    let script = "#!/bin/sh\ncase $* in *json*) printf '{\"__CURSOR\":\"c%s\"}\\n' 1 2 3 4;; *) echo \"$*\";; esac\n";
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", "printf %s \"$1\" > \"$2\"", "sh", script]).arg(dir.path().join("bin/journalctl"));
+    assert!(shell.status().expect("sh runs").success());
+    let journal = dir.path().join("journal").display().to_string();
+    for (typed, expected) in [
+        ("-S -1h -n 2", "--cursor=c3 --directory=DIR/journal --lines=2 -t kafka\n"),
+        ("-U today -n 9", "--cursor=c1 --directory=DIR/journal --lines=9 --until=today -t kafka\n"),
+        ("-n 2", "--directory=DIR/journal --lines=2 -t kafka\n"),
+    ] {
+        let args: Vec<&str> = ["kafka", "-D", &journal].into_iter().chain(typed.split(' ')).collect();
+        assert_eq!(shown(dir.path(), &args).0, expected);
+    }
+}
+
+#[test]
 fn what_stands_in_the_way_is_said() {
     let dir = machine();
     let empty = dir.path().join("bin").display().to_string();

@@ -268,7 +268,7 @@ impl World {
             view.brokers.push(BrokerSeen { node: name(other), broker: broker_id(other), registered });
             let state = match self.srvr_from(node, other) {
                 QuorumAnswer::Serving(role) => MemberState::Serving { role, zxid },
-                QuorumAnswer::NotServing => MemberState::NotServing,
+                QuorumAnswer::NotServing | QuorumAnswer::NoAccess(_) => MemberState::NotServing,
                 _ => MemberState::Silent,
             };
             view.members.push(MemberSeen { node: name(other), votes: true, state });

@@ -9,8 +9,14 @@ use tempfile::TempDir;
 /// The maximum exposure that `systemd-analyze security` may report. Kafka's stock units have 9.2, and this unit without
 /// its hardening has 6.3.
 const MOST_EXPOSURE: f64 = 3.5;
-const UNITS: [&str; 4] =
-    ["kafka-node.service", "kafka-node-reboot.service", "kafka-node-reboot.path", "kafka-node-reboot.timer"];
+const UNITS: [&str; 6] = [
+    "kafka-node.service",
+    "kafka-node-reboot.service",
+    "kafka-node-reboot.path",
+    "kafka-node-reboot.timer",
+    "kafka-node-reload.path",
+    "kafka-node-reload.service",
+];
 
 #[test]
 fn the_exposure_is_bounded() {

@@ -4,7 +4,7 @@ set -eu
 share=/mnt/share
 id kafka >/dev/null 2>&1 || useradd --system --user-group --home-dir /var/lib/kafka-node --no-create-home --shell /usr/sbin/nologin kafka
 install -m 0755 "$share/kafka-node" /usr/bin/kafka-node
-install -m 0644 "$share/kafka-node.service" "$share"/kafka-node-reboot.* /usr/lib/systemd/system/
+install -m 0644 "$share/kafka-node.service" "$share"/kafka-node-re*.* /usr/lib/systemd/system/
 install -D -m 0644 "$share/systemd-231.conf" /usr/lib/systemd/system/kafka-node.service.d/+systemd-231.conf
 install -m 0644 "$share/kafka-node.tmpfiles" /usr/lib/tmpfiles.d/kafka-node.conf
 install -d -m 0755 /etc/kafka-node/conf.d /opt

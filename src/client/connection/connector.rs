@@ -10,33 +10,36 @@
 
 use std::fmt;
 use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
-use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
 
 use crate::config::{CONTROLLER_MECHANISM, Config, Listener, Node, Property, pairs};
+use crate::machine::sockets::is_served_by_stranger;
 use crate::model::Role;
 use crate::plan::properties;
-use crate::security::access::{Access, AccessError, LoginSettings, Settings, StoreContent, StoreSettings};
+use crate::security::access::{Access, AccessError, LoginSettings, Settings, StoreSettings, TlsSettings};
 use crate::security::file::read_file;
+use crate::security::jaas::JaasFile;
 use crate::security::keystore::Certificates;
 use crate::security::keystore_cache;
 use crate::security::providers::resolved;
-use crate::security::tls::{self, Proof};
+use crate::security::tls::{self, ClientCertificate, Proof};
 
 use super::dial::{self, Link};
 use super::sasl::log_in;
 use super::wire::Failure;
 
-/// The JVM option that names the JAAS file.
-const JAAS_FILE: &str = "-Djava.security.auth.login.config=";
+const REJECTION_DELAY: &str = "connection.failed.authentication.delay.ms";
 
 /// Opens connections to the brokers of one cluster. Clones share the stores that were read.
 #[derive(Clone)]
@@ -54,7 +57,7 @@ struct Secured {
     /// The name of the listener, if the broker's own properties apply; otherwise the file with a client's properties.
     source: Result<String, PathBuf>,
     properties: Vec<(String, String)>,
-    jaas_file: Option<PathBuf>,
+    jaas_file: Option<JaasFile>,
     /// The broker asks for a client certificate, whose subject is then the name of the user.
     asks_for_identity: bool,
     /// kafka-node's own listener, and the rendered properties of the broker, which contain the login for it.
@@ -72,8 +75,43 @@ struct Loaded {
 struct TlsClients {
     other_brokers: Arc<ClientConfig>,
     own_broker: Arc<ClientConfig>,
+    certificate: ClientCertificate,
     /// The subject of kafka-node's client certificate.
     subject: Option<String>,
+}
+
+impl TlsClients {
+    /// An unusable key store is no error, because most listeners need no client certificate. Blocks.
+    fn new(
+        settings: &TlsSettings,
+        read: &mut impl FnMut(&Path) -> Result<Vec<u8>, AccessError>,
+    ) -> Result<TlsClients, AccessError> {
+        let trust = store(&settings.trust, read)?.trusted;
+        if trust.is_empty() {
+            let problem = "the trust store has no trusted certificate; import one with keytool -importcert".to_owned();
+            return Err(AccessError::Store { file: settings.trust.name(), problem });
+        }
+        let keys = settings.identity.clone().and_then(|key_store| {
+            let Some(key_store) = key_store else { return Ok(Vec::new()) };
+            let Certificates { identities, key_problem, .. } = store(&key_store, read)?;
+            key_problem.filter(|_| identities.is_empty()).map_or(Ok(identities), |it| Err(key_store.error(it)))
+        });
+        let chosen = keys.as_ref().map_err(AccessError::clone);
+        let (identity, certificate) =
+            match chosen.and_then(|keys| tls::client_identity(keys, &trust, UnixTime::now()).transpose()) {
+                Ok(Some(identity)) => (Some(identity), ClientCertificate::Present),
+                Ok(None) => (None, ClientCertificate::Absent),
+                Err(problem) => (None, ClientCertificate::Unusable(Arc::new(problem))),
+            };
+        let with_own: Vec<_> = keys.iter().flatten().filter_map(|it| it.chain.first()).chain(&trust).cloned().collect();
+        let proof = if settings.checks_names { Proof::AuthorityAndName } else { Proof::Authority };
+        Ok(TlsClients {
+            other_brokers: Arc::new(tls::client(&trust, identity, proof)?),
+            own_broker: Arc::new(tls::client(&with_own, identity, Proof::Authority)?),
+            certificate,
+            subject: identity.and_then(|it| tls::subject(it.chain.first()?)),
+        })
+    }
 }
 
 /// Changes when a file is replaced or written. `None` if it does not exist.
@@ -116,7 +154,7 @@ impl Connector {
             source: file.map_or_else(|| Ok(listener.name.clone()), Err),
             properties: pairs(&node.properties),
             asks_for_identity: asks_for_identity(&node.properties, &listener.name),
-            jaas_file: jaas_file(config),
+            jaas_file: JaasFile::of(config, Role::Kafka),
             loopback: listener
                 .is_loopback
                 .then(|| (listener.clone(), config.paths.runtime_dir.join("server.properties"))),
@@ -153,7 +191,7 @@ impl Connector {
             source: Ok(listener.name.clone()),
             properties,
             asks_for_identity: asks_for_identity(of_service, &listener.name),
-            jaas_file: jaas_file_of(config, role),
+            jaas_file: JaasFile::of(config, role),
             loopback: None,
             loaded: Mutex::default(),
         })))
@@ -161,6 +199,12 @@ impl Connector {
 
     pub(crate) fn is_secured(&self) -> bool {
         self.0.is_some()
+    }
+
+    /// How long the broker holds back the rejection of a login, if the operator has set that.
+    pub(crate) fn rejection_delay(&self) -> Option<Duration> {
+        let (_, delay) = self.0.as_ref()?.properties.iter().rfind(|(key, _)| key == REJECTION_DELAY)?;
+        delay.trim().parse().ok().map(Duration::from_millis)
     }
 
     /// The name of kafka-node's user in ACLs, once a connection was opened.
@@ -194,15 +238,16 @@ impl Connector {
                 return Ok(stream.into());
             }
             let client = Arc::new(tls::client(&[], None, Proof::Nothing)?);
-            return shake_hands(stream, address, &client, false).await;
+            return shake_hands(stream, address, &client, &ClientCertificate::Absent).await;
         }
-        let loaded = spawn_blocking(move || secured.load()).await;
+        let server = stream.peer_addr().ok();
+        let loaded = spawn_blocking(move || secured.check_owner(server).and_then(|()| secured.load())).await;
         let loaded = loaded.unwrap_or_else(|error| Err(AccessError::Settings(error.to_string())))?;
         let mut link = match &loaded.tls {
             None => Link::from(stream),
             Some(clients) => {
                 let client = if target == Target::Own { &clients.own_broker } else { &clients.other_brokers };
-                shake_hands(stream, address, client, clients.subject.is_some()).await?
+                shake_hands(stream, address, client, &clients.certificate).await?
             }
         };
         if let Some(login) = &loaded.login {
@@ -235,7 +280,7 @@ async fn shake_hands(
     stream: TcpStream,
     address: &str,
     client: &Arc<ClientConfig>,
-    has_identity: bool,
+    certificate: &ClientCertificate,
 ) -> Result<Link, Failure> {
     let (host, _) = address.rsplit_once(':').unwrap_or((address, ""));
     let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
@@ -245,8 +290,8 @@ async fn shake_hands(
         ))
     })?;
     match TlsConnector::from(Arc::clone(client)).connect(name, stream).await {
-        Ok(stream) => Ok(Link { stream: Box::new(stream), has_identity, renew_at: None }),
-        Err(error) => match tls::reason(&error, has_identity) {
+        Ok(stream) => Ok(Link { stream: Box::new(stream), certificate: certificate.clone(), renew_at: None }),
+        Err(error) => match tls::reason(&error, certificate) {
             Some(reason) => Err(reason.into()),
             None => Err(Failure::Broken(
                 "the server closed the connection during the TLS handshake, perhaps because the listener does not use TLS; see the server's log",
@@ -256,6 +301,18 @@ async fn shake_hands(
 }
 
 impl Secured {
+    /// The loopback listener has no TLS, and any local user can take its port while the broker is down. So its password
+    /// goes only to a socket of the user that runs the broker, who owns the rendered properties. Blocks.
+    fn check_owner(&self, server: Option<SocketAddr>) -> Result<(), AccessError> {
+        let Some(((_, rendered), server)) = self.loopback.as_ref().zip(server) else { return Ok(()) };
+        match fs::metadata(rendered).is_ok_and(|file| is_served_by_stranger(server, file.uid())) {
+            true => Err(AccessError::Settings(format!(
+                "a process of another user listens on {server}, so kafka-node does not log in there; stop it, or change [kafka] client.loopback_port"
+            ))),
+            false => Ok(()),
+        }
+    }
+
     /// Reads the files, unless they are the same as last time. Blocks.
     fn load(&self) -> Result<Arc<Loaded>, AccessError> {
         // Several connections are often opened at once. The lock lets one of them read the files.
@@ -269,30 +326,7 @@ impl Secured {
             read_file(file)
         };
         let access = self.access(&mut read)?;
-        let tls = match &access.tls {
-            None => None,
-            Some(settings) => {
-                let trust = store(&settings.trust, &mut read)?.trusted;
-                if trust.is_empty() {
-                    let problem =
-                        "the trust store has no trusted certificate; import one with keytool -importcert".to_owned();
-                    return Err(AccessError::Store { file: store_name(&settings.trust), problem });
-                }
-                let identity = match &settings.identity {
-                    Some(settings) => store(settings, &mut read)?.identity,
-                    None => None,
-                };
-                let with_own_certificate =
-                    identity.iter().filter_map(|it| it.chain.first()).chain(&trust).cloned().collect::<Vec<_>>();
-                let proof = if settings.checks_names { Proof::AuthorityAndName } else { Proof::Authority };
-                let client = |trusted, proof| tls::client(trusted, identity.as_ref(), proof).map(Arc::new);
-                Some(TlsClients {
-                    other_brokers: client(&trust, proof)?,
-                    own_broker: client(&with_own_certificate, Proof::Authority)?,
-                    subject: identity.as_ref().and_then(|it| tls::subject(it.chain.first()?)),
-                })
-            }
-        };
+        let tls = access.tls.as_ref().map(|settings| TlsClients::new(settings, &mut read)).transpose()?;
         let loaded = Arc::new(Loaded { files, tls, login: access.login });
         *last = Some(Arc::clone(&loaded));
         Ok(loaded)
@@ -307,12 +341,9 @@ impl Secured {
         }
         match &self.source {
             Ok(listener) => {
-                let jaas_file = match &self.jaas_file {
-                    Some(file) if self.protocol.starts_with("SASL_") => Some(read(file)?),
-                    Some(_) | None => None,
-                };
-                let jaas_file = jaas_file.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-                let (properties, jaas_file) = (&resolved(&self.properties, read), jaas_file.as_deref());
+                let file = self.jaas_file.as_ref().filter(|_| self.protocol.starts_with("SASL_"));
+                let content = file.map(|file| read(&file.path));
+                let (properties, jaas_file) = (&resolved(&self.properties, read), file.zip(content.as_ref()));
                 Settings { properties, listener: Some(listener), jaas_file }.access(&self.protocol)
             }
             Err(file) => {
@@ -323,38 +354,14 @@ impl Secured {
     }
 }
 
-/// The JAAS file of the broker's JVM.
-pub fn jaas_file(config: &Config) -> Option<PathBuf> {
-    jaas_file_of(config, Role::Kafka)
-}
-
-fn jaas_file_of(config: &Config, role: Role) -> Option<PathBuf> {
-    let mut options = config.jvm(role).1.iter().rev();
-    let file = options.find_map(|option| option.text.strip_prefix(JAAS_FILE))?;
-    Some(file.trim_start_matches('=').into())
-}
-
 fn stamp(file: &Path) -> Stamp {
     fs::metadata(file).ok().and_then(|metadata| Some((metadata.modified().ok()?, metadata.len())))
 }
 
-/// The file of a store, for messages.
-fn store_name(settings: &StoreSettings) -> String {
-    match &settings.content {
-        StoreContent::File(file) => file.display().to_string(),
-        StoreContent::Pem(_) => "the PEM certificates in the properties".to_owned(),
-    }
-}
-
 /// The content of a store. Blocks.
-pub(crate) fn store(
+fn store(
     settings: &StoreSettings,
     read: &mut impl FnMut(&Path) -> Result<Vec<u8>, AccessError>,
 ) -> Result<Certificates, AccessError> {
-    let bytes = match &settings.content {
-        StoreContent::File(file) => read(file)?,
-        StoreContent::Pem(text) => text.clone().into_bytes(),
-    };
-    let content = keystore_cache::read(settings, bytes);
-    content.map_err(|problem| AccessError::Store { file: store_name(settings), problem: problem.to_string() })
+    keystore_cache::read(settings, settings.bytes(read)?).map_err(|problem| settings.error(problem))
 }

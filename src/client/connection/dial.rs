@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use crate::security::access::AccessError;
-use crate::security::tls;
+use crate::security::tls::{self, ClientCertificate};
 
 use super::resolver;
 
@@ -46,22 +46,21 @@ impl<T: AsyncRead + AsyncWrite + Debug + Send + Unpin> Stream for T {}
 #[derive(Debug)]
 pub struct Link {
     pub(crate) stream: Box<dyn Stream>,
-    /// kafka-node has a client certificate.
-    pub(crate) has_identity: bool,
+    pub(crate) certificate: ClientCertificate,
     /// The server closes the connection some time after this moment, because the login expires.
     pub(crate) renew_at: Option<Instant>,
 }
 
 impl From<TcpStream> for Link {
     fn from(stream: TcpStream) -> Link {
-        Link { stream: Box::new(stream), has_identity: false, renew_at: None }
+        Link { stream: Box::new(stream), certificate: ClientCertificate::Absent, renew_at: None }
     }
 }
 
 impl Link {
     /// Why the connection broke, if TLS is the cause.
     pub(crate) fn reason(&self, error: &io::Error) -> Option<NoConnection> {
-        tls::reason(error, self.has_identity).map(NoConnection::Access)
+        tls::reason(error, &self.certificate).map(NoConnection::Access)
     }
 
     pub(crate) fn is_outdated(&self) -> bool {

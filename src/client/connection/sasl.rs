@@ -38,12 +38,9 @@ pub(crate) async fn log_in(link: &mut Link, login: &LoginSettings) -> Result<Opt
     if let Some(offered) = offered(&reply, correlation).map_err(Failure::Invalid)? {
         return Err(AccessError::Mechanism { mechanism: mechanism.to_owned(), offered }.into());
     }
-    let user = match mechanism {
-        "PLAIN" => login.user.clone(),
-        // SCRAM separates its fields with these characters.
-        _ => login.user.replace('=', "=3D").replace(',', "=2C"),
-    };
-    let config = SASLConfig::with_credentials(None, user, login.password.clone()).map_err(|error| local(&error))?;
+    // rsasl escapes `=` and `,` in the name for SCRAM.
+    let config = SASLConfig::with_credentials(None, login.user.clone(), login.password.clone())
+        .map_err(|error| local(&error))?;
     let name = Mechname::parse(mechanism.as_bytes()).map_err(|error| local(&error))?;
     let session = SASLClient::new(config).start_suggested(&[name]);
     let mut session = session.map_err(|error| local(&error))?;

@@ -15,7 +15,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
 
 use crate::client::connection::connector::{Connector, Target};
 use crate::client::connection::dial::{Link, NoConnection};
@@ -31,6 +32,8 @@ const LIVENESS_CAP: i32 = 1024 * 1024;
 const IN_SYNC_CAP: i32 = 32 * 1024 * 1024;
 /// After a failed login or TLS handshake, wait this long before the next one. Brokers log each failure.
 const ACCESS_PAUSE: Duration = Duration::from_secs(30);
+/// How long a probe waits for its login, if the broker holds back a rejection for longer.
+const LOGIN_PATIENCE: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub struct BrokerProber {
@@ -42,6 +45,8 @@ pub struct BrokerProber {
     accepted: bool,
     /// When the last login or TLS handshake failed, and why.
     access_failure: Option<(Instant, AccessError)>,
+    /// The login that an earlier probe did not wait for. It ends with `None` if the broker never replies.
+    login: JoinSet<Option<Result<Link, Failure>>>,
     correlation: i32,
     /// The partitions (topic and index) whose ISR did not contain this broker at the last check.
     pub behind: Vec<(String, i32)>,
@@ -52,8 +57,18 @@ impl Connector {
     /// first probe.
     pub fn prober(&self, address: String, broker: BrokerId) -> BrokerProber {
         let connector = self.clone();
-        let (link, access_failure, behind) = (None, None, Vec::new());
-        BrokerProber { address, broker, connector, link, accepted: false, access_failure, correlation: 0, behind }
+        let (link, access_failure, login, behind) = (None, None, JoinSet::new(), Vec::new());
+        BrokerProber {
+            address,
+            broker,
+            connector,
+            link,
+            accepted: false,
+            access_failure,
+            login,
+            correlation: 0,
+            behind,
+        }
     }
 }
 
@@ -84,7 +99,7 @@ impl BrokerProber {
     /// one probe fail.
     pub async fn probe(&mut self, limit: Duration) -> BrokerOutcome {
         self.accepted = false;
-        match tokio::time::timeout(limit, self.liveness()).await {
+        match timeout(limit, self.liveness()).await {
             Err(_) => BrokerOutcome::TimedOut { accepts: self.accepted },
             Ok(Ok(parsed)) => BrokerOutcome::Responds {
                 lists_itself: parsed.lists_me,
@@ -98,7 +113,7 @@ impl BrokerProber {
 
     /// Whether the broker is in the ISR of all its partitions according to its own metadata, within `limit` in total.
     pub async fn in_sync(&mut self, limit: Duration) -> InSyncOutcome {
-        match tokio::time::timeout(limit, self.metadata(ALL_TOPICS, IN_SYNC_CAP)).await {
+        match timeout(limit, self.metadata(ALL_TOPICS, IN_SYNC_CAP)).await {
             Err(_) => InSyncOutcome::Unreadable(format!(
                 "the broker sent no complete reply within {} s; if this continues, see the broker's log",
                 limit.as_secs_f64()
@@ -122,7 +137,7 @@ impl BrokerProber {
         let mut link = self.link.take()?;
         let correlation = self.next_correlation();
         let request = request(DESCRIBE_LOG_DIRS, correlation, &ZERO_TOPICS.to_be_bytes());
-        let reply = tokio::time::timeout(limit, exchange(&mut link, &request, LIVENESS_CAP)).await.ok()?.ok()?;
+        let reply = timeout(limit, exchange(&mut link, &request, LIVENESS_CAP)).await.ok()?.ok()?;
         let directories = log_dirs(&reply, correlation).ok()?;
         self.link = Some(link);
         directories.map(|found| found.offline)
@@ -132,16 +147,45 @@ impl BrokerProber {
     /// reply. `replicas` is the number of visible ones. Uses the connection of the last successful probe.
     pub(crate) async fn hidden(&mut self, replicas: u32, limit: Duration) -> Option<Hidden> {
         let mut link = self.link.take()?;
-        let hidden = tokio::time::timeout(limit, hidden_on(&mut link, replicas)).await.ok()?.ok()?;
+        let hidden = timeout(limit, hidden_on(&mut link, replicas)).await.ok()?.ok()?;
         self.link = Some(link);
         hidden
     }
 
     async fn liveness(&mut self) -> Result<Metadata, Failure> {
+        if self.waits_for_login().await {
+            return self.responds_without_login().await;
+        }
         match self.metadata(ZERO_TOPICS, LIVENESS_CAP).await {
             Err(Failure::NoConnection(NoConnection::Access(_))) => self.responds_without_login().await,
             answer => answer,
         }
+    }
+
+    /// If the broker holds back the rejection of a login, silence during a login says nothing about its health. So the
+    /// login runs beside the probes. Returns whether it still runs.
+    async fn waits_for_login(&mut self) -> bool {
+        let Some(delay) = self.connector.rejection_delay().filter(|delay| *delay > LOGIN_PATIENCE) else {
+            return false;
+        };
+        if self.is_connected() || self.access_failure.as_ref().is_some_and(|(at, _)| at.elapsed() < ACCESS_PAUSE) {
+            return false;
+        }
+        if self.login.is_empty() {
+            let (connector, address) = (self.connector.clone(), self.address.clone());
+            let limit = delay.saturating_add(ACCESS_PAUSE);
+            self.login.spawn(async move { timeout(limit, connector.connect(&address, Target::Own)).await.ok() });
+        }
+        let Ok(Some(Ok(Some(ended)))) = timeout(LOGIN_PATIENCE, self.login.join_next()).await else { return true };
+        match ended {
+            Ok(link) => (self.link, self.access_failure) = (Some(link), None),
+            Err(Failure::NoConnection(NoConnection::Access(error))) => {
+                self.access_failure = Some((Instant::now(), error))
+            }
+            // The probe's own connection reports any other failure.
+            Err(_) => {}
+        }
+        false
     }
 
     /// Whether the broker replies to ApiVersions, for which it requires no login. Without Metadata it is unknown
@@ -474,6 +518,37 @@ mod tests {
             let reply = [&(bytes.len() as i32 + 4).to_be_bytes()[..], &ASKED.to_be_bytes(), &bytes].concat();
             prop_assert_eq!(is_whole(&reply, 1 << 20), Ok(true));
             let _ = (metadata(&reply, ASKED, 1), versions(&reply, ASKED, 3));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_broker_that_holds_back_the_rejection_of_a_login_responds() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("its address").to_string();
+        // Replies only to ApiVersions.
+        let mut broker = JoinSet::new();
+        broker.spawn(async move {
+            let mut open = Vec::new();
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut head = [0; 12];
+                if stream.read_exact(&mut head).await.is_ok() && head[4..6] == API_VERSIONS.0.to_be_bytes() {
+                    let _ = stream.write_all(&[&VERSIONS[..4], &head[8..], &VERSIONS[8..]].concat()).await;
+                }
+                open.push(stream);
+            }
+        });
+        let properties = [
+            ("connection.failed.authentication.delay.ms", "600000"),
+            ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
+            ("plain.sasl.jaas.config", "a.B required username=a password=b;"),
+        ];
+        let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        let mut prober = Connector::with_properties("SASL_PLAINTEXT", properties).prober(address, BrokerId(1));
+        for _ in 0..2 {
+            let outcome = prober.probe(Duration::from_secs(20)).await;
+            assert_eq!(outcome, BrokerOutcome::Responds { lists_itself: true, controller: None });
         }
     }
 }

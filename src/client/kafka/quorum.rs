@@ -271,7 +271,7 @@ pub fn answers(outcomes: &[(i32, ControllerOutcome)]) -> Vec<QuorumAnswer> {
         ControllerOutcome::Follows if follows(*id) => QuorumAnswer::Serving(QuorumRole::Follower),
         ControllerOutcome::Leads(_) | ControllerOutcome::Follows => QuorumAnswer::NotServing,
         // It must not count as hung: a restart would not give kafka-node access.
-        ControllerOutcome::NoAccess(_) => QuorumAnswer::NotServing,
+        ControllerOutcome::NoAccess(reason) => QuorumAnswer::NoAccess(reason.clone()),
         ControllerOutcome::Refused => QuorumAnswer::Refused,
         ControllerOutcome::TimedOut => QuorumAnswer::TimedOut,
         ControllerOutcome::Invalid(reason) => QuorumAnswer::Invalid(reason.clone()),
@@ -506,7 +506,7 @@ mod tests {
     #[test]
     fn a_controller_that_denies_access_does_not_count_as_hung() {
         let denied = parse_quorum(&[0, 0, 0, 9, 0, 0, 0, 1, 0, 0, 31, 1, 0]).expect("a valid reply");
-        assert_eq!(answers(&[(1001, denied)]), [QuorumAnswer::NotServing]);
+        assert!(matches!(answers(&[(1001, denied)])[..], [QuorumAnswer::NoAccess(_)]));
     }
 
     #[test]

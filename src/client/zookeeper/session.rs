@@ -14,7 +14,6 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::future::Future;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -25,11 +24,11 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 use zookeeper_client::{Client, Error as ClientError, SaslOptions, SessionState};
 
-use crate::client::connection::connector::{Connector, jaas_file};
+use crate::client::connection::connector::Connector;
 use crate::config::{Config, Ensemble, Server};
 use crate::model::{BrokerId, RegistrationOutcome, Role, SessionId};
 use crate::security::file::read_file;
-use crate::security::jaas;
+use crate::security::jaas::JaasFile;
 
 use super::tunnels::Tunnels;
 use super::znode::{PERSISTENT, protect};
@@ -56,7 +55,7 @@ pub struct ZooKeeperSession {
     /// Locked while a session is opened, but not during requests.
     client: Mutex<Option<OpenSession>>,
     /// The JAAS file of the broker, which has the login for ZooKeeper.
-    jaas_file: Option<PathBuf>,
+    jaas_file: Option<JaasFile>,
     /// Kafka protects its znodes with ACLs (`zookeeper.set.acl`).
     has_acls: bool,
     /// The session belongs to Kafka's own ZooKeeper user.
@@ -158,7 +157,7 @@ impl ZooKeeperSession {
         let acls = broker.and_then(|node| node.properties.iter().find(|property| property.key == "zookeeper.set.acl"));
         ZooKeeperSession {
             tls,
-            jaas_file: jaas_file(config),
+            jaas_file: JaasFile::of(config, Role::Kafka),
             has_acls: acls.is_some_and(|property| property.value.trim().eq_ignore_ascii_case("true")),
             ..ZooKeeperSession::with(servers, chroot.clone())
         }
@@ -192,10 +191,11 @@ impl ZooKeeperSession {
 
     /// The login in the section `Client` of the broker's JAAS file. A server without SASL ignores it.
     async fn login(&self) -> Option<SaslOptions> {
-        let file = self.jaas_file.clone()?;
-        let text = spawn_blocking(move || read_file(&file)).await.ok()?.ok()?;
-        let mut login = jaas::section(&String::from_utf8_lossy(&text), "Client")?;
-        Some(SaslOptions::digest_md5(login.remove("username")?, login.remove("password")?).into())
+        let file = self.jaas_file.as_ref()?;
+        let path = file.path.clone();
+        let text = spawn_blocking(move || read_file(&path)).await.ok()?.ok()?;
+        let (user, password) = file.login(&String::from_utf8_lossy(&text), &["Client"], "DIGEST-MD5")?;
+        Some(SaslOptions::digest_md5(user, password).into())
     }
 
     /// `host:port` of each server.
@@ -265,8 +265,14 @@ impl ZooKeeperSession {
 
     /// Whether both sessions connect to the same servers in the same way.
     pub fn is_like(&self, other: &ZooKeeperSession) -> bool {
-        (&self.servers, &self.chroot, &self.jaas_file, self.has_acls, self.tls.is_some())
-            == (&other.servers, &other.chroot, &other.jaas_file, other.has_acls, other.tls.is_some())
+        (&self.servers, &self.chroot, self.jaas_file.as_ref().map(|it| &it.path), self.has_acls, self.tls.is_some())
+            == (
+                &other.servers,
+                &other.chroot,
+                other.jaas_file.as_ref().map(|it| &it.path),
+                other.has_acls,
+                other.tls.is_some(),
+            )
     }
 
     /// Whether the cluster has at least one topic.

@@ -212,7 +212,7 @@ async fn controllers(config: &Config, limit: Duration) -> Vec<MemberSeen> {
 fn state(outcome: &QuorumAnswer, zxid: Option<u64>) -> MemberState {
     match outcome {
         QuorumAnswer::Serving(role) => MemberState::Serving { role: *role, zxid },
-        QuorumAnswer::NotServing | QuorumAnswer::NotVoter => MemberState::NotServing,
+        QuorumAnswer::NotServing | QuorumAnswer::NotVoter | QuorumAnswer::NoAccess(_) => MemberState::NotServing,
         QuorumAnswer::Refused | QuorumAnswer::TimedOut | QuorumAnswer::Invalid(_) => MemberState::Silent,
     }
 }

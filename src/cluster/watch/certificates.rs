@@ -4,10 +4,13 @@
 //! Kafka reads a key store again when `ssl.keystore.location` of the listener is set to the same path. The reply proves
 //! nothing, because Kafka 4.4 reports no error for a store that it cannot load. So kafka-node examines the store first,
 //! and a handshake shows the result. The broker also saves the setting, which would override its configuration file at
-//! the next start, so it is deleted at once.
+//! the next start, so it is deleted at once. A setting that was there before is the operator's, and stays.
+//!
+//! The stores for TLS with ZooKeeper are only examined: they are read at a start.
 //!
 //! Effects: reads stores; TLS handshakes with the broker, and changes to its configuration; the clock.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,16 +19,18 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
-use crate::client::connection::connector::{Connector, Target, store};
+use crate::client::connection::connector::{Connector, Target};
 use crate::client::connection::dial;
-use crate::client::connection::wire::{error_code, exchange, request, text};
+use crate::client::connection::wire::{Failure, error_code, exchange, request, text};
 use crate::client::kafka::quorum::{self, Controller};
 use crate::config::{Config, Endpoint, Listener, pairs};
 use crate::machine::deadline::Deadline;
+use crate::machine::host::{self, HostRoot};
 use crate::model::{BrokerId, Fields, Role};
-use crate::security::access::{AccessError, Settings, StoreContent};
+use crate::security::access::{AccessError, Settings, StoreContent, StoreSettings};
 use crate::security::file::read_file;
 use crate::security::keystore::Identity;
+use crate::security::listener_stores::{Harm, ListenerStores, Verdict};
 use crate::security::providers::resolved;
 use crate::security::tls;
 
@@ -41,6 +46,26 @@ const ALTER_CONFIGS: (i16, i16) = (44, 0);
 const BROKER: i8 = 4;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
+/// The dynamic settings of a listener that say which certificate it serves. The first names the file.
+const STORE_KEYS: [&str; 5] = [
+    "ssl.keystore.location",
+    "ssl.keystore.password",
+    "ssl.key.password",
+    "ssl.keystore.key",
+    "ssl.keystore.certificate.chain",
+];
+/// Brokers support it, and controllers since Kafka 3.7.
+const DESCRIBE_CONFIGS: (i16, i16) = (32, 1);
+/// DescribeConfigs: the source of a value is a dynamic setting of this one broker.
+const DYNAMIC: u8 = 2;
+/// The limit for the query of these settings during an examination.
+const DESCRIBE: Duration = Duration::from_secs(1);
+/// The stores for TLS with ZooKeeper: the service, a name for messages and metrics, and the prefix of the properties.
+const ZOOKEEPER_STORES: [(Role, &str, &str); 3] = [
+    (Role::ZooKeeper, "zookeeper-server", "ssl.keyStore"),
+    (Role::ZooKeeper, "zookeeper-quorum", "ssl.quorum.keyStore"),
+    (Role::Kafka, "zookeeper-client", "zookeeper.ssl.keystore"),
+];
 const CAP: i32 = 64 * 1024;
 
 /// The certificate of one listener.
@@ -55,27 +80,48 @@ pub struct ListenerCertificate {
     pub expires: Option<i64>,
     /// Why other nodes or clients would reject the certificate in the store, or why the store cannot be read.
     pub problem: Option<AccessError>,
+    pub harm: Harm,
     /// Whether the broker serves the certificate in the store; `None` if the broker does not respond.
     pub is_served: Option<bool>,
+    pub source: StoreSource,
     /// The certificate in the store.
     leaf: Option<CertificateDer<'static>>,
 }
 
+/// What names the key store of a certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreSource {
+    Configuration,
+    /// A dynamic setting of the operator overrides the configuration.
+    Dynamic,
+    /// As `Dynamic`, but with a password or a key, which Kafka does not reveal. Only the served certificate is known.
+    DynamicSecret,
+    /// The configuration of TLS with ZooKeeper. A new certificate needs a restart.
+    ForZooKeeper,
+}
+
+/// The dynamic settings among [`STORE_KEYS`], with their full names. The value of a secret is empty.
+type DynamicSettings = BTreeMap<String, String>;
+
 impl ListenerCertificate {
     /// The service, for messages.
     pub fn service(&self) -> &'static str {
-        if self.role == Role::Controller { "controller" } else { "broker" }
+        match self.role {
+            Role::Controller => "controller",
+            Role::Kafka => "broker",
+            Role::ZooKeeper => "ZooKeeper server",
+        }
     }
 
     /// Whether the broker can work with the certificate. One without the advertised name may be intended: clients can
     /// turn the check of names off.
     pub fn is_usable(&self) -> bool {
-        matches!(self.problem, None | Some(AccessError::WrongName { .. }))
+        matches!(self.problem, None | Some(AccessError::WrongName { .. } | AccessError::Unsupported(_)))
     }
 
-    /// The stable code of the problem, for `check` and the metrics.
+    /// The stable code of the problem, for `check` and the metrics. A limit of kafka-node is no problem of Kafka.
     pub fn code(&self) -> Option<&'static str> {
-        match &self.problem {
+        match self.problem.as_ref().filter(|it| !it.is_limit()) {
             None if self.is_served == Some(false) => Some("certificate-not-loaded"),
             None => None,
             Some(AccessError::Expired) => Some("certificate-expired"),
@@ -87,26 +133,102 @@ impl ListenerCertificate {
 }
 
 /// What the examination of a listener needs from the configuration.
+#[derive(Clone)]
 struct ListenerSettings {
+    config: Config,
     role: Role,
     listener: Listener,
     properties: Vec<(String, String)>,
 }
 
-/// The certificates of all listeners with TLS whose key store is a file.
+/// The certificates of all listeners with TLS, and those for TLS with ZooKeeper.
 pub async fn examine(config: &Config) -> Vec<ListenerCertificate> {
-    let node = config.this_node();
     let mut certificates = Vec::new();
     for (role, listener) in tls_listeners(config) {
         let address = listener.bind.on_this_machine().to_string();
-        let properties = if role == Role::Controller { &node.member_properties } else { &node.properties };
-        let of_listener = ListenerSettings { role, listener, properties: pairs(properties) };
-        let Ok(Some((mut certificate, identity))) = spawn_blocking(move || of_listener.read()).await else { continue };
+        let of_listener = ListenerSettings::of(config, role, listener);
+        let Some((mut certificate, identity)) = of_listener.clone().read(None).await else { continue };
         let served = served(&address, identity.as_ref()).await;
+        // The store may have several keys, or a dynamic setting may name another store.
+        if let Some(served) = served.as_ref().filter(|served| certificate.leaf.as_ref() != Some(served)) {
+            certificate = of_listener.clone().read(Some(served.clone())).await.map_or(certificate, |(it, _)| it);
+            if let Ok(dynamic) = dynamic_settings(config, role, &certificate.listener, DESCRIBE).await {
+                certificate = overridden(certificate, of_listener, dynamic, served).await;
+            }
+        }
         certificate.is_served = certificate.leaf.as_ref().zip(served).map(|(in_store, served)| *in_store == served);
         certificates.push(certificate);
     }
+    for store in zookeeper_stores(config) {
+        let found = store.read(None).await;
+        certificates.extend(found.map(|(it, _)| ListenerCertificate { source: StoreSource::ForZooKeeper, ..it }));
+    }
     certificates
+}
+
+/// The certificate that counts instead of the `configured` one, if the listener has `dynamic` settings.
+async fn overridden(
+    configured: ListenerCertificate,
+    mut of_listener: ListenerSettings,
+    dynamic: DynamicSettings,
+    served: &CertificateDer<'static>,
+) -> ListenerCertificate {
+    let location = dynamic.get(&listener_key(&configured.listener, STORE_KEYS[0])).cloned();
+    match (dynamic.len(), location) {
+        (0, _) => configured,
+        (1, Some(_)) => {
+            of_listener.properties.extend(dynamic);
+            let named = of_listener.read(Some(served.clone())).await.map_or(configured, |(named, _)| named);
+            ListenerCertificate { source: StoreSource::Dynamic, ..named }
+        }
+        (_, location) => {
+            let expires = tls::expiry(served);
+            let is_expired = expires.is_some_and(|at| at < UnixTime::now().as_secs().cast_signed());
+            ListenerCertificate {
+                file: location.unwrap_or_else(|| "the dynamic settings".to_owned()),
+                expires,
+                problem: is_expired.then_some(AccessError::Expired),
+                harm: Harm::Unproven,
+                source: StoreSource::DynamicSecret,
+                leaf: Some(served.clone()),
+                ..configured
+            }
+        }
+    }
+}
+
+/// The key stores of this node for TLS with ZooKeeper, in the form of a listener's properties. Names and authorities
+/// are not judged.
+fn zookeeper_stores(config: &Config) -> Vec<ListenerSettings> {
+    let node = config.this_node();
+    let store = |(role, name, prefix): (Role, &str, &str)| {
+        let mut properties = pairs(if role == Role::Kafka { &node.properties } else { &node.member_properties });
+        let find =
+            |key: &str| properties.iter().rfind(|(name, _)| *name == format!("{prefix}.{key}")).map(|it| it.1.clone());
+        // ZooKeeper may read the password from a file of its own.
+        let is_known = config.uses_zookeeper() && node.roles.has(role) && find("passwordPath").is_none();
+        let own = [
+            ("ssl.keystore.location", find("location").filter(|_| is_known)?),
+            ("ssl.keystore.password", find("password").unwrap_or_default()),
+            // Kafka's rules for the type of a store do not hold for ZooKeeper.
+            ("ssl.keystore.type", "any".to_owned()),
+            ("ssl.endpoint.identification.algorithm", String::new()),
+        ];
+        properties.retain(|(key, _)| key.starts_with("config.providers"));
+        properties.extend(own.map(|(key, value)| (key.to_owned(), value)));
+        let bind = Endpoint { host: node.address.clone(), port: 0 };
+        let listener = Listener {
+            name: name.to_owned(),
+            protocol: "SSL".to_owned(),
+            advertised: bind.clone(),
+            bind,
+            between_brokers: false,
+            for_kafka_node: false,
+            is_loopback: false,
+        };
+        Some(ListenerSettings { config: config.clone(), role, listener, properties })
+    };
+    ZOOKEEPER_STORES.into_iter().filter_map(store).collect()
 }
 
 /// The listeners with TLS on this node. Their names are unique.
@@ -133,46 +255,47 @@ pub(crate) fn tls_listeners(config: &Config) -> Vec<(Role, Listener)> {
 }
 
 impl ListenerSettings {
-    /// `None` if the listener has no key store in a file. Blocks.
-    fn read(&self) -> Option<(ListenerCertificate, Option<Identity>)> {
-        let properties = resolved(&self.properties, &mut read_file);
-        let settings = Settings { properties: &properties, listener: Some(&self.listener.name), jaas_file: None };
-        let key_store = settings.store("keystore").ok()??;
-        let StoreContent::File(path) = &key_store.content else { return None };
-        let file = path.display().to_string();
-        let identity = store(&key_store, &mut read_file).and_then(|store| {
-            let problem = "the key store has no private key".to_owned();
-            store.identity.ok_or_else(|| AccessError::Store { file: file.clone(), problem })
-        });
-        let mut certificate = ListenerCertificate {
-            role: self.role,
-            listener: self.listener.name.clone(),
-            file: file.clone(),
-            expires: None,
-            problem: None,
+    fn of(config: &Config, role: Role, listener: Listener) -> ListenerSettings {
+        let node = config.this_node();
+        let properties = if role == Role::Controller { &node.member_properties } else { &node.properties };
+        ListenerSettings { config: config.clone(), role, listener, properties: pairs(properties) }
+    }
+
+    /// `None` if the listener has no key store.
+    async fn read(self, served: Option<CertificateDer<'static>>) -> Option<(ListenerCertificate, Option<Identity>)> {
+        let (role, listener) = (self.role, self.listener.name.clone());
+        let judged = spawn_blocking(move || self.judge(served.as_ref())).await;
+        let (Verdict { identity, problem, harm }, key_store) = judged.ok()?;
+        let (key_store, leaf) = (key_store?, identity.as_ref().and_then(|it| it.chain.first()));
+        let certificate = ListenerCertificate {
+            role,
+            listener,
+            file: key_store.name(),
+            expires: leaf.and_then(tls::expiry),
+            problem,
+            harm,
             is_served: None,
-            leaf: None,
+            source: StoreSource::Configuration,
+            // Only a file can be loaded again.
+            leaf: leaf.filter(|_| matches!(key_store.content, StoreContent::File(_))).cloned(),
         };
-        match &identity {
-            Err(error) => certificate.problem = Some(error.clone()),
-            Ok(identity) => {
-                certificate.leaf = identity.chain.first().cloned();
-                certificate.expires = certificate.leaf.as_ref().and_then(tls::expiry);
-                let checks_names = settings.checks_names().unwrap_or(true);
-                let host = Some(self.listener.advertised.host.trim_matches(['[', ']'])).filter(|_| checks_names);
-                let trusted = trusted(&settings);
-                certificate.problem = tls::judge(identity, &trusted, host, UnixTime::now()).err();
-            }
-        }
-        Some((certificate, identity.ok()))
+        Some((certificate, identity))
+    }
+
+    /// The verdict on the stores, and the key store. Blocks.
+    fn judge(&self, served: Option<&CertificateDer<'_>>) -> (Verdict, Option<StoreSettings>) {
+        let (role, listener) = (self.role, &self.listener);
+        let properties = resolved(&self.properties, &mut read_file);
+        let settings = &Settings { properties: &properties, listener: Some(&listener.name), jaas_file: None };
+        let java = &|| host::facts(&self.config, &HostRoot::machine()).ok().map(|facts| facts.java.major);
+        let stores = ListenerStores { role, listener, settings, read: &read_file, java, now: UnixTime::now() };
+        (stores.judge(served), settings.store("keystore").ok().flatten())
     }
 }
 
-/// The certificates in the listener's trust store. Empty if there is none: a listener for clients without certificates
-/// needs none.
-fn trusted(settings: &Settings<'_>) -> Vec<CertificateDer<'static>> {
-    let trust = settings.store("truststore").ok().flatten().filter(|it| matches!(it.content, StoreContent::File(_)));
-    trust.and_then(|trust| store(&trust, &mut read_file).ok()).unwrap_or_default().trusted
+/// The verdict on the configured stores of a listener. Blocks.
+pub(super) fn judge_stores(config: &Config, role: Role, listener: &Listener) -> Verdict {
+    ListenerSettings::of(config, role, listener.clone()).judge(None).0
 }
 
 /// The certificate that the broker serves at this address. With an `identity` the handshake also succeeds if the broker
@@ -202,14 +325,28 @@ pub async fn reload(config: &Config, certificate: &ListenerCertificate) -> Resul
     let found = tls_listeners(config).into_iter().find(|(_, it)| it.name == certificate.listener);
     let ((role, listener), service) =
         (found.ok_or("the configuration has no TLS listener with this name")?, certificate.service());
-    let key = format!("listener.name.{}.ssl.keystore.location", listener.name.to_ascii_lowercase());
+    let key = listener_key(&listener.name, STORE_KEYS[0]);
+    let before = dynamic_settings(config, role, &listener.name, RELOAD).await.map_err(|error| {
+        format!(
+            "kafka-node cannot tell whether a dynamic setting names another key store: {error}; restart the {service}"
+        )
+    })?;
+    let is_other = |(name, value): (&String, &String)| *name != key || *value != certificate.file;
+    if let Some((name, _)) = before.iter().find(|setting| is_other(*setting)) {
+        return Err(format!(
+            "the dynamic setting {name} overrides the configuration, so kafka-node loads nothing; renew the certificate with kafka-configs.sh"
+        ));
+    }
     let set = alter(config, role, &key, Some(&certificate.file)).await;
     let loaded = match &set {
         Ok(()) => has_loaded(&listener, certificate).await,
         Err(_) => false,
     };
+    // The operator may have made a setting meanwhile.
+    let now = dynamic_settings(config, role, &listener.name, RELOAD).await.unwrap_or_default();
+    let is_own = before.is_empty() && !now.iter().any(is_other);
     // Also after an error: Kafka may have saved the setting nevertheless.
-    let deleted = alter(config, role, &key, None).await;
+    let deleted = if is_own { alter(config, role, &key, None).await } else { Ok(()) };
     match (set, loaded, deleted) {
         (Err(error), ..) => {
             Err(format!("the {service} could not switch to the new certificate: {error}; restart the {service}"))
@@ -248,15 +385,7 @@ async fn alter(config: &Config, role: Role, key: &str, value: Option<&str>) -> R
             let controllers = Controller::all(config);
             quorum::leading(&controllers, RELOAD / 2).await?.send(&request(BrokerId(node.controller))).await
         } else {
-            let address = node
-                .client_listener()
-                .ok_or("the broker has no listener on which kafka-node can request the reload")?
-                .bind
-                .on_this_machine()
-                .to_string();
-            let mut link =
-                Connector::of(config).connect(&address, Target::Own).await.map_err(|error| error.to_string())?;
-            exchange(&mut link, &request(node.broker), CAP).await
+            send_to_broker(config, &request(node.broker)).await
         };
         refusal(&reply.map_err(|error| error.to_string())?)
     };
@@ -265,6 +394,62 @@ async fn alter(config: &Config, role: Role, key: &str, value: Option<&str>) -> R
         Ok(Ok(Some(refusal)) | Err(refusal)) => Err(refusal),
         Err(_) => Err("Kafka did not respond in time to the change of ssl.keystore.location".to_owned()),
     }
+}
+
+async fn send_to_broker(config: &Config, request: &[u8]) -> Result<Vec<u8>, Failure> {
+    let listener = config.this_node().client_listener();
+    let listener = listener.ok_or(Failure::Broken("the broker has no listener that kafka-node can use"))?;
+    let mut link = Connector::of(config).connect(&listener.bind.on_this_machine().to_string(), Target::Own).await?;
+    exchange(&mut link, request, CAP).await
+}
+
+fn listener_key(listener: &str, key: &str) -> String {
+    format!("listener.name.{}.{key}", listener.to_ascii_lowercase())
+}
+
+/// Asks this node's broker or controller for the dynamic settings of a listener's key store.
+async fn dynamic_settings(
+    config: &Config,
+    role: Role,
+    listener: &str,
+    limit: Duration,
+) -> Result<DynamicSettings, String> {
+    let node = config.this_node();
+    let request = |id: BrokerId| {
+        let resource = [&1_i32.to_be_bytes()[..], &BROKER.to_be_bytes(), &text(id.to_string())].concat();
+        let keys = STORE_KEYS.map(|key| text(listener_key(listener, key))).concat();
+        request(DESCRIBE_CONFIGS, 1, &[&resource[..], &(STORE_KEYS.len() as i32).to_be_bytes(), &keys, &[0]].concat())
+    };
+    let reply = async {
+        match Controller::all(config).into_iter().find(|it| role == Role::Controller && it.id == node.controller) {
+            Some(own) => own.send(&request(BrokerId(node.controller))).await,
+            None => send_to_broker(config, &request(node.broker)).await,
+        }
+    };
+    let reply = timeout(limit, reply).await.map_err(|_| "Kafka did not respond in time to DescribeConfigs")?;
+    dynamic_in(&reply.map_err(|error| error.to_string())?)
+}
+
+/// The dynamic settings in a complete reply to DescribeConfigs for one broker, without synonyms.
+fn dynamic_in(reply: &[u8]) -> Result<DynamicSettings, String> {
+    let mut fields = Fields::of(reply, 1)?;
+    fields.int("the throttle time")?;
+    fields.count("the list of resources")?;
+    match fields.short("the error code")? {
+        0 => fields.text("the error message")?,
+        code => return Err(format!("Kafka replied to DescribeConfigs with {}", error_code(code))),
+    };
+    fields.take::<1>("the type of the resource")?;
+    fields.text("the name of the resource")?;
+    let mut dynamic = DynamicSettings::new();
+    for _ in 0..fields.count("the list of properties")? {
+        let name = String::from_utf8_lossy(fields.text("the name of a property")?).into_owned();
+        let value = String::from_utf8_lossy(fields.text("the value of a property")?).into_owned();
+        let [_read_only, source, _sensitive] = fields.take("the source of a property")?;
+        fields.count("the list of synonyms")?;
+        dynamic.extend((source == DYNAMIC).then_some((name, value)));
+    }
+    Ok(dynamic)
 }
 
 /// The body of a request that changes one setting of one broker.
@@ -314,5 +499,23 @@ mod tests {
                 .to_owned();
         assert_eq!(refusal(&reply(42, "bad store")), Ok(Some(expected)));
         assert!(refusal(&reply(0, "")[..15]).is_err());
+    }
+
+    fn with_properties(tables: &str) -> Config {
+        let text = format!("[[node]]\nname = \"kafkanode1\"\nid = 1\n{tables}");
+        crate::config::read(&[("test".to_owned(), text)], Some("kafkanode1"), &[]).expect("a configuration")
+    }
+
+    #[tokio::test]
+    async fn the_stores_for_zookeeper_are_examined() {
+        let store = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stores/own.pem");
+        let config = with_properties(&format!(
+            "[zookeeper.properties]\nssl.quorum.keyStore.location = '{store}'\n\
+             [kafka.properties]\nzookeeper.ssl.keystore.location = '/missing'\n"
+        ));
+        let seen = examine(&config).await;
+        assert!(seen.iter().all(|it| it.source == StoreSource::ForZooKeeper && it.is_served.is_none()), "{seen:?}");
+        let seen: Vec<_> = seen.iter().map(|it| (it.listener.as_str(), it.expires.is_some())).collect();
+        assert_eq!(seen, [("zookeeper-quorum", true), ("zookeeper-client", false)]);
     }
 }

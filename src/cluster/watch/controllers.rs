@@ -141,14 +141,26 @@ impl Controllers {
                         "the broker no longer receives metadata, according to the active controller ({leader}): check the network to the \
                          controllers, or restart this node"
                     ),
-                    None => {
+                    None => self.missing_access().await.unwrap_or_else(|| {
                         "no controller is active, so it is unknown whether the broker has current metadata; check the quorum with kafka-node status --cluster".to_owned()
-                    }
+                    }),
                 };
                 return InSyncOutcome::Unreadable(reason);
             }
             sleep(CHECK_PAUSE).await;
         }
+    }
+
+    /// Why kafka-node has no access to a controller. Asks only those again that have refused it before.
+    async fn missing_access(&self) -> Option<String> {
+        let refused = self.no_access.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let outcomes = self.ask(OTHERS_LIMIT, |id| refused.contains_key(&id)).await;
+        outcomes.into_iter().find_map(|(id, outcome)| match outcome {
+            ControllerOutcome::NoAccess(reason) => {
+                Some(format!("kafka-node has no access to controller {id}: {reason}"))
+            }
+            _ => None,
+        })
     }
 
     /// This node's broker, registered with this epoch, has exited. Fences it, so that other brokers take over its

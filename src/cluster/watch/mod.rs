@@ -1,9 +1,12 @@
 //! What a supervisor asks regularly: whether its JVMs respond and are in sync, whether other machines are alive, and
-//! when certificates expire.
+//! when certificates expire; and before a start, whether it would lose data.
 
 pub mod certificates;
 pub(crate) mod controllers;
+pub(crate) mod empty_member;
 pub(crate) mod isr;
 pub mod liveness;
+pub mod logins;
 pub mod next_start;
 pub(crate) mod peer_machine;
+pub mod removed_directories;

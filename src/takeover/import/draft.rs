@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::config::{CONTROLLERS, is_secret, keys, masked, node_keys};
+use crate::config::{CONTROLLERS, HIDDEN, keys, masked, may_show, may_show_variable, node_keys};
 use crate::model::Role;
 
 /// One `[[node]]` table.
@@ -97,10 +97,13 @@ impl Draft {
         all
     }
 
-    /// Whether the text contains secrets, such as passwords.
-    pub fn has_secrets(&self) -> bool {
-        let reveals_secret = |text: &str| is_secret(text) && text.contains('=') || masked(text) != text;
-        self.toml("").lines().any(|line| reveals_secret(&line.replace("\" = \"", "=").replace('"', "")))
+    /// The draft for printing, with secrets hidden.
+    pub fn shown(&self) -> Draft {
+        let node = |node: &DraftNode| serde_json::from_value(shown_value("", "", &json!(node))).unwrap_or_default();
+        let table = |(name, keys): (&String, &Map<String, Value>)| {
+            (name.clone(), keys.iter().map(|(key, value)| (key.clone(), shown_value(key, "", value))).collect())
+        };
+        Draft { node: self.node.iter().map(node).collect(), tables: self.tables.iter().map(table).collect() }
     }
 
     /// Renders the file. `source_nodes` names the nodes from which the settings were imported.
@@ -142,6 +145,25 @@ impl Draft {
     }
 }
 
+/// The value of the key `key` for printing, with secrets hidden. `entry` is the name of a property or a variable in it.
+pub(super) fn shown_value(key: &str, entry: &str, value: &Value) -> Value {
+    match value {
+        Value::Object(entries) => {
+            let shown = |name: &str, value| match key {
+                // A table of the file, or such a table under one node.
+                key if key.is_empty() || !node_keys(key).is_empty() => shown_value(name, "", value),
+                key => shown_value(key, name, value),
+            };
+            Value::Object(entries.iter().map(|(name, value)| (name.clone(), shown(name, value))).collect())
+        }
+        Value::Array(items) => items.iter().map(|item| shown_value(key, entry, item)).collect(),
+        Value::String(text) if key.ends_with("jvm_options") => json!(masked(text)),
+        Value::String(text) if key.ends_with("environment") && !may_show_variable(entry, text) => json!(HIDDEN),
+        Value::String(text) if key.ends_with("properties") && !may_show(entry, text) => json!(HIDDEN),
+        value => value.clone(),
+    }
+}
+
 const HEAD: &str = "# Taken over from ";
 const BY: &str = " by kafka-node import";
 
@@ -174,4 +196,19 @@ fn dotted(path: &str, value: &Value) -> String {
     let is_bare = |key: &str| key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     let name = |key: &String| if is_bare(key) { key.clone() } else { json!(key).to_string() };
     table.iter().map(|(key, value)| dotted(&format!("{path}.{}", name(key)), value)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_secrets_of_one_node_are_hidden() {
+        let mut node = DraftNode::default();
+        node.set(&["controller", "properties", "ssl.key.password"], json!("hunter2"));
+        node.set(&["kafka", "environment", "VAULT"], json!("hunter2"));
+        node.set(&["kafka", "heap"], json!("4g"));
+        let shown = Draft { node: vec![node], ..Draft::default() }.shown().toml("");
+        assert!(!shown.contains("hunter2") && shown.matches(HIDDEN).count() == 2 && shown.contains("4g"), "{shown}");
+    }
 }

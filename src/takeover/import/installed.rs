@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::checks::unit_lines;
-use crate::config::masked;
+use crate::config::masked_line;
 use crate::model::Role;
 use crate::takeover::command::{Jvm, ServiceManager};
 use crate::takeover::tree::{below, followed, read_text};
@@ -71,7 +71,7 @@ pub(super) fn installed(root: &Path, given: &[PathBuf], running: &[Jvm]) -> Inst
                 continue;
             }
             Starts::Service(_) => "only as an instance, but no instance is enabled".to_owned(),
-            Starts::Unclear(command) => masked(&command),
+            Starts::Unclear(command) => masked_line(&command),
             Starts::Other if !given.is_empty() => "neither ZooKeeper nor Kafka".to_owned(),
             Starts::Other => continue,
         };
@@ -222,7 +222,7 @@ fn other_starters(root: &Path, units: &BTreeMap<String, PathBuf>) -> Vec<Unclear
             // If a unit and an init script have the same name, systemd uses the unit.
             if let Some(line) = line.filter(|_| !units.contains_key(&format!("{name}.service"))) {
                 let what = format!("/{place}/{name}").trim_end_matches('/').to_owned();
-                found.push(Unclear { role: role(&name, line), what: format!("{what} starts {}", masked(line.trim())) });
+                found.push(Unclear { role: role(&name, line), what: format!("{what} starts {}", masked_line(line)) });
             }
         }
     }

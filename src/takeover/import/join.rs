@@ -13,7 +13,7 @@ use crate::model::Role;
 
 use super::broker::replaced;
 use super::controller::NOW_EFFECTIVE;
-use super::draft::{Draft, DraftNode, whose};
+use super::draft::{Draft, DraftNode, shown_value, whose};
 use super::{FileContent, Imported, Note, NoteKind, shown};
 
 /// Table and key; and the name of the entry if the key is a nested table, such as `[kafka.properties]`.
@@ -162,7 +162,10 @@ pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
                 let each = needing.iter().map(|source| {
                     format!(
                         "{} in {}",
-                        source.settings.get(path).map_or("not set".to_owned(), Value::to_string),
+                        source
+                            .settings
+                            .get(path)
+                            .map_or("not set".to_owned(), |it| shown_value(key, line, it).to_string()),
                         source.file
                     )
                 });

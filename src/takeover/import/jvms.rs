@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::config::masked_command;
+use crate::config::{masked_command, masked_variable};
 use crate::model::{HeapOption, Role, jvm_size, parse_size};
 use crate::plan::properties::parse;
 use crate::takeover::command::{Jvm, ServiceManager, absolute};
@@ -16,7 +16,7 @@ use crate::takeover::command::{Jvm, ServiceManager, absolute};
 use super::files::as_property;
 use super::lines::known;
 use super::unit::words;
-use super::{Import, NoteKind, Service, shown};
+use super::{Import, NoteKind, Service, printable};
 
 /// `LimitNOFILE=` of `kafka-node.service`.
 const OPEN_FILES: u64 = 262_144;
@@ -268,7 +268,12 @@ impl Import<'_> {
             .filter(|(name, _)| !is_ignored(name))
             .partition(|(name, _)| matches!(jvm.manager, ServiceManager::Unit(_)) || begins(name, NEEDED));
         for (name, value) in taken {
-            self.note(NoteKind::Taken, "", format!("{} ({role})", shown(name, value)), format!("[{role}.environment]"));
+            self.note(
+                NoteKind::Taken,
+                "",
+                format!("{} ({role})", printable(&masked_variable(name, value))),
+                format!("[{role}.environment]"),
+            );
             self.draft.set_nested(role.as_str(), "environment", name, value);
         }
         if !left.is_empty() {

@@ -27,7 +27,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::config::masked;
+use crate::config::{HIDDEN, may_show};
 use crate::model::Role;
 
 use super::command::Jvm;
@@ -115,8 +115,10 @@ pub struct Imported {
     pub toml: Option<String>,
     /// All notes of the report, sorted by kind.
     pub notes: Vec<Note>,
-    /// `toml` contains passwords.
+    /// `toml` contains values that may be secrets.
     pub secrets: bool,
+    /// The configuration with these values hidden.
+    pub shown_toml: String,
 }
 
 /// The kinds of notes, in the order of the report.
@@ -205,7 +207,8 @@ impl Imported {
         notes.sort_by_key(|note| (note.kind, reasons.iter().position(|why| *why == note.why)));
         let refused = notes.last().is_some_and(|worst| worst.kind == NoteKind::Refused);
         let toml = (!refused).then(|| draft.toml(source_nodes));
-        Imported { secrets: toml.is_some() && draft.has_secrets(), toml, notes }
+        let shown_toml = draft.shown().toml(source_nodes);
+        Imported { secrets: toml.as_ref().is_some_and(|toml| *toml != shown_toml), toml, notes, shown_toml }
     }
 }
 
@@ -230,7 +233,11 @@ impl Import<'_> {
 
 /// `key=value` for printing, with secrets masked and control characters replaced.
 fn shown(key: &str, value: &str) -> String {
-    masked(&format!("{key}={value}")).chars().map(|c| if c.is_control() { '?' } else { c }).collect()
+    printable(&format!("{key}={}", if may_show(key, value) { value } else { HIDDEN }))
+}
+
+fn printable(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 
 /// Prints the report.
@@ -256,7 +263,10 @@ impl fmt::Display for Imported {
         }
         if self.secrets {
             let keep = "only root and the group kafka should be able to read it (mode 0640)";
-            writeln!(f, "\nThe configuration contains passwords, which this report hides: {keep}.")?;
+            writeln!(
+                f,
+                "\nThe configuration contains passwords, or values that may be secrets, which this report hides: {keep}."
+            )?;
         }
         Ok(())
     }

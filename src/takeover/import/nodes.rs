@@ -7,7 +7,7 @@
 
 use std::net::IpAddr;
 
-use crate::config::{CONTROLLERS, masked};
+use crate::config::{CONTROLLERS, HIDDEN, may_show};
 use crate::model::Role;
 use crate::plan::properties::parse;
 
@@ -40,10 +40,11 @@ impl FileContent {
         let text = String::from_utf8_lossy(&self.bytes);
         let sets_key = |line: &str| parse(line.as_bytes()).first().is_some_and(|(name, _)| name == key);
         let line = text.lines().zip(1..).filter(|(line, _)| sets_key(line)).last();
-        line.map_or_else(
-            || self.path.clone(),
-            |(line, number)| format!("{} in {}:{number}", masked(line.trim()), self.path),
-        )
+        let Some((line, number)) = line else { return self.path.clone() };
+        // A colon or a space may separate key and value too.
+        let hides = parse(line.as_bytes()).iter().any(|(key, value)| !may_show(key, value));
+        let line = if hides { format!("{key}={HIDDEN}") } else { line.trim().to_owned() };
+        format!("{line} in {}:{number}", self.path)
     }
 }
 

@@ -38,13 +38,18 @@ fn every_code_is_kebab_case_and_comes_once() {
 
 /// Codes that only the command itself reports, and those of `versions`, which have their own tests.
 const ELSEWHERE: &[&str] = &[
+    "certificate-dynamic",
     "certificate-expired",
     "certificate-expires",
     "certificate-invalid",
     "certificate-name",
     "certificate-not-loaded",
     "certificate-unreadable",
+    "certificate-unsupported",
     "configuration",
+    "directory-only-copy",
+    "quorum-member-empty",
+    "login-invalid",
     "memory-unknown",
     "java",
     "java-for-upgrade",
@@ -54,6 +59,7 @@ const ELSEWHERE: &[&str] = &[
     "jvm-not-asked",
     "plugin-class-missing",
     "running-already",
+    "secret-guessable",
     "secret-mode",
     "secret-unreadable",
     "tmp-noexec",

@@ -1,9 +1,13 @@
 //! `kafka-node check` for an operator: for each finding a machine with a single problem.
 
+use std::fs;
 use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt;
 
+use kafka_node::checks::survey::closed_paths;
 use kafka_node::checks::{
-    DATA_LOG_DIR, DiskFacts, Finding, ListedTopic, PeerPort, PortState, Survey, UnitFacts, Weight, judge_survey,
+    ClosedPath, DATA_LOG_DIR, DiskFacts, Finding, ListedTopic, PeerPort, PortState, Survey, UnitFacts, Weight,
+    judge_survey,
 };
 use kafka_node::config::{Config, JvmOption};
 use kafka_node::machine::Fact;
@@ -43,11 +47,15 @@ fn peer(port: u16) -> PeerPort {
 fn zone(rules: &[&str]) -> Fact<Option<Zone>> {
     let rules: Vec<String> = rules.iter().map(|name| (*name).to_owned()).collect();
     let services = vec![("kafka", vec![9092]), ("zookeeper", vec![2181, 2888, 3888])];
-    Ok(Some(Zone { name: "public".into(), services, permanent: rules.clone(), present: rules }))
+    Ok(Some(Zone { name: "public".into(), services, permanent: rules.clone(), present: rules, nodes: vec![] }))
 }
 
 fn topic(name: &str, internal: bool, replicas: usize) -> ListedTopic {
-    ListedTopic { name: name.into(), internal, replicas }
+    ListedTopic { name: name.into(), internal, replicas, min_insync: Some(if replicas > 2 { 2 } else { 1 }) }
+}
+
+fn closed(key: &'static str, path: &str, obstacle: &str) -> ClosedPath {
+    ClosedPath { key, path: path.into(), obstacle: obstacle.into(), owner: "root".into() }
 }
 
 /// A machine without any finding.
@@ -67,6 +75,7 @@ pub fn good() -> Survey {
             disk("[zookeeper] data_dir", "/data/zookeeper", "8:1"),
             disk("[kafka] log_dirs", "/data/kafka", "8:2"),
         ],
+        closed: vec![],
         segments: Ok(1000),
         clock_synchronized: Ok(true),
         state_space: Some(20 * GIB),
@@ -164,6 +173,12 @@ pub const CASES: &[(&str, Change)] = &[
     ("unit-protect-home", |c, _| c.kafka.log_dirs = vec!["/home/kafka/logs".into()]),
     ("unit-paths", |_, s| drop_in(s, "InaccessiblePaths=/data")),
     ("internal-topic-one-replica", |_, s| s.topics = Some((vec![topic("__consumer_offsets", true, 1)], 3))),
+    ("min-insync-one", |_, s| {
+        s.topics = Some((vec![ListedTopic { min_insync: Some(1), ..topic("orders", false, 3) }], 3))
+    }),
+    ("min-insync-one", |_, s| s.topics = None),
+    ("directory-owner", |_, s| s.closed = vec![closed("[kafka] log_dirs", "/data/kafka", "/data/kafka/.lock")]),
+    ("directory-owner", |_, s| s.closed = vec![closed("[paths] state_dir", "/srv/a/state", "/srv/a")]),
     ("topic-one-replica", |_, s| {
         s.topics = Some((["a", "b", "c", "d", "e", "f"].map(|name| topic(name, false, 1)).to_vec(), 2))
     }),
@@ -186,7 +201,10 @@ const FINE: &[(&str, Change)] = &[
     ("no firewalld", |_, s| s.firewall = Ok(None)),
     ("a zone that lets everything through", |_, s| s.firewall = zone(&["target: ACCEPT"])),
     ("ports in place of services", |_, s| s.firewall = zone(&["9092/tcp", "2181/tcp", "2000-4000/tcp"])),
-    ("no broker answers", |_, s| s.topics = None),
+    ("no broker answers", |c, s| {
+        c.nodes[0].properties.push(property("min.insync.replicas", "2", 7));
+        s.topics = None;
+    }),
     ("one broker alone", |_, s| s.topics = Some((vec![topic("__consumer_offsets", true, 1)], 1))),
     ("a stranger cannot be told by the owner", |_, s| {
         s.as_root = false;
@@ -269,7 +287,8 @@ fn each_bad_fact_has_its_one_finding() {
 #[test]
 fn what_could_not_be_read_is_said_and_never_refused() {
     let no = || "x: Permission denied (os error 13)".to_owned();
-    let findings = judged(|_, s| {
+    let findings = judged(|c, s| {
+        c.nodes[0].properties.push(property("min.insync.replicas", "2", 7));
         for fact in [
             &mut s.available_memory,
             &mut s.swap_used,
@@ -339,4 +358,50 @@ fn one_read_only_disk_of_two_does_not_block_the_broker() {
     });
     let [finding] = findings.as_slice() else { panic!("{findings:#?}") };
     assert!(finding.to_string().starts_with("warning: mounted-read-only"), "{finding}");
+}
+
+#[test]
+fn what_makes_a_start_fail_is_refused() {
+    let cases: [Change; 6] = [
+        |_, s| s.closed = vec![closed("[zookeeper] data_dir", "/data/zookeeper", "/data/zookeeper")],
+        |_, s| drop_in(s, "LimitNOFILE=900"),
+        |_, s| drop_in(s, "MemoryDenyWriteExecute=yes"),
+        |_, s| drop_in(s, "PrivateNetwork=yes"),
+        |_, s| {
+            s.unit_facts.systemd = Some(219);
+            drop_in(s, "TimeoutStartSec=infinity");
+        },
+        |c, _| c.nodes[0].member_properties.push(property("enforce.auth.enabled", "true", 7)),
+    ];
+    for (index, change) in cases.iter().enumerate() {
+        assert_eq!(judged(change).first().map(|finding| finding.weight), Some(Weight::Refuse), "case {index}");
+    }
+    let one_of_two = judged(|_, s| {
+        s.disks.push(disk("[kafka] log_dirs", "/data2", "8:3"));
+        s.closed = vec![closed("[kafka] log_dirs", "/data2", "/data2")];
+    });
+    assert_eq!(one_of_two.iter().map(|finding| finding.weight).collect::<Vec<_>>(), [Weight::Warn]);
+}
+
+#[test]
+fn owner_and_mode_show_what_another_user_cannot_use() {
+    let dir = tempfile::tempdir_in("/tmp").expect("a directory");
+    let (data, mut config) = (dir.path().join("data"), three_nodes());
+    fs::create_dir(&data).expect("made");
+    fs::write(data.join(".lock"), "").expect("written");
+    config.kafka.log_dirs = vec![data.clone()];
+    let paths = [dir.path().to_owned(), data.clone(), data.join(".lock")];
+    for (modes, expected) in [
+        ([0o700, 0o777, 0o666], Some(0)),
+        ([0o755, 0o755, 0o666], Some(1)),
+        ([0o755, 0o777, 0o644], Some(2)),
+        ([0o710, 0o770, 0o660], None),
+    ] {
+        paths
+            .iter()
+            .zip(modes)
+            .for_each(|(path, mode)| fs::set_permissions(path, PermissionsExt::from_mode(mode)).expect("set"));
+        let found = closed_paths(&config, "nobody").into_iter().find(|closed| closed.path == data);
+        assert_eq!(found.map(|closed| closed.obstacle), expected.map(|index: usize| paths[index].clone()), "{modes:?}");
+    }
 }

@@ -70,7 +70,8 @@ fn a_line_that_breaks_a_promise_is_named_with_its_place() {
     for (line, code) in BROKEN {
         let findings = with(line);
         let [finding] = findings.as_slice() else { panic!("{line}: {findings:#?}") };
-        let weight = if *code == "unit-protect-system" { Weight::Refuse } else { Weight::Warn };
+        let is_fatal = ["unit-protect-system", "unit-write-execute", "unit-private-network"].contains(code);
+        let weight = if is_fatal { Weight::Refuse } else { Weight::Warn };
         assert_eq!((finding.code, finding.weight), (*code, weight), "{line}");
         let place = "/etc/systemd/system/kafka-node.service.d/local.conf:2: ";
         let first = line.lines().next().expect("one");

@@ -15,7 +15,7 @@ use kafka_node::machine::programs::{ProgramOutput, Programs};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::builder::{THREE_NODES, read};
+use crate::builder::{THREE_NODES, property, read};
 
 struct Machine {
     directory: TempDir,
@@ -158,6 +158,7 @@ fn of_a_perfect_machine_there_is_nothing_to_say() {
     let addresses = ["127.0.61.1", "127.0.61.2", "127.0.61.3"];
     let (ports, _held) = ports(addresses[0], &addresses[1..]);
     let mut machine = Machine::new(|| Box::new(Calm), &on_loopback(addresses, ports, ""));
+    machine.config.nodes[0].properties.push(property("min.insync.replicas", "2", 1));
     // The temporary root is below /tmp.
     machine.config.paths.allow_temporary = true;
     // Not as root, because then the owner of the directories would not matter.
@@ -192,7 +193,7 @@ fn of_an_awful_machine_everything_is_said_at_once_the_worst_first() {
     let mounts = "1 0 8:1 / / rw,relatime - ext3 /dev/sda1 rw\n\
                   3 1 0:50 / ROOT/data/kafka ro,relatime - nfs4 nas:/kafka rw,vers=4.1\n";
     let drop_in = "[Service]\nKillMode=mixed\nRestart=no\nTimeoutStopSec=90\nWatchdogSec=0\nLimitNOFILE=4096\n\
-                   MemoryMax=512M\nPrivateTmp=yes\n";
+                   MemoryMax=512M\nPrivateTmp=yes\nUser=kafka-of-a-test\n";
     machine
         .java("14.0.2")
         .write("proc/meminfo", memory)

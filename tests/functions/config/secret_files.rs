@@ -58,14 +58,27 @@ fn a_key_that_ends_with_file_stays_a_property() {
 }
 
 #[test]
-fn a_wrong_reference_is_refused() {
-    for (text, expected) in [
-        ("a = { file = \"x\" }", "an absolute path"),
-        ("a.password = { file = 1 }", "an absolute path"),
-        ("a = { credential = \"../x\" }", "LoadCredential="),
-        ("listeners = { file = \"/x\" }", "the value itself"),
+fn a_value_that_cannot_be_a_reference_has_the_meaning_of_the_first_release() {
+    for (text, key, value, warnings) in [
+        ("a = { file = \"x\" }", "a.file", "x", 0),
+        ("a = { file = 1 }", "a.file", "1", 0),
+        ("a = { file = { size = true } }", "a.file.size", "true", 0),
+        ("a = { credential = \"../x\" }", "a.credential", "../x", 0),
+        ("ssl.key.password = { file = \"store\" }", "ssl.key.password.file", "store", 1),
     ] {
-        let error = read_text(&format!("{NODES}{text}")).expect_err(text).to_string();
-        assert!(error.contains(expected), "{error}");
+        let config = read_text(&format!("{NODES}{text}")).expect(text);
+        let property = &config.this_node().properties[0];
+        assert_eq!((property.key.as_str(), property.value.as_str()), (key, value), "{text}");
+        assert_eq!(
+            config.warnings.iter().filter(|it| it.text.contains("an absolute path")).count(),
+            warnings,
+            "{text}"
+        );
     }
+}
+
+#[test]
+fn a_property_that_other_nodes_need_cannot_be_in_a_file() {
+    let error = read_text(&format!("{NODES}listeners = {{ file = \"/x\" }}")).expect_err("refused").to_string();
+    assert!(error.contains("the value itself"), "{error}");
 }

@@ -32,6 +32,29 @@ fn what_is_printed_of_a_pair_holds_no_secret() {
         "-javaagent:/agent.jar={\"password\": \"geheim\"}",
         "-Dproxy=http://me:geheim@proxy:3128/",
         "-Dpassword:geheim",
+        "-Dtoken:geheim",
+        "-Dtoken:geheim==",
+        "confluent.basic.auth.user.info=me:geheim",
+        "rsm.config.storage.azure.account.key=geheim",
+        "rsm.config.storage.azure.sas.token=geheim",
+        "rsm.config.storage.azure.connection.string=AccountName=a;AccountKey=geheim",
+        "kafka.datadog.metrics.api_key=geheim",
+        "-Dnewrelic.config.license_key=geheim",
+        "-Dotel.exporter.otlp.headers=x-team=geheim",
+        "plugin.zugangswort=geheim",
+        "plugin.blob=/Ab3geheim/x",
+        "plugin.blob=geheim==",
+        "plugin.blob=geheim=",
+        "plugin.url=https://geheim@host",
+        "plugin.url=https://host/hooks/geheim",
+        "plugin.location=https://host/?code=geheim",
+        "plugin.address=https://me:ab/geheim@host",
+        "plugin.name=a,sasToken=geheim",
+        "-javaagent:/agent.jar=geheim",
+        "-javaagent:/agent.jar=port=1,tenant=geheim",
+        "-XX:OnError=curl -u me:geheim host",
+        "https://me:geheim=1@host",
+        "ANY_NAME=geheim",
     ] {
         let shown = masked(pair);
         assert!(!shown.contains("geheim") && shown.ends_with(HIDDEN), "{pair}: {shown}");
@@ -43,6 +66,16 @@ fn what_is_printed_of_a_pair_holds_no_secret() {
         "listeners=PLAINTEXT://0.0.0.0:9092,SASL_SSL://[::]:9093",
         "zookeeper.connect=a:2181,b:2181/kafka",
         "-cp",
+        "delegation.token.max.lifetime.ms=604800000",
+        "listener.security.protocol.map=TOKEN:SASL_SSL",
+        "super.users=User:CN=a,O=b;User:c",
+        "plugin.anything=true",
+        "plugin.helper=com.example.Helper",
+        "plugin.url=https://host:8443/",
+        "-javaagent:/jmx.jar=7071:/etc/jmx.yml",
+        "-javaagent:/jolokia.jar=port=8778,host=kafkanode1",
+        "-Xlog:gc*:file=/var/log/gc.log:time,tags:filecount=10",
+        "LANG=C.UTF-8",
     ] {
         assert_eq!(masked(pair), pair);
     }
@@ -101,6 +134,52 @@ fn values_of_secret_keys_are_found_and_no_others() {
         ("x.secret", "true"),
     ]);
     assert_eq!(values, ["old-and-long", "changeit", "inside1"]);
+}
+
+#[test]
+fn tokens_and_keys_are_hidden_in_logs_in_any_spelling() {
+    let values = found(&[
+        ("VAULT_TOKEN", "first-1"),
+        ("CONFLUENT_SECURITY_MASTER_KEY", "other-2"),
+        ("azure.accountKey2", "third-3"),
+        ("plugin.url", "https://token-4@host/?sig=value-5&a=b"),
+        ("delegation.token.max.lifetime.ms", "604800000"),
+        ("plugin.tenant", "orders"),
+    ]);
+    assert_eq!(values, ["value-5&a", "first-1", "other-2", "third-3", "token-4", "value-5"]);
+}
+
+#[test]
+fn an_error_does_not_quote_a_token() {
+    for text in [
+        "[kafka.environment]\nanything = geheim\n",
+        "[kafka]\nenvironment = { A = \"geheim\", B = [] }\n",
+        "[kafka]\nenvironment = { A = \"geheim\" B }\n",
+        "[kafka.properties]\nplugin.zugang = \"geheim\n",
+        "[kafka]\njvm_options = [\"-Dzugang=geheim\", \"-cp\"]\n",
+        "[kafka]\njvm_options = [\n  \"-Dzugang=geheim\" \"-Xss1m\"]\n",
+    ] {
+        let error = read_text(&format!("{NODE}{text}")).expect_err(text).to_string();
+        assert!(!error.contains("geheim"), "{error}");
+    }
+}
+
+#[test]
+fn a_password_that_the_log_contains_anyway_is_found() {
+    let text = format!(
+        "{NODE}[kafka.properties]\nssl.key.password = \"changeit\"\na.sasl.jaas.config = 'a.B required user_app=\"kafka\";'\n"
+    );
+    let config = read_text(&text).expect("accepted");
+    assert_eq!(config.guessable_secrets().iter().map(|(key, _)| *key).collect::<Vec<_>>(), ["a.sasl.jaas.config"]);
+}
+
+/// Other versions compare the fingerprint, and fill the placeholder.
+#[test]
+fn a_token_counts_as_before_where_nothing_is_printed() {
+    let with =
+        |value: &str| read_text(&format!("{NODE}[kafka.properties]\na.token = \"{value}\"\n")).expect("accepted");
+    assert_ne!(with("a").fingerprint, with("b").fingerprint);
+    assert_eq!(with("{name}").this_node().properties[0].value, "kafkanode1");
 }
 
 proptest! {

@@ -139,3 +139,15 @@ fn a_rolling_restart_refuses_what_would_split_the_cluster() {
         }
     }
 }
+
+#[test]
+fn a_rolling_restart_adds_no_server_to_a_zookeeper_that_could_then_refuse_writes() {
+    let running = started(&plan(""));
+    let with = |more: &str| read("", &format!("{NODES}[[node]]\nname = \"d\"\nid = 4\n{more}"));
+    for (version, is_refused) in [("3.5.8", true), ("3.5.9", false), ("3.6.1", true), ("3.8.4", false)] {
+        assert_eq!(with("").check_added_server(&running, version).is_err(), is_refused, "{version}");
+    }
+    for harmless in [read("", NODES), with("roles = [\"kafka\"]\n"), with("observer = true\n")] {
+        assert_eq!(harmless.check_added_server(&running, "3.5.8"), Ok(()));
+    }
+}

@@ -50,6 +50,17 @@ fn a_plan_shows_no_secret_and_writes_each() {
 }
 
 #[test]
+fn a_plan_shows_only_values_that_are_known_to_be_harmless() {
+    let mut config = three_nodes();
+    config.nodes[0].properties = vec![property("plugin.zugang", "geheim", 31), property("plugin.region", "west", 32)];
+    config.kafka.jvm_options = vec![option("-Dagent.tenant=geheim", 41)];
+    config.kafka.environment =
+        vec![property("any_name", "geheim", 51), property("B", "/geheim", 52), property("MALLOC_ARENA_MAX", "4", 53)];
+    let shown = describe(&make(config, facts("11.0.24")));
+    assert!(!shown.contains("geheim") && shown.contains("region=west") && shown.contains("ARENA_MAX=4"), "{shown}");
+}
+
+#[test]
 fn the_values_that_a_log_must_not_show_are_known() {
     let values = confident().secret_values();
     for number in (0..10).filter(|number| *number != 6) {

@@ -43,6 +43,11 @@ fn three_nodes_without_zookeeper_start_in_any_order_outlive_a_dead_broker_share_
     assert!(proven, "{said}");
     let (_, said) = say(&bed, 1, &["check"]);
     assert!(!said.contains("does not use all features"), "{said}");
+    let other_disk = bed.config().with_file_name("conf.d/other-disk.toml");
+    fs::write(&other_disk, format!("kafka.log_dirs = [{:?}]\n", bed.node_dir(1).join("zookeeper"))).expect("a drop-in");
+    let (_, said) = say(&bed, 1, &["check"]);
+    assert!(!said.contains("directory-only-copy"), "the other brokers have every partition: {said}");
+    fs::remove_file(other_disk).expect("removed");
 
     let killed = race(&bed);
     let old = pid_of(&before[killed - 1], "kafka");

@@ -41,6 +41,8 @@ fn three_nodes_stopped_one_after_the_other_wait_for_nobody_and_stop_cleanly() {
 #[test]
 fn a_node_alone_for_forty_seconds_serves_once_the_others_come_and_outlives_their_loss() {
     let mut bed = Bed::new("127.0.42", 3, JAVA_11, "");
+    // Otherwise the server of a new node starts only with a second one.
+    std::fs::write(bed.node_dir(1).join("run/start-empty"), "").expect("written");
     bed.start(1);
     let alone =
         bed.until(1, "waiting for a quorum", START, |s| waits_for(s, "quorum") && pid_of(s, "zookeeper").is_some());

@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::server_jvm::{self, libs, provided};
 
 /// Each listener and its security protocol.
-pub const LISTENERS: &str = "INSIDE:PLAINTEXT,TLS:SSL,MUTUAL:SSL,COMMON:SSL,EXPIRED:SSL,FOREIGN:SSL,OTHER:SSL,RENEWED:SSL,OLD:SSL,LOGIN:SASL_SSL,\
+pub const LISTENERS: &str = "INSIDE:PLAINTEXT,TLS:SSL,MUTUAL:SSL,COMMON:SSL,EXPIRED:SSL,FOREIGN:SSL,OTHER:SSL,RENEWED:SSL,MOVED:SSL,OLD:SSL,LOGIN:SASL_SSL,\
     OPEN:SASL_PLAINTEXT,ONLY-PLAIN:SASL_PLAINTEXT";
 const FIRST_PORT: usize = 19_090;
 const START: Duration = Duration::from_secs(60);
@@ -49,6 +49,7 @@ issue own node ca 30 IP:127.0.63.1
 issue common localhost ca 30 ""
 issue renewed node ca 30 IP:127.0.63.1
 issue next node ca 60 IP:127.0.63.1
+issue again node ca 90 IP:127.0.63.1
 issue expired node ca -1 IP:127.0.63.1
 issue other node ca 30 DNS:other.example
 issue foreign node foreign-ca 30 IP:127.0.63.1
@@ -142,19 +143,21 @@ pub fn server() -> &'static Server {
         let mut jvms =
             vec![start(&dir, "zookeeper", &[&jaas, class, &zookeeper.display().to_string()], "127.0.63.1:19080")];
         let users = "SCRAM-SHA-256=[iterations=4096,password=scrampw],SCRAM-SHA-512=[iterations=4096,password=scrampw]";
-        let mut command = Command::new(java("java"));
-        command.args(["-Xmx64m", "-XX:TieredStopAtLevel=1", "-cp"]);
-        command.arg(libs()).arg(&jaas).arg("kafka.admin.ConfigCommand");
-        command.args([
-            "--zookeeper",
-            "127.0.63.1:19080",
-            "--alter",
-            "--entity-type",
-            "users",
-            "--entity-name",
-            "admin",
-        ]);
-        run(command.args(["--add-config", users]));
+        for user in ["admin", "CN=kafka,O=x"] {
+            let mut command = Command::new(java("java"));
+            command.args(["-Xmx64m", "-XX:TieredStopAtLevel=1", "-cp"]);
+            command.arg(libs()).arg(&jaas).arg("kafka.admin.ConfigCommand");
+            command.args([
+                "--zookeeper",
+                "127.0.63.1:19080",
+                "--alter",
+                "--entity-type",
+                "users",
+                "--entity-name",
+                user,
+            ]);
+            run(command.args(["--add-config", users]));
+        }
         let last = format!("127.0.63.1:{}", FIRST_PORT + LISTENERS.split(',').count() - 1);
         let (file, properties) = (dir.join("server.properties"), properties(&dir));
         let lines: Vec<String> = properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();

@@ -164,7 +164,7 @@ states! {
         case.firewall("ssh", "ssh");
     });
     a_node_of_zookeeper_alone_gets_nothing_for_a_broker: bare().but(|case| {
-        case.config = config("roles = [\"zookeeper\"]\n[[node]]\nname = \"k\"\nid = 2\nroles = [\"kafka\"]\n");
+        case.config = config("roles = [\"zookeeper\"]\n[[node]]\nname = \"k\"\naddress = \"192.0.2.2\"\nid = 2\nroles = [\"kafka\"]\n");
     });
 }
 

@@ -130,6 +130,7 @@ fn an_upgrade_reloads_and_never_stops_restarts_or_kills() {
         for line in told.lines().filter(|line| line.contains("systemctl")) {
             let verb = line.trim().trim_start_matches("timeout 60 ").split_whitespace().nth(1).unwrap_or_default();
             let harmless = ["daemon-reload", "show", "is-active", "reload", "--version"].contains(&verb)
+                || line.ends_with("systemctl start kafka-node-reload.path")
                 || line.trim() == "systemctl kill --kill-who=main --signal=HUP kafka-node.service";
             assert!(harmless || line.contains("|"), "{}: {line}", case.name);
         }

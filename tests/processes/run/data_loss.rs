@@ -1,0 +1,121 @@
+//! Starts and stops that could lose data: a quorum member with an empty disk, a removed log directory, a stop that the
+//! cluster cannot afford.
+
+use std::fs;
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+
+use crate::node::Node;
+
+/// A ZooKeeper server that runs, but finds no quorum.
+const NO_QUORUM: &str = "serve follower 600000";
+
+/// The node `number` of a cluster of the nodes `all`.
+fn member(number: u8, all: [u8; 3], script: &str) -> Node {
+    let node = Node::new(number, script);
+    let others = all.into_iter().filter(|other| *other != number).map(|other| {
+        format!(
+            "[[node]]\nname = \"n{other}\"\naddress = \"127.0.34.{other}\"\nid = {other}\nroles = [\"zookeeper\"]\n"
+        )
+    });
+    let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
+    fs::write(node.path("kafka-node.toml"), text + &others.collect::<String>()).expect("written");
+    node
+}
+
+fn with_data(node: Node) -> Node {
+    fs::create_dir(node.path("data/version-2")).expect("made");
+    fs::write(node.path("data/version-2/snapshot.0"), "").expect("written");
+    node
+}
+
+fn runs(status: &Value) -> bool {
+    status["services"]["zookeeper"]["pid"].is_i64()
+}
+
+fn waits_for(status: &Value, text: &str) -> bool {
+    status["waiting_for"].to_string().contains(text)
+}
+
+#[test]
+fn a_replaced_member_starts_only_when_the_others_have_a_quorum() {
+    let all = [90, 91, 92];
+    let (mut stale, mut replaced) = (with_data(member(90, all, NO_QUORUM)), member(91, all, "serve follower 0"));
+    replaced.run();
+    let alone = replaced.status_with("alone", |status| waits_for(status, "no response from n90, n92"));
+    assert!(!runs(&alone), "{alone:#}");
+    stale.run();
+    stale.status_with("a member with data to start at once", runs);
+    let waiting = replaced.status_with("waiting", |status| waits_for(status, "may exist only on n92;"));
+    assert!(!runs(&waiting), "{waiting:#}");
+    let (words, _, _) = replaced.cli(&["check"]);
+    assert!(words.contains("would wait: zookeeper: quorum-member-empty") && !words.contains("port-held"), "{words}");
+    assert!(!words.contains("can start"), "{words}");
+    let mut current = with_data(member(92, all, "serve leader 0"));
+    current.run();
+    current.status_with("started", runs);
+    replaced.status_with("started", runs);
+}
+
+#[test]
+fn two_of_three_new_members_form_a_cluster() {
+    let mut nodes = [93, 94].map(|number| member(number, [93, 94, 95], NO_QUORUM));
+    nodes[0].run();
+    nodes[0].status_with("waiting", |status| status["waiting_for"][0]["code"] == "quorum" && !runs(status));
+    nodes[1].run();
+    nodes.iter().for_each(|node| drop(node.status_with("started", runs)));
+}
+
+#[test]
+fn members_that_lost_their_disks_form_no_cluster_until_an_operator_says_so() {
+    let mut nodes = [96, 97].map(|number| member(number, [96, 97, 98], NO_QUORUM));
+    fs::create_dir_all(nodes[0].path("state/zookeeper")).expect("made");
+    fs::write(nodes[0].path("state/zookeeper/voters"), "96\n97\n98\n").expect("an earlier start");
+    nodes.iter_mut().for_each(Node::run);
+    for node in &nodes {
+        assert!(!runs(&node.status_with("waiting", |status| waits_for(status, "may exist only on n98;"))));
+    }
+    fs::write(nodes[0].path("run/start-empty"), "").expect("written");
+    nodes[0].status_with("started", runs);
+    assert!(!nodes[0].path("run/start-empty").exists(), "it allows one start");
+}
+
+#[test]
+fn a_broker_does_not_start_without_the_directory_that_has_its_only_copy() {
+    let mut node = Node::new(99, "");
+    let (old, new) = (node.path("old"), node.path("new"));
+    [old.join("orders-0"), new.clone()].iter().for_each(|path| fs::create_dir_all(path).expect("made"));
+    fs::write(node.path("run/server.properties"), format!("log.dirs={},{}\n", new.display(), old.display()))
+        .expect("written");
+    let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
+    let broker = format!("[kafka]\nheap = \"256m\"\nbind = \"address\"\nlog_dirs = [\"{}\"]\n", new.display());
+    let text = text.replace("roles = [\"zookeeper\"]\n", "").replace("[kafka]\n", &broker);
+    fs::write(node.path("kafka-node.toml"), text).expect("written");
+    node.run();
+    node.status_with("refusing", |status| waits_for(status, "has the only copy of orders-0"));
+    fs::rename(old.join("orders-0"), new.join("orders-0")).expect("moved");
+    node.status_with("the next step of a start", |status| waits_for(status, "registration-unread"));
+}
+
+#[test]
+fn an_unsafe_stop_needs_a_confirmation_at_a_terminal_but_not_in_a_script() {
+    let mut node = with_data(member(100, [100, 101, 102], "serve leader 0"));
+    node.run();
+    node.status_with("ready", |status| status["node"]["ready"] == true);
+    let (program, config) = (env!("CARGO_BIN_EXE_kafka-node"), node.path("kafka-node.toml"));
+    let line = format!("{program} --config {} --node n100 stop", config.display());
+    let mut terminal = Command::new("script");
+    terminal.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut terminal = terminal.spawn().expect("script of util-linux");
+    let mut keyboard = terminal.stdin.take().expect("a pipe");
+    keyboard.write_all(b"n\n").expect("typed");
+    let output = terminal.wait_with_output().expect("it exits");
+    let words = String::from_utf8_lossy(&output.stdout);
+    assert!(words.contains("n100 is not safe to stop now") && output.status.code() == Some(1), "{words}");
+    assert_eq!(node.status()["node"]["ready"], true);
+    let script = node.spawn(&["stop"]);
+    assert_eq!(node.end(), 3);
+    assert!(script.wait_with_output().expect("it exits").status.success());
+}
