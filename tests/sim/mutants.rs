@@ -19,8 +19,8 @@ const SEEDS: u64 = 4000;
 /// Seeds that are tried first, because each catches a flaw that only one schedule in hundreds catches. After a change
 /// to the models they may catch nothing; the search is only slower then. `--show-output` prints the seed that caught
 /// each flaw.
-const PROMISING: [u64; 0] = [];
-const PROMISING_MAINTENANCE: [u64; 0] = [];
+const PROMISING: [u64; 3] = [3675, 1024, 468];
+const PROMISING_MAINTENANCE: [u64; 2] = [360, 39];
 
 /// The invariant that the flaw breaks in this schedule.
 fn broken_by(flaw: Flaw, seed: u64) -> Option<&'static str> {
