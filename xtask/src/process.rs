@@ -252,6 +252,14 @@ fn live_descendants() -> Vec<Stat> {
     descendants(std::process::id()).into_iter().filter(|stat| stat.state != 'Z').collect()
 }
 
+/// Waits until all descendants of this task have ended by themselves, or the timeout is over.
+pub fn wait_for_descendants() {
+    let limit = Instant::now() + TIMEOUT;
+    while !live_descendants().is_empty() && Instant::now() < limit {
+        std::thread::sleep(POLL);
+    }
+}
+
 /// Stops all descendants of this task that are still running. Fails and names them if there were any.
 pub fn stop_leftovers() -> Result<()> {
     let found = live_descendants();

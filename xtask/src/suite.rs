@@ -212,6 +212,8 @@ fn counted(command: &mut Command, next: Option<&mut Command>) -> Result<String> 
     let next = next.filter(|_| first_output.recv().is_ok()).map(process::spawn).transpose()?;
     let status = process::wait(&mut child);
     next.map(|mut next| process::wait(&mut next)).transpose()?;
+    // The shells of shared JVMs begin to clean up only when the test program has ended.
+    process::wait_for_descendants();
     // A leftover grandchild that holds the pipe open would block the reader forever, so stop it first.
     let swept = process::stop_leftovers();
     let [passed, failed, ignored] =
