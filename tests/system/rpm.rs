@@ -240,9 +240,9 @@ fn golden(name: &str, found: &str) {
     }
     let expected = std::fs::read_to_string(&path).unwrap_or_default();
     for (number, (expected, found)) in expected.lines().zip(found.lines()).enumerate() {
-        assert_eq!(expected, found, "{} line {}; UPDATE=1 writes it anew", path.display(), number + 1);
+        assert_eq!(expected, found, "{} line {}; UPDATE=1 writes it again", path.display(), number + 1);
     }
-    assert_eq!(expected, found, "{}; UPDATE=1 writes it anew", path.display());
+    assert_eq!(expected, found, "{}; UPDATE=1 writes it again", path.display());
 }
 
 fn read(path: &str) -> String {

@@ -118,7 +118,7 @@ fn port(config: &Config, role: Role) -> u16 {
     if role == Role::Controller { config.controller.port } else { config.zookeeper.peer_port }
 }
 
-/// Asks all other voters, and decides. With `will_start`, the other members of a new cluster are told to start too:
+/// Queries all other voters, and decides. With `will_start`, it also lets the other members of a new cluster start:
 /// they could not tell this member from an old one once its JVM runs.
 fn survey(config: &Config, role: Role, own: Voter, will_start: bool) -> (EmptyStart, Finding) {
     let names: Vec<NodeName> = voters(config, role).map(|node| node.name.clone()).collect();

@@ -113,7 +113,7 @@ pub async fn check(config: &Config, phase: MigrationPhase, limit: Duration) -> R
     }
 }
 
-/// Checks, within `limit`, whether the controller of this node can stop for good, because the migration is given up.
+/// Checks, within `limit`, whether the controller of this node can stop permanently on the way back to ZooKeeper.
 /// The active one stops last: without the others it can decide nothing more, but it still writes the last changes to
 /// ZooKeeper.
 ///

@@ -73,6 +73,6 @@ fn the_reference_page_is_fresh() {
     let page = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         page == reference(),
-        "docs/config-reference.md is stale: UPDATE=1 cargo test --test functions config writes it anew"
+        "docs/config-reference.md is stale: UPDATE=1 cargo test --test functions config writes it again"
     );
 }

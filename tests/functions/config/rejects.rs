@@ -49,7 +49,7 @@ fn every_refusal_reads_as_written_down() {
     let differs = seen.lines().zip(expected.lines()).position(|(seen, expected)| seen != expected);
     let around =
         |text: &str| text.lines().skip(differs.unwrap_or(0).saturating_sub(5)).take(12).collect::<Vec<_>>().join("\n");
-    assert!(seen == expected, "UPDATE=1 writes it anew; expected\n{}\nseen\n{}", around(&expected), around(&seen));
+    assert!(seen == expected, "UPDATE=1 writes it again; expected\n{}\nseen\n{}", around(&expected), around(&seen));
 }
 
 #[test]
