@@ -4,7 +4,7 @@
 //! `pub(crate)` unless one of them needs it, so that the compiler finds dead code.
 //!
 //! Each folder of `src/` owns one subject. Folders import in one direction, which `tests/functions/tidy.rs` checks;
-//! `docs/ARCHITECTURE.md` is the map.
+//! `docs/development/ARCHITECTURE.md` is the map.
 
 // No file may have effects, unless its head says which (`//! Effects: ..`) and allows them.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]

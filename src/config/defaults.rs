@@ -50,7 +50,7 @@ pub(super) fn defaults() -> String {
     keys.map(|key| format!("{} = {}\n", key.path(), key.default)).collect()
 }
 
-/// The text of `docs/config-reference.md`. A test compares the two.
+/// The text of `docs/configuration.md`. A test compares the two.
 pub fn reference() -> String {
     let mut page = String::from(HEAD);
     let mut table = "";
@@ -110,7 +110,7 @@ value causes a warning. A node checks these three tables only against its own va
 | property | set by |
 | --- | --- |
 | ZooKeeper: `dataDir` | `[zookeeper] data_dir` |
-| ZooKeeper: `clientPort`, `clientPortAddress` | `[zookeeper] client_port`, `[[node]] address`; [with TLS](zookeeper-security.md) you may set a loopback address |
+| ZooKeeper: `clientPort`, `clientPortAddress` | `[zookeeper] client_port`, `[[node]] address`; [with TLS](security-reference.md#tls-for-zookeeper) you may set a loopback address |
 | ZooKeeper: `server.N`, `peerType`, `reconfigEnabled` | the `[[node]]`s with the role `zookeeper`, `observer`, `peer_port`, `election_port` |
 | ZooKeeper: `dynamicConfigFile` | not allowed, because the `[[node]]`s define the ZooKeeper servers |
 | ZooKeeper: `4lw.commands.whitelist` | you may set it, but it must contain `srvr` or `*` |

@@ -26,7 +26,7 @@ use crate::model::{EventId, Moment, Priority, RunId, Span};
 use super::record::{Entry, LogRecord, Origin, readable};
 
 /// Most entries that may be queued or in the process of being written. A broker prints 14,000 records in 30 s during
-/// log recovery (`docs/facts.md`).
+/// log recovery (`docs/development/facts.md`).
 pub const ENTRIES: usize = 8192;
 /// Most bytes of text in the queue, in folds and in the process of being written. The limit is low because the node's
 /// memory belongs to the JVMs.

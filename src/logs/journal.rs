@@ -5,10 +5,10 @@
 //! sent by `tracing-journald`; records of the JVMs, which have their own names and fields, by libsystemd.
 //!
 //! The native protocol is used because journald of systemd 219 has one rate limit pool per priority, so an ERROR
-//! survives a flood of INFO (`docs/facts.md`). Both libraries send on blocking sockets and address each entry to the
-//! socket's path: after a restart of journald the next entry reaches the new socket. An entry that does not fit into a
-//! datagram is sent by memfd. If the kernel has no memfd (3.10) or does not allow sealing it, the entry is sent in
-//! parts, so nothing is lost.
+//! survives a flood of INFO (`docs/development/facts.md`). Both libraries send on blocking sockets and address each
+//! entry to the socket's path: after a restart of journald the next entry reaches the new socket. An entry that does
+//! not fit into a datagram is sent by memfd. If the kernel has no memfd (3.10) or does not allow sealing it, the entry
+//! is sent in parts, so nothing is lost.
 //!
 //! Records are written to stderr as lines: for users at a terminal, for a container's log, and if the journal refuses
 //! them.

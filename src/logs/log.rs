@@ -88,7 +88,7 @@ pub fn start(
 }
 
 /// Under systemd, NOTIFY_SOCKET is set. JOURNAL_STREAM cannot be used for this, because systemd 219 does not set it
-/// (`docs/facts.md`).
+/// (`docs/development/facts.md`).
 fn chooses_journal(choice: JournalChoice, notified: bool, socket: bool) -> bool {
     match choice {
         JournalChoice::Journal => true,

@@ -2,7 +2,8 @@
 //! `kafka-node sweep` after the unit has stopped. `cli::common` calls it.
 //!
 //! They are plain lines with a priority, not native journal records. If a process sends a native record just before it
-//! exits, systemd 219 does not record its unit, and `journalctl -u` does not show the record (`docs/facts.md`).
+//! exits, systemd 219 does not record its unit, and `journalctl -u` does not show the record
+//! (`docs/development/facts.md`).
 //!
 //! Effects: writes to stderr and to journald, and waits for that with a time limit.
 

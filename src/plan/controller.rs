@@ -87,7 +87,7 @@ fn listeners(file: &mut Properties, config: &Config, release: Option<&str>) {
 
 /// Turns the migration on, for a controller or for a broker with ZooKeeper.
 pub(super) fn migration(file: &mut Properties) {
-    let why = "kafka-node upgrade migrates this cluster from ZooKeeper to KRaft (docs/upgrades.md)";
+    let why = "kafka-node upgrade migrates this cluster from ZooKeeper to KRaft (docs/zookeeper-to-kraft.md)";
     file.own(MIGRATION_KEY, "true", why);
 }
 

@@ -2,11 +2,12 @@
 //! `make` and `machine::java` call it.
 //!
 //! The options are based on `bin/kafka-run-class.sh` of Kafka 2.6.0 (G1, 20 ms, 35 %, MaxInlineLevel=15, headless, a GC
-//! log). Absent on purpose, with the reasons in `docs/adr/0009-jvm-options.md`: `-server` (64-bit JVMs have no other
-//! mode), the JMX agent without authentication, DNS cache settings (the default of 30 s is right), AlwaysPreTouch and
-//! huge pages (they slow the start down), -XX:-UsePerfData (`jps` and the watchdog read hsperfdata).
+//! log). Absent on purpose, with the reasons in `docs/development/adr/0009-jvm-options.md`: `-server` (64-bit JVMs have
+//! no other mode), the JMX agent without authentication, DNS cache settings (the default of 30 s is right),
+//! AlwaysPreTouch and huge pages (they slow the start down), -XX:-UsePerfData (`jps` and the watchdog read hsperfdata).
 //!
-//! A Java version is judged by its feature number alone; `docs/adr/0010-which-java.md` has the reasons for the choice.
+//! A Java version is judged by its feature number alone; `docs/development/adr/0010-which-java.md` has the reasons for
+//! the choice.
 
 use std::path::Path;
 

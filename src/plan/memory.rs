@@ -1,9 +1,9 @@
 //! Divides the memory of a node between the two heaps, the memory that JVMs use outside their heaps, and the page
 //! cache. `make` calls it.
 //!
-//! The rule (`docs/facts.md`): the broker needs little heap and depends on the page cache; ZooKeeper keeps its whole
-//! tree in the heap. A heap that does not fit is refused only later, by `checks`, so that `kafka-node plan` can still
-//! print the problem.
+//! The rule (`docs/development/facts.md`): the broker needs little heap and depends on the page cache; ZooKeeper keeps
+//! its whole tree in the heap. A heap that does not fit is refused only later, by `checks`, so that `kafka-node plan`
+//! can still print the problem.
 
 use crate::config::{Config, ConfigWarning, Heap, JvmOption, Node};
 use crate::model::{GIB, HeapOption, MIB, Role, Roles, parse_size, size};
@@ -15,7 +15,7 @@ const STEP: u64 = 32 * MIB;
 /// Heaps that had to be reduced are multiples of this smaller step: on a small machine every bit counts.
 const FINE_STEP: u64 = 16 * MIB;
 
-/// The largest heap that Kafka gets automatically (`docs/facts.md`).
+/// The largest heap that Kafka gets automatically (`docs/development/facts.md`).
 const KAFKA_CAP: u64 = 6 * GIB;
 /// Smallest and largest heap that ZooKeeper gets automatically: on a node with a broker, and on a node without one.
 const ZOOKEEPER_BOUNDS: (u64, u64) = (256 * MIB, GIB);
@@ -27,8 +27,8 @@ const KAFKA_FLOOR: u64 = 256 * MIB;
 const ZOOKEEPER_FLOOR: u64 = 64 * MIB;
 
 /// Memory that a JVM uses outside its heap: metaspace, compiled code, threads, G1's tables, direct buffers.
-/// `docs/facts.md` has 330 MB (Kafka) and 84 MB (ZooKeeper) of RSS after a start, including the young heap; code and
-/// buffers grow under load.
+/// `docs/development/facts.md` has 330 MB (Kafka) and 84 MB (ZooKeeper) of RSS after a start, including the young heap;
+/// code and buffers grow under load.
 const KAFKA_OUTSIDE_HEAP: u64 = 256 * MIB;
 const ZOOKEEPER_OUTSIDE_HEAP: u64 = 96 * MIB;
 

@@ -2,7 +2,8 @@
 //! making progress.
 //!
 //! Sending can block while systemd does not read, so the supervisor's loop (`node`) only queues its notifications.
-//! Systemd 219 supports these four and silently ignores others such as EXTEND_TIMEOUT_USEC (`docs/facts.md`).
+//! Systemd 219 supports these four and silently ignores others such as EXTEND_TIMEOUT_USEC
+//! (`docs/development/facts.md`).
 //!
 //! Effects: systemd's notify socket, on a separate thread, and the clock.
 

@@ -17,7 +17,7 @@ use tree::{SERVER, Tree, ZOOKEEPER, mode};
 
 /// The result for one node. Below the first line it is the same for all nodes.
 const STOCK: &str = "# Taken over from kafkanode1 by kafka-node import.
-# Everything else has its default value: /usr/share/doc/kafka-node/docs/config-reference.md.
+# Everything else has its default value: /usr/share/doc/kafka-node/docs/configuration.md.
 
 [[node]]
 name = \"kafkanode1\"

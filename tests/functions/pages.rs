@@ -43,7 +43,7 @@ fn every_cause_of_an_exit_and_of_a_signal_has_its_line_and_no_other_has() {
     assert_eq!(first_cells(TROUBLESHOOTING, "Why kafka-node sent a signal"), codes("SignalReason"));
 }
 
-/// `docs/troubles.md` is generated from the signatures: `UPDATE=1 cargo test --test functions pages` writes it.
+/// `docs/codes.md` is generated from the signatures: `UPDATE=1 cargo test --test functions pages` writes it.
 #[test]
 fn every_known_trouble_has_its_line() {
     let signatures: toml::Table = include_str!("../../src/logs/signatures.toml").parse().expect("the signatures");
@@ -56,9 +56,9 @@ fn every_known_trouble_has_its_line() {
             .map(|key| signature.get(key).and_then(toml::Value::as_str).unwrap_or_default().replace('|', "\\|"));
         writeln!(page, "| `{code}` | {role} | {cause} | {remedy} |").expect("text");
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/troubles.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/codes.md");
     if std::env::var_os("UPDATE").is_some_and(|value| value == "1") {
-        std::fs::write(path, &page).expect("docs/troubles.md");
+        std::fs::write(path, &page).expect("docs/codes.md");
     }
     assert_eq!(std::fs::read_to_string(path).unwrap_or_default(), page, "UPDATE=1 writes the page");
 }
@@ -69,7 +69,7 @@ fn every_command_about_reboots_is_valid() {
         MAINTENANCE,
         TROUBLESHOOTING,
         include_str!("../../docs/upgrades.md"),
-        include_str!("../../docs/how-to.md"),
+        include_str!("../../docs/nodes-and-disks.md"),
         include_str!("../../docs/watchdog.md"),
     ];
     let quoted = pages.iter().flat_map(|page| page.split('`').skip(1).step_by(2));

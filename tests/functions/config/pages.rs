@@ -65,7 +65,7 @@ fn the_example_without_zookeeper_has_a_controller_beside_each_broker() {
 
 #[test]
 fn the_reference_page_is_fresh() {
-    let path = in_repository("docs/config-reference.md");
+    let path = in_repository("docs/configuration.md");
     if update() {
         std::fs::create_dir_all(in_repository("docs")).expect("docs can be made");
         std::fs::write(&path, reference()).expect("the page can be written");
@@ -73,6 +73,6 @@ fn the_reference_page_is_fresh() {
     let page = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         page == reference(),
-        "docs/config-reference.md is stale: UPDATE=1 cargo test --test functions config writes it again"
+        "docs/configuration.md is stale: UPDATE=1 cargo test --test functions config writes it again"
     );
 }
