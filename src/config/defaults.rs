@@ -73,60 +73,52 @@ pub fn reference() -> String {
 }
 
 const HEAD: &str = "\
-# Configuration reference
+# Configuration
 
-The configuration is the same on every node: `/etc/kafka-node/kafka-node.toml`, then `conf.d/*.toml` beside it in the order of their names. A later file
-overrides an earlier one key by key. A list is one value; properties are merged one by one. A file with a `[[node]]` replaces the whole list of nodes.
+The configuration is the same on every node: `/etc/kafka-node/kafka-node.toml`, then `conf.d/*.toml` in the order of
+their names. A later file overrides single keys and properties, but whole lists, including that of the `[[node]]`s.
 
-To change a key, edit the file and copy it to every node. `kafka-node roll reload` applies the settings of kafka-node itself; a changed `state_dir` makes it fail. Apply a change for ZooKeeper or Kafka, such
-as `heap` or a listener, with `kafka-node roll restart`.
-It refuses a change that [needs more steps](maintenance.md#changing-ports-listeners-and-roles).
-`kafka-node plan --diff` shows what a restart would change in command lines and generated files. For example, a larger heap for Kafka:
+To change a key, edit the file and copy it to every node. `kafka-node roll reload` applies kafka-node's own settings,
+except `state_dir`. `kafka-node roll restart` applies those of the JVMs, and `kafka-node plan --diff` shows them first.
+Some changes [need more steps](maintenance.md#changing-ports-listeners-and-roles).
 
 ```toml
 [kafka]
 heap = \"3g\"
 ```
 
-A node finds its `[[node]]` by its host name (full, then short), or by `--node NAME` or `KAFKA_NODE_NAME`. Unknown keys, values of the wrong type and
-contradictions are errors: kafka-node then does not start (exit code 78), and a running one keeps its configuration.
+A node finds its `[[node]]` by its host name, `--node NAME` or `KAFKA_NODE_NAME`. With an invalid configuration
+kafka-node does not start, and a running one keeps its old configuration.
 
-- A *duration* has a unit, as in systemd's files: `\"500ms\"`, `\"2s\"`, `\"5m\"`, `\"1h\"`.
-- A *size* is a number with `k`, `m`, `g` or `t`, as in JVM options: `\"512m\"`, `\"2g\"`.
-- In a path, `{node}` becomes the name of the node, but not in properties, `jvm_options` or `environment`.
-- In a property, `{name}` and `{address}` become those of the node, and `{id}` becomes the id of its broker, ZooKeeper server or controller:
-  `\"EXTERNAL://{name}.example.com:9094\"`. `${name}` is not changed, nor are passwords, except inside `sasl.jaas.config`.
-- In `jvm_options`, the same placeholders are replaced only in a template: `[\"-Xss1m\", { template = \"-Djava.rmi.server.hostname={name}\" }]`.
-- Heaps, JVM options and directories can differ by node: write `kafka.heap = \"6g\"` or `controller.data_dir = \"/ssd/controller\"` in its `[[node]]`.
+- Durations have a unit: `\"500ms\"`, `\"2s\"`, `\"5m\"`, `\"1h\"`. So do sizes: `\"512m\"`, `\"2g\"`.
+- Data directories must exist and belong to the service's user; `kafka-node setup` creates them.
+- In the path of a key, `{node}` becomes the node's name.
+- In a property, `{name}`, `{address}` and `{id}` become those of the node: `\"EXTERNAL://{name}.example.com:9094\"`.
+  `${name}` stays, and so do passwords outside `sasl.jaas.config`.
+- In `jvm_options` they need a template: `[{ template = \"-Djava.rmi.server.hostname={name}\" }]`.
+- If `heap` is a size, `jvm_options` cannot set the heap.
 ";
 
 const TAIL: &str = "
 ## Properties that kafka-node sets
 
-kafka-node passes the properties in `[zookeeper.properties]`, `[controller.properties]` and `[kafka.properties]` on, and they override its own defaults.
-Exceptions are the properties in this table. A different value for one of them is an error (for `peerType` and `reconfigEnabled` only a warning); the same
-value causes a warning. A node checks these three tables only against its own values, because other machines may have different files.
+Your properties override kafka-node's defaults, except for these. A different value for one of them is an error, or for
+`peerType` and `reconfigEnabled` a warning.
 
 | property | set by |
 | --- | --- |
-| ZooKeeper: `dataDir` | `[zookeeper] data_dir` |
-| ZooKeeper: `clientPort`, `clientPortAddress` | `[zookeeper] client_port`, `[[node]] address`; [with TLS](security-reference.md#tls-for-zookeeper) you may set a loopback address |
-| ZooKeeper: `server.N`, `peerType`, `reconfigEnabled` | the `[[node]]`s with the role `zookeeper`, `observer`, `peer_port`, `election_port` |
-| ZooKeeper: `dynamicConfigFile` | not allowed, because the `[[node]]`s define the ZooKeeper servers |
-| ZooKeeper: `4lw.commands.whitelist` | you may set it, but it must contain `srvr` or `*` |
-| Kafka: `broker.id`, `broker.id.generation.enable`, `reserved.broker.max.id` | `[[node]] id` or `broker_id` |
-| Kafka: `zookeeper.connect` | `[zookeeper] connect`, or the `[[node]]`s with the role `zookeeper` and `client_port` |
-| Kafka: `log.dir`, `log.dirs` | `[kafka] log_dirs` |
-| Kafka: `port`, `advertised.port`, `host.name`, `advertised.host.name` | `port`, `bind`, `advertised` |
-| Kafka: `listeners`, `advertised.listeners` | you may set them instead of `port`, `bind` and `advertised` |
-| Kafka, controller: `process.roles`, `node.id` | `[cluster] id`, the roles and `id` or `broker_id` of the `[[node]]`; for a controller `controller_id`, by default 1000 plus `id` |
-| Kafka, controller: `controller.quorum.voters`, `controller.listener.names` | the `[[node]]`s with the role `controller`; `[controller] port`, `listener` and `second_listener` |
-| Kafka, controller: `controller.quorum.bootstrap.servers`, `zookeeper.*` | not allowed in a cluster without ZooKeeper |
-| Controller: `listeners`, `advertised.listeners`, `log.dir`, `log.dirs`, `metadata.log.dir` | not allowed; set `[controller] port`, `bind` and `data_dir` |
+| `dataDir` | `[zookeeper] data_dir` |
+| `clientPort`, `clientPortAddress` | `client_port`, `address`; [with TLS](security-reference.md#tls-for-zookeeper) you may set a loopback address |
+| `server.N`, `peerType`, `reconfigEnabled`, `dynamicConfigFile` | the `[[node]]`s, `peer_port`, `election_port` |
+| `4lw.commands.whitelist` | you, if it contains `srvr` or `*` |
+| `broker.id`, `broker.id.generation.enable`, `reserved.broker.max.id`, `node.id`, `process.roles` | the ids and roles of the `[[node]]` |
+| `zookeeper.connect` | `[zookeeper] connect`, or the `[[node]]`s |
+| `log.dir`, `log.dirs` | `[kafka] log_dirs` |
+| `port`, `advertised.port`, `host.name`, `advertised.host.name` | `port`, `bind`, `advertised` |
+| `controller.quorum.voters`, `controller.listener.names` | the `[[node]]`s and `[controller]` |
+| `controller.quorum.bootstrap.servers`, `zookeeper.*` | not allowed with KRaft |
+| a controller's `listeners`, `advertised.listeners`, `log.dir`, `log.dirs`, `metadata.log.dir` | `[controller] port`, `bind`, `data_dir` |
 
-In a cluster without ZooKeeper the controllers decide about topics, permissions and quotas. So they also get the properties in `[kafka.properties]` that
-concern these: policies, authorizer and `super.users`, `delete.topic.enable`, defaults of topics and others. `kafka-node plan` shows them.
-`[controller.properties]` overrides them.
-
-If `heap` is a size, `jvm_options` cannot contain `-Xmx`, `-Xms` or another option that sets the heap.
+Controllers also get the `[kafka.properties]` about topics, permissions and quotas, unless `[controller.properties]`
+overrides them. `kafka-node plan` shows all properties.
 ";
