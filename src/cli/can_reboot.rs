@@ -51,7 +51,7 @@ pub(super) fn denial_lines(denials: &[Denial]) -> Vec<String> {
     denials.chunk_by(|one, next| one.code() == next.code()).flat_map(lines).collect()
 }
 
-/// What an operator can do about a denial. `docs/maintenance.md` has more, by the same code.
+/// What an operator can do about a denial. `docs/codes.md` has more, by the same code.
 pub(super) fn help(denial: &Denial) -> &'static str {
     match denial {
         Denial::ViewUnread { .. } => {

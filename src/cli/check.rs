@@ -254,7 +254,7 @@ fn certificate_finding(certificate: &ListenerCertificate, now: i64) -> Option<Fi
             Some(Finding::new(Weight::Advise, "certificate-dynamic", text, remedy))
         }
         (None, ..) => problem.as_ref().map(|limit| {
-            let remedy = "if kafka-node has no access, use a store that it supports (docs/security.md)";
+            let remedy = "if kafka-node has no access, use a store that it supports (docs/security-reference.md)";
             Finding::new(Weight::Advise, "certificate-unsupported", format!("{place}: {limit}"), remedy)
         }),
     }

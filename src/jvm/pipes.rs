@@ -2,7 +2,7 @@
 //! drains. The JVM itself holds both ends of each pipe, so the pipes survive the supervisor.
 //!
 //! The JVM therefore never gets EPIPE, and unread output stays in the pipe until the next supervisor opens it by name.
-//! When a pipe is full, the JVM blocks (docs/development/adr/0013). So a pipe must always be drained at once, and the
+//! When a pipe is full, the JVM blocks (ADR 13). So a pipe must always be drained at once, and the
 //! code that receives the bytes must not block.
 //!
 //! Effects: makes named pipes, and reads from them.

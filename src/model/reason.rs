@@ -2,7 +2,7 @@
 //! (`checks`) create them.
 //!
 //! `systemctl status`, `kafka-node status` and the journal show the same sentence, because all of them print these
-//! types. `docs/troubleshooting.md` tells for each code what an operator can do.
+//! types. `docs/codes.md` tells for each code what an operator can do.
 
 use std::fmt;
 use std::time::Duration;
@@ -204,8 +204,7 @@ pub struct Drain {
 }
 
 impl WaitReason {
-    /// The stable code for `waiting_for[].code` in `status --json`. `docs/troubleshooting.md` has a line for each code,
-    /// in this order.
+    /// The stable code for `waiting_for[].code` in `status --json`. `docs/codes.md` has a line for each code.
     pub fn code(&self) -> &'static str {
         match self {
             WaitReason::Preflight => "preflight",

@@ -49,28 +49,24 @@ pub const RESPONSE_TIMES: (&str, &str) =
 pub static METRICS: [Metric; 46] = [
     gauge(
         "kafka_node_info",
-        "Always 1; its labels are the node, the version of kafka-node and the fingerprint of the configuration",
+        "Always 1; labels: node, kafka-node's version, the configuration's fingerprint",
         |report| {
             let node = &report.node;
             vec![(labels(&[("version", &node.version), ("config", &node.config), ("node", &node.name)]), 1.0)]
         },
     ),
-    gauge("kafka_node_ready", "1 if the node is ready, as defined by [readiness] level", |report| {
-        unlabelled(f64::from(report.node.ready))
-    }),
-    gauge("kafka_node_state", "1 for the current state of the node, 0 for all other states", |report| {
+    gauge("kafka_node_ready", "1 if the node is ready", |report| unlabelled(f64::from(report.node.ready))),
+    gauge("kafka_node_state", "1 for the current state of the node", |report| {
         let states = ["waiting", "starting", "ready", "degraded", "stopping"];
         states.map(|state| (labels(&[("state", state)]), f64::from(state == report.node.state))).to_vec()
     }),
-    gauge(
-        "kafka_node_service_up",
-        "1 if the service is ready: ZooKeeper or the controller in a quorum, Kafka registered",
-        |report| services(report).map(|(name, state, _)| (service_label(name), f64::from(state == "ready"))).collect(),
-    ),
-    counter("kafka_node_service_restarts", "Restarts of the service since kafka-node started", |report| {
+    gauge("kafka_node_service_up", "1 if the service is in a quorum or, for Kafka, registered", |report| {
+        services(report).map(|(name, state, _)| (service_label(name), f64::from(state == "ready"))).collect()
+    }),
+    counter("kafka_node_service_restarts", "Restarts of the service", |report| {
         services(report).map(|(name, _, restarts)| (service_label(name), f64::from(restarts))).collect()
     }),
-    counter("kafka_node_hangs", "How often the service hung since kafka-node started", |report| {
+    counter("kafka_node_hangs", "Hangs of the service", |report| {
         let hung = |it: &Tally| it.kind == "health" && it.cause != "passed";
         let count = |name: &str| {
             let all = report.figures.happened.iter().filter(|it| hung(it) && it.service == name);
@@ -83,7 +79,7 @@ pub static METRICS: [Metric; 46] = [
     }),
     gauge(
         "kafka_node_watchdog_off_since_seconds",
-        "When the watchdog was switched off, in seconds since 1970; the labels say where, by whom and why; absent if it is on",
+        "Unix time at which the watchdog was switched off; labels: where, by whom, why",
         |report| {
             let since = |off: &WatchdogOff| {
                 let who = [("scope", off.scope.label()), ("by", &off.by), ("because", &off.because)];
@@ -92,45 +88,29 @@ pub static METRICS: [Metric; 46] = [
             report.watchdog.off.iter().filter_map(since).collect()
         },
     ),
-    gauge(
-        "kafka_node_watchdog_off_until_seconds",
-        "When the watchdog is on again automatically, in seconds since 1970; absent if it is on, or off without a time limit",
-        |report| {
-            report.watchdog.off.iter().filter_map(|off| seconds(off.until.as_ref()?)).flat_map(unlabelled).collect()
-        },
-    ),
-    gauge(
-        "kafka_node_watchdog_budget_exhausted",
-        "1 for each automatic action that kafka-node withholds, because it was needed too often",
-        |report| report.watchdog.exhausted.iter().map(|action| (labels(&[("action", action)]), 1.0)).collect(),
-    ),
-    gauge(
-        "kafka_node_waiting_seconds",
-        "How long a service has been waiting, by service and reason; absent if it is not waiting",
-        |report| {
-            let since = |waiting: &super::status::WaitingReport| {
-                let wait = labels(&[("service", &waiting.service), ("reason", &waiting.code)]);
-                Some((wait, (report_time(report)? - seconds(&waiting.since)?).max(0.0)))
-            };
-            // A service can wait for the same reason twice, but a series must appear only once.
-            report.waiting_for.iter().filter_map(since).collect::<BTreeMap<_, _>>().into_iter().collect()
-        },
-    ),
-    counter(
-        "kafka_node_events",
-        "Entries in kafka-node history, by kind, service and cause: exits, kills, hangs, locks, rolling restarts",
-        |report| {
-            let happened = report.figures.happened.iter();
-            happened
-                .map(|it| {
-                    (labels(&[("kind", &it.kind), ("service", &it.service), ("cause", &it.cause)]), it.count as f64)
-                })
-                .collect()
-        },
-    ),
+    gauge("kafka_node_watchdog_off_until_seconds", "Unix time at which the watchdog is on again", |report| {
+        report.watchdog.off.iter().filter_map(|off| seconds(off.until.as_ref()?)).flat_map(unlabelled).collect()
+    }),
+    gauge("kafka_node_watchdog_budget_exhausted", "1 for each action whose budget is used up", |report| {
+        report.watchdog.exhausted.iter().map(|action| (labels(&[("action", action)]), 1.0)).collect()
+    }),
+    gauge("kafka_node_waiting_seconds", "How long a service has been waiting, by reason", |report| {
+        let since = |waiting: &super::status::WaitingReport| {
+            let wait = labels(&[("service", &waiting.service), ("reason", &waiting.code)]);
+            Some((wait, (report_time(report)? - seconds(&waiting.since)?).max(0.0)))
+        };
+        // A service can wait for the same reason twice, but a series must appear only once.
+        report.waiting_for.iter().filter_map(since).collect::<BTreeMap<_, _>>().into_iter().collect()
+    }),
+    counter("kafka_node_events", "Entries in kafka-node history, by kind, service and cause", |report| {
+        let happened = report.figures.happened.iter();
+        happened
+            .map(|it| (labels(&[("kind", &it.kind), ("service", &it.service), ("cause", &it.cause)]), it.count as f64))
+            .collect()
+    }),
     gauge(
         "kafka_node_peer_up",
-        "1 if the machine named by the label peer responds to this node, even if that machine runs no service; absent if that is unknown, for example without a route or if a firewall blocks the client port of ZooKeeper",
+        "1 if that machine responds, even without a service; absent without a route, or if ZooKeeper's client port is blocked",
         |report| {
             report
                 .figures
@@ -154,27 +134,17 @@ pub static METRICS: [Metric; 46] = [
         let needed = report.figures.gate.iter().filter_map(|gate| gate.restart_needed);
         needed.map(|needed| (Labels::new(), f64::from(needed))).collect()
     }),
-    gauge(
-        "kafka_node_upgrade_stages_done",
-        "Completed stages of the Kafka upgrade that is in progress; absent if there is no upgrade",
-        |report| {
-            let upgrade = report.figures.upgrade.iter();
-            upgrade.map(|it| (labels(&[("to", &it.to), ("stages", &it.stages.to_string())]), it.done as f64)).collect()
-        },
-    ),
-    gauge(
-        "kafka_node_upgrade_reversible",
-        "1 if the upgrade that is in progress can still be undone in a way that Kafka supports",
-        |report| report.figures.upgrade.iter().map(|it| (Labels::new(), f64::from(it.reversible))).collect(),
-    ),
-    gauge(
-        "kafka_node_upgrade_soak_remaining_seconds",
-        "Time until this node begins the next step of the Kafka upgrade (the pause set by upgrade --soak); 0 if the node is not waiting",
-        |report| {
-            let left = report.figures.upgrade.iter().map(|it| it.task.as_ref().map_or(0, |task| task.after_seconds));
-            left.map(|seconds| (Labels::new(), seconds as f64)).collect()
-        },
-    ),
+    gauge("kafka_node_upgrade_stages_done", "Completed stages of the current upgrade", |report| {
+        let upgrade = report.figures.upgrade.iter();
+        upgrade.map(|it| (labels(&[("to", &it.to), ("stages", &it.stages.to_string())]), it.done as f64)).collect()
+    }),
+    gauge("kafka_node_upgrade_reversible", "1 if Kafka supports a way back from the current upgrade", |report| {
+        report.figures.upgrade.iter().map(|it| (Labels::new(), f64::from(it.reversible))).collect()
+    }),
+    gauge("kafka_node_upgrade_soak_remaining_seconds", "Remaining soak time of the upgrade on this node", |report| {
+        let left = report.figures.upgrade.iter().map(|it| it.task.as_ref().map_or(0, |task| task.after_seconds));
+        left.map(|seconds| (Labels::new(), seconds as f64)).collect()
+    }),
     gauge("kafka_node_partitions", "Partitions of the cluster, according to this broker", |report| {
         partitions(report, |it| it.all)
     }),
@@ -226,26 +196,18 @@ pub static METRICS: [Metric; 46] = [
         "Free space for the service on the file system of a data directory",
         |report| report.figures.disks.iter().map(|disk| (labels(&[("path", &disk.path)]), disk.free as f64)).collect(),
     ),
-    gauge(
-        "kafka_node_certificate_expiry_seconds",
-        "When the certificate of a listener expires, in seconds since 1970",
-        |report| {
-            let certificates = report.figures.certificates.iter();
-            let expiry = |expires: i64| expires as f64;
-            certificates.filter_map(|it| Some((labels(&[("listener", &it.listener)]), expiry(it.expires?)))).collect()
-        },
-    ),
-    gauge(
-        "kafka_node_certificate_problem",
-        "1 if the certificate of a listener is invalid or not loaded; the problem label has the code that kafka-node check prints",
-        |report| {
-            let certificates = report.figures.certificates.iter();
-            let problem = |it: &CertificateFigures| {
-                Some((labels(&[("listener", &it.listener), ("problem", it.problem.as_deref()?)]), 1.0))
-            };
-            certificates.filter_map(problem).collect()
-        },
-    ),
+    gauge("kafka_node_certificate_expiry_seconds", "Unix time at which a listener's certificate expires", |report| {
+        let certificates = report.figures.certificates.iter();
+        let expiry = |expires: i64| expires as f64;
+        certificates.filter_map(|it| Some((labels(&[("listener", &it.listener)]), expiry(it.expires?)))).collect()
+    }),
+    gauge("kafka_node_certificate_problem", "1 if a listener's certificate has a problem, by code", |report| {
+        let certificates = report.figures.certificates.iter();
+        let problem = |it: &CertificateFigures| {
+            Some((labels(&[("listener", &it.listener), ("problem", it.problem.as_deref()?)]), 1.0))
+        };
+        certificates.filter_map(problem).collect()
+    }),
     counter("kafka_node_log_records", "Log records of both JVMs and of kafka-node", |report| {
         unlabelled(report.figures.log.records as f64)
     }),
@@ -255,32 +217,24 @@ pub static METRICS: [Metric; 46] = [
     counter("kafka_node_log_dropped", "Log records that were dropped", |report| {
         unlabelled(report.figures.log.dropped as f64)
     }),
-    counter(
-        "kafka_node_trouble_records",
-        "Log records of a running JVM that report a known problem, by service and problem",
-        |report| {
-            let troubles = report.figures.troubles.iter();
-            troubles.map(|it| (labels(&[("service", &it.service), ("trouble", &it.code)]), it.records as f64)).collect()
-        },
-    ),
-    gauge(
-        "kafka_node_service_since_seconds",
-        "When the service entered its current state, in seconds since 1970",
-        |report| {
-            let members = report.services.members().map(|(service, it)| (service.as_str(), &it.since));
-            let kafka = report.services.kafka.as_ref().map(|it| ("kafka", &it.since));
-            members.chain(kafka).filter_map(|(name, since)| Some((service_label(name), seconds(since)?))).collect()
-        },
-    ),
+    counter("kafka_node_trouble_records", "Log records with a known problem, by service and code", |report| {
+        let troubles = report.figures.troubles.iter();
+        troubles.map(|it| (labels(&[("service", &it.service), ("trouble", &it.code)]), it.records as f64)).collect()
+    }),
+    gauge("kafka_node_service_since_seconds", "Unix time at which the service entered its state", |report| {
+        let members = report.services.members().map(|(service, it)| (service.as_str(), &it.since));
+        let kafka = report.services.kafka.as_ref().map(|it| ("kafka", &it.since));
+        members.chain(kafka).filter_map(|(name, since)| Some((service_label(name), seconds(since)?))).collect()
+    }),
     gauge(
         "kafka_node_zookeeper_leader",
-        "1 if this node's ZooKeeper server is the leader; on a node without ZooKeeper, 1 if its controller is the leader",
+        "1 if this node's ZooKeeper server, or else its controller, is the leader",
         |report| {
             let role = report.services.members().next().and_then(|(_, it)| it.role.as_deref());
             role.into_iter().map(|role| (Labels::new(), f64::from(matches!(role, "leader" | "standalone")))).collect()
         },
     ),
-    gauge("kafka_node_time_seconds", "This node's clock, in seconds since 1970", |report| {
+    gauge("kafka_node_time_seconds", "This node's Unix time", |report| {
         report_time(report).map_or_else(Vec::new, unlabelled)
     }),
 ];

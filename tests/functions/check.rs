@@ -1,8 +1,8 @@
-//! `kafka-node check`: for every finding a fact that causes it and one that does not, facts that cannot be read, the
-//! whole output for two machines, and the page that explains each code.
+//! `kafka-node check`: for every finding a fact that causes it and one that does not, facts that cannot be read, and
+//! the whole output for two machines.
 
 mod before_a_start;
-mod page;
+mod covered;
 mod release;
 mod survey;
 mod unit;

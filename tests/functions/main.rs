@@ -13,6 +13,7 @@ mod framing;
 mod handover;
 mod hsperf;
 mod import;
+mod links;
 mod pages;
 mod plan;
 mod recorded;

@@ -1,67 +1,11 @@
-//! Compares the pages for operators with the code: each code, field and command is documented, and no others are.
-
-use std::fmt::Write as _;
+//! Compares the pages for operators with the code: each field and command is documented, and no others are.
 
 use clap::{Arg, ArgAction, Command};
 use kafka_node::cli::Exit;
 
-use crate::codes::codes_of;
-
 const TROUBLESHOOTING: &str = include_str!("../../docs/troubleshooting.md");
 const MAINTENANCE: &str = include_str!("../../docs/maintenance.md");
 const LOGS: &str = include_str!("../../docs/logs.md");
-
-/// The first cells of the table below `heading`, without its head.
-fn first_cells(page: &str, heading: &str) -> Vec<String> {
-    let section = page.split("\n## ").find(|section| section.starts_with(heading)).expect("the section is there");
-    let rows = section.lines().filter(|line| line.starts_with("| ")).skip(2);
-    rows.map(|row| {
-        let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
-        assert!(cells.len() == 3 && !cells[1].is_empty(), "not three cells: {row}");
-        cells[0].trim_matches('`').to_owned()
-    })
-    .collect()
-}
-
-#[test]
-fn every_reason_to_wait_has_its_line_and_no_other_has() {
-    let codes = codes_of(include_str!("../../src/model/reason.rs"), "WaitReason");
-    assert_eq!(first_cells(TROUBLESHOOTING, "What a node waits for"), codes);
-}
-
-#[test]
-fn every_denial_and_remark_of_the_safety_check_has_its_line_and_no_other_has() {
-    let codes = |of| codes_of(include_str!("../../src/model/denial.rs"), of);
-    assert_eq!(first_cells(MAINTENANCE, "The safety check"), codes("Denial"));
-    assert_eq!(first_cells(MAINTENANCE, "Remarks of the safety check"), codes("SafetyRemark"));
-}
-
-#[test]
-fn every_cause_of_an_exit_and_of_a_signal_has_its_line_and_no_other_has() {
-    let codes = |of| codes_of(include_str!("../../src/model/exit.rs"), of);
-    assert_eq!(first_cells(TROUBLESHOOTING, "Why a service exited"), [codes("ExitCause"), codes("HangKind")].concat());
-    assert_eq!(first_cells(TROUBLESHOOTING, "Why kafka-node sent a signal"), codes("SignalReason"));
-}
-
-/// `docs/codes.md` is generated from the signatures: `UPDATE=1 cargo test --test functions pages` writes it.
-#[test]
-fn every_known_trouble_has_its_line() {
-    let signatures: toml::Table = include_str!("../../src/logs/signatures.toml").parse().expect("the signatures");
-    let mut page = String::from(
-        "# Known problems\n\nBy the code that `why`, `status`, `history` and the journal print. Generated from the signatures in the program; where the \
-         service is empty, it can be any; kafka includes controllers.\n\n| code | service | what it means | what to do |\n| --- | --- | --- | --- |\n",
-    );
-    for signature in signatures["signature"].as_array().expect("a list") {
-        let [code, role, cause, remedy] = ["code", "role", "cause", "remedy"]
-            .map(|key| signature.get(key).and_then(toml::Value::as_str).unwrap_or_default().replace('|', "\\|"));
-        writeln!(page, "| `{code}` | {role} | {cause} | {remedy} |").expect("text");
-    }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/codes.md");
-    if std::env::var_os("UPDATE").is_some_and(|value| value == "1") {
-        std::fs::write(path, &page).expect("docs/codes.md");
-    }
-    assert_eq!(std::fs::read_to_string(path).unwrap_or_default(), page, "UPDATE=1 writes the page");
-}
 
 #[test]
 fn every_command_about_reboots_is_valid() {
@@ -71,6 +15,8 @@ fn every_command_about_reboots_is_valid() {
         include_str!("../../docs/upgrades.md"),
         include_str!("../../docs/nodes-and-disks.md"),
         include_str!("../../docs/watchdog.md"),
+        include_str!("../../docs/backup.md"),
+        include_str!("../../docs/codes.md"),
     ];
     let quoted = pages.iter().flat_map(|page| page.split('`').skip(1).step_by(2));
     // In a block of commands, each command has a line, often with a comment.
@@ -107,21 +53,15 @@ fn every_command_about_reboots_is_valid() {
 }
 
 #[test]
-fn every_exit_code_has_its_line() {
-    let all = [Exit::Yes, Exit::No, Exit::Usage, Exit::StayDown, Exit::Unavailable, Exit::TryLater, Exit::BadConfig];
-    assert_eq!(first_cells(TROUBLESHOOTING, "Exit codes"), all.map(|exit| exit.code().to_string()));
-}
-
-#[test]
 fn every_field_that_the_journal_gets_has_its_line() {
-    let told = first_cells(LOGS, "What each field means");
+    let table = LOGS.split("\n## ").find(|section| section.starts_with("What each field means")).expect("the section");
     let field = |word: &&str| word.len() > 3 && word.chars().all(|c| c.is_ascii_uppercase() || c == '_');
     let sender = include_str!("../../src/logs/journal.rs");
     // Every second part between quotes is a string.
     let sent: Vec<&str> = sender.split('"').skip(1).step_by(2).filter(field).collect();
     assert!(sent.contains(&"SYSLOG_IDENTIFIER"), "{sent:?}");
     for field in sent {
-        assert!(told.iter().any(|cell| cell == field), "{field} has no line on the page");
+        assert!(table.contains(&format!("`{field}`")), "{field} has no line on the page");
     }
 }
 

@@ -1,6 +1,6 @@
-//! The steps of `docs/nodes-and-disks.md`, with the commands of that page: replace a machine, move a data directory,
-//! add and remove a disk, restore ZooKeeper, add and remove a node. In place of a new disk, a directory on the node's
-//! disk is mounted.
+//! The steps of `docs/nodes-and-disks.md` and `docs/backup.md`, with their commands: replace a machine, move a data
+//! directory, add and remove a disk, restore ZooKeeper, add and remove a node. In place of a new disk, a directory on
+//! the node's disk is mounted.
 
 use std::path::Path;
 use std::time::Instant;

@@ -1,0 +1,48 @@
+//! Each code of `kafka-node check` has a test case that causes it.
+
+use std::collections::BTreeSet;
+
+use super::{before_a_start, release, survey, unit};
+use crate::codes::of_check;
+
+/// Codes that only the command itself reports, and those of `versions`, which have their own tests.
+const ELSEWHERE: &[&str] = &[
+    "certificate-dynamic",
+    "certificate-expired",
+    "certificate-expires",
+    "certificate-invalid",
+    "certificate-name",
+    "certificate-not-loaded",
+    "certificate-unreadable",
+    "certificate-unsupported",
+    "configuration",
+    "directory-only-copy",
+    "quorum-member-empty",
+    "login-invalid",
+    "memory-unknown",
+    "java",
+    "java-for-upgrade",
+    "kafka-home",
+    "jvm-refuses",
+    "jvm-options",
+    "jvm-not-asked",
+    "plugin-class-missing",
+    "running-already",
+    "secret-guessable",
+    "secret-mode",
+    "secret-unreadable",
+    "tmp-noexec",
+    "kafka-untried",
+    "zookeeper-line",
+];
+
+#[test]
+fn every_code_has_a_case() {
+    let mut given: BTreeSet<&str> = survey::CASES.iter().map(|case| case.0).collect();
+    given.extend(before_a_start::CASES.iter().map(|case| case.0));
+    given.extend(unit::BROKEN.iter().map(|case| case.1));
+    given.extend(release::CODES);
+    given.extend(ELSEWHERE);
+    let all = of_check();
+    assert_eq!(given, all.iter().map(String::as_str).collect::<BTreeSet<_>>());
+}
