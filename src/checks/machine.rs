@@ -168,7 +168,7 @@ fn kernel(plan: &Plan, survey: &Survey, found: &mut Findings) {
         match found.known("vm.max_map_count", &survey.max_map_count).copied() {
             Some(maps) if maps < segments.saturating_mul(2).saturating_add(OTHER_MAPS) => {
                 let text = format!(
-                    "vm.max_map_count is {maps}, but the broker needs two memory maps for each of its {segments} log segments: it would crash with \"Map failed\""
+                    "vm.max_map_count is {maps}, but the broker needs two memory maps for each log segment (it has {segments}): it would crash with \"Map failed\""
                 );
                 found.add(Warn, "map-count", text, remedy);
             }
@@ -201,7 +201,7 @@ fn limits(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, found: &mut
         match files {
             Some(files) if files < wanted => {
                 let text = format!(
-                    "{whose} is allowed to open {files} files, but the broker needs {wanted}: three for each of its {segments} log segments, and one \
+                    "{whose} is allowed to open {files} files, but the broker needs {wanted}: three for each log segment (it has {segments}), and one \
                      for each connection"
                 );
                 // A broker opens every segment when it starts.
