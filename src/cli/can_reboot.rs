@@ -55,7 +55,7 @@ pub(super) fn denial_lines(denials: &[Denial]) -> Vec<String> {
 pub(super) fn help(denial: &Denial) -> &'static str {
     match denial {
         Denial::ViewUnread { .. } => {
-            "check that the brokers and the ZooKeeper servers or controllers respond: kafka-node status --cluster; to stop all nodes without this check: kafka-node stop --cluster --because TEXT"
+            "check that the brokers and the ZooKeeper servers or controllers respond: kafka-node status --cluster"
         }
         Denial::BrokersMissing { .. } => {
             "start these brokers first; if one does not start, run on its node: kafka-node why"
