@@ -130,6 +130,9 @@ Exit codes:
         /// environment), and what Kafka accepts without a restart
         #[arg(long)]
         diff: bool,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
     },
     /// Create the class data archives that shorten the start of the JVMs
     ///
@@ -377,7 +380,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Run => run::run(&line.source),
         Command::Check { reload: true, .. } => run::check_reload(&line.source),
         Command::Check { json, .. } => with_config(&line.source, |config| check::check(config, json)),
-        Command::Plan { diff } => with_config(&line.source, |config| plan::plan(config, diff)),
+        Command::Plan { diff, json } => with_config(&line.source, |config| plan::plan(config, diff, json)),
         Command::Warm => with_config(&line.source, warm::warm),
         Command::Status { cluster: true, json, .. } => {
             with_running(&line.source, |config| cluster_status::show(&config, json))

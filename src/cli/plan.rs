@@ -8,6 +8,8 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use serde_json::{Value, json};
+
 use crate::checks::judge_release;
 use crate::config::Config;
 use crate::jvm::archive::Archive;
@@ -24,16 +26,23 @@ use super::Exit;
 use super::check::other_brokers;
 use super::common::{fail, print, print_error};
 
-pub(super) fn plan(config: Config, only_differences: bool) -> Exit {
+pub(super) fn plan(config: Config, only_differences: bool, json: bool) -> Exit {
     if only_differences {
-        return diff(config);
+        return diff(config, json);
     }
     match host::facts(&config, &HostRoot::machine()) {
         Ok(mut facts) => {
             let others = other_brokers(&config);
             facts.kafka.protocol = facts.kafka.protocol.with_answers(&others);
             let plan = plan::make(config, facts);
-            let release = judge_release(&plan, &others).into_iter().map(|finding| format!("\n{finding}"));
+            let findings = judge_release(&plan, &others);
+            if json {
+                let mut whole = plan::describe_json(&plan);
+                whole["findings"] = json!(findings);
+                print(&format!("{whole:#}"));
+                return Exit::Yes;
+            }
+            let release = findings.iter().map(|finding| format!("\n{finding}"));
             print(&(plan::describe(&plan) + &archives(&plan) + &release.collect::<String>()));
             Exit::Yes
         }
@@ -59,7 +68,7 @@ fn archives(plan: &Plan) -> String {
     text
 }
 
-fn diff(config: Config) -> Exit {
+fn diff(config: Config, json: bool) -> Exit {
     let roles = config.this_node().roles;
     let (found, running_roles) = match compare(config) {
         Ok(found) => found,
@@ -70,7 +79,14 @@ fn diff(config: Config) -> Exit {
             );
         }
     };
-    for role in Role::ALL.into_iter().filter(|role| roles.has(*role) && !running_roles.contains(role)) {
+    let stopped: Vec<Role> =
+        Role::ALL.into_iter().filter(|role| roles.has(*role) && !running_roles.contains(role)).collect();
+    if json {
+        let differences: Value = found.iter().map(difference_json).collect();
+        print(&format!("{:#}", json!({"differences": differences, "not_running": stopped})));
+        return if found.is_empty() { Exit::Yes } else { Exit::No };
+    }
+    for role in stopped {
         print_error(&format!("{role} is not running: it will start with the current configuration"));
     }
     if !found.is_empty() {
@@ -81,6 +97,16 @@ fn diff(config: Config) -> Exit {
         print("no differences: a restart would change nothing");
     }
     Exit::Yes
+}
+
+/// Fields may be added, but never renamed.
+fn difference_json(Difference { role, what, from, to, mode }: &Difference) -> Value {
+    let update = match mode {
+        UpdateMode::Restart => "restart",
+        UpdateMode::ClusterWide => "cluster-wide",
+        UpdateMode::PerBroker => "per-broker",
+    };
+    json!({"service": role, "what": what, "from": from, "to": to, "update": update})
 }
 
 /// One line for `status`; `None` if a restart would change nothing, or if this user cannot compare.

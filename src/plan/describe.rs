@@ -1,5 +1,7 @@
-//! The plan as text, for an operator's review: every number with its reason, every file with its text, secrets masked.
-//! `kafka-node plan` prints it.
+//! The plan as text or JSON, for an operator's review: every number with its reason, every file with its text, secrets
+//! masked. `kafka-node plan` prints it.
+
+use serde_json::{Value, json};
 
 use crate::config::{Config, FROM_FILE, HIDDEN, Listener, Node, masked, masked_variable};
 use crate::model::{Role, size};
@@ -25,6 +27,44 @@ pub fn describe(plan: &Plan) -> String {
         }
     }
     text
+}
+
+/// The same as [`describe`] for scripts. Fields may be added, but never renamed.
+pub fn describe_json(plan: &Plan) -> Value {
+    let (node, facts, memory) = (plan.config.this_node(), &plan.facts, &plan.memory);
+    let [total, quorum_heap, kafka_heap, page_cache] =
+        [&memory.total, &memory.quorum_heap, &memory.kafka_heap, &memory.page_cache]
+            .map(|share| json!({"bytes": share.bytes, "reason": share.why}));
+    let warnings: Vec<Value> = plan.warnings.iter().map(|it| json!({"place": it.place, "text": it.text})).collect();
+    json!({
+        "node": node.name.as_str(),
+        "id": node.id,
+        "cluster": plan.config.cluster,
+        "user": facts.user,
+        "cores": facts.cores,
+        "java": {"version": facts.java.version, "home": facts.java.home.to_string_lossy()},
+        "kafka": {"version": facts.kafka.kafka, "home": plan.config.kafka.home.to_string_lossy()},
+        "memory": {"total": total, "quorum_heap": quorum_heap, "kafka_heap": kafka_heap, "page_cache": page_cache},
+        "services": plan.services.iter().map(service_json).collect::<Value>(),
+        "warnings": warnings,
+    })
+}
+
+fn service_json(service: &ServiceSpec) -> Value {
+    let reasoned = |text: &str, why: &str| json!({"text": text, "reason": why});
+    let files = files(service).map(|(file, is_written_once)| {
+        let rows = shown_rows(service, file).into_iter().filter(|(row, _)| !row.is_empty());
+        let lines: Value = rows.map(|(row, why)| reasoned(&row, &why)).collect();
+        json!({"path": file.path.to_string_lossy(), "written_once": is_written_once, "lines": lines})
+    });
+    json!({
+        "service": service.role().as_str(),
+        "directory": service.directory.to_string_lossy(),
+        "program": service.program.to_string_lossy(),
+        "arguments": service.args.iter().map(|arg| reasoned(&masked(&arg.text), &arg.why)).collect::<Value>(),
+        "environment": service.environment.iter().map(|(key, value)| masked_variable(key, value)).collect::<Value>(),
+        "files": files.collect::<Value>(),
+    })
 }
 
 fn head(text: &mut String, plan: &Plan) {
@@ -116,15 +156,19 @@ fn one_service(text: &mut String, service: &ServiceSpec, config: &Config) {
     for (key, value) in &service.environment {
         line(text, &format!("    {}", masked_variable(key, value)));
     }
-    for file in &service.files {
-        line(text, &format!("\n  file {}", file.path.display()));
-        // The other files configure the logging, and have no text of the operator.
-        rendered(text, file, service.properties_path() == file.path.to_str());
+    for (file, is_written_once) in files(service) {
+        let remark = if is_written_once { " (written once, never overwritten)" } else { "" };
+        line(text, &format!("\n  file {}{remark}", file.path.display()));
+        for (row, why) in shown_rows(service, file) {
+            if row.is_empty() { line(text, &format!("    # {why}")) } else { with_reason(text, &row, &why) }
+        }
     }
-    for file in service.identity.iter().filter(|file| !file.text.is_empty()) {
-        line(text, &format!("\n  file {} (written once, never overwritten)", file.path.display()));
-        rendered(text, file, false);
-    }
+}
+
+/// Each file, and whether it is written only once.
+fn files(service: &ServiceSpec) -> impl Iterator<Item = (&RenderedFile, bool)> {
+    let identity = service.identity.iter().filter(|file| !file.text.is_empty());
+    service.files.iter().map(|file| (file, false)).chain(identity.map(|file| (file, true)))
 }
 
 fn with_reason(text: &mut String, value: &str, why: &str) {
@@ -139,25 +183,27 @@ fn with_reason(text: &mut String, value: &str, why: &str) {
     }
 }
 
-/// Adds each property with its comment, which is on the line above in the file, in a second column.
-fn rendered(text: &mut String, file: &RenderedFile, may_have_secrets: bool) {
-    let mut why = String::new();
+/// Each property without its secrets, and its comment, which is on the line above in the file. A comment without a
+/// property has an empty row.
+fn shown_rows(service: &ServiceSpec, file: &RenderedFile) -> Vec<(String, String)> {
+    // The other files configure the logging or identify the node, and have no text of the operator.
+    let may_have_secrets = service.properties_path() == file.path.to_str();
+    let (mut rows, mut why) = (Vec::new(), String::new());
     for row in file.text.lines() {
-        match row.strip_prefix("# ") {
-            Some(comment) => why = comment.to_string(),
-            None if row.is_empty() => {
-                if !why.is_empty() {
-                    line(text, &format!("    # {}", std::mem::take(&mut why)));
-                }
+        let shown = match row.strip_prefix("# ") {
+            Some(comment) => {
+                why = comment.to_string();
+                continue;
             }
-            None if why.contains(FROM_FILE) => {
-                let key = row.split('=').next().unwrap_or_default();
-                with_reason(text, &format!("{key}={HIDDEN}"), &std::mem::take(&mut why));
-            }
-            None if may_have_secrets => with_reason(text, &masked(row), &std::mem::take(&mut why)),
-            None => with_reason(text, row, &std::mem::take(&mut why)),
-        }
+            None if row.is_empty() && why.is_empty() => continue,
+            None if row.is_empty() => String::new(),
+            None if why.contains(FROM_FILE) => format!("{}={HIDDEN}", row.split('=').next().unwrap_or_default()),
+            None if may_have_secrets => masked(row),
+            None => row.to_owned(),
+        };
+        rows.push((shown, std::mem::take(&mut why)));
     }
+    rows
 }
 
 /// Removes control characters from the operator's text, because a terminal would interpret them.

@@ -23,7 +23,7 @@ pub(crate) mod spec;
 mod zookeeper;
 
 pub(crate) use crate::config::OFFLINE;
-pub use describe::describe;
+pub use describe::{describe, describe_json};
 pub use make::{ARGV_LIMIT, as_running, make};
 pub(crate) use make::{
     MIGRATION_KEY, OWN_TMPDIR, TMPDIR_OPTION, metadata_dir, separate_metadata_dir, without_directories,

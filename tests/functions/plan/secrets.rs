@@ -4,7 +4,7 @@
 use std::fmt::Write;
 
 use kafka_node::config::Config;
-use kafka_node::plan::{describe, make};
+use kafka_node::plan::{describe, describe_json, make};
 
 use crate::builder::{facts, option, property, three_nodes};
 
@@ -37,7 +37,7 @@ fn confident() -> Config {
 fn a_plan_shows_no_secret_and_writes_each() {
     let plan = make(confident(), facts("11.0.24"));
     let mut shown = describe(&plan);
-    write!(shown, "{plan:?}").expect("text");
+    write!(shown, "{plan:?}{}", describe_json(&plan)).expect("text");
     let leak = shown.find("geheim").map(|at| &shown[at.saturating_sub(80)..(at + 20).min(shown.len())]);
     assert_eq!(leak, None);
     assert!(shown.contains("ssl.keystore.password=…"));
@@ -56,8 +56,10 @@ fn a_plan_shows_only_values_that_are_known_to_be_harmless() {
     config.kafka.jvm_options = vec![option("-Dagent.tenant=geheim", 41)];
     config.kafka.environment =
         vec![property("any_name", "geheim", 51), property("B", "/geheim", 52), property("MALLOC_ARENA_MAX", "4", 53)];
-    let shown = describe(&make(config, facts("11.0.24")));
-    assert!(!shown.contains("geheim") && shown.contains("region=west") && shown.contains("ARENA_MAX=4"), "{shown}");
+    let plan = make(config, facts("11.0.24"));
+    for shown in [describe(&plan), describe_json(&plan).to_string()] {
+        assert!(!shown.contains("geheim") && shown.contains("region=west") && shown.contains("ARENA_MAX=4"), "{shown}");
+    }
 }
 
 #[test]
