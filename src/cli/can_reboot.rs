@@ -14,6 +14,7 @@ use crate::model::Denial;
 use crate::supervisor::SAFETY_LIMIT;
 
 use super::Exit;
+use super::colour::Colours;
 use super::common::{print, with_store};
 
 /// A supervisor of release 0.1.0 or 0.2.0 runs this command with `--json`, and kills it after 4.5 s. Stop before that,
@@ -36,7 +37,7 @@ pub(super) fn can_reboot(config: &Config, json: bool, powers_off: bool) -> Exit 
         } else {
             let denials = denial_lines(&verdict.denials).into_iter().map(|line| format!("\n  {line}"));
             let remarks = verdict.remarks.iter().map(|remark| format!("\n  note: {}: {remark}", remark.code()));
-            print(&(head + &denials.chain(remarks).collect::<String>()));
+            print(&(Colours::of_stdout().state(&head) + &denials.chain(remarks).collect::<String>()));
         }
         exit
     })

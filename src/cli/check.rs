@@ -42,6 +42,7 @@ use crate::security::access::AccessError;
 use crate::security::listener_stores::Harm;
 
 use super::Exit;
+use super::colour::Colours;
 use super::common::{print, print_or_log};
 
 /// Timeout of all queries.
@@ -73,7 +74,7 @@ pub(super) fn check(config: Config, json: bool) -> Exit {
                 Weight::Wait | Weight::Warn => Priority::Warning,
                 Weight::Advise | Weight::Note => Priority::Info,
             };
-            print_or_log(priority, &finding.to_string());
+            print_or_log(priority, &Colours::of_stdout().state(&finding.to_string()));
         }
         print_or_log(if ok(&findings) { Priority::Info } else { Priority::Error }, &summary(&node, &findings));
     }

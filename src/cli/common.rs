@@ -21,6 +21,8 @@ use crate::machine::host::as_root;
 use crate::model::Priority;
 use crate::runtime::systemd::last_status;
 
+use super::colour;
+
 /// The exit code of a command. The codes are stable and have the same meaning for all commands, from sysexits.h where
 /// possible. The help of each command lists its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,13 +154,14 @@ pub(super) fn table(rows: &[Row], indent: &str) -> String {
     for row in rows {
         widths.resize(widths.len().max(row.len()), 0);
         for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
+            *width = (*width).max(colour::width(cell));
         }
     }
     let mut text = String::new();
     for row in rows {
         let cells = row.iter().zip(&widths).filter(|(_, width)| **width > 0);
-        let line: Vec<String> = cells.map(|(cell, width)| format!("{cell:<width$}")).collect();
+        let line: Vec<String> =
+            cells.map(|(cell, width)| cell.clone() + &" ".repeat(width - colour::width(cell))).collect();
         let _ = writeln!(text, "{indent}{}", line.join("  ").trim_end());
     }
     text

@@ -13,6 +13,7 @@ pub mod check;
 mod check_secrets;
 mod child;
 mod cluster_status;
+mod colour;
 mod common;
 mod history;
 mod import;

@@ -23,15 +23,16 @@ use crate::machine::processes::running;
 use crate::model::{BrokerId, Priority, Role, systemd_span};
 
 use super::Exit;
+use super::colour::Colours;
 use super::common::{block_on, print, print_or_log, signalled};
 
 /// Arguments of `kafka-node verify`.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct VerifyArgs {
-    /// Print one JSON object instead of a line per check
+    /// Print JSON
     #[arg(long)]
     json: bool,
-    /// Time limit for all checks; deleting the test topic may take up to 15 s more
+    /// Time limit; deleting the topic may take 15 s more
     #[arg(long, default_value = "60s", value_name = "TIME", value_parser = limit)]
     timeout: Duration,
 }
@@ -337,7 +338,8 @@ impl Verifier<'_> {
     fn add(&mut self, check: Check) {
         if !self.json {
             // Continue even if stdout is closed, to delete the topic.
-            print_or_log(priority(check.outcome != Outcome::Failed), &check.to_string());
+            let line = Colours::of_stdout().state(&check.to_string());
+            print_or_log(priority(check.outcome != Outcome::Failed), &line);
         }
         self.checks.push(check);
     }
