@@ -20,9 +20,14 @@ use crate::report::peers;
 use crate::report::status::StatusReport;
 use crate::upgrade::stages::document::UpgradeDoc;
 
-use super::Exit;
-use super::common::{Row, now, print, print_error, table, with_store};
+use super::colour::Colours;
+use super::common::{Row, now, table, with_store};
+use super::repeat::{Obstacle, Reading, wait, watch};
+use super::status::StatusArgs;
 use super::watchdog::ignores_switch;
+use super::{Exit, SourceArgs, reload_running};
+
+const UNREAD: &str = "cannot read a part of the cluster's state";
 
 /// The results of all queries.
 struct ClusterStatus<'a> {
@@ -40,20 +45,41 @@ struct ClusterStatus<'a> {
     reports: Vec<Option<StatusReport>>,
 }
 
-pub(super) fn show(config: &Config, json: bool) -> Exit {
-    with_store(config, async |store| {
-        let status = read(config, store, json, CLUSTER_TIMEOUT).await;
-        print(&if json { status.json() } else { status.text() });
-        for error in &status.view.unread {
-            print_error(&format!("cannot read a part of the cluster's state: {error}"));
+pub(super) fn show(mut config: Config, source: &SourceArgs, args: StatusArgs) -> Exit {
+    let mut next = || {
+        let reading = reading(&config, args);
+        // A restart or a migration changes the addresses and the store.
+        if let Some(changed) = (args.watch || args.wait.is_some()).then(|| reload_running(source)).flatten() {
+            config = changed;
         }
+        reading
+    };
+    match args.wait {
+        Some(limit) => wait(limit, next).print(),
+        None if args.watch => watch(args.json, next),
+        None => next().print(),
+    }
+}
+
+fn reading(config: &Config, args: StatusArgs) -> Reading {
+    let (mut output, mut errors, mut obstacles) = (String::new(), Vec::new(), None);
+    let exit = with_store(config, async |store| {
+        let status = read(config, store, args.json, CLUSTER_TIMEOUT).await;
+        output = match (args.json, args.watch) {
+            (true, true) => status.json().to_string(),
+            (true, false) => format!("{:#}", status.json()),
+            (false, _) => status.text(Colours::of_stdout()),
+        };
+        errors.extend(status.view.unread.iter().map(|it| format!("{UNREAD}: {it}")));
+        obstacles = Some(status.obstacles());
         status.exit()
-    })
+    });
+    Reading { exit, output, errors, obstacles: obstacles.unwrap_or_else(|| vec![Obstacle::new("", UNREAD)]) }
 }
 
 /// What `--json` prints, read within `limit`.
 pub(super) async fn json(config: &Config, store: &Store, limit: Duration) -> String {
-    read(config, store, true, limit).await.json()
+    format!("{:#}", read(config, store, true, limit).await.json())
 }
 
 async fn read<'a>(config: &'a Config, store: &Store, with_reports: bool, limit: Duration) -> ClusterStatus<'a> {
@@ -91,17 +117,36 @@ impl ClusterStatus<'_> {
         if silent && self.online_nodes.is_err() {
             return Exit::Unavailable;
         }
-        let is_healthy = |node: &Node| {
-            self.presence(node).is_some_and(|online| online.seen.healthy)
-                && (!node.roles.has(Role::Kafka) || self.registered(node) == Some(true))
-                && self.member(node).is_none_or(|member| matches!(member, MemberState::Serving { .. }))
-        };
-        let all_healthy = self.config.nodes.iter().all(is_healthy);
-        if all_healthy && self.view.unread.is_empty() && self.under_replicated + self.offline_partitions == 0 {
-            Exit::Yes
-        } else {
-            Exit::No
+        if self.obstacles().is_empty() { Exit::Yes } else { Exit::No }
+    }
+
+    /// Why the cluster is not healthy; empty if it is.
+    fn obstacles(&self) -> Vec<Obstacle> {
+        let of_nodes = self.config.nodes.iter().filter_map(|node| {
+            let text = format!("{}: {}", node.name, self.obstacle_of(node)?);
+            Some(Obstacle::new(&text, &text))
+        });
+        let mut obstacles: Vec<Obstacle> = of_nodes.collect();
+        obstacles.extend(self.view.unread.first().map(|error| Obstacle::new("unread", &format!("{UNREAD}: {error}"))));
+        if self.under_replicated + self.offline_partitions > 0 {
+            let text =
+                format!("partitions: {} under-replicated, {} offline", self.under_replicated, self.offline_partitions);
+            obstacles.push(Obstacle::new("partitions", &text));
         }
+        obstacles
+    }
+
+    fn obstacle_of(&self, node: &Node) -> Option<String> {
+        let member = self.member(node).filter(|member| !matches!(member, MemberState::Serving { .. }));
+        Some(match self.presence(node) {
+            None if self.online_nodes.is_err() => "its state cannot be read".to_owned(),
+            None => "kafka-node is down or unreachable".to_owned(),
+            Some(online) if !online.seen.healthy => format!("not healthy: {}", online.seen.status),
+            Some(_) if node.roles.has(Role::Kafka) && self.registered(node) != Some(true) => {
+                "its broker is not registered".to_owned()
+            }
+            Some(_) => format!("{}: {}", self.config.quorum(), state(member?)),
+        })
     }
 
     /// The node's presence: the status that its running kafka-node publishes for the other nodes.
@@ -130,7 +175,7 @@ impl ClusterStatus<'_> {
         node.roles.has(Role::Kafka) && self.view.controller == Some(node.broker)
     }
 
-    fn text(&self) -> String {
+    fn text(&self, colours: Colours) -> String {
         let mut rows: Vec<Row> = vec![
             [
                 "NODE",
@@ -146,7 +191,7 @@ impl ClusterStatus<'_> {
             .map(str::to_owned)
             .to_vec(),
         ];
-        rows.extend(self.config.nodes.iter().map(|node| self.row(node)));
+        rows.extend(self.config.nodes.iter().map(|node| colours.row(self.row(node))));
         let mut text = table(&rows, "");
         let partitions: usize = self.view.topics.iter().map(|topic| topic.partitions.len()).sum();
         text.push_str(&match partitions == 0 && !self.view.unread.is_empty() {
@@ -236,13 +281,13 @@ impl ClusterStatus<'_> {
         row
     }
 
-    fn json(&self) -> String {
+    fn json(&self) -> Value {
         let mut nodes: Vec<Value> = self.config.nodes.iter().map(|node| self.node_json(node)).collect();
         for (node, report) in nodes.iter_mut().zip(&self.reports) {
             node["report"] = json!(report);
         }
         let parsed = |text: String| serde_json::from_str::<Value>(&text).unwrap_or_default();
-        let value = json!({
+        json!({
             "cluster": self.config.cluster,
             "problems": self.problems(),
             "nodes": nodes,
@@ -258,8 +303,7 @@ impl ClusterStatus<'_> {
             "power_down": self.view.cluster_stop,
             "watchdog_off": self.watchdog.as_ref().ok(),
             "unread": self.view.unread,
-        });
-        serde_json::to_string_pretty(&value).unwrap_or_default()
+        })
     }
 
     /// Why the cluster is not healthy. The safety check needs a node to stop, so it gets a placeholder without a broker

@@ -21,6 +21,7 @@ mod lock;
 mod logs;
 mod plan;
 mod reboot;
+mod repeat;
 mod reset;
 mod roll;
 mod run;
@@ -150,24 +151,18 @@ Exit codes:
   0   the node is ready; with --cluster: all nodes are healthy and all replicas in sync
   1   not ready; with --cluster: not all healthy and in sync
   69  kafka-node does not run here, does not respond, or refuses this user; with --cluster: no response from ZooKeeper or, with KRaft, from controllers and brokers")]
-    Status {
-        /// Show all nodes of the cluster, the maintenance lock and the rolling restart
-        #[arg(long, conflicts_with = "watch")]
-        cluster: bool,
-        /// Print the whole report as JSON
-        #[arg(long)]
-        json: bool,
-        /// Refresh every second, until interrupted; not with --cluster
-        #[arg(long)]
-        watch: bool,
-    },
+    Status(status::StatusArgs),
     /// Show what this node is waiting for, and known problems in its logs
     #[command(after_help = "\
 Exit codes:
   0   the node is ready
   1   the node is not ready
   69  kafka-node does not run here, does not respond, or refuses this user")]
-    Why,
+    Why {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// Show past starts, crashes with their causes, kills and stops on this node
     ///
     /// Reads files, so kafka-node need not run.
@@ -383,11 +378,11 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Check { json, .. } => with_config(&line.source, |config| check::check(config, json)),
         Command::Plan { diff, json } => with_config(&line.source, |config| plan::plan(config, diff, json)),
         Command::Warm => with_config(&line.source, warm::warm),
-        Command::Status { cluster: true, json, .. } => {
-            with_running(&line.source, |config| cluster_status::show(&config, json))
+        Command::Status(args) if args.cluster => {
+            with_running(&line.source, |config| cluster_status::show(config, &line.source, args))
         }
-        Command::Status { json, watch, .. } => with_paths(&line.source, |node| status::status(&node, json, watch)),
-        Command::Why => with_paths(&line.source, |node| status::why(&node.runtime_dir)),
+        Command::Status(args) => with_paths(&line.source, |node| status::status(&node, args)),
+        Command::Why { json } => with_paths(&line.source, |node| status::why(&node.runtime_dir, json)),
         Command::History(args) => with_paths(&line.source, |node| history::history(&node.state_dir, &args)),
         Command::Timeline(args) => with_paths(&line.source, |node| {
             timeline::timeline(&node.name, &node.state_dir, node.config.as_ref(), &args)
@@ -482,7 +477,16 @@ fn with_running(source: &SourceArgs, command: impl FnOnce(Config) -> Exit) -> Ex
 }
 
 fn load_running(source: &SourceArgs) -> Result<Config, Exit> {
-    load(source).map(|config| config.as_running(&started::running(&config)))
+    load(source).map(|config| as_running(&config))
+}
+
+/// As [`load_running`], but prints no errors.
+fn reload_running(source: &SourceArgs) -> Option<Config> {
+    last_broker::load_in_phase(&source.resolve()).ok().map(|config| as_running(&config))
+}
+
+fn as_running(config: &Config) -> Config {
+    config.as_running(&started::running(config))
 }
 
 /// The definition of the command line, from which the manual pages, the completions and `docs/commands.md` are

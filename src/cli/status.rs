@@ -4,73 +4,114 @@
 //! Effects: queries the supervisor; reads the clock.
 
 use std::fmt::Write;
-use std::io::IsTerminal;
 use std::path::Path;
-use std::thread;
 use std::time::{Duration, SystemTime};
 
+use clap::Args;
+use serde_json::json;
+
 use crate::model::clock::from_rfc3339;
-use crate::model::{Role, Span};
+use crate::model::{BrokerReadiness, Role, Span, systemd_span};
 use crate::report::ask::{self, ControlError};
 use crate::report::history::Entry;
 use crate::report::page::{disk, memory};
-use crate::report::status::{EventReport, StatusReport};
+use crate::report::status::{EventReport, KafkaReport, StatusReport, WaitingReport};
 
-use super::common::{Row, fail, print, table};
+use super::colour::Colours;
+use super::common::{Row, table};
+use super::repeat::{Obstacle, Reading, wait, watch};
 use super::{Exit, NodePaths, plan};
 
-/// Interval of `--watch`.
-const REDRAW: Duration = Duration::from_secs(1);
-/// Moves the cursor to the top left and clears the terminal.
-const CLEAR: &str = "\x1b[H\x1b[2J";
 /// Events in `status`; `--json` has more.
 const SHOWN_EVENTS: usize = 10;
 /// Entries of the history in `status`; `kafka-node history` has all.
 const SHOWN_PAST: usize = 3;
 
-pub(super) fn status(node: &NodePaths, json: bool, watch: bool) -> Exit {
-    if watch {
-        return watch_status(&node.runtime_dir, json);
+/// Arguments of `kafka-node status`.
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct StatusArgs {
+    /// Show all nodes, the maintenance lock and the rolling restart
+    #[arg(long)]
+    pub cluster: bool,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    /// Refresh until interrupted; with --json, one line each time
+    #[arg(long)]
+    pub watch: bool,
+    /// Wait until the node or cluster is healthy (ready and in sync), also while kafka-node does not run yet; reasons
+    /// go to stderr [default: no limit]
+    #[arg(long, value_name = "LIMIT", num_args = 0..=1, conflicts_with = "watch", value_parser = limit)]
+    pub wait: Option<Option<Duration>>,
+}
+
+fn limit(text: &str) -> Result<Duration, &'static str> {
+    let limit = systemd_span(text).filter(|limit| *limit <= Duration::from_secs(366 * 86_400));
+    limit.ok_or("expected a time of at most a year, e.g. 90s or 10m")
+}
+
+pub(super) fn status(node: &NodePaths, args: StatusArgs) -> Exit {
+    let render = |report: &StatusReport| match (args.json, args.watch) {
+        (true, true) => serde_json::to_string(report).unwrap_or_default(),
+        (true, false) => serde_json::to_string_pretty(report).unwrap_or_default(),
+        (false, _) => as_text(report, SystemTime::now(), Colours::of_stdout()),
+    };
+    let read = || read(&node.runtime_dir, &render);
+    let mut reading = match args.wait {
+        Some(limit) => wait(limit, read),
+        None if args.watch => return watch(args.json, read),
+        None => read(),
+    };
+    if !args.json && !reading.output.is_empty() {
+        reading.output.extend(node.config.as_ref().and_then(plan::restart_needed).map(|line| format!("\n{line}")));
     }
-    print_report(&node.runtime_dir, |report| {
-        if json {
-            return serde_json::to_string_pretty(report).unwrap_or_default();
-        }
-        let needed = node.config.as_ref().and_then(plan::restart_needed).map(|line| format!("\n{line}"));
-        as_text(report, SystemTime::now()) + &needed.unwrap_or_default()
-    })
+    reading.print()
 }
 
-pub(super) fn why(runtime_dir: &Path) -> Exit {
-    print_report(runtime_dir, |report| as_reasons(report, SystemTime::now()))
+pub(super) fn why(runtime_dir: &Path, json: bool) -> Exit {
+    let render = |report: &StatusReport| match json {
+        true => format!(
+            "{:#}",
+            json!({"node": report.node, "waiting_for": report.waiting_for, "troubles": report.troubles})
+        ),
+        false => as_reasons(report, SystemTime::now(), Colours::of_stdout()),
+    };
+    read(runtime_dir, &render).print()
 }
 
-fn print_report(runtime_dir: &Path, render: impl FnOnce(&StatusReport) -> String) -> Exit {
+fn read(runtime_dir: &Path, render: &dyn Fn(&StatusReport) -> String) -> Reading {
     match ask::status(runtime_dir) {
-        Ok(report) => {
-            print(&render(&report));
-            readiness(&report)
-        }
-        Err(error) => fail(Exit::Unavailable, &describe_control_error(&error)),
+        Ok(report) => Reading {
+            exit: readiness(&report),
+            output: render(&report),
+            errors: Vec::new(),
+            obstacles: obstacles(&report),
+        },
+        Err(error) => Reading {
+            exit: Exit::Unavailable,
+            output: String::new(),
+            errors: vec![describe_control_error(&error)],
+            obstacles: vec![Obstacle::new("supervisor", &error.to_string())],
+        },
     }
 }
 
-/// Returns when stdout is closed.
-fn watch_status(runtime_dir: &Path, json: bool) -> Exit {
-    let clear = if !json && std::io::stdout().is_terminal() { CLEAR } else { "" };
-    loop {
-        let (text, exit) = match ask::status(runtime_dir) {
-            Ok(report) if json => (serde_json::to_string(&report).unwrap_or_default(), readiness(&report)),
-            Ok(report) => (as_text(&report, SystemTime::now()), readiness(&report)),
-            // A script reads the lines of stdout as JSON, so errors go to stderr.
-            Err(error) if json => (String::new(), fail(Exit::Unavailable, &describe_control_error(&error))),
-            Err(error) => (describe_control_error(&error), Exit::Unavailable),
-        };
-        if !(text.is_empty() || print(&format!("{clear}{text}"))) {
-            return exit;
-        }
-        thread::sleep(REDRAW);
+/// Why the node is not healthy; empty if it is. Unlike `ready`, this does not depend on `[readiness] level`.
+fn obstacles(report: &StatusReport) -> Vec<Obstacle> {
+    let is_in_sync = |kafka: &KafkaReport| kafka.readiness == BrokerReadiness::InSync.as_str();
+    let has_stalled_disk = report.waiting_for.iter().any(|it| it.code == "disk-stalled");
+    if report.node.ready && report.services.kafka.as_ref().is_none_or(is_in_sync) && !has_stalled_disk {
+        return Vec::new();
     }
+    let reasons = report.waiting_for.iter().map(|WaitingReport { service, code, text, .. }| {
+        Obstacle::new(&format!("{service} {code}"), &coded(code, text))
+    });
+    let mut obstacles: Vec<Obstacle> = reasons.collect();
+    if report.node.ready || obstacles.is_empty() {
+        let state = if report.node.ready { "ready, but not healthy yet" } else { &report.node.state };
+        obstacles.push(Obstacle::new(state, &format!("{} is {state}", report.node.name)));
+    }
+    obstacles
 }
 
 fn readiness(report: &StatusReport) -> Exit {
@@ -92,12 +133,13 @@ pub(super) fn describe_control_error(error: &ControlError) -> String {
 }
 
 /// The whole report as text.
-fn as_text(report: &StatusReport, now: SystemTime) -> String {
-    let mut text = headline(report);
+fn as_text(report: &StatusReport, now: SystemTime, colours: Colours) -> String {
+    let mut text = headline(report, colours);
     let node = &report.node;
     let _ =
         writeln!(text, "for {}, since {}; supervisor pid {}\n", age(&node.since, now), node.since, node.supervisor_pid);
-    text.push_str(&table(&services(report, now), ""));
+    let services: Vec<Row> = services(report, now).into_iter().map(|row| colours.row(row)).collect();
+    text.push_str(&table(&services, ""));
     if let Some(partitions) = &report.figures.partitions {
         let _ = writeln!(
             text,
@@ -120,7 +162,7 @@ fn as_text(report: &StatusReport, now: SystemTime) -> String {
         let _ = writeln!(text, "the last change of the watchdog's switch is not stored: {error}");
     }
     if !report.waiting_for.is_empty() {
-        let _ = write!(text, "\nwaiting for\n{}", table(&reasons(report), "  "));
+        let _ = write!(text, "\nwaiting for\n{}", table(&reasons(report, colours), "  "));
     }
     if !report.troubles.is_empty() {
         let _ = write!(text, "\nproblems in the logs\n{}", table(&problems(report, now), "  "));
@@ -141,7 +183,7 @@ fn as_text(report: &StatusReport, now: SystemTime) -> String {
     }
     let events = report.events.get(report.events.len().saturating_sub(SHOWN_EVENTS)..).unwrap_or_default();
     if !events.is_empty() {
-        let rows: Vec<Row> = events.iter().map(|event| row(event, now)).collect();
+        let rows: Vec<Row> = events.iter().map(|event| row(event, now, colours)).collect();
         let _ = write!(text, "\nlast events\n{}", table(&rows, "  "));
     }
     // Older entries that are not among the events above.
@@ -163,19 +205,24 @@ fn as_text(report: &StatusReport, now: SystemTime) -> String {
 }
 
 /// Only the reasons to wait, and the known problems in the logs.
-fn as_reasons(report: &StatusReport, now: SystemTime) -> String {
-    let rows: Vec<Row> = reasons(report).into_iter().chain(problems(report, now)).collect();
-    if rows.is_empty() { format!("nothing to wait for: {}", headline(report)) } else { table(&rows, "") }
+fn as_reasons(report: &StatusReport, now: SystemTime, colours: Colours) -> String {
+    let rows: Vec<Row> = reasons(report, colours).into_iter().chain(problems(report, now)).collect();
+    match rows.is_empty() {
+        true => format!("nothing to wait for: {}", headline(report, colours)),
+        // Some reasons, such as a held lock, do not keep the node from being ready.
+        false if report.node.ready => table(&rows, "") + &headline(report, colours),
+        false => table(&rows, ""),
+    }
 }
 
 /// The state of the node; with the status line, unless the list of reasons below has more detail.
-fn headline(report: &StatusReport) -> String {
+fn headline(report: &StatusReport, colours: Colours) -> String {
     let node = &report.node;
     let status =
         node.status.strip_prefix(&node.state).map_or(node.status.as_str(), |rest| rest.trim_start_matches(": "));
     let suffix =
         if report.waiting_for.is_empty() && !status.is_empty() { format!(": {status}") } else { String::new() };
-    format!("{} (id {}) is {}{suffix}\n", node.name, node.id, node.state)
+    format!("{} (id {}) is {}{suffix}\n", node.name, node.id, colours.state(&node.state))
 }
 
 fn services(report: &StatusReport, now: SystemTime) -> Vec<Row> {
@@ -205,11 +252,11 @@ fn services(report: &StatusReport, now: SystemTime) -> Vec<Row> {
     rows
 }
 
-fn reasons(report: &StatusReport) -> Vec<Row> {
+fn reasons(report: &StatusReport, colours: Colours) -> Vec<Row> {
     report
         .waiting_for
         .iter()
-        .map(|waiting| vec![format!("{}:", waiting.service), coded(&waiting.code, &waiting.text)])
+        .map(|waiting| vec![format!("{}:", waiting.service), coded(&colours.code(&waiting.code), &waiting.text)])
         .collect()
 }
 
@@ -224,9 +271,14 @@ fn problems(report: &StatusReport, now: SystemTime) -> Vec<Row> {
 }
 
 /// Leaves out the severity of normal events, so that warnings and errors stand out.
-fn row(EventReport { at, severity, code, text, .. }: &EventReport, now: SystemTime) -> Row {
+fn row(EventReport { at, severity, code, text, .. }: &EventReport, now: SystemTime, colours: Colours) -> Row {
     let word = if matches!(severity.as_str(), "info" | "debug") { "" } else { severity };
-    vec![format!("{} ago", age(at, now)), at.clone(), word.to_owned(), coded(code.as_deref().unwrap_or_default(), text)]
+    vec![
+        format!("{} ago", age(at, now)),
+        at.clone(),
+        colours.state(word),
+        coded(code.as_deref().unwrap_or_default(), text),
+    ]
 }
 
 /// Puts the code in front of the sentence, so that an operator can look it up in the docs.
@@ -245,14 +297,35 @@ fn age(at: &str, now: SystemTime) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::report::status::NodeReport;
 
     /// Compares the output of `status` and `why` at 00:03:12.
     #[track_caller]
     fn check(json: &str, status_expected: &str, why_expected: &str) {
         let report: StatusReport = serde_json::from_str(json).expect("a report");
         let now = from_rfc3339("2026-01-01T00:03:12Z").expect("a time");
-        assert_eq!(as_text(&report, now), status_expected);
-        assert_eq!(as_reasons(&report, now), why_expected);
+        assert_eq!(as_text(&report, now, Colours::Off), status_expected);
+        assert_eq!(as_reasons(&report, now, Colours::Off), why_expected);
+        let coloured = as_text(&report, now, Colours::On);
+        assert!(coloured.contains(&format!("m{}\x1b[0m", report.node.state)), "{coloured:?}");
+        assert_eq!(anstream::adapter::strip_str(&coloured).to_string(), status_expected, "the columns are the same");
+    }
+
+    #[test]
+    fn a_ready_node_is_healthy_only_in_sync_and_with_working_disks() {
+        let report = |readiness: &str, code: &str| -> StatusReport {
+            let node = NodeReport { name: "n1".into(), state: "ready".into(), ready: true, ..NodeReport::default() };
+            let kafka = json!({"state": "ready", "since": "", "restarts": 0, "readiness": readiness});
+            let reasons = json!([{"service": "kafka", "code": code, "text": "why"}]);
+            let report = json!({"node": node, "services": {"kafka": kafka}, "waiting_for": reasons, "events": []});
+            serde_json::from_value(report).expect("a report")
+        };
+        let texts = |report| obstacles(&report).into_iter().map(|it| it.text).collect::<Vec<_>>();
+        assert_eq!(texts(report("in-sync", "lock-held")), [""; 0]);
+        assert_eq!(texts(report("serving", "lock-held")), ["lock-held: why", "n1 is ready, but not healthy yet"]);
+        assert_eq!(texts(report("in-sync", "disk-stalled"))[0], "disk-stalled: why");
+        let why = as_reasons(&report("in-sync", "lock-held"), SystemTime::UNIX_EPOCH, Colours::Off);
+        assert_eq!(why, "kafka:  lock-held: why\nn1 (id 0) is ready\n");
     }
 
     #[test]
@@ -318,6 +391,7 @@ problems in the logs
             "\
 kafka:  too-many-open-files: the limit of open files is reached (in 304 log records, last 3 s ago)
         help: raise LimitNOFILE=
+kafkanode1 (id 1) is ready: serving; in sync
 ",
         );
     }
