@@ -127,6 +127,11 @@ pub(super) fn forward_log_events() {
     });
 }
 
+/// Whether a person can see a question and answer it.
+pub(super) fn is_interactive() -> bool {
+    std::io::stdin().is_terminal() && std::io::stdout().is_terminal()
+}
+
 /// Asks for confirmation. If the operator does not agree, prints `unchanged`, which says that nothing was changed, and
 /// returns the exit code.
 pub(super) fn confirm(question: &str, unchanged: &str) -> Result<(), Exit> {

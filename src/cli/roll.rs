@@ -22,7 +22,7 @@ use crate::supervisor::SAFETY_LIMIT;
 use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::Exit;
-use super::common::{fail, interrupted, now, print, user_and_node, with_store};
+use super::common::{confirm, fail, interrupted, is_interactive, now, print, user_and_node, with_store};
 use super::reset::{ResetArgs, reset};
 
 /// Interval of the progress display.
@@ -90,6 +90,9 @@ struct BeginArgs {
     /// Start the rolling restart, but do not wait for its end
     #[arg(long)]
     detach: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short = 'y')]
+    yes: bool,
 }
 
 pub(super) fn roll(config: &Config, args: &RollArgs) -> Exit {
@@ -140,6 +143,14 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
     if args.dry_run {
         print("nothing was changed: --dry-run");
         return Exit::Yes;
+    }
+    // Without a terminal it does not ask, because scripts for 0.2.0 have no --yes.
+    if verb == RollVerb::Reboot
+        && !args.yes
+        && is_interactive()
+        && let Err(exit) = confirm("Reboot all these machines, one after the other?", "nothing was changed")
+    {
+        return exit;
     }
     let id = new_id();
     let order = order.into_iter().map(|(node, _)| node).collect();

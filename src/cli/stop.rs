@@ -7,7 +7,6 @@
 //! Effects: queries the supervisor, or writes to ZooKeeper; the terminal and the clock; stops processes through
 //! `jvm::sweep`.
 
-use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::Args;
@@ -31,7 +30,9 @@ use crate::supervisor::SAFETY_LIMIT;
 use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::can_reboot::denial_lines;
-use super::common::{block_on, confirm, fail, interrupted, log_change, print, print_or_log, user_and_node, with_store};
+use super::common::{
+    block_on, confirm, fail, interrupted, is_interactive, log_change, print, print_or_log, user_and_node, with_store,
+};
 use super::status::describe_control_error;
 use super::{Exit, reset};
 
@@ -88,9 +89,8 @@ pub(super) fn stop(config: &Config, args: &StopArgs) -> Exit {
 /// Asks an operator at a terminal before a stop that is not safe for the cluster. A script is never asked.
 fn confirm_unsafe_stop(config: &Config, args: &StopArgs) -> Result<(), Exit> {
     let is_asked = !args.now && !args.yes && config.stop.gate == Gate::Shutdown && config.nodes.len() > 1;
-    let is_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let is_ready = || ask::status(&config.paths.runtime_dir).is_ok_and(|report| report.node.ready);
-    if !is_asked || !is_terminal || !is_ready() {
+    if !is_asked || !is_interactive() || !is_ready() {
         return Ok(());
     }
     print("checking whether the cluster can do without this node; --yes skips this");
