@@ -22,7 +22,7 @@ pub(super) struct HistoryArgs {
     #[arg(long)]
     json: bool,
     /// Print the last N entries [default: 40; with --json all]
-    #[arg(long, value_name = "N")]
+    #[arg(short = 'n', long, value_name = "N")]
     lines: Option<usize>,
     /// Print only entries of this service: zookeeper, controller or kafka
     #[arg(long, value_name = "SERVICE", value_parser = service)]

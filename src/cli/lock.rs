@@ -21,6 +21,9 @@ use super::reset::{ResetArgs, reset};
 pub(super) struct LockArgs {
     #[command(subcommand)]
     command: Option<LockCommand>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(Clone, Debug, Subcommand)]
@@ -40,7 +43,7 @@ enum LockCommand {
         #[arg(long, value_name = "NAME")]
         holder: String,
         /// Reason, for the journal
-        #[arg(long, value_name = "TEXT")]
+        #[arg(long, visible_alias = "reason", value_name = "TEXT")]
         because: String,
         /// Release it even if kafka-node runs on that node; two nodes may then be down at the same time
         #[arg(long, short = 'y')]
@@ -53,8 +56,11 @@ enum LockCommand {
 }
 
 pub(super) fn lock(config: &Config, args: LockArgs) -> Exit {
+    if args.json && !matches!(args.command, None | Some(LockCommand::Show { .. })) {
+        return fail(Exit::Usage, "nothing was changed: --json is only for lock show");
+    }
     with_store(config, async |store| match args.command.unwrap_or(LockCommand::Show { json: false }) {
-        LockCommand::Show { json } => show(config, store, json).await,
+        LockCommand::Show { json } => show(config, store, json || args.json).await,
         LockCommand::Release { holder, because, yes } => release(config, store, &holder, &because, yes).await,
         LockCommand::Reset(args) => reset(config, store, Resettable::Lock, &args).await,
     })

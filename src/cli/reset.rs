@@ -16,7 +16,7 @@ use super::common::{fail, log_change, print, user_and_node};
 #[derive(Clone, Debug, Args)]
 pub(super) struct ResetArgs {
     /// Reason, for the journal
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, visible_alias = "reason", value_name = "TEXT")]
     because: String,
 }
 

@@ -34,7 +34,10 @@ const BAR_LENGTH: usize = 24;
 #[derive(Clone, Debug, Args)]
 pub(super) struct RollArgs {
     #[command(subcommand)]
-    verb: Roll,
+    verb: Option<Roll>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(Clone, Debug, Subcommand)]
@@ -85,7 +88,7 @@ struct BeginArgs {
     #[arg(long)]
     dry_run: bool,
     /// Reason, shown by roll status
-    #[arg(long, value_name = "TEXT", default_value = "")]
+    #[arg(long, visible_alias = "reason", value_name = "TEXT", default_value = "")]
     because: String,
     /// Start the rolling restart, but do not wait for its end
     #[arg(long)]
@@ -96,12 +99,17 @@ struct BeginArgs {
 }
 
 pub(super) fn roll(config: &Config, args: &RollArgs) -> Exit {
-    with_store(config, async |store| match &args.verb {
+    let json = args.json;
+    let verb = args.verb.clone().unwrap_or(Roll::Status(StatusArgs { json, watch: false }));
+    if json && !matches!(verb, Roll::Status(StatusArgs { watch: false, .. })) {
+        return fail(Exit::Usage, "nothing was changed: --json is only for roll status, without --watch");
+    }
+    with_store(config, async |store| match &verb {
         Roll::Restart(args) => begin(config, store, RollVerb::Restart, args).await,
         Roll::Reboot(args) => begin(config, store, RollVerb::Reboot, args).await,
         Roll::Reload(args) => begin(config, store, RollVerb::Reload, args).await,
         Roll::Status(args) if args.watch => follow(store, None).await,
-        Roll::Status(args) => status(store, args.json).await,
+        Roll::Status(args) => status(store, json || args.json).await,
         Roll::Pause => change(config, store, RollDoc::pause).await,
         Roll::Resume => change(config, store, |roll, _| roll.resume()).await,
         Roll::Abort => change(config, store, RollDoc::abort).await,

@@ -55,8 +55,8 @@ pub(super) struct StopArgs {
     /// Stop all nodes of the cluster, without the safety check
     #[arg(long)]
     cluster: bool,
-    /// Reason, for the journal; --cluster requires it, except with --withdraw
-    #[arg(long, value_name = "TEXT", requires = "cluster")]
+    /// Reason, for the journal
+    #[arg(long, visible_alias = "reason", value_name = "TEXT", requires = "cluster")]
     because: Option<String>,
     /// With --cluster: withdraw the request to stop all nodes, also a damaged one; nodes that have already stopped stay
     /// down

@@ -66,6 +66,9 @@ pub(super) struct UpgradeArgs {
     /// Start the upgrade, but do not wait for its end
     #[arg(long)]
     detach: bool,
+    /// Print the last upgrade as JSON
+    #[arg(long, conflicts_with_all = ["to", "back"])]
+    json: bool,
 }
 
 #[derive(Clone, Debug, Subcommand)]
@@ -121,7 +124,7 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
                 Ok(agrees) => Order::Resume { agrees },
                 Err(exit) => return exit,
             },
-            None if args.to.is_none() && !args.back => return status(store, false).await,
+            None if args.to.is_none() && !args.back => return status(store, args.json).await,
             None => {
                 let request = Request {
                     to: args.to.clone(),

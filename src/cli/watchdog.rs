@@ -44,7 +44,7 @@ enum Verb {
         #[arg(long = "for", value_name = "TIME", value_parser = duration)]
         duration: Option<Duration>,
         /// Reason, shown by status and in the journal
-        #[arg(long, value_name = "TEXT", value_parser = reason)]
+        #[arg(long, visible_alias = "reason", value_name = "TEXT", value_parser = reason)]
         because: String,
     },
     /// Undo watchdog off; says if another switch still keeps the watchdog off
