@@ -18,13 +18,13 @@ const DEFAULT_ENTRIES: usize = 40;
 /// Arguments of `kafka-node history`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct HistoryArgs {
-    /// Print the entries as JSON
+    /// Print JSON
     #[arg(long)]
     json: bool,
     /// Print the last N entries [default: 40; with --json all]
     #[arg(short = 'n', long, value_name = "N")]
     lines: Option<usize>,
-    /// Print only entries of this service: zookeeper, controller or kafka
+    /// Print only this service: zookeeper, controller or kafka
     #[arg(long, value_name = "SERVICE", value_parser = service)]
     service: Option<Role>,
 }

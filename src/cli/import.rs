@@ -14,28 +14,26 @@ use super::{Exit, print, print_error};
 /// Arguments of `kafka-node import`.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct ImportArgs {
-    /// Properties file of the broker, or of a KRaft controller [default: the file that the running broker or its unit
-    /// uses; else, if no service runs, /opt/kafka/config/server.properties]
+    /// Properties of the broker or KRaft controller [default: those of its JVM or unit, else
+    /// /opt/kafka/config/server.properties]
     #[arg(long, value_name = "FILE")]
     server: Option<PathBuf>,
-    /// Properties file of ZooKeeper [default: the file that the running ZooKeeper or its unit uses; else, if no service
-    /// runs, /opt/kafka/config/zookeeper.properties]
+    /// Properties of ZooKeeper [default: those of its JVM or unit, else /opt/kafka/config/zookeeper.properties]
     #[arg(long, value_name = "FILE")]
     zookeeper: Option<PathBuf>,
-    /// Import what this unit would start, even if another service runs; can be repeated [default: the running JVMs,
-    /// else the installed units]
+    /// Import what this unit would start, even if another service runs; can be repeated
     #[arg(long, value_name = "FILE", conflicts_with = "pid")]
     unit: Vec<PathBuf>,
-    /// Import only this JVM; repeat the option for each service of the node
+    /// Import only this JVM; can be repeated
     #[arg(long, value_name = "PID")]
     pid: Vec<i32>,
-    /// Read the files below DIR, such as a copy from another machine; not applied to the paths in other options
+    /// Read a copy of a machine below DIR; not applied to other options
     #[arg(long, value_name = "DIR", default_value = "/")]
     root: PathBuf,
-    /// Merge the files that import created on each node into one for the whole cluster
+    /// Merge the imported files of all nodes into one
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["server", "zookeeper", "unit", "pid", "root"])]
     join: Vec<PathBuf>,
-    /// Write the configuration to this file (mode 0640), and the report to stdout
+    /// Write the configuration here (mode 0640), and the report to stdout
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Replace the --out file if it exists

@@ -30,16 +30,15 @@ pub(super) struct LockArgs {
 enum LockCommand {
     /// Show which node has the lock; the default
     Show {
-        /// Print the lock as it is stored, as JSON
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
     /// Release the lock of a node whose machine is dead
     ///
-    /// A node that starts again releases its lock automatically when it is healthy. The command fails if NAME does not
-    /// have the lock; or, without --yes, if kafka-node runs on NAME.
+    /// A node that returns releases its lock automatically when it is healthy.
     Release {
-        /// Node that has the lock, as printed by lock show
+        /// Node that has the lock
         #[arg(long, value_name = "NAME")]
         holder: String,
         /// Reason, for the journal
@@ -51,7 +50,7 @@ enum LockCommand {
     },
     /// Replace a damaged lock by a free one
     ///
-    /// Prints what it replaces. The command fails if the lock is intact, or if a later kafka-node has written it.
+    /// Fails if the lock is intact, or if a later kafka-node wrote it.
     Reset(ResetArgs),
 }
 

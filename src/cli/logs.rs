@@ -35,45 +35,43 @@ const UNIT: &str = "kafka-node.service";
 /// Arguments of `kafka-node logs`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct LogsArgs {
-    /// Show only these services: kafka, zookeeper, controller, kafka-node (with systemd's messages about the unit)
-    /// [default: all]
+    /// kafka, zookeeper, controller or kafka-node (with systemd's messages) [default: all]
     #[arg(value_name = "SERVICE", value_parser = origin)]
     services: Vec<Origin>,
     /// Keep showing new records
     #[arg(short, long)]
     follow: bool,
-    /// Show only records of this priority or more severe: fatal, error, warning, info, debug, 0 to 7, or a range such
-    /// as error..warning
+    /// This priority or more severe: fatal, error, warning, info, debug, 0 to 7, or a range such as error..warning
     #[arg(short, long, value_name = "PRIORITY", value_parser = priorities)]
     priority: Option<String>,
-    /// Show only records since this time, such as "2026-01-31 22:00", "yesterday" or "-15min"
+    /// Since this time, e.g. "2026-01-31 22:00", yesterday or -15min
     #[arg(short = 'S', long, value_name = "TIME", allow_hyphen_values = true)]
     since: Option<String>,
-    /// Show only records until this time
+    /// Until this time
     #[arg(short = 'U', long, value_name = "TIME", allow_hyphen_values = true)]
     until: Option<String>,
-    /// Show only the last N records
+    /// The last N records
     #[arg(short = 'n', long, value_name = "N")]
     lines: Option<u64>,
-    /// Show only records since the last boot; with ID, only those of that boot: -1 for the previous one, or a boot id
+    /// This boot, or that with ID; -1 is the previous one
     #[arg(short, long, value_name = "ID", num_args = 0..=1, allow_negative_numbers = true)]
     boot: Option<Option<String>>,
-    /// Show only records whose message matches; needs systemd 237 or later
+    /// Matching messages; needs systemd 237
     #[arg(short, long, value_name = "PATTERN", allow_hyphen_values = true)]
     grep: Option<String>,
-    /// Add explanations to kafka-node's events: what they mean and what to do
+    /// Explain kafka-node's events, and what to do
     #[arg(short = 'x', long)]
     explain: bool,
-    /// Output format of journalctl, such as verbose (all fields), short-iso, json or cat
+    /// A format of journalctl, e.g. verbose, short-iso, json or cat
     #[arg(short, long, value_name = "FORMAT")]
     output: Option<String>,
-    /// Show only records of one run of a JVM, by its id in kafka-node history
+    /// One run of a JVM, by its id in kafka-node history
     #[arg(long, value_name = "ID", value_parser = run)]
     run: Option<RunId>,
-    /// Show the records of all units on this machine
+    /// All units on this machine
     #[arg(long, conflicts_with = "services")]
     all_units: bool,
-    /// Read the journal files in DIR, such as a copy from another machine
+    /// Read the journal files in DIR
     #[arg(short = 'D', long, value_name = "DIR")]
     directory: Option<PathBuf>,
 }

@@ -15,6 +15,7 @@ mod child;
 mod cluster_status;
 mod colour;
 mod common;
+mod help;
 mod history;
 mod import;
 mod lock;
@@ -40,7 +41,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::config::{self, Config, Source};
 use crate::jvm::started;
@@ -49,6 +50,7 @@ use crate::report::ask;
 use crate::runtime::child::Request;
 
 pub use common::Exit;
+pub use help::GROUPS;
 
 use common::{fail, print, print_error};
 
@@ -81,78 +83,80 @@ struct CommandLine {
 struct SourceArgs {
     /// Configuration file; conf.d/*.toml next to it are read after it [env: KAFKA_NODE_CONFIG=] [default:
     /// /etc/kafka-node/kafka-node.toml]
-    #[arg(long, global = true, value_name = "PATH")]
+    #[arg(long, global = true, display_order = 100, value_name = "PATH")]
     config: Option<PathBuf>,
-    /// Name of this machine in the configuration ([[node]] name), if it differs from the host name [env:
-    /// KAFKA_NODE_NAME=]
-    #[arg(long, global = true, value_name = "NAME")]
+    /// The [[node]] name of this machine, if it differs from the host name [env: KAFKA_NODE_NAME=]
+    #[arg(long, global = true, display_order = 100, value_name = "NAME")]
     node: Option<String>,
 }
 
 #[derive(Clone, Debug, Subcommand)]
 enum Command {
-    /// Run this node in the foreground; the systemd unit does this
+    /// Run this node in the foreground
     ///
     /// Starts ZooKeeper or the controller, waits for its quorum, starts Kafka, and restarts a service that crashes or
     /// hangs. SIGTERM and SIGINT stop Kafka first; after a second signal, the stop waits neither for [stop] gate nor
-    /// for a broker that is still starting.
+    /// for a starting broker.
     #[command(after_help = "\
 Exit codes:
-  0   stopped; both services shut down cleanly
-  1   a service did not shut down cleanly, or kafka-node itself failed
-  3   stopped by kafka-node stop, cleanly or not; systemd does not start the node again
+  0   both services shut down cleanly
+  1   a service did not shut down cleanly, or kafka-node failed
+  3   stopped by kafka-node stop, cleanly or not; systemd does not restart it
   75  another kafka-node already runs this node
   78  the configuration is invalid, or this machine cannot run the node, and no JVM is running")]
     Run,
-    /// Check whether this node can start: configuration, machine, other nodes, systemd unit; changes nothing
+    /// Check whether this node can start
     ///
-    /// Prints all findings with what to do, the most serious first. Some checks need root.
+    /// Checks the configuration, machine, other nodes and systemd unit, and changes nothing. Prints all findings with
+    /// what to do, the most serious first. Some checks need root.
     #[command(after_help = "\
 Exit codes:
   0   the node can start, perhaps after a wait; there may be warnings
   1   the node cannot start
   78  the configuration is invalid")]
     Check {
-        /// Print the findings as JSON
+        /// Print JSON
         #[arg(long)]
         json: bool,
-        /// Check only whether systemctl reload kafka-node would succeed, as systemd does before each reload; exits with
-        /// 0 or 78
+        /// Check only whether systemctl reload kafka-node would succeed; exits with 0 or 78
         #[arg(long, conflicts_with = "json")]
         reload: bool,
     },
-    /// Print what would run, with reasons: command lines, files, heap sizes and start order; changes nothing
+    /// Show the command lines, files and heaps of the next start
+    ///
+    /// Gives the reason for each value, hides secrets, and changes nothing.
     #[command(after_help = "\
 Exit codes:
   0   printed; with --diff: a restart would change nothing
   1   Java or Kafka is missing or unsuitable; with --diff: a restart would change something
   69  with --diff: the running JVMs could not be compared")]
     Plan {
-        /// Print only what a restart would change: command lines and properties of the running JVMs (not their
-        /// environment), and what Kafka accepts without a restart
+        /// Print only what a restart would change in command lines and properties (not in the environment), and what
+        /// Kafka accepts without a restart
         #[arg(long)]
         diff: bool,
         /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// Create the class data archives that shorten the start of the JVMs
+    /// Create the class data archives that speed up a start
     ///
-    /// Each JVM must have started once without an archive, because it then lists its classes. A running node creates
-    /// the archives automatically after it was healthy for 30 s.
+    /// Each JVM must have started once without an archive. A node creates them automatically after it was healthy for
+    /// 30 s.
     #[command(after_help = "\
 Exit codes:
   0   all possible archives exist
   1   an archive could not be created")]
     Warm,
-    /// Show the state of this node, or with --cluster of all nodes
+    /// Show the state of this node or of the cluster
     #[command(after_help = "\
 Exit codes:
-  0   the node is ready; with --cluster: all nodes are healthy and all replicas in sync
-  1   not ready; with --cluster: not all healthy and in sync
-  69  kafka-node does not run here, does not respond, or refuses this user; with --cluster: no response from ZooKeeper or, with KRaft, from controllers and brokers")]
+  0   ready; with --wait: healthy; with --cluster: all nodes are healthy, all replicas in sync
+  1   not ready, or not healthy
+  69  kafka-node does not run here, does not respond, or refuses this user;
+      with --cluster: the cluster does not respond")]
     Status(status::StatusArgs),
-    /// Show what this node is waiting for, and known problems in its logs
+    /// Show what this node waits for, and problems in its logs
     #[command(after_help = "\
 Exit codes:
   0   the node is ready
@@ -163,74 +167,70 @@ Exit codes:
         #[arg(long)]
         json: bool,
     },
-    /// Show past starts, crashes with their causes, kills and stops on this node
+    /// Show past starts, crashes, kills and stops on this node
     ///
-    /// Reads files, so kafka-node need not run.
+    /// kafka-node need not run.
     #[command(after_help = "\
 Exit codes:
   0   printed
   1   the history cannot be read")]
     History(history::HistoryArgs),
-    /// Show how long each step of the last start took; or of the last stop, or of the last rolling restart
+    /// Show how long each step of a start or stop took
     ///
-    /// Reads what was recorded, so kafka-node need not run. --svg writes a picture for a browser or a report.
+    /// kafka-node need not run.
     #[command(after_help = "\
 Exit codes:
   0   printed
   1   there was no such start, stop or rolling restart, or a file cannot be read or written
-  69  with --roll: no response from ZooKeeper or, with KRaft, from the brokers")]
+  69  with --roll: the cluster does not respond")]
     Timeline(timeline::TimelineArgs),
-    /// Show the log of ZooKeeper, Kafka and kafka-node: journalctl with the right filter
+    /// Show the logs of this node's services
     ///
-    /// kafka-node need not run.
+    /// Runs journalctl with the right filter. kafka-node need not run.
     #[command(after_help = "\
 Exit codes:
   1   this user cannot read the journal, or journalctl failed
   69  there is no journal, or no journalctl
 Any other exit code is that of journalctl.")]
     Logs(logs::LogsArgs),
-    /// Test the cluster: write records through each broker and read them through the other replicas
+    /// Test the cluster by writing and reading records
     ///
-    /// Uses a topic of its own, which it deletes at the end. It writes no topic if kafka-node can log in only to its
-    /// own broker (GSSAPI, OAUTHBEARER).
+    /// Writes through each broker and reads through the other replicas, in a topic that it deletes at the end. It
+    /// writes nothing if kafka-node can log in only to its own broker (GSSAPI, OAUTHBEARER).
     #[command(after_help = "\
 Exit codes:
   0   all checks passed
   1   a check failed
   69  no response from any server")]
     Verify(verify::VerifyArgs),
-    /// Prepare this machine, as root: data directories, Kafka release, firewall
+    /// Prepare data directories, Kafka release and firewall
     ///
-    /// Prints each step with its reason and commands, and asks before it changes anything. Steps that are already done
-    /// are skipped, so it can be run again, also after a failure. It does not start the service; to start it: systemctl
-    /// enable --now kafka-node.
+    /// Needs root. Prints each step with its reason and commands, and asks before it changes anything. It skips
+    /// finished steps, so it can be run again. Then start the node: systemctl enable --now kafka-node.
     #[command(after_help = "\
 Exit codes:
-  0   no step failed or is impossible; a step marked \"not changed\" may still need work by hand
-  1   not root, or a step failed or is not possible
+  0   no step failed or is impossible; a step marked \"not changed\" may need work by hand
+  1   not root, or a step failed or is impossible
   2   no terminal to ask for confirmation, and no --yes
   75  another kafka-node setup is running")]
     Setup(setup::SetupArgs),
-    /// Create the configuration from the Kafka and ZooKeeper that are already set up on this node; writes only the
-    /// --out file
+    /// Create the configuration from an existing Kafka and ZooKeeper
     ///
-    /// Reads the running JVMs and their properties files; for a service that does not run, the systemd unit that would
-    /// start it. Prints the configuration to stdout and a report to stderr, or with --out the report to stdout. The new
-    /// configuration gives both services the same settings as before, except for the differences in the report.
+    /// Reads the running JVMs and their properties files; for a stopped service, its systemd unit. Prints the
+    /// configuration to stdout and a report to stderr, and writes only the --out file. The services keep their
+    /// settings, except for the differences in the report.
     #[command(after_help = "\
 Exit codes:
   0   the configuration was created
   1   a setting cannot be imported, or the --out file exists
   78  a file cannot be read or has unexpected content, or it is unclear what to import")]
     Import(import::ImportArgs),
-    /// Replace the existing Kafka and ZooKeeper services with kafka-node, on the same data, as root; --back returns to
-    /// them
+    /// Replace existing Kafka and ZooKeeper services, on the same data
     ///
-    /// Needs a configuration, which kafka-node import creates. Prints what changes and every step, and asks for
-    /// confirmation. Then it waits until the node is safe to stop, stops the old services, starts kafka-node, and waits
-    /// until the node is in sync. If kafka-node.service fails during that wait, the old services are started again.
-    /// After an interruption, run the same command again. The old units are disabled, but their files and the
-    /// properties files stay unchanged.
+    /// Needs root, and the configuration from kafka-node import. Prints every step and asks for confirmation. When the
+    /// node is safe to stop, it stops the old services, starts kafka-node, and waits until the node is in sync. If
+    /// kafka-node.service fails meanwhile, the old services start again. After an interruption, run the same command
+    /// again. The old units are disabled, but all their files stay unchanged.
     #[command(after_help = "\
 Exit codes:
   0   the node is in sync; with --dry-run: the takeover would start now
@@ -238,101 +238,101 @@ Exit codes:
   2   no terminal to ask for confirmation, and no --yes
   75  interrupted, or not safe to stop within [stop] gate_limit (with --dry-run: now)")]
     Takeover(takeover::TakeoverArgs),
-    /// Run the safety check: can this node stop or reboot now without harm to the cluster? Changes nothing
+    /// Check whether this node is safe to stop now
     ///
-    /// Checks the quorum if this node has a vote in it, all partitions, the other nodes and the maintenance lock.
-    /// Prints every reason why the node is not safe to stop. A topic or quorum that is too small to lose a node is only
-    /// a note, unless [reboot] strict is set. If something cannot be read, the answer is no; during kafka-node stop
-    /// --cluster it is always yes.
+    /// This safety check covers the quorum, all partitions, the other nodes and the maintenance lock, and changes
+    /// nothing. A topic or quorum that is too small to lose a node is only a note, unless [reboot] strict is set. If
+    /// something cannot be read, the answer is no; during stop --cluster it is always yes.
     #[command(after_help = "\
 Exit codes:
-  0   yes, the node is safe to stop
+  0   yes
   1   no")]
     CanReboot {
-        /// Print one line of JSON
+        /// Print JSON
         #[arg(long)]
         json: bool,
-        /// Check for a power-off instead of a reboot: this is always safe if all other nodes power off too
+        /// Check for a power-off, which is always safe if all other nodes power off too
         #[arg(long)]
         powering_off: bool,
     },
-    /// Reboot this machine, as root, if that is safe for the cluster
+    /// Reboot this machine, if that is safe for the cluster
     ///
-    /// Checks the reboot window and whether the node is safe to stop; with --if-needed also whether a reboot is needed.
-    /// Then takes the maintenance lock, so that other nodes wait, and lets systemd reboot the machine, which stops
-    /// Kafka and ZooKeeper cleanly. The node releases the lock when it is in sync again and has been healthy for the
-    /// time in [reboot] settle.
+    /// Needs root. Checks the reboot window, runs the safety check, and acquires the maintenance lock, so that other
+    /// nodes wait. The services stop cleanly. The node releases the lock when it has been healthy for [reboot] settle.
     #[command(after_help = "\
 Exit codes:
   0   the machine reboots; with --if-needed also: no reboot is needed
-  1   not possible: not root, kafka-node.service is disabled, or systemd refused
-  75  not now: outside the window, not safe, or another node has the lock. Try again later, as kafka-node-reboot.timer does
+  1   not root, kafka-node.service is disabled, or systemd refused
+  75  outside the window, not safe, or another node has the lock; try again later
 --dry-run has the same exit codes.")]
     Reboot(reboot::RebootArgs),
-    /// Show, release or repair the maintenance lock, which limits reboots and rolling restarts to one node at a time
+    /// Show, release or repair the maintenance lock
+    ///
+    /// The lock limits reboots and rolling restarts to one node at a time.
     #[command(after_help = "\
 Exit codes:
   0   shown, released or reset
   1   not released or reset
-  69  show: no response from ZooKeeper or, with KRaft, from the brokers")]
+  69  show: the cluster does not respond")]
     Lock(lock::LockArgs),
-    /// Restart, reboot or reload all nodes, one after the other; or show, pause, resume or abort such a rolling restart
+    /// Restart, reboot or reload all nodes, one after the other
     ///
-    /// Works on any node. The plan is stored in the cluster, and each node restarts, reboots or reloads when the safety
-    /// check allows it. So Ctrl-C only ends the display; to show it again: kafka-node roll status --watch. The rolling
-    /// restart stops at the first node that reports that it cannot restart, or is not healthy after 30 minutes without
-    /// progress. For a node that does not come back, it waits without a time limit.
+    /// Works on any node. The plan is stored in the cluster, so Ctrl-C only ends the display. Each node acts when the
+    /// safety check allows it. The rolling restart stops at the first node that cannot restart, or is not healthy after
+    /// 30 minutes without progress. For a node that does not come back, it waits without a time limit.
     #[command(after_help = "\
 Exit codes:
   0   done; with --detach: started
   1   stopped at a node, aborted, or could not start
-  69  status: no response from ZooKeeper or, with KRaft, from the brokers
+  69  status: the cluster does not respond
   75  interrupted; the rolling restart continues")]
     Roll(roll::RollArgs),
-    /// Upgrade Kafka on all nodes, one after the other, or return to the previous release
+    /// Upgrade Kafka on all nodes, or return to the previous release
     ///
-    /// Works on any node. First, every node checks whether it can run the new release. Then the command prints all
-    /// steps and asks for confirmation. The nodes do the rest: they restart with the new release, run it for the soak
-    /// time (--soak), and then raise the inter-broker protocol or, with KRaft, the features. So Ctrl-C only ends the
-    /// display; to show it again: kafka-node upgrade status --watch. Without options, the command shows the last
-    /// upgrade.
+    /// Works on any node. Every node checks whether it can run the new release; then the command prints all steps and
+    /// asks for confirmation. The nodes restart one after the other, run for the soak time, and then raise the
+    /// inter-broker protocol or, with KRaft, the features. Ctrl-C only ends the display. Without options, it shows the
+    /// last upgrade.
     #[command(after_help = "\
 Exit codes:
-  0   done, or waiting for the end of the soak time or for upgrade resume; with --detach or status also: in progress
-  1   a node cannot run the release, the check was interrupted, or the upgrade stopped or was aborted
+  0   done, or waiting for the soak time or upgrade resume;
+      with --detach or status also: in progress
+  1   a node cannot run the release, the check was interrupted,
+      or the upgrade stopped or was aborted
   2   no terminal to ask for confirmation, and no --yes
-  69  no response from ZooKeeper or, with KRaft, from the brokers
-  75  interrupted, and the upgrade continues; or refused for some seconds, while a return to ZooKeeper stops the controllers")]
+  69  the cluster does not respond
+  75  interrupted, and the upgrade continues;
+      or refused briefly, while a return to ZooKeeper stops the controllers")]
     Upgrade(upgrade::UpgradeArgs),
     /// Do this node's next task in an upgrade of Kafka; only kafka-node itself runs this command
     #[command(hide = true)]
     UpgradeWork,
-    /// Stop this node, or with --cluster all nodes, until the next start or boot
+    /// Stop this node or all nodes, until the next start or boot
     ///
-    /// Like systemctl stop kafka-node, but the user that runs kafka-node can do it too, not only root. Waits for the
-    /// safety check only if [stop] gate is "always". By default, at a terminal, it asks before a stop that is not safe.
+    /// Like systemctl stop kafka-node, but also for the user that runs kafka-node. Waits for the safety check only if
+    /// [stop] gate is "always". By default, at a terminal, it asks before an unsafe stop.
     #[command(after_help = "\
 Exit codes:
-  0   stopped; with --cluster: the request to stop all nodes was stored
+  0   stopped; with --cluster: the request was stored
   1   not permitted or failed
   2   no terminal to ask for confirmation, and no --yes
-  69  kafka-node does not run here; with --cluster: no response from ZooKeeper or, with KRaft, from the brokers
+  69  kafka-node does not run here; with --cluster: the cluster does not respond
   75  interrupted; the stop continues")]
     Stop(stop::StopArgs),
     /// Do the request on stdin; only kafka-node itself runs this command
     #[command(hide = true)]
     Child,
-    /// Switch off, switch on or show the watchdog, which fences and restarts services that run but do not respond
+    /// Show the watchdog, or switch it off or on
     ///
-    /// While the watchdog is off, kafka-node closes no session of a running broker and restarts no running JVM; it logs
-    /// what it would have done. A crashed JVM is still restarted. On this node the command needs neither a quorum nor a
+    /// The watchdog fences and restarts services that run but do not respond. While it is off, kafka-node only logs
+    /// what it would have done, but still restarts a crashed JVM. On this node the command needs neither a quorum nor a
     /// running kafka-node. Only root and the user that runs kafka-node can switch it.
     #[command(after_help = "\
 Exit codes:
   0   switched or shown
-  1   not permitted, or not stored on this node; on: another switch still keeps the watchdog off
-  69  kafka-node runs here, but does not respond; with --cluster: the switch could not be stored in the cluster
-  78  the configuration is invalid, and nothing runs on this node; with --cluster: it is invalid")]
+  1   not permitted, or not stored on this node; on: another switch keeps the watchdog off
+  69  kafka-node runs here, but does not respond; with --cluster: not stored in the cluster
+  78  the configuration is invalid, and nothing runs here; with --cluster: it is invalid")]
     Watchdog(watchdog::WatchdogArgs),
     /// Move leadership back to the preferred replicas
     #[command(hide = true)]
@@ -341,10 +341,10 @@ Exit codes:
     /// this command
     #[command(hide = true)]
     Share { request: String },
-    /// Stop ZooKeeper and Kafka processes that kafka-node left running
+    /// Stop the JVMs that kafka-node left running
     ///
-    /// Does nothing while kafka-node runs. Without --now, it stops these processes only if a stop of kafka-node was
-    /// requested: after a crash of kafka-node they keep running, and its next start takes them over.
+    /// Does nothing while kafka-node runs. After a crash of kafka-node the JVMs keep running, and its next start adopts
+    /// them.
     #[command(after_help = "\
 Exit codes:
   0   no process is left, or no stop was requested
@@ -355,13 +355,27 @@ Exit codes:
         #[arg(long)]
         now: bool,
     },
+    #[command(hide = true, disable_help_flag = true)]
+    Start(IgnoredArgs),
+    #[command(hide = true, disable_help_flag = true)]
+    Restart(IgnoredArgs),
+    #[command(hide = true, disable_help_flag = true)]
+    Reload(IgnoredArgs),
+}
+
+// The arguments of a command that only names the right one.
+#[derive(Clone, Debug, Args)]
+struct IgnoredArgs {
+    #[arg(hide = true, allow_hyphen_values = true)]
+    words: Vec<OsString>,
 }
 
 /// Runs the command in `args`.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
-    let line = match CommandLine::try_parse_from(args) {
+    let line = match command().try_get_matches_from(args).and_then(|matches| CommandLine::from_arg_matches(&matches)) {
         Ok(line) => line,
         Err(error) => {
+            let error = help::without_hidden_commands(error, &command());
             // Clap reports --help and --version as errors too.
             let _ = error.print();
             return if error.use_stderr() { Exit::Usage } else { Exit::Yes };
@@ -412,6 +426,9 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Child => child::child(),
         Command::Watchdog(args) => watchdog::watchdog(&line.source, args),
         Command::Sweep { now } => with_config(&line.source, |config| stop::sweep(&config, now)),
+        Command::Start(_) => fail(Exit::Usage, &help::use_systemctl("start")),
+        Command::Restart(_) => fail(Exit::Usage, &help::use_systemctl("restart")),
+        Command::Reload(_) => fail(Exit::Usage, &help::use_systemctl("reload")),
     }
 }
 
@@ -492,6 +509,5 @@ fn as_running(config: &Config) -> Config {
 /// The definition of the command line, from which the manual pages, the completions and `docs/commands.md` are
 /// generated.
 pub fn command() -> clap::Command {
-    use clap::CommandFactory;
-    CommandLine::command()
+    help::with_help(CommandLine::command())
 }

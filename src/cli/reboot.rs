@@ -36,14 +36,13 @@ const UNIT: &str = "kafka-node.service";
 /// Arguments of `kafka-node reboot`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct RebootArgs {
-    /// Reboot only if needed: after an update (needs-restarting -r, /run/reboot-required, a newer kernel), or if
-    /// kafka-node roll reboot has requested it
+    /// Only after an update (needs-restarting -r, /run/reboot-required, a newer kernel), or for roll reboot
     #[arg(long)]
     if_needed: bool,
-    /// Print what prevents a reboot now and what would happen, but change nothing; the user kafka can run it too
+    /// Print what would happen, but change nothing; needs no root
     #[arg(long)]
     dry_run: bool,
-    /// Use this window instead of [reboot] window: "any", "02:00-05:00", "Sat,Sun 22:00-04:00"; in local time
+    /// Instead of [reboot] window, in local time: "any", "02:00-05:00", "Sat,Sun 22:00-04:00"
     #[arg(long, value_name = "WINDOW", value_parser = Window::parse)]
     at: Option<Window>,
 }

@@ -42,39 +42,36 @@ pub(super) struct RollArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Roll {
-    /// Restart Kafka and ZooKeeper or the controller on each node, with the current configuration and kafka-node
-    /// version
+    /// Restart the services of each node, with the current configuration and kafka-node
     Restart(BeginArgs),
-    /// Reboot each machine
+    /// Reboot each machine; at a terminal, it asks first
     Reboot(BeginArgs),
-    /// Reload the configuration and the kafka-node program on each node; Kafka and ZooKeeper keep running
+    /// Reload configuration and kafka-node on each node; the JVMs keep running
     Reload(BeginArgs),
-    /// Show the progress of the last rolling restart
+    /// Show the last rolling restart; the default
     #[command(after_help = "\
 Exit codes:
   0   running, paused or done; or there was none
   1   stopped at a node, or aborted
-  69  no response from ZooKeeper or, with KRaft, from the brokers
+  69  the cluster does not respond
   75  --watch was interrupted")]
     Status(StatusArgs),
-    /// Pause the rolling restart: the current node finishes, and no other node restarts until roll resume
+    /// Pause after the current node
     Pause,
-    /// Continue a rolling restart that was paused or has stopped at a node; a node whose restart failed is restarted
-    /// again
+    /// Continue after a pause or a failure; a failed node restarts again
     Resume,
-    /// End the rolling restart: the current node finishes, and no other node restarts
+    /// End after the current node
     Abort,
     /// Replace a damaged plan by an aborted one
     ///
-    /// Prints what it replaces, and also aborts an upgrade of Kafka that is in progress. The command fails if the plan
-    /// is intact, or if a later kafka-node has written it.
+    /// Also aborts an upgrade in progress. Fails if the plan is intact, or if a later kafka-node wrote it.
     Reset(ResetArgs),
 }
 
 /// The options of `status`, also for an upgrade.
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct StatusArgs {
-    /// Print the stored plan and its progress as JSON; null if there is none
+    /// Print JSON; null if there is no plan
     #[arg(long)]
     pub json: bool,
     /// Show the progress until it ends
@@ -90,7 +87,7 @@ struct BeginArgs {
     /// Reason, shown by roll status
     #[arg(long, visible_alias = "reason", value_name = "TEXT", default_value = "")]
     because: String,
-    /// Start the rolling restart, but do not wait for its end
+    /// Do not wait for the end
     #[arg(long)]
     detach: bool,
     /// Do not ask for confirmation

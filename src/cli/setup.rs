@@ -21,20 +21,19 @@ const PROGRAM_LIMIT: Duration = Duration::from_secs(600);
 /// Arguments of `kafka-node setup`.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct SetupArgs {
-    /// Kafka release to unpack next to [kafka] home, e.g. kafka_2.13-2.6.0.tgz
+    /// Archive of Kafka to unpack next to [kafka] home
     #[arg(long, value_name = "FILE")]
     kafka: Option<PathBuf>,
     /// Expected SHA-512 of that file, from Kafka's download page
     #[arg(long, value_name = "HEX", requires = "kafka", value_parser = checksum)]
     sha512: Option<String>,
-    /// Kafka release to run after the next restart, e.g. 3.9.1; unpack it with --kafka before
+    /// Unpacked release to run after the next restart, e.g. 3.9.1
     #[arg(long = "use", value_name = "VERSION", value_parser = version)]
     release: Option<String>,
-    /// Change the owner of existing files in the data directories and those of [paths] to kafka
+    /// Give existing files in the data directories and [paths] to the user kafka
     #[arg(long)]
     chown: bool,
-    /// Zone of firewalld in which to open the ports [default: the zone of the interface with this node's address, else
-    /// firewalld's default zone]
+    /// Zone of firewalld for the ports [default: that of this node's address, else the default zone]
     #[arg(long, value_name = "ZONE", value_parser = zone)]
     zone: Option<String>,
     /// Print the steps, but change nothing
@@ -43,7 +42,7 @@ pub(super) struct SetupArgs {
     /// Do not ask for confirmation
     #[arg(long, short = 'y')]
     yes: bool,
-    /// Print one JSON object at the end; needs --yes or --dry-run
+    /// Print JSON; needs --yes or --dry-run
     #[arg(long)]
     json: bool,
     /// See `Request::migrated`.

@@ -48,18 +48,16 @@ const FIRST_READ: Duration = Duration::from_secs(15);
 /// Arguments of `kafka-node stop`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct StopArgs {
-    /// Skip the safety check, like a second SIGTERM; a broker that is still starting is stopped at once, and not
-    /// cleanly
+    /// Skip the safety check; a starting broker stops at once, and not cleanly
     #[arg(long, conflicts_with = "cluster")]
     now: bool,
-    /// Stop all nodes of the cluster, without the safety check
+    /// Stop all nodes, without the safety check; needs --because or --withdraw
     #[arg(long)]
     cluster: bool,
     /// Reason, for the journal
     #[arg(long, visible_alias = "reason", value_name = "TEXT", requires = "cluster")]
     because: Option<String>,
-    /// With --cluster: withdraw the request to stop all nodes, also a damaged one; nodes that have already stopped stay
-    /// down
+    /// Withdraw the request to stop all nodes, also a damaged one; stopped nodes stay down
     #[arg(long, requires = "cluster", conflicts_with_all = ["because", "yes"])]
     withdraw: bool,
     /// Do not ask for confirmation

@@ -44,7 +44,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// Arguments of `kafka-node takeover`.
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct TakeoverArgs {
-    /// Return to the old services, as they ran before
+    /// Return to the old services
     #[arg(long)]
     back: bool,
     /// Print the steps and what prevents them now, but change nothing

@@ -20,17 +20,16 @@ use super::common::{fail, print, with_store};
 /// Arguments of `kafka-node timeline`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct TimelineArgs {
-    /// Which start or stop to show: 1 is the last one, 2 the one before
+    /// 1 is the last start or stop, 2 the one before
     #[arg(default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     back: u16,
-    /// Show the last stop instead of the last start
+    /// Show a stop instead of a start
     #[arg(long)]
     stop: bool,
-    /// Show the last rolling restart: when each node went down, and when it had been healthy for the time in [reboot]
-    /// settle
+    /// Show the last rolling restart, node by node
     #[arg(long, conflicts_with_all = ["stop", "back"])]
     roll: bool,
-    /// Also write the timeline to this file, as an SVG picture
+    /// Also write an SVG picture
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
     /// Print JSON

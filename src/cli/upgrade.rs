@@ -35,26 +35,23 @@ use super::{Exit, SourceArgs, load_running};
 pub(super) struct UpgradeArgs {
     #[command(subcommand)]
     verb: Option<UpgradeVerb>,
-    /// Version of Kafka that all nodes will run, e.g. 3.9.1
+    /// The new version of Kafka
     #[arg(long, value_name = "VERSION", value_parser = version)]
     to: Option<String>,
-    /// Return to the release before the last upgrade, also while that is in progress, if upgrade status shows a way
-    /// back
+    /// Return to the previous release, also during an upgrade, if upgrade status shows a way back
     #[arg(long, conflicts_with = "to")]
     back: bool,
-    /// First run all steps of setup --kafka FILE, as root and only on this node; ignored with --dry-run
+    /// First run setup --kafka FILE, as root and only on this node; ignored with --dry-run
     #[arg(long, value_name = "FILE", requires = "to")]
     kafka: Option<PathBuf>,
-    /// How long all nodes run the new release before the inter-broker protocol or the features are raised; Kafka
-    /// supports no way back after that
+    /// Time before the protocol or the features are raised; Kafka supports no way back after that
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = soak)]
     soak: Duration,
-    /// In a migration from ZooKeeper to Kafka 4, do not pause before the first step that cannot be undone [default:
-    /// wait there for kafka-node upgrade resume]
+    /// From ZooKeeper to Kafka 4: do not wait for upgrade resume before the first step that cannot be undone
     #[arg(long, requires = "to")]
     through: bool,
-    /// In a migration from ZooKeeper to Kafka 4, restart each broker once less: it leaves ZooKeeper and changes to
-    /// Kafka 4 in the same restart. The Kafka project does not test this
+    /// From ZooKeeper to Kafka 4: each broker leaves ZooKeeper and changes release in one restart. The Kafka project
+    /// does not test this
     #[arg(long, requires = "to")]
     fast: bool,
     /// Check all nodes and print the steps, but change nothing
@@ -63,7 +60,7 @@ pub(super) struct UpgradeArgs {
     /// Do not ask for confirmation
     #[arg(long, short = 'y')]
     yes: bool,
-    /// Start the upgrade, but do not wait for its end
+    /// Do not wait for the end
     #[arg(long)]
     detach: bool,
     /// Print the last upgrade as JSON
@@ -73,24 +70,24 @@ pub(super) struct UpgradeArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum UpgradeVerb {
-    /// Show the last upgrade: the progress of its steps, and how to return to the old release
+    /// Show the last upgrade, and the way back
     Status(StatusArgs),
-    /// Pause the upgrade: the current node finishes, and no other node restarts until upgrade resume
+    /// Pause after the current node
     Pause,
-    /// Continue an upgrade that was paused or has stopped at a node; a node whose restart failed is restarted again. If
-    /// a migration from ZooKeeper to Kafka 4 waits before its first step that cannot be undone, begin that step
+    /// Continue after a pause or a failure; a failed node restarts again
+    ///
+    /// If a migration to Kafka 4 waits before its first step that cannot be undone, this begins that step.
     Resume {
-        /// Do not ask for confirmation before the first step that cannot be undone
+        /// Do not ask for confirmation
         #[arg(long, short = 'y')]
         yes: bool,
     },
-    /// End the upgrade: the current node finishes, and every node keeps the release that it runs then
+    /// End after the current node; every node keeps its release
     Abort,
-    /// Remove a damaged plan; every node keeps the release that it runs
+    /// Remove a damaged plan; every node keeps its release
     ///
-    /// Prints what it removes. Afterwards upgrade --to continues an upgrade, but --back is not possible. The command
-    /// fails if the plan is intact, if a later kafka-node has written it, or while a rolling restart of the upgrade is
-    /// in progress.
+    /// Afterwards --to continues an upgrade, but --back is impossible. Fails if the plan is intact, if a later
+    /// kafka-node wrote it, or during a rolling restart of the upgrade.
     Reset(ResetArgs),
 }
 

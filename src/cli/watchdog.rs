@@ -40,22 +40,22 @@ enum Verb {
         /// On all nodes; on this node even if the cluster does not respond
         #[arg(long)]
         cluster: bool,
-        /// Switch it on again automatically after this time, e.g. 2h [default: never]
+        /// Switch it on again after this time [default: never]
         #[arg(long = "for", value_name = "TIME", value_parser = duration)]
         duration: Option<Duration>,
         /// Reason, shown by status and in the journal
         #[arg(long, visible_alias = "reason", value_name = "TEXT", value_parser = reason)]
         because: String,
     },
-    /// Undo watchdog off; says if another switch still keeps the watchdog off
+    /// Undo watchdog off; says if another switch keeps it off
     On {
         /// Undo watchdog off --cluster
         #[arg(long)]
         cluster: bool,
     },
-    /// Show who has switched the watchdog of this node off, why and since when, and exhausted budgets; the default
+    /// Show who switched it off and why, and exhausted budgets; the default
     Status {
-        /// Print it as JSON
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },

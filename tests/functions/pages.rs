@@ -1,7 +1,7 @@
 //! Compares the pages for operators with the code: each field and command is documented, and no others are.
 
 use clap::{Arg, ArgAction, Command};
-use kafka_node::cli::Exit;
+use kafka_node::cli::{Exit, GROUPS};
 
 const TROUBLESHOOTING: &str = include_str!("../../docs/troubleshooting.md");
 const MAINTENANCE: &str = include_str!("../../docs/maintenance.md");
@@ -85,66 +85,100 @@ fn every_command_about_logs_is_valid() {
     assert!(tried >= 8, "only {tried} commands are on the page");
 }
 
+/// Options that the page describes only once.
+const COMMON_OPTIONS: [(&str, &str); 3] = [
+    ("--json", "Print JSON"),
+    ("-y, --yes", "Do not ask for confirmation"),
+    ("--because TEXT", "Reason, for the journal"),
+];
+
 #[test]
 fn the_page_of_commands_is_fresh() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/commands.md");
     let program = kafka_node::cli::command();
-    let mut page =
-        "# Commands\n\nWritten by a test from the help texts of the program: `UPDATE=1 cargo test --test functions pages`.\n\n\
-                    | command | what it does |\n| --- | --- |\n"
-            .to_owned();
-    let commands = || program.get_subcommands().filter(|command| !command.is_hide_set());
-    for command in commands() {
-        let (name, about) = (command.get_name(), command.get_about().expect("a help text"));
-        page += &format!("| [`{name}`](#kafka-node-{name}) | {} |\n", cell(about));
+    let find = |name: &str| program.find_subcommand(name).expect("a command");
+    let mut page = "# Commands\n\n`kafka-node help COMMAND` prints the same texts.\n\n".to_owned();
+    for (group, names) in GROUPS {
+        let links: Vec<String> = names.iter().map(|name| format!("[`{name}`](#kafka-node-{name})")).collect();
+        page += &format!("- **{group}:** {}\n", links.join(", "));
     }
     page += "\nAll commands have these options and exit codes.\n";
-    page += &tables(&program);
-    for command in commands() {
-        page += &described(command, "##", "kafka-node");
+    page += &(options(&program) + &exit_codes(&program));
+    page += "\nSeveral commands have these options. `--reason` is the same as `--because`.\n\n";
+    page.extend(COMMON_OPTIONS.map(|(usage, help)| format!("- `{usage}`: {help}\n")));
+    page += "\n\"The cluster does not respond\" means ZooKeeper or, with KRaft, the brokers. [The JSON of `status`](status-json.md) \
+             has its own page. States have colours on a terminal, unless `NO_COLOR` is set or `TERM` is `dumb`; \
+             `CLICOLOR_FORCE=1` keeps them in a pipe.\n";
+    for name in GROUPS.iter().flat_map(|(_, names)| *names) {
+        page += &described(find(name), "##", "kafka-node", &options(find(name)));
     }
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(path, &page).expect("docs/commands.md");
-        return;
     }
     assert!(
         std::fs::read_to_string(path).is_ok_and(|present| present == page),
         "stale: UPDATE=1 cargo test --test functions pages"
     );
+    let words = page.split_whitespace().count();
+    assert!(words <= 4300, "the page has {words} words: shorten the help texts");
 }
 
 /// The section of a command, with those of its subcommands.
-fn described(command: &Command, heading: &str, parent: &str) -> String {
+fn described(command: &Command, heading: &str, parent: &str, its_options: &str) -> String {
     let name = format!("{parent} {}", command.get_name());
     let about = command.get_long_about().or(command.get_about()).expect("a help text").to_string();
     // The first line of a help text has no full stop.
-    let (first, rest) = about.split_once('\n').unwrap_or((&about, ""));
-    let mut text = format!("\n{heading} {name}\n\n{first}.\n{rest}").trim_end().to_owned() + "\n";
-    text += &tables(command);
-    command.get_subcommands().for_each(|command| text += &described(command, &format!("{heading}#"), &name));
+    let (first, rest) = about.split_once("\n\n").unwrap_or((&about, ""));
+    let mut text = format!("\n{heading} {name}\n\n{first}. {rest}").trim_end().to_owned();
+    text += &format!("\n\n```sh\n{}\n```\n{its_options}{}", examples(command).join("\n"), exit_codes(command));
+    let mut previous = String::new();
+    for command in command.get_subcommands() {
+        let own = options(command);
+        let shown = if own == previous && own.lines().count() > 2 { "\nThe options are the same.\n" } else { &own };
+        text += &described(command, &format!("{heading}#"), &name, shown);
+        previous = own;
+    }
     text
 }
 
-/// The arguments and exit codes of a command.
-fn tables(command: &Command) -> String {
-    let rows: String = command
-        .get_arguments()
-        .map(|argument| {
-            let default = argument.get_default_values().iter().map(|value| value.to_string_lossy());
-            let default: String =
-                default.filter(|value| !value.is_empty()).map(|value| format!(" [default: {value}]")).collect();
-            format!("| `{}` | {}{default} |\n", usage(argument), cell(argument.get_help().expect("a help text")))
-        })
-        .collect();
-    let mut text = if rows.is_empty() { rows } else { format!("\n| option | meaning |\n| --- | --- |\n{rows}") };
-    let codes = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-    // "Exit codes:", a line for each code, and sometimes a remark.
-    let (rows, remarks): (Vec<&str>, Vec<&str>) = codes.lines().skip(1).partition(|line| line.starts_with("  "));
-    for (at, row) in rows.iter().enumerate() {
+fn options(command: &Command) -> String {
+    let (mut items, mut common) = (String::new(), Vec::new());
+    for argument in command.get_arguments() {
+        let (usage, help) = (usage(argument), argument.get_help().expect("a help text").to_string());
+        let default = argument.get_default_values().iter().map(|value| value.to_string_lossy());
+        let default: String =
+            default.filter(|value| !value.is_empty()).map(|value| format!(" [default: {value}]")).collect();
+        match COMMON_OPTIONS.contains(&(usage.as_str(), help.as_str())) {
+            true => common.push(format!("`--{}`", argument.get_long().expect("a long name"))),
+            false => items += &format!("- `{usage}`: {help}{default}\n"),
+        }
+    }
+    if !common.is_empty() {
+        items += &format!("- {}\n", common.join(", "));
+    }
+    if items.is_empty() { items } else { format!("\n{items}") }
+}
+
+/// The lines below a heading at the end of the help.
+fn help_section(command: &Command, heading: &str) -> Vec<String> {
+    let text = command.get_after_help().map(ToString::to_string).unwrap_or_default().replace("\n      ", " ");
+    let section = text.split("\n\n").find(|section| section.starts_with(heading)).unwrap_or_default();
+    section.lines().skip(1).map(str::to_owned).collect()
+}
+
+fn examples(command: &Command) -> Vec<String> {
+    help_section(command, "Examples:").iter().map(|line| line.trim().to_owned()).collect()
+}
+
+fn exit_codes(command: &Command) -> String {
+    // A line for each code, and sometimes a remark.
+    let (rows, remarks): (Vec<_>, Vec<_>) =
+        help_section(command, "Exit codes").into_iter().partition(|line| line.starts_with("  "));
+    let mut text = if rows.is_empty() { "" } else { "\nExit codes:\n\n" }.to_owned();
+    for row in rows {
         let (code, meaning) = row.trim().split_once(' ').expect("a code and its meaning");
         assert!([0, 1, 2, 3, 69, 75, 78].map(|known| known.to_string()).contains(&code.to_owned()), "{row}");
-        text += if at == 0 { "\n| exit code | meaning |\n| --- | --- |\n" } else { "" };
-        text += &format!("| {code} | {} |\n", cell(meaning.trim()));
+        text += &format!("- {code}: {}\n", meaning.trim());
     }
     remarks.iter().for_each(|remark| text += &format!("\n{remark}\n"));
     text
@@ -156,10 +190,42 @@ fn usage(argument: &Arg) -> String {
     let takes_value = matches!(argument.get_action(), ArgAction::Set | ArgAction::Append);
     let Some(long) = argument.get_long() else { return format!("[{names}]") };
     let short = argument.get_short().map(|short| format!("-{short}, ")).unwrap_or_default();
+    let is_optional = argument.get_num_args().is_some_and(|range| range.min_values() == 0);
+    let names = if is_optional { format!("[{names}]") } else { names };
     if takes_value { format!("{short}--{long} {names}") } else { format!("{short}--{long}") }
 }
 
-/// Text for a cell of a table.
-fn cell(text: impl ToString) -> String {
-    text.to_string().replace('|', "\\|")
+#[test]
+fn every_command_is_in_one_group() {
+    let program = kafka_node::cli::command();
+    let mut shown: Vec<&str> =
+        program.get_subcommands().filter(|it| !it.is_hide_set()).map(Command::get_name).collect();
+    let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+    shown.sort_unstable();
+    grouped.sort_unstable();
+    assert_eq!(grouped, shown);
+}
+
+#[test]
+fn every_command_has_valid_examples_and_a_help_of_100_columns() {
+    let program = kafka_node::cli::command().term_width(100);
+    let mut commands = vec![(vec!["kafka-node"], &program)];
+    while let Some((path, command)) = commands.pop() {
+        for flag in ["-h", "--help"] {
+            let help = program.clone().try_get_matches_from(path.iter().chain([&flag])).expect_err("help").to_string();
+            assert!(help.lines().all(|line| line.chars().count() <= 100), "{help}");
+        }
+        assert!(path.len() == 1 || !examples(command).is_empty(), "{path:?} has no example");
+        for example in examples(command) {
+            // Every second part between quotes is one word.
+            let parts = example.split('"').enumerate();
+            let words: Vec<&str> = parts
+                .flat_map(|(at, part)| if at % 2 == 1 { vec![part] } else { part.split_whitespace().collect() })
+                .collect();
+            assert!(words.starts_with(&path), "{example}");
+            program.clone().try_get_matches_from(words).unwrap_or_else(|error| panic!("{example}: {error}"));
+        }
+        let shown = command.get_subcommands().filter(|it| !it.is_hide_set());
+        commands.extend(shown.map(|it| ([&path[..], &[it.get_name()]].concat(), it)));
+    }
 }

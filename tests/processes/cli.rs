@@ -63,6 +63,13 @@ fn help_and_unknown_commands() {
 }
 
 #[test]
+fn commands_of_systemd_get_a_hint_and_hidden_ones_are_not_suggested() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let lines: [&[&str]; 5] = [&["start"], &["restart", "--now", "kafka"], &["reload"], &["shard"], &["relaod"]];
+    insta::assert_snapshot!(check(dir.path(), &lines));
+}
+
+#[test]
 fn without_a_configuration_every_command_exits_with_78() {
     let dir = tempfile::tempdir().expect("a directory");
     insta::assert_snapshot!(check(
@@ -113,7 +120,7 @@ fn invalid_arguments_are_refused() {
         &["reboot", "--dry-run", "--at", "noon"],
         &["lock", "release", "--holder", "node2"],
         &["lock", "release", "--holder", "node2", "--because", " "],
-        &["roll"],
+        &["status", "--wait", "soon"],
         &["roll", "restrat"],
         &["stop", "--cluster"],
         &["stop", "--because", "maintenance"],
@@ -143,6 +150,11 @@ fn without_a_cluster_nothing_is_changed() {
     refused(&["lock", "release", "--holder", "node2", "--because", "burnt"], 1, "nothing was changed: ");
     refused(&["roll", "restart"], 1, "cannot start the rolling restart:\n");
     refused(&["roll", "status"], 69, "cannot read the rolling restart: ");
+    refused(&["roll", "--json", "restart"], 2, "--json is only for roll status");
+    refused(&["lock", "--json", "reset", "--reason", "typo"], 2, "--json is only for lock show");
+    refused(&["lock", "--node", "node1", "show"], 69, "cannot read the maintenance lock: ");
+    refused(&["roll"], 69, "cannot read the rolling restart: ");
+    refused(&["stop", "--cluster", "--reason", "maintenance"], 69, "no node was stopped: ");
     refused(&["roll", "abort"], 1, "nothing was changed: ");
     refused(&["stop"], 69, "kafka-node does not respond on ");
     refused(&["stop", "--cluster", "--because", "maintenance"], 69, "no node was stopped: ");
@@ -177,7 +189,7 @@ fn the_history_needs_no_supervisor() {
     }
     let lines: [&[&str]; 5] = [
         &["history"],
-        &["history", "--lines", "2"],
+        &["history", "-n", "2"],
         &["history", "--service", "kafka"],
         &["history", "--service", "kafka", "--lines", "1", "--json"],
         &["history", "--lines", "0"],

@@ -1,0 +1,128 @@
+//! What `--help` has in addition to the doc comments: the groups of commands and the examples. Also the replies to
+//! commands that do not exist.
+
+use std::fmt::Write;
+
+use clap::Command;
+use clap::error::{ContextKind, ContextValue, Error};
+
+/// The commands by purpose, in the order of `--help` and of the manual.
+pub const GROUPS: [(&str, &[&str]); 4] = [
+    ("Look", &["status", "why", "logs", "history", "timeline", "check", "plan", "verify", "can-reboot"]),
+    ("Maintain", &["roll", "upgrade", "reboot", "stop", "lock", "watchdog"]),
+    ("Install", &["setup", "import", "takeover"]),
+    ("Used by systemd", &["run", "sweep", "warm"]),
+];
+
+/// Each line appears in the help of the command or subcommand that it names.
+const EXAMPLES: &str = r#"status
+status --cluster --watch
+status --cluster --wait 10m
+why
+logs kafka -p warning --since -15min
+history -n 10 --service kafka
+timeline --svg start.svg
+check
+plan --diff
+verify --timeout 2m
+can-reboot
+roll
+roll restart --because "larger heap"
+roll reboot --yes --detach
+roll reload --dry-run
+roll status --watch
+roll pause
+roll resume
+roll abort
+roll reset --because "damaged plan"
+upgrade --to 3.9.1 --soak 2h
+upgrade --back
+upgrade status --watch
+upgrade pause
+upgrade resume
+upgrade abort
+upgrade reset --because "damaged plan"
+reboot --if-needed --at any
+stop
+stop --cluster --because "power works"
+lock
+lock show --json
+lock release --holder kafkanode2 --because "machine is dead"
+lock reset --because "damaged lock"
+watchdog
+watchdog off --cluster --for 2h --because "load test"
+watchdog on --cluster
+watchdog status --json
+setup --kafka kafka_2.13-3.9.1.tgz
+import --out kafkanode1.toml
+takeover --dry-run
+run --config test.toml --node kafkanode1
+sweep --now
+warm"#;
+
+/// Adds the groups and the examples to the help of the program.
+pub(super) fn with_help(program: Command) -> Command {
+    let (heading, literal) = (*program.get_styles().get_header(), *program.get_styles().get_literal());
+    // Clap has no groups of commands, so the template lists them.
+    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
+    for (group, names) in GROUPS {
+        let _ = writeln!(template, "{heading}{group}:{heading:#}");
+        for name in names {
+            let about = program.find_subcommand(name).and_then(Command::get_about).cloned().unwrap_or_default();
+            let _ = writeln!(template, "  {literal}{name:<10}{literal:#}  {about}");
+        }
+        template.push('\n');
+    }
+    template.push_str("Details and examples: kafka-node help COMMAND\n\n");
+    let _ = write!(template, "{heading}Options:{heading:#}\n{{options}}{{after-help}}");
+    program.help_template(template).mut_subcommands(|command| with_examples(command, ""))
+}
+
+/// `parents` has the words before the name of the command, each with a space after it.
+fn with_examples(command: Command, parents: &str) -> Command {
+    let prefix = format!("{parents}{} ", command.get_name());
+    let mut text = String::new();
+    for example in EXAMPLES.lines() {
+        let line = format!("{example} ");
+        let next_word = line.strip_prefix(&prefix).and_then(|rest| rest.split(' ').next());
+        if next_word.is_some_and(|word| command.find_subcommand(word).is_none()) {
+            let _ = writeln!(text, "{}  kafka-node {example}", if text.is_empty() { "Examples:\n" } else { "" });
+        }
+    }
+    if let Some(exit_codes) = command.get_after_help() {
+        let _ = write!(text, "\n{exit_codes}");
+    }
+    command.after_help(text.trim().to_owned()).mut_subcommands(|command| with_examples(command, &prefix))
+}
+
+/// Clap also suggests hidden commands for a mistyped one.
+pub(super) fn without_hidden_commands(mut error: Error, program: &Command) -> Error {
+    if let Some(ContextValue::Strings(names)) = error.get(ContextKind::SuggestedSubcommand) {
+        // `roll restart` is not hidden, although `restart` is. Only the usage says whose command was mistyped.
+        let usage = error.get(ContextKind::Usage).map(ToString::to_string).unwrap_or_default();
+        let is_nested = usage.split_whitespace().any(|word| program.find_subcommand(word).is_some());
+        let is_shown = |name: &&String| is_nested || !program.find_subcommand(name).is_some_and(Command::is_hide_set);
+        match names.iter().filter(is_shown).cloned().collect::<Vec<_>>() {
+            // The empty list of other tips would be printed as an empty line.
+            shown if shown.is_empty() => {
+                error.remove(ContextKind::SuggestedSubcommand).and(error.remove(ContextKind::Suggested))
+            }
+            shown => error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(shown)),
+        };
+    }
+    error
+}
+
+/// The reply to `start`, `restart` and `reload`, which are the job of systemd.
+pub(super) fn use_systemctl(verb: &str) -> String {
+    let other = match verb {
+        "start" => "it also at each boot: systemctl enable --now kafka-node".to_owned(),
+        _ => format!("all nodes, one after the other: kafka-node roll {verb}"),
+    };
+    let check = if verb == "restart" { "kafka-node can-reboot && " } else { "" };
+    format!(
+        "error: kafka-node has no command '{verb}'\n  \
+         help: to {verb} this node: {check}systemctl {verb} kafka-node\n  \
+         help: to {verb} {other}"
+    )
+}
