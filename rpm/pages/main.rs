@@ -40,14 +40,17 @@ fn write(dir: &Path) -> io::Result<()> {
     // Hidden commands are only for the supervisor. The command `help` needs no page.
     let shown = command.get_subcommands().filter(|command| !command.is_hide_set());
     let names: Vec<String> = shown.map(|command| command.get_name().to_owned()).collect();
-    completed(&mut command.clone(), &completions)?;
+    // Clap's completions would offer hidden commands.
+    let visible = command.get_subcommands().filter(|command| !command.is_hide_set()).cloned();
+    let program = Command::new(NAME).version(env!("CARGO_PKG_VERSION")).args(command.get_arguments().cloned());
+    completed(&mut program.subcommands(visible), &completions)?;
     command = command.disable_help_subcommand(true);
     command.build();
     fs::write(man.join(format!("{NAME}.1")), whole(&command)?)?;
     for name in names {
         let Some(found) = command.find_subcommand(&name) else { continue };
         let name = format!("{NAME}-{name}");
-        fs::write(man.join(format!("{name}.1")), rendered(&headed(Man::new(found.clone()), &name), &[])?)?;
+        fs::write(man.join(format!("{name}.1")), page(found, &name, &[])?)?;
     }
     fs::write(man.join(format!("{NAME}.toml.5")), key_page::page(&kafka_node::config::reference()))
 }
@@ -85,7 +88,7 @@ fn whole(command: &Command) -> io::Result<Vec<u8>> {
         bold("systemctl cat kafka-node"),
         roman(" prints the unit with comments."),
     ]);
-    rendered(&headed(Man::new(command.clone()), NAME), &[text])
+    page(command, NAME, &[text])
 }
 
 /// The date is replaced by the version, so that the same program always generates the same pages.
@@ -93,11 +96,48 @@ fn headed(man: Man, title: &str) -> Man {
     man.title(title.to_uppercase()).section("1").date(env!("CARGO_PKG_VERSION")).source(NAME).manual(NAME)
 }
 
-fn rendered(man: &Man, more: &[Roff]) -> io::Result<Vec<u8>> {
+/// Clap's page would join the lines of examples and exit codes, and refer to pages of subcommands that do not exist.
+fn page(command: &Command, title: &str, more: &[Roff]) -> io::Result<Vec<u8>> {
+    let (mut plain, mut text) = (command.clone().after_help(None), Roff::new());
+    end_of_help(&mut text, command, "SH");
+    if title != NAME {
+        plain = plain.mut_subcommands(|subcommand| subcommand.hide(true));
+        for subcommand in command.get_subcommands() {
+            described(&mut text, command.get_name(), subcommand);
+        }
+    }
     let mut page = Vec::new();
-    man.render(&mut page)?;
-    for part in more {
+    headed(Man::new(plain), title).render(&mut page)?;
+    for part in [&text].into_iter().chain(more) {
         part.to_writer(&mut page)?;
     }
     Ok(page)
+}
+
+/// The section of a subcommand.
+fn described(text: &mut Roff, parent: &str, command: &Command) {
+    text.control("SH", [format!("{parent} {}", command.get_name()).to_uppercase().as_str()]);
+    let about = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
+    for paragraph in about.split("\n\n") {
+        text.control("PP", []).text([roman(paragraph)]);
+    }
+    for option in command.get_arguments().filter(|option| !option.is_global_set() && option.get_id() != "help") {
+        let help = option.get_help().map(ToString::to_string).unwrap_or_default();
+        text.control("TP", []).text([bold(option.to_string())]).text([roman(help)]);
+    }
+    end_of_help(text, command, "SS");
+}
+
+/// The examples and the exit codes, each below a heading of this level.
+fn end_of_help(text: &mut Roff, command: &Command, level: &str) {
+    let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    for (heading, lines) in help.split("\n\n").filter_map(|section| section.split_once(":\n")) {
+        text.control(level, [heading.to_uppercase().as_str()]);
+        for line in lines.replace("\n      ", " ").lines().map(str::trim) {
+            match line.split_once(' ').filter(|(code, _)| code.parse::<u8>().is_ok()) {
+                Some((code, meaning)) => text.control("TP", []).text([bold(code)]).text([roman(meaning.trim())]),
+                None => text.control("PP", []).text([roman(line)]),
+            };
+        }
+    }
 }

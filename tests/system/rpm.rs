@@ -81,9 +81,11 @@ fn every_verb_has_a_page_and_completions_know_it() {
         let name = verb.get_name();
         let page = std::fs::read_to_string(pages.join(format!("man/kafka-node-{name}.1"))).expect(name);
         assert!(page.contains(&format!("kafka\\-node\\-{}", name.replace('-', "\\-"))), "{name}: {page}");
+        assert!(page.contains(".SH EXAMPLES"), "{name}: {page}");
         for shell in ["kafka-node.bash", "_kafka-node", "kafka-node.fish"] {
             let text = std::fs::read_to_string(pages.join("completions").join(shell)).expect(shell);
             assert!(text.contains(name), "{shell} does not know {name}");
+            assert!(!text.contains("elect-leaders"), "{shell} offers hidden commands");
         }
     }
     let keys = std::fs::read_to_string(pages.join("man/kafka-node.toml.5")).expect("the page of the keys");
