@@ -229,3 +229,45 @@ fn every_command_has_valid_examples_and_a_help_of_100_columns() {
         commands.extend(shown.map(|it| ([&path[..], &[it.get_name()]].concat(), it)));
     }
 }
+
+/// The sources have every key, also those that a report omits at times. `tests/processes/terminal.rs` checks real
+/// output.
+#[test]
+fn every_key_of_the_status_is_on_its_page() {
+    let source = |file: &str| {
+        let text = std::fs::read_to_string(format!("{}/src/{file}.rs", env!("CARGO_MANIFEST_DIR"))).expect(file);
+        text.split("#[cfg(test)]").next().unwrap_or_default().to_owned()
+    };
+    let mut keys: Vec<String> = Vec::new();
+    for (file, name) in [
+        ("report/status", ""),
+        ("report/figures", ""),
+        ("report/watchdog", ""),
+        ("report/history", "Entry "),
+        ("model/watchdog", "WatchdogOff "),
+        ("model/cluster_state", "ClusterStop "),
+    ] {
+        let (text, before) = (source(file), keys.len());
+        let serialized =
+            text.split("#[derive(").filter(|item| item.lines().next().is_some_and(|it| it.contains("Serialize")));
+        let items = serialized.filter_map(|item| item.split("\n}\n").next()?.split_once(&format!("pub struct {name}")));
+        for (_, fields) in items {
+            let mut renamed = None;
+            for line in fields.lines().map(str::trim) {
+                renamed = renamed.or(line.split_once("rename = \"").and_then(|(_, rest)| rest.split('"').next()));
+                if let Some((field, _)) = line.strip_prefix("pub ").and_then(|rest| rest.split_once(':')) {
+                    keys.push(renamed.take().unwrap_or(field).to_owned());
+                }
+            }
+        }
+        assert!(keys.len() > before, "{file} has no keys");
+    }
+    let cluster = source("cli/cluster_status");
+    keys.extend(
+        cluster.lines().filter_map(|line| Some(line.trim().strip_prefix('"')?.split_once("\": ")?.0.to_owned())),
+    );
+    assert!(["said", "well"].iter().all(|known| keys.iter().any(|key| key == known)), "{keys:?}");
+    let page = include_str!("../../docs/status-json.md");
+    keys.retain(|key| !page.contains(&format!("`{key}`")));
+    assert_eq!(keys, [""; 0], "docs/status-json.md lacks these keys");
+}
