@@ -5,6 +5,9 @@ mod bed;
 mod claims;
 mod kraft;
 mod long;
+#[path = "../support/terminal.rs"]
+mod pseudo_terminal;
+mod terminal;
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};

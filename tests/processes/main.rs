@@ -12,7 +12,10 @@ mod node;
 mod notify;
 mod probes;
 mod process;
+#[path = "../support/terminal.rs"]
+mod pseudo_terminal;
 #[path = "../support/release.rs"]
 mod release;
 mod run;
 mod setup;
+mod terminal;

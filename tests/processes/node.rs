@@ -156,7 +156,7 @@ impl Node {
         text
     }
 
-    fn command(&self, args: &[&str]) -> Command {
+    pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kafka-node"));
         command
             .args(args)

@@ -2,12 +2,11 @@
 //! cluster cannot afford.
 
 use std::fs;
-use std::io::Write;
-use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
 use crate::node::Node;
+use crate::pseudo_terminal::on_terminal;
 
 /// A ZooKeeper server that runs, but finds no quorum.
 const NO_QUORUM: &str = "serve follower 600000";
@@ -104,16 +103,8 @@ fn an_unsafe_stop_needs_a_confirmation_at_a_terminal_but_not_in_a_script() {
     let mut node = with_data(member(100, [100, 101, 102], "serve leader 0"));
     node.run();
     node.status_with("ready", |status| status["node"]["ready"] == true);
-    let (program, config) = (env!("CARGO_BIN_EXE_kafka-node"), node.path("kafka-node.toml"));
-    let line = format!("{program} --config {} --node n100 stop", config.display());
-    let mut terminal = Command::new("script");
-    terminal.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut terminal = terminal.spawn().expect("script of util-linux");
-    let mut keyboard = terminal.stdin.take().expect("a pipe");
-    keyboard.write_all(b"n\n").expect("typed");
-    let output = terminal.wait_with_output().expect("it exits");
-    let words = String::from_utf8_lossy(&output.stdout);
-    assert!(words.contains("n100 is not safe to stop now") && output.status.code() == Some(1), "{words}");
+    let (words, code) = on_terminal(&node.command(&["stop"]), "n\n");
+    assert!(words.contains("n100 is not safe to stop now") && code == 1, "{words}");
     assert_eq!(node.status()["node"]["ready"], true);
     let script = node.spawn(&["stop"]);
     assert_eq!(node.end(), 3);
