@@ -142,3 +142,65 @@ async fn unreachable_controllers(config: &Config) -> Vec<String> {
     }
     problems
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    use crate::machine::last_broker::in_phase;
+    use crate::upgrade::work::choose::save;
+
+    use super::*;
+
+    /// A node with ZooKeeper in its configuration, Kafka 3.9.1 in `[kafka] home`, two later releases beside it, and the
+    /// data of a broker that has used ZooKeeper.
+    fn node(root: &Path) -> Config {
+        for (file, text) in [
+            ("java/release", "JAVA_VERSION=\"17.0.15\"\n"),
+            ("java/bin/java", ""),
+            ("kafka/libs/kafka_2.13-3.9.1.jar", ""),
+            ("kafka/libs/zookeeper-3.8.4.jar", ""),
+            ("kafka-4.3.1/libs/kafka_2.13-4.3.1.jar", ""),
+            ("kafka-4.4.0/libs/kafka_2.13-4.4.0.jar", ""),
+            ("data/meta.properties", "version=0\nbroker.id=1\ncluster.id=orders\n"),
+            ("state/history", ""),
+        ] {
+            let path = root.join(file);
+            fs::create_dir_all(path.parent().expect("a directory")).and_then(|()| fs::write(path, text)).expect(file);
+        }
+        let at = root.display();
+        let text = format!(
+            "[[node]]\nname = 'a'\nid = 1\naddress = '127.0.31.42'\n[java]\nhome = '{at}/java'\n\
+             [zookeeper]\ndata_dir = '{at}/zookeeper'\n[kafka]\nhome = '{at}/kafka'\nlog_dirs = ['{at}/data']\n\
+             [paths]\nstate_dir = '{at}/state'\nruntime_dir = '{at}/run'\ncache_dir = '{at}/cache'\nallow_temporary = true\n"
+        );
+        crate::config::read(&[("a.toml".to_owned(), text)], Some("a"), &[]).expect("valid")
+    }
+
+    /// The answer about Kafka 4.4.0, after an upgrade has chosen 4.3.1 for the node.
+    fn answer_in(root: &Path, phase: MigrationPhase, bridge: Option<&str>) -> CheckAnswer {
+        let (config, bridge) = (node(root), bridge.map(str::to_owned));
+        let migration = Some(Migration { phase, cluster: "orders".to_owned(), bridge });
+        save(&config, &Release { kafka: "4.3.1".to_owned(), protocol: None, migration }).expect("saved");
+        let check = ReleaseCheck { id: "a".to_owned(), kafka: "4.4.0".to_owned(), cluster: None, answers: Vec::new() };
+        answer_for(&in_phase(config).expect("valid"), &check)
+    }
+
+    #[test]
+    fn the_data_of_a_migrated_broker_is_no_obstacle_to_the_next_upgrade() {
+        let root = tempfile::tempdir().expect("a directory");
+        let answer = answer_in(root.path(), MigrationPhase::Done, None);
+        assert!(!answer.files.is_empty(), "the release was not examined: {answer:#?}");
+        assert!(!answer.problems.iter().any(|problem| problem.contains("identity-")), "{answer:#?}");
+        assert!(!answer.ran_kafka_4);
+        assert!(root.path().join("data/.kafka-node-release").exists(), "the data records the migration");
+    }
+
+    #[test]
+    fn a_node_reports_that_its_broker_ran_kafka_4_before_the_way_back() {
+        let root = tempfile::tempdir().expect("a directory");
+        assert!(answer_in(root.path(), MigrationPhase::Brokers, Some("3.9.1")).ran_kafka_4);
+        assert!(answer_in(root.path(), MigrationPhase::Withdrawn, None).ran_kafka_4);
+    }
+}
