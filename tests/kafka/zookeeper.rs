@@ -10,6 +10,7 @@ mod ensemble;
 mod fencing;
 mod isr;
 mod lock;
+mod obstacles;
 mod proxy;
 mod released;
 mod removed_directory;

@@ -3,7 +3,7 @@
 pub(crate) mod answer;
 pub(crate) mod choose;
 pub(crate) mod command;
-pub(crate) mod execute;
+pub mod execute;
 pub mod features;
 pub mod next_release;
 pub mod planning;

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use kafka_node::config::{self, Config};
 use kafka_node::model::MigrationPhase;
 use kafka_node::upgrade::kraft::inventory;
-use kafka_node::upgrade::kraft::proofs::clear;
+use kafka_node::upgrade::kraft::proofs::{check, clear};
 use kafka_node::upgrade::settings::{apply, judge};
-use zookeeper_client::{Acls, CreateMode};
+use zookeeper_client::{Acl, Acls, AuthId, CreateMode, Permission};
 
 use super::ensemble::{CONTROLLER, CONTROLLER_EPOCH, LIMIT, Room};
 
@@ -86,4 +86,26 @@ async fn the_check_reads_topics_and_dynamic_settings_but_no_topic_that_is_being_
         "(listener.name.tls.ssl.keystore.key of broker 1)",
     ];
     assert!(found.len() == 3 && found.iter().zip(expected).all(|(text, part)| text.contains(part)), "{found:#?}");
+}
+
+#[tokio::test]
+async fn the_copy_leaves_out_what_another_application_protects() {
+    let room = Room::new("protected").await;
+    let closed = [Acl::new(Permission::DELETE, AuthId::anyone())];
+    room.hand.create("/other", b"x", &CreateMode::Persistent.with_acls(Acls::new(&closed))).await.expect("a znode");
+    let copy = inventory::copy(&withdrawn(&room), LIMIT).await.expect("a copy");
+    assert!(copy.contains(CONTROLLER_EPOCH) && !copy.contains("/other"), "{copy}");
+}
+
+#[tokio::test]
+async fn a_topic_that_is_being_deleted_needs_no_id() {
+    let room = Room::new("ids").await;
+    let persistent = CreateMode::Persistent.with_acls(Acls::anyone_all());
+    let mut config = withdrawn(&room);
+    config.nodes[0].roles.kafka = false;
+    room.hand.mkdir("/brokers/topics/old", &persistent).await.expect("a topic");
+    let checked = async || check(&config, MigrationPhase::Enabled, LIMIT).await;
+    assert_eq!(checked().await, Err("1 topics have no id yet, e.g. old".to_owned()));
+    room.hand.mkdir("/admin/delete_topics/old", &persistent).await.expect("its mark");
+    assert_eq!(checked().await, Ok(()));
 }

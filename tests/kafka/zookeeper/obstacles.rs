@@ -1,0 +1,68 @@
+//! What holds up an upgrade must reach the operator: a dual write that stands still, and a task that fails.
+
+use kafka_node::cluster::safety::snapshot::read_snapshot;
+use kafka_node::config::{self, Config};
+use kafka_node::model::{MigrationPhase, Release};
+use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
+use kafka_node::upgrade::stages::stage::target;
+use kafka_node::upgrade::work::execute;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+use zookeeper_client::{Acls, CreateMode};
+
+use super::ensemble::{LIMIT, Room};
+
+/// Controller 2 leads in epoch 1, and has decided everything before offset 19.
+const LEADER: &[u8] = include_bytes!("../../processes/probes/quorum-leader-4.4.0.bin");
+const NODES: &str = "kafka.advertised = 'address'\n\
+                     [[node]]\nname = 'a'\nid = 11\naddress = '127.0.98.11'\n\
+                     [[node]]\nname = 'b'\nid = 12\ncontroller_id = 2\naddress = '127.0.98.12'\n";
+
+fn read(node: &str, keys: &str) -> Config {
+    config::read(&[("test".to_owned(), format!("{keys}\n{NODES}"))], Some(node), &[]).expect("a configuration")
+}
+
+fn with_zookeeper(node: &str, room: &Room) -> Config {
+    read(node, &format!("zookeeper.connect = '{}'", room.connect_string()))
+}
+
+async fn lead(listener: TcpListener) {
+    while let Ok((mut stream, _)) = listener.accept().await {
+        let Ok(length) = stream.read_u32().await else { continue };
+        if stream.read_exact(&mut vec![0; length as usize]).await.is_ok() {
+            let _ = stream.write_all(LEADER).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn while_the_dual_write_stands_still_only_the_active_controller_may_restart() {
+    let room = Room::new("dual-write").await;
+    tokio::spawn(lead(TcpListener::bind("127.0.98.12:9093").await.expect("the port of the controller")));
+    room.hand.mkdir("/migration", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.expect("a znode");
+    for (node, offset, is_reported) in [("a", 18, false), ("a", 17, true), ("b", 17, false)] {
+        let written =
+            format!(r#"{{"kraft_metadata_offset":{offset},"kraft_metadata_epoch":1,"kraft_controller_epoch":1}}"#);
+        room.hand.set_data("/migration", written.as_bytes(), None).await.expect("written");
+        let config =
+            Config::in_migration(MigrationPhase::Copying, with_zookeeper(node, &room), read(node, "cluster.id = 'c'"));
+        let unread = read_snapshot(&config, LIMIT).await.unread;
+        let has_advice = unread.iter().any(|text| text.ends_with("run on b: systemctl restart kafka-node"));
+        assert_eq!(has_advice, is_reported, "{node} at offset {offset}: {unread:#?}");
+    }
+}
+
+#[tokio::test]
+async fn the_error_of_a_task_is_stored_for_the_status() {
+    let room = Room::new("obstacle").await;
+    let (store, runs) = (room.store(), Release { kafka: "2.6.0".to_owned(), ..Release::default() });
+    let nodes = ["a", "b"].map(|node| (node.to_owned(), runs.clone())).into();
+    let mut upgrade = Upgrade { id: "u1".to_owned(), ..Upgrade::plan(target("3.9.1", &[runs]), nodes, false, 0) };
+    upgrade.nodes.iter_mut().for_each(|node| node.prepared = true);
+    let doc = UpgradeDoc { check: None, upgrade: Some(upgrade) };
+    store.edit(LIMIT, |_: &UpgradeDoc| Ok(doc.clone())).await.expect("stored");
+    let error = execute::work(&with_zookeeper("a", &room)).await.expect_err("no broker runs");
+    let upgrade = store.read::<UpgradeDoc>(LIMIT).await.expect("the document").upgrade.expect("the upgrade");
+    let obstacle = upgrade.obstacle.unwrap_or_else(|| panic!("not stored: {error}"));
+    assert!(obstacle.node == "a" && obstacle.reason.contains("cannot be read completely"), "{obstacle:?}");
+}
