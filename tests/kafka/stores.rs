@@ -56,6 +56,7 @@ const CASES: &[(&str, &str, &str, Expected)] = &[
     ("both.jks", "both.jks", KEY_PASSWORD, Works),
     ("key-password.p12", "trust.p12", KEY_PASSWORD, Works),
     ("own.p12", "key-password.p12", NO_CLIENT, Works),
+    ("own.p12", "no-password.p12", "", Works),
     ("own.p12", "own.jceks", "ssl.truststore.type=JCEKS", Works),
     ("own.jceks", "roots.pem", "ssl.keystore.type=JCEKS\nssl.client.auth=none", Connects("JCEKS")),
     ("own.jceks", "roots.pem", "ssl.keystore.type=JCEKS", Limit("JCEKS")),
@@ -134,7 +135,9 @@ fn properties_file(dir: &Path, key_store: &str, trust_store: &str, more: &str) -
             text += &format!("ssl.{kind}.location={}\n", dir.join(file).display());
         }
         let is_pem = file.is_empty() || file.ends_with(".pem");
-        text += &format!("ssl.{kind}.{}\n", if is_pem { "type=PEM" } else { "password=changeit" });
+        if file != "no-password.p12" {
+            text += &format!("ssl.{kind}.{}\n", if is_pem { "type=PEM" } else { "password=changeit" });
+        }
     }
     for (index, part) in more.split(['<', '>']).enumerate() {
         match index % 2 {

@@ -18,6 +18,7 @@ public class Judge {
             sun.security.tools.keytool.Main.main((line + " -noprompt -storepass changeit").split(" "));
         }
         withKeyPassword();
+        withPlainCertificates();
         for (String name : names) {
             int port = 0;
             String verdict = "accepted";
@@ -43,6 +44,18 @@ public class Judge {
         KeyStore store = KeyStore.getInstance(new File("own.p12"), password);
         store.setKeyEntry("own", store.getKey("own", password), "otherpass".toCharArray(), store.getCertificateChain("own"));
         try (OutputStream file = new FileOutputStream("key-password.p12")) {
+            store.store(file, password);
+        }
+    }
+
+    // Java reads such a store without its password.
+    static void withPlainCertificates() throws Exception {
+        char[] password = "changeit".toCharArray();
+        KeyStore store = KeyStore.getInstance("PKCS12");
+        store.load(null, null);
+        store.setCertificateEntry("ca", KeyStore.getInstance(new File("trust.p12"), password).getCertificate("ca"));
+        System.setProperty("keystore.pkcs12.certProtectionAlgorithm", "NONE");
+        try (OutputStream file = new FileOutputStream("no-password.p12")) {
             store.store(file, password);
         }
     }
