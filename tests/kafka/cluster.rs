@@ -7,6 +7,7 @@ mod kraft;
 mod long;
 #[path = "../support/terminal.rs"]
 mod pseudo_terminal;
+mod single;
 mod terminal;
 
 use std::path::PathBuf;

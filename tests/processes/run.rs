@@ -4,6 +4,7 @@
 //! Each test waits for conditions, shows the last status if one is not met, and stops its processes even if it fails.
 
 mod data_loss;
+mod findings;
 mod watchdog;
 
 use std::io::{BufRead, BufReader, Read, Write};

@@ -15,3 +15,4 @@ mod release;
 mod rpm;
 mod setup;
 mod units;
+mod users;

@@ -110,3 +110,49 @@ fn an_unsafe_stop_needs_a_confirmation_at_a_terminal_but_not_in_a_script() {
     assert_eq!(node.end(), 3);
     assert!(script.wait_with_output().expect("it exits").status.success());
 }
+
+/// Gives the node Java 17, and Kafka 4.4.0 in the directory `home`.
+fn install_kafka_4(node: &Node, home: &str) {
+    fs::write(node.path("java/release"), "JAVA_VERSION=\"17.0.15\"\n").expect("written");
+    fs::create_dir_all(node.path(home).join("libs")).expect("made");
+    fs::write(node.path(home).join("libs/kafka_2.13-4.4.0.jar"), "").expect("written");
+}
+
+#[test]
+fn a_controller_without_data_does_not_start_alone() {
+    let mut node = member(105, [105, 106, 107], "");
+    install_kafka_4(&node, "kafka");
+    fs::remove_file(node.path("kafka/libs/kafka_2.13-2.6.0.jar")).expect("removed");
+    let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
+    fs::write(node.path("kafka-node.toml"), text.replace("zookeeper", "controller") + "[cluster]\nid = \"orders\"\n")
+        .expect("written");
+    node.run();
+    let has_run = |status: &Value| status["services"]["controller"]["pid"].is_i64();
+    let status = node.status_with("a decision", |status| has_run(status) || waits_for(status, "from n106, n107"));
+    node.terminate();
+    node.end();
+    assert!(!has_run(&status), "{status:#}");
+}
+
+#[test]
+fn a_migrated_node_that_lost_its_release_learns_it_from_its_data() {
+    const RELEASE: &str = "kafka=4.4.0\nmigration.phase=done\ncluster.id=orders\n";
+    let mut node = Node::new(108, "");
+    install_kafka_4(&node, "kafka-4.4.0");
+    fs::write(node.path("data/.kafka-node-release"), RELEASE).expect("written");
+    let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
+    let broker = format!(
+        "[kafka]\nheap = \"256m\"\nbind = \"address\"\nadvertised = \"address\"\nlog_dirs = [{:?}]\n",
+        node.path("data")
+    );
+    let text = text.replace("roles = [\"zookeeper\"]\n", "").replace("/data\"", "/zookeeper\"");
+    let controller = format!("[controller]\nheap = \"64m\"\ndata_dir = {:?}\n", node.path("controller"));
+    fs::write(node.path("kafka-node.toml"), text.replace("[kafka]\n", &broker) + &controller).expect("written");
+    ["zookeeper", "controller"].iter().for_each(|name| fs::create_dir(node.path(name)).expect("made"));
+    node.run();
+    let status = node.status_with("a status", |status| status["services"].is_object());
+    node.terminate();
+    node.end();
+    assert!(status["services"]["controller"].is_object() && status["services"]["zookeeper"].is_null(), "{status:#}");
+    assert!(fs::read_to_string(node.path("state/release")).is_ok_and(|text| text.ends_with(RELEASE)));
+}

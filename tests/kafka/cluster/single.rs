@@ -1,0 +1,61 @@
+//! One node with ZooKeeper 3.5.8: what its commands say about changes that only a running cluster can judge.
+
+use std::fs;
+use std::process::Stdio;
+use std::time::Duration;
+
+use kafka_node::client::kafka::broker::BrokerClient;
+use kafka_node::client::kafka::requests::NewTopic;
+use kafka_node::client::kafka::settings::{Alteration, Resource};
+
+use super::bed::{Bed, pid_of};
+use super::claims::say;
+use super::{JAVA_17, START, assert_nothing_left, ready, stop_all_cleanly};
+
+const LIMIT: Duration = Duration::from_secs(20);
+const SECOND_SERVER: &str = "[[node]]\nname = 'kafkanode1'\naddress = '127.0.57.1'\nid = 1\n\
+                             [[node]]\nname = 'kafkanode2'\naddress = '127.0.57.2'\nid = 2\n";
+
+/// Creates a topic and a cluster default. `verify` afterwards gives the broker time to apply both.
+#[tokio::main(flavor = "current_thread")]
+async fn fill() {
+    let mut broker = BrokerClient::new("127.0.57.1:9092".into());
+    let topic = NewTopic { name: "orders", partitions: 1, replicas: 1, configs: &[] };
+    broker.create_topic(&topic, LIMIT).await.expect("a topic");
+    let values = [("min.insync.replicas", Some("1".to_owned()))].into();
+    broker.alter(&[Alteration { resource: Resource::Cluster, values }], LIMIT).await.expect("a cluster default");
+}
+
+#[test]
+fn changes_that_would_do_harm_or_nothing_are_named_before_a_restart() {
+    let mut bed = Bed::new("127.0.57", 1, JAVA_17, "");
+    bed.start(1);
+    let broker = pid_of(&bed.until(1, "ready", START, ready), "kafka");
+    fill();
+    let drop_in = bed.config().with_file_name("conf.d/change.toml");
+    fs::create_dir_all(bed.config().with_file_name("conf.d")).expect("a directory");
+    let other_disk = format!("kafka.log_dirs = [{:?}]", bed.node_dir(1).join("other"));
+    let mut unsaid = Vec::new();
+    for (change, command, words) in [
+        ("", &["verify"][..], "ok   compressed records written and read through kafkanode1 (gzip, snappy, lz4, zstd)"),
+        ("kafka.properties.'min.insync.replicas' = 2", &["check"], "the cluster default of 1 takes precedence"),
+        (&other_disk, &["check"], "has the only copy of orders-0"),
+        (&other_disk, &["roll", "restart", "--dry-run"], "has the only copy of orders-0"),
+        (SECOND_SERVER, &["roll", "restart", "--dry-run"], "cannot add the ZooKeeper server of kafkanode2"),
+    ] {
+        fs::write(&drop_in, change).expect("a drop-in");
+        unsaid.extend((!say(&bed, 1, command).1.contains(words)).then_some((command, words)));
+    }
+
+    // The node itself checks its logins before its step.
+    fs::write(&drop_in, "kafka.jvm_options = ['-Djava.security.auth.login.config=/nowhere/jaas.conf']")
+        .expect("a drop-in");
+    let mut roll = bed.command(1).args(["roll", "restart"]).stdout(Stdio::null()).spawn().expect("a rolling restart");
+    let is_refused = || bed.log_text(1).contains("Java refuses the JAAS file");
+    bed.until(1, "a refusal or a restart", START, |status| is_refused() || pid_of(status, "kafka") != broker);
+    roll.kill().and_then(|()| roll.wait()).expect("the end of the command");
+    unsaid.extend((!is_refused()).then_some((&["roll", "restart"][..], "Java refuses the JAAS file")));
+    assert!(unsaid.is_empty(), "{unsaid:#?}");
+    stop_all_cleanly(&mut bed, &[1]);
+    assert_nothing_left(&bed);
+}
