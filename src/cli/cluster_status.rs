@@ -187,6 +187,7 @@ impl ClusterStatus<'_> {
                 "CONFIG",
                 "FOR",
                 "STATE",
+                "KAFKA",
             ]
             .map(str::to_owned)
             .to_vec(),
@@ -278,6 +279,9 @@ impl ClusterStatus<'_> {
             (None, Ok(_)) => ["-", "-", "-", "kafka-node is down or unreachable"].map(str::to_owned).to_vec(),
             (None, Err(_)) => ["?", "?", "?", "cannot be read"].map(str::to_owned).to_vec(),
         });
+        row.push(
+            self.presence(node).and_then(|online| online.facts.kafka_release.clone()).unwrap_or_else(|| "?".to_owned()),
+        );
         row
     }
 
@@ -336,6 +340,8 @@ impl ClusterStatus<'_> {
             "controller": controller,
             "leads": self.partitions_of(node).0,
             "out_of_sync": self.partitions_of(node).1,
+            "kafka_release": self.presence(node).map(|online| &online.facts.kafka_release),
+            "disk_free_percent": self.presence(node).map(|online| online.facts.disk_free_percent),
             "presence": self.presence(node).map(|online| json!({
                 "well": online.seen.healthy,
                 "words": online.seen.status,

@@ -397,6 +397,7 @@ mod tests {
             boot: String::new(),
             life: String::new(),
             watchdog_off: None,
+            facts: Default::default(),
             seen,
         };
         assert_eq!(says(&[Ok(online.clone())], true), "state of kafkanode2 (for 3 s): waits: no");

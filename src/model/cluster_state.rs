@@ -50,6 +50,19 @@ pub struct Presence {
     /// The switch that turns the watchdog off on this node alone. The runtime adds it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watchdog_off: Option<WatchdogOff>,
+    /// Not part of the state: a change of these does not reset its age. The runtime adds them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub facts: Option<Box<NodeFacts>>,
+}
+
+/// What a node publishes only for people. No decision depends on it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeFacts {
+    /// The version of Kafka that the broker runs, or the quorum member on a node without a broker.
+    pub kafka_release: Option<String>,
+    /// Of the data directory whose disk is fullest.
+    pub disk_free_percent: Option<u8>,
 }
 
 impl Presence {

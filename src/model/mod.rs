@@ -43,8 +43,8 @@ mod watchdog;
 
 pub(crate) use cluster_state::LOCK_FOR_POWER_OFF;
 pub use cluster_state::{
-    ClusterStop, DownKind, LockSeen, MarkOutcome, Presence, RollTask, RollVerb, SafetyOutcome, SharedOutcome,
-    SharedState, StepResult, SystemOutcome, Witness,
+    ClusterStop, DownKind, LockSeen, MarkOutcome, NodeFacts, Presence, RollTask, RollVerb, SafetyOutcome,
+    SharedOutcome, SharedState, StepResult, SystemOutcome, Witness,
 };
 pub(crate) use denial::{CLUSTER_STOP, MOST_NAMED};
 pub use denial::{Counted, Denial, SafetyMessage, SafetyRemark};

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::documents::roll::RollDoc;
-use crate::model::{SafetyMessage, WatchdogOff};
+use crate::model::{NodeFacts, SafetyMessage, WatchdogOff};
 
 use super::status::StatusReport;
 
@@ -63,6 +63,8 @@ pub struct NodeSeen {
     pub registered: Option<bool>,
     /// Replicas on its broker that are out of sync.
     pub out_of_sync: usize,
+    #[serde(flatten)]
+    pub facts: NodeFacts,
     pub presence: Option<PresenceReport>,
     /// `host:port` of its HTTP server, if other machines can reach it.
     pub http: Option<String>,

@@ -156,6 +156,13 @@ pub struct SafetyFigures {
     pub restart_needed: Option<bool>,
 }
 
+impl DiskFigures {
+    /// How much of the disk is free, in percent.
+    pub fn free_percent(&self) -> u8 {
+        (100.0 * self.free as f64 / self.size.max(1) as f64).round() as u8
+    }
+}
+
 impl ResponseTimes {
     pub fn add(&mut self, took: Duration) {
         let took = took.as_secs_f64();
@@ -223,7 +230,8 @@ fn files(directory: &Path) -> Option<u64> {
     }
 }
 
-fn disk(path: &Path) -> Option<DiskFigures> {
+/// Blocks.
+pub(crate) fn disk(path: &Path) -> Option<DiskFigures> {
     let stats = statvfs(path).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(stats.fragment_size());
     Some(DiskFigures {

@@ -123,12 +123,7 @@ pub fn memory(process: &ProcessFigures) -> [String; 2] {
 
 /// The path, the free space and the size of a disk.
 pub fn disk(disk: &DiskFigures) -> [String; 3] {
-    [disk.path.clone(), format!("{} ({:.0} %)", size(disk.free), free_share(disk)), size(disk.size)]
-}
-
-/// How much of a disk is free, in percent.
-fn free_share(disk: &DiskFigures) -> f64 {
-    100.0 * disk.free as f64 / disk.size.max(1) as f64
+    [disk.path.clone(), format!("{} ({} %)", size(disk.free), disk.free_percent()), size(disk.size)]
 }
 
 #[cfg(test)]

@@ -67,6 +67,10 @@ pub struct NodeReport {
     /// The directory of the history.
     #[serde(default)]
     pub state_dir: PathBuf,
+    /// The version of Kafka that the broker runs, or the quorum member on a node without a broker. Omitted if that JVM
+    /// is not running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kafka_release: Option<String>,
 }
 
 /// The services of this node. A service that the node does not have is omitted.

@@ -10,6 +10,7 @@ pub(crate) mod child;
 mod damaged;
 mod directories;
 mod disks;
+mod facts;
 mod node;
 mod notices;
 mod orphans;

@@ -38,6 +38,7 @@ use crate::supervisor::{Action, Event, NodeView, Probe, SAFETY_LIMIT, Supervisor
 use super::adoption::{adopt, controller_is_of_earlier_phase};
 use super::begin;
 use super::damaged::DamagedDocuments;
+use super::facts::Facts;
 use super::probes::Probes;
 use super::reporter::Reporter;
 use super::signal::SignalRequest;
@@ -93,6 +94,7 @@ pub(super) struct Node {
     /// The client that requested a reboot of the machine and is waiting for the answer.
     reboot: Option<oneshot::Sender<SafetyOutcome>>,
     measure: Measure,
+    facts: Facts,
     /// The result of the last safety check for the metrics, and when that check started.
     gate: Arc<Mutex<Option<SafetyFigures>>>,
     safety_queried: Option<Instant>,
@@ -184,6 +186,7 @@ impl Node {
             watchdog,
             reboot: None,
             measure: Measure::default(),
+            facts: Facts::default(),
             gate: Arc::default(),
             safety_queried: None,
         })
@@ -229,6 +232,7 @@ impl Node {
                 Wakeup::Request(request) => self.answer(request),
                 Wakeup::Time => self.supervisor.handle_timeout(self.reporter.clock.now()),
                 Wakeup::Tick => {
+                    self.facts.refresh(self.main_jvm(), self.data_directories());
                     self.reporter.update_troubles(self.children.troubles());
                     status_outdated = true;
                 }
@@ -251,8 +255,9 @@ impl Node {
     /// Answers with the complete report: first collects the known facts, then measures the rest in a separate task.
     fn report(&mut self, answer: oneshot::Sender<StatusReport>) {
         self.reporter.update_troubles(self.children.troubles());
-        let (config, view) = (&self.plan.config, self.view(self.reporter.clock.now()));
+        let view = self.view(self.reporter.clock.now());
         let mut report = self.reporter.report(&view);
+        report.node.kafka_release = self.facts.current(self.main_jvm()).kafka_release;
         let peers =
             view.machines.iter().map(|(node, reachable)| PeerFigures { node: node.to_string(), reachable: *reachable });
         report.figures.at = rfc3339_millis(SystemTime::now());
@@ -265,13 +270,23 @@ impl Node {
         report.figures.gate = self.gate.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let own_process = i32::try_from(report.node.supervisor_pid).ok().map(|pid| ("kafka-node".to_owned(), pid));
         let jvms = Role::ALL.into_iter().filter_map(|role| Some((role.to_string(), self.children.pid(role)?)));
-        let directories = Role::ALL.into_iter().filter(|role| config.this_node().roles.has(*role));
-        let directories = directories.flat_map(|role| data_directories(config, role)).map(|(_, path)| path).collect();
-        let measured = self.measure.clone().take(own_process.into_iter().chain(jvms).collect(), directories);
+        let measured =
+            self.measure.clone().take(own_process.into_iter().chain(jvms).collect(), self.data_directories());
         tokio::spawn(async move {
             (report.figures.processes, report.figures.disks) = measured.await;
             let _ = answer.send(report);
         });
+    }
+
+    fn data_directories(&self) -> Vec<PathBuf> {
+        let config = &self.plan.config;
+        let roles = Role::ALL.into_iter().filter(|role| config.this_node().roles.has(*role));
+        roles.flat_map(|role| data_directories(config, role)).map(|(_, path)| path).collect()
+    }
+
+    /// The process of the broker, or of the quorum member on a node without a broker.
+    fn main_jvm(&self) -> Option<i32> {
+        self.children.pid(self.plan.config.this_node().roles.name())
     }
 
     /// Runs the safety check for the metrics if the last one is old enough. The next report contains the result.
@@ -392,6 +407,9 @@ impl Node {
             }
             Action::Probe(mut probe) => {
                 self.watchdog.before_probe(&mut probe);
+                if let Probe::SharedState { presence, .. } = &mut probe {
+                    presence.facts = Some(Box::new(self.facts.current(self.main_jvm())));
+                }
                 let (pid, reported) = match &probe {
                     Probe::Progress { role, run } => self.children.progress(*role, *run),
                     _ => (None, Progress::default()), // no other probe reads a process
@@ -411,6 +429,8 @@ impl Node {
                     _ => Vec::new(), // other notices do not end a start
                 };
                 self.reporter.announce(&notice, steps);
+                // A broker that has just become ready must not wait for the next tick to publish its release.
+                self.facts.refresh(self.main_jvm(), self.data_directories());
                 self.wall(&notice);
             }
             Action::Reboot => {

@@ -316,6 +316,7 @@ mod tests {
             session: None,
             silent: Vec::new(),
             watchdog_off: None,
+            facts: None,
         };
         for (line, request) in [
             (

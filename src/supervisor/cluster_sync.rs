@@ -98,7 +98,7 @@ impl Supervisor {
         // Without a session in the presence, no other node can fence this one.
         let session = self.session().filter(|_| !self.watchdog.is_off());
         let silent = self.machines.dead().into_iter().cloned().collect();
-        Presence { healthy, status, powers_off: self.cluster.powers_off, session, silent, watchdog_off: None }
+        Presence { healthy, status, powers_off: self.cluster.powers_off, session, silent, ..Presence::default() }
     }
 
     /// Does what is due in the exchange with the other nodes.

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::Config;
 use crate::machine::proc::boot_id;
 use crate::model::clock::rfc3339;
-use crate::model::{NodeName, Presence, WatchdogOff, Witness};
+use crate::model::{NodeFacts, NodeName, Presence, WatchdogOff, Witness};
 
 use super::json;
 
@@ -123,6 +123,9 @@ pub struct OnlineNode {
     /// The switch that turns the watchdog off on that node alone.
     #[serde(default)]
     pub watchdog_off: Option<WatchdogOff>,
+    /// Empty before kafka-node 0.3.0.
+    #[serde(default)]
+    pub facts: NodeFacts,
     #[serde(flatten)]
     pub seen: PresenceSeen,
 }
@@ -162,6 +165,26 @@ pub(crate) fn presence_json(identity: &NodeIdentity, presence: &Presence, since:
         presence: &'a Presence,
     }
     json::render(&Line { since, identity, presence })
+}
+
+/// The next record of this node in the topic. `previous` is its last record, with the time at which that was written.
+/// If the state is the same, the new record keeps the time at which it began.
+pub(crate) fn presence_record(identity: &NodeIdentity, presence: &Presence, previous: Option<(&str, i64)>) -> String {
+    let since = previous.and_then(|(record, at)| {
+        let TopicFields { since, facts } = json::parse(record.as_bytes(), "the presence").ok()?;
+        (presence_json(identity, &Presence { facts, ..presence.clone() }, since) == record)
+            .then_some(since.unwrap_or(at))
+    });
+    presence_json(identity, presence, since)
+}
+
+/// The fields that only presences in the topic have.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct TopicFields {
+    /// When the state began, if that was before this record was written.
+    pub since: Option<i64>,
+    facts: Option<Box<NodeFacts>>,
 }
 
 pub(crate) fn parse(node: NodeName, data: &[u8], lasting: Duration) -> Result<OnlineNode, String> {
@@ -292,6 +315,7 @@ mod tests {
                 session: Some(SessionId(-7)),
                 silent: vec![NodeName::new("kafkanode3")],
                 watchdog_off: None,
+                facts: None,
             },
             None,
         );
@@ -316,5 +340,21 @@ mod tests {
                 "the state published by kafka-node on kafkanode1 cannot be parsed; check that all nodes run the same kafka-node release"
             );
         }
+    }
+
+    #[test]
+    fn new_facts_do_not_reset_the_age_of_a_state_in_the_topic() {
+        let presence = |healthy, free| {
+            let facts = NodeFacts { kafka_release: Some("4.4.0".to_owned()), disk_free_percent: Some(free) };
+            Presence { healthy, facts: Some(Box::new(facts)), ..Presence::default() }
+        };
+        let since = |record: &str| json::parse::<TopicFields>(record.as_bytes(), "it").expect("a record").since;
+        let facts = |record: &str| parse(identity().node, record.as_bytes(), Duration::ZERO).expect("a record").facts;
+        let first = presence_record(&identity(), &Presence { facts: None, ..presence(true, 0) }, None);
+        let second = presence_record(&identity(), &presence(true, 42), Some((&first, 100)));
+        let third = presence_record(&identity(), &presence(true, 41), Some((&second, 200)));
+        let unhealthy = presence_record(&identity(), &presence(false, 41), Some((&third, 300)));
+        assert_eq!([&first, &second, &third, &unhealthy].map(|it| since(it)), [None, Some(100), Some(100), None]);
+        assert_eq!((facts(&first), Some(Box::new(facts(&third)))), (NodeFacts::default(), presence(true, 41).facts));
     }
 }

@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
-use serde::Deserialize;
 use tokio::time::sleep;
 
 use crate::client::connection::connector::Connector;
@@ -23,7 +22,7 @@ use crate::client::kafka::bootstrap::{connect, connect_to_any};
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::requests::{NewTopic, Reason, UNCOMPRESSED};
 use crate::client::zookeeper::znode::{LOCK, ROLL, UPGRADE, WATCHDOG};
-use crate::cluster::documents::identity::{self, NodeIdentity, OnlineNode, age};
+use crate::cluster::documents::identity::{self, NodeIdentity, OnlineNode, TopicFields, age};
 use crate::cluster::documents::json;
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
@@ -72,13 +71,6 @@ struct PartitionLog {
     client: BrokerClient,
     partition: i32,
     deadline: Deadline,
-}
-
-/// A field that only presences in the topic have: when the state began, if that was before this record was written.
-#[derive(Default, Deserialize)]
-struct Since {
-    #[serde(default)]
-    since: Option<i64>,
 }
 
 impl From<Claimed> for Document {
@@ -210,7 +202,7 @@ impl Topic {
         for node in &self.config.nodes {
             let latest = entries.iter().rev().find(|entry| entry.key == node.name.as_str());
             if let Some(entry) = latest.filter(|entry| age(now, entry.at) <= PRESENCE_LASTS) {
-                let Since { since } = json::parse(entry.value.as_bytes(), "the presence").unwrap_or_default();
+                let TopicFields { since, .. } = json::parse(entry.value.as_bytes(), "the presence").unwrap_or_default();
                 let lasting = age(now, since.unwrap_or(entry.at));
                 online.push((node.name.clone(), identity::parse(node.name.clone(), entry.value.as_bytes(), lasting)));
             }
@@ -271,11 +263,8 @@ async fn write_presence(leaders: &Leaders, me: &NodeIdentity, presence: &Presenc
     let latest = entries.last().map_or(0, |entry| entry.at);
     let previous =
         entries.iter().rev().find(|entry| entry.key == me.node.as_str() && age(latest, entry.at) <= PRESENCE_LASTS);
-    let since = previous.and_then(|entry| {
-        let Since { since } = json::parse(entry.value.as_bytes(), "the presence").ok()?;
-        (identity::presence_json(me, presence, since) == entry.value).then_some(since.unwrap_or(entry.at))
-    });
-    log.write(me.node.as_str(), &identity::presence_json(me, presence, since)).await?;
+    let previous = previous.map(|entry| (entry.value.as_str(), entry.at));
+    log.write(me.node.as_str(), &identity::presence_record(me, presence, previous)).await?;
     Ok(())
 }
 

@@ -10,6 +10,8 @@
 //! - A presence is an ephemeral znode at `/kafka-node/nodes/NAME`. It is written only when it changes, so the age of
 //!   the znode shows how long the state has been the same. If an earlier session of the same node left a presence, it
 //!   is replaced and its age starts again, because it is unknown whether the node was healthy in between.
+//! - The facts of a presence are a second ephemeral znode, `/kafka-node/nodes/.facts-NAME`, so that they do not reset
+//!   that age. All releases skip names with a dot when they list the nodes.
 //! - No transaction of several operations creates a znode. While an ensemble is being upgraded, a server of ZooKeeper
 //!   3.5 skips such a transaction without an error if a newer leader has logged it, and from then on its data differs
 //!   from that of the other servers.
@@ -26,6 +28,7 @@ use zookeeper_client::{Client, CreateMode, Error, Stat};
 use crate::client::zookeeper::session::{IDS, ZooKeeperSession};
 use crate::client::zookeeper::znode::{HOME, LOCK, NODES, ROLL, UPGRADE, WATCHDOG, Znode, created, make, read};
 use crate::cluster::documents::identity::{self, NodeIdentity, OnlineNode, age};
+use crate::cluster::documents::json;
 use crate::model::{BrokerId, NodeName, Presence};
 
 use super::handover::has_moved;
@@ -70,15 +73,17 @@ impl ZooKeeperSession {
         changed.await
     }
 
-    /// As long as nothing changes, this costs one round trip with eight requests and no write. The presence exists as
-    /// long as this session. If this fails, the old presence may still be there.
+    /// As long as nothing changes, this costs one round trip with at most nine requests and no write. The presence
+    /// exists as long as this session. If this fails, the old presence may still be there.
     pub(crate) async fn announce(
         &self,
         me: &NodeIdentity,
         presence: &Presence,
         limit: Duration,
     ) -> Result<FollowedDocuments, StoreError> {
-        let (path, line) = (presence_path(&me.node), identity::presence_json(me, presence, None));
+        let state = Presence { facts: None, ..presence.clone() };
+        let (path, line) = (presence_path(&me.node), identity::presence_json(me, &state, None));
+        let facts = &presence.facts.as_ref().map(|facts| (facts_path(&me.node), json::render(facts)));
         let needs_others = !presence.silent.is_empty() || presence.status == Presence::STOPPING;
         let (path, line) = (path.as_str(), line.as_str());
         let announced = self.retry(limit, path, |client| async move {
@@ -88,17 +93,27 @@ impl ZooKeeperSession {
             let (roll, upgrade, cluster_stop) =
                 (read(&client, ROLL), read(&client, UPGRADE), read(&client, CLUSTER_STOP));
             let watchdog = read(&client, WATCHDOG);
+            let facts = facts.as_ref().map(|(path, line)| (read(&client, path), path, line));
             let moved = has_moved(&client);
             synced.await?;
             let (published, lock, roll, cluster_stop) =
                 (published.await?, lock.await?, roll.await?, cluster_stop.await?);
             let (upgrade, watchdog) = (upgrade.await?.into(), watchdog.await?.into());
             self.check_moved(moved.await)?;
-            let owner = published.stat.map(|stat| stat.ephemeral_owner);
-            if owner != Some(client.session_id().0) || published.data != line.as_bytes() {
+            let is_outdated = |znode: &Znode, line: &str| {
+                owner(znode) != Some(client.session_id().0) || znode.data != line.as_bytes()
+            };
+            if is_outdated(&published, line) {
                 write_presence(&client, path, published.stat, line, self.protects()).await?;
                 // The presence is written. The next try reads the documents.
                 return Err(StoreError::Conflict);
+            }
+            if let Some((published, path, line)) = facts
+                && let Ok(published) = published.await
+                && is_outdated(&published, line)
+            {
+                // The documents matter more than the facts. The next exchange tries again.
+                let _ = write_presence(&client, path, published.stat, line, self.protects()).await;
             }
             let others = if needs_others { others(&client, &me.node).await? } else { Vec::new() };
             Ok(FollowedDocuments {
@@ -245,10 +260,24 @@ async fn online_nodes(client: &Client) -> Result<Vec<(NodeName, Result<OnlineNod
     if znodes.is_empty() {
         return Ok(Vec::new());
     }
+    let facts: Vec<_> = znodes.iter().map(|(node, _)| read(client, &facts_path(node))).collect();
     // The time is read last, so no znode that was read can be newer.
     let now = now(client).await?;
     let age = |znode: &Znode| age(now, znode.stat.map_or(now, |stat| stat.mtime));
-    Ok(znodes.into_iter().map(|(node, it)| (node.clone(), identity::parse(node, &it.data, age(&it)))).collect())
+    let mut online = Vec::new();
+    for ((node, presence), facts) in znodes.into_iter().zip(facts) {
+        // Those of another session were left by an earlier supervisor.
+        let facts = facts.await.ok().filter(|facts| owner(facts) == owner(&presence));
+        let facts = facts.and_then(|facts| json::parse(&facts.data, "the facts").ok()).unwrap_or_default();
+        let parsed = identity::parse(node.clone(), &presence.data, age(&presence));
+        online.push((node, parsed.map(|parsed| OnlineNode { facts, ..parsed })));
+    }
+    Ok(online)
+}
+
+/// The session that has created an ephemeral znode.
+fn owner(znode: &Znode) -> Option<i64> {
+    znode.stat.map(|stat| stat.ephemeral_owner)
 }
 
 /// The znodes of all presences, sorted by node name.
@@ -257,7 +286,7 @@ async fn presences(client: &Client) -> Result<Vec<(NodeName, Znode)>, StoreError
         Err(Error::NoNode) => Vec::new(), // no supervisor has ever been online in this cluster
         names => names?,
     };
-    // Skip the znodes of `now`, and everything else that is not the name of a node.
+    // Skip the facts, the znodes of `now`, and everything else that is not the name of a node.
     names.retain(|name| !name.starts_with('.'));
     names.sort();
     // All requests are sent at once.
@@ -289,4 +318,8 @@ async fn now(client: &Client) -> Result<i64, Error> {
 
 pub(crate) fn presence_path(node: &NodeName) -> String {
     format!("{NODES}/{node}")
+}
+
+fn facts_path(node: &NodeName) -> String {
+    format!("{NODES}/.facts-{node}")
 }

@@ -8,13 +8,14 @@ use std::time::Duration;
 use crate::cluster::documents::roll::{RollDoc, RollState, Step, StepState};
 use crate::model::{SafetyMessage, Span};
 use crate::report::cluster::{ClusterRead, ClusterReport, NodeSeen};
+use crate::report::figures::DiskFigures;
 use crate::report::status::StatusReport;
 
+use super::ago;
 use super::html::Html;
-use super::{ago, free_share};
 
 /// A disk is marked if less than this percentage is free.
-const LOW_DISK: f64 = 10.0;
+const LOW_DISK: u8 = 10;
 /// The headline names the nodes that are not ready if their names fit into this many bytes.
 const NAMES_LIMIT: usize = 40;
 /// Codes of the safety check that the page shows elsewhere: in the row of the node, or with the number of partitions.
@@ -155,7 +156,7 @@ impl<'a> Overview<'a> {
             self.rolling(html, roll);
         }
         html.tag("<h2>Nodes</h2>\n");
-        html.begin_table(&self.heads(), 3);
+        html.begin_table(&self.heads(), 4);
         self.rows.iter().for_each(|row| self.row(html, row));
         html.tag("</tbody></table>\n<dl><dt>Partitions</dt><dd>").text(self.partitions());
         html.tag("</dd><dt>Maintenance lock</dt><dd>").text(self.lock());
@@ -175,7 +176,7 @@ impl<'a> Overview<'a> {
         }
     }
 
-    fn heads(&self) -> [&'static str; 7] {
+    fn heads(&self) -> [&'static str; 8] {
         let is_kraft =
             self.local.services.controller.is_some() || self.cluster.nodes.iter().any(|it| it.controller.is_string());
         // During a migration a node has both, and the column shows its ZooKeeper server.
@@ -184,7 +185,7 @@ impl<'a> Overview<'a> {
         } else {
             "ZooKeeper"
         };
-        ["Node", "State", member, "Kafka", "Out of sync", "Disk free", "Version"]
+        ["Node", "State", member, "Broker", "Out of sync", "Disk free", "Kafka", "kafka-node"]
     }
 
     fn row(&self, html: &mut Html, row: &Row) {
@@ -212,7 +213,7 @@ impl<'a> Overview<'a> {
             }
             html.tag("</ul>");
         }
-        let cells = [member(node), self.kafka(node), self.out_of_sync(node), disk(node), version(node)];
+        let cells = [member(node), self.kafka(node), self.out_of_sync(node), disk(node), release(node), version(node)];
         for (at, (head, (level, text))) in heads.iter().skip(2).zip(cells).enumerate() {
             html.tag("</td>").cell(head, at >= 2).tag("<span class=\"");
             html.tag(if level == Level::Good { "" } else { level.class() }).tag("\">").text(text).tag("</span>");
@@ -394,22 +395,31 @@ fn member(node: &NodeSeen) -> (Level, String) {
     }
 }
 
-/// The data directory with the least free space.
+/// The free share of the fullest disk. A node's own report is more recent than what it has published.
+fn free_percent(node: &NodeSeen) -> Option<u8> {
+    let disks = node.report.iter().flat_map(|report| &report.figures.disks);
+    disks.map(DiskFigures::free_percent).min().or(node.facts.disk_free_percent)
+}
+
 fn disk(node: &NodeSeen) -> (Level, String) {
-    let disks = node.report.iter().flat_map(|report| &report.figures.disks).map(free_share);
-    match disks.reduce(f64::min) {
-        Some(free) if free < LOW_DISK => (Level::Bad, format!("{free:.0} %, low")),
-        Some(free) => (Level::Good, format!("{free:.0} %")),
+    match free_percent(node) {
+        Some(free) if free < LOW_DISK => (Level::Bad, format!("{free} %, low")),
+        Some(free) => (Level::Good, format!("{free} %")),
         None => (Level::Unknown, "unknown".to_owned()),
     }
 }
 
+fn release(node: &NodeSeen) -> (Level, String) {
+    known(node.report.as_ref().map_or(&node.facts.kafka_release, |report| &report.node.kafka_release).as_ref())
+}
+
 fn version(node: &NodeSeen) -> (Level, String) {
     let reported = node.report.as_ref().map(|report| &report.node.version);
-    match reported.or(node.presence.as_ref().map(|presence| &presence.version)) {
-        Some(version) => (Level::Good, version.clone()),
-        None => (Level::Unknown, "unknown".to_owned()),
-    }
+    known(reported.or(node.presence.as_ref().map(|presence| &presence.version)))
+}
+
+fn known(text: Option<&String>) -> (Level, String) {
+    text.map_or_else(|| (Level::Unknown, "unknown".to_owned()), |text| (Level::Good, text.clone()))
 }
 
 fn capital(text: &str) -> String {

@@ -15,7 +15,8 @@ const NOW: &str = "2026-01-01T03:00:00Z";
 fn report(name: &str) -> Value {
     json!({
         "node": {"name": name, "id": 1, "state": "ready", "ready": true, "status": "serving; in sync",
-                 "since": "2026-01-01T02:00:00Z", "supervisor_pid": 7, "version": "0.2.0", "config": "f00d"},
+                 "since": "2026-01-01T02:00:00Z", "supervisor_pid": 7, "version": "0.2.0", "config": "f00d",
+                 "kafka_release": "2.6.0"},
         "services": {
             "zookeeper": {"state": "ready", "pid": 8, "run": "a", "since": "2026-01-01T02:00:00Z", "restarts": 0, "role": "follower", "last_exit": null},
             "kafka": {"state": "ready", "pid": 9, "run": "b", "since": "2026-01-01T02:00:00Z", "restarts": 0, "readiness": "in-sync", "last_exit": null}},
@@ -82,13 +83,23 @@ fn a_healthy_cluster_fits_into_one_line() {
         &[
             "✓ All 3 nodes are ready",
             "✓ ready for 1h 0m",
-            " | leader | registered, controller | 0 | 42 % | 0.2.0",
+            " | leader | registered, controller | 0 | 42 % | 2.6.0 | 0.2.0",
             "Partitions | 12, all in sync",
             "Maintenance lock | free",
             "Rolling restart | none",
             "Other nodes as of 2 s ago.",
         ],
     );
+}
+
+#[test]
+fn without_http_a_node_shows_the_release_and_the_disk_space_that_it_has_published() {
+    let mut seen = cluster();
+    (seen["nodes"][1]["report"], seen["nodes"][2]["report"]) = (Value::Null, Value::Null);
+    let node = &mut seen["nodes"][1];
+    (node["kafka_release"], node["disk_free_percent"]) = (json!("3.9.1"), json!(7));
+    node["presence"]["version"] = json!("0.3.0");
+    check(Some(Ok(seen)), &[" | 0 | 7 %, low | 3.9.1 | 0.3.0", " | 0 | unknown | unknown | 0.2.0"]);
 }
 
 #[test]
@@ -107,7 +118,7 @@ fn a_node_that_is_down_is_named_first() {
             "brokers-missing: brokers that are not registered: kafkanode3",
             "✕ no response",
             "nodes-absent: the machine does not respond",
-            " | no response | not registered | 12 | unknown | unknown",
+            " | no response | not registered | 12 | unknown | unknown | unknown",
             "Partitions | 12: 12 under-replicated, 0 offline",
         ],
     );

@@ -7,7 +7,7 @@ use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::cluster::documents::roll::RollDoc;
 use kafka_node::cluster::store::Store;
 use kafka_node::model::{
-    LockSeen, NodeName, Presence, RollTask, RollVerb, SharedOutcome, SharedState, StepResult, TokenOutcome,
+    LockSeen, NodeFacts, NodeName, Presence, RollTask, RollVerb, SharedOutcome, SharedState, StepResult, TokenOutcome,
 };
 use kafka_node::upgrade::stages::document::UpgradeDoc;
 
@@ -26,6 +26,7 @@ fn well() -> Presence {
         session: None,
         silent: Vec::new(),
         watchdog_off: None,
+        facts: None,
     }
 }
 
@@ -37,6 +38,7 @@ fn unwell() -> Presence {
         session: None,
         silent: Vec::new(),
         watchdog_off: None,
+        facts: None,
     }
 }
 
@@ -81,6 +83,31 @@ async fn a_presence_is_written_when_it_changes_and_never_else() {
     let (data, _) = room.hand.get_data(PRESENCE).await.expect("a presence");
     let line = String::from_utf8(data).expect("text");
     assert!(line.contains(r#""well":false"#) && line.contains(r#""machine":"machine1""#), "{line}");
+}
+
+#[tokio::test]
+async fn facts_are_written_when_they_change_and_do_not_touch_the_presence() {
+    const FACTS: &str = "/kafka-node/nodes/.facts-kafkanode1";
+    let room = Room::new("presence-facts").await;
+    let (session, next) = (room.store(), room.store());
+    let facts = |free| NodeFacts { kafka_release: Some("3.9.1".to_owned()), disk_free_percent: Some(free) };
+    let with = |free| Presence { facts: Some(Box::new(facts(free))), ..well() };
+    let seen = async || -> Vec<NodeFacts> {
+        let online = next.presences(LIMIT).await.expect("the presences");
+        online.into_iter().map(|node| node.expect("a presence").facts).collect()
+    };
+    exchange(&session, &identity(1), &well()).await;
+    let presence = room.stat(PRESENCE).await;
+    assert_eq!(seen().await, [NodeFacts::default()]);
+    for free in [42, 42, 41, 41] {
+        exchange(&session, &identity(1), &with(free)).await;
+        assert_eq!(seen().await, [facts(free)]);
+    }
+    assert_eq!(room.stat(FACTS).await.map(|stat| stat.version), Some(1));
+    assert_eq!(room.stat(PRESENCE).await, presence);
+    // An earlier release takes over while the old session still exists.
+    exchange(&next, &identity(1), &well()).await;
+    assert_eq!(seen().await, [NodeFacts::default()]);
 }
 
 #[tokio::test]
