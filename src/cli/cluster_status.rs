@@ -216,7 +216,7 @@ impl ClusterStatus<'_> {
         });
         match &self.roll {
             Ok(Some(roll)) if !roll.is_over() => {
-                text.push_str(&format!("rolling restart: {}\n", roll.lines(&now()).join("\n  ")));
+                text.push_str(&format!("rolling restart: {}\n", roll.labelled_lines(&now())));
             }
             Ok(_) => text.push_str("rolling restart: none\n"),
             Err(error) => text.push_str(&format!("rolling restart: cannot be read: {error}\n")),

@@ -40,6 +40,7 @@ mod time;
 mod upgrade;
 mod version;
 mod watchdog;
+mod wording;
 
 pub(crate) use cluster_state::LOCK_FOR_POWER_OFF;
 pub use cluster_state::{
@@ -69,3 +70,4 @@ pub(crate) use time::{since_1970, systemd_span};
 pub use upgrade::{Migration, MigrationPhase, Release, UpgradeSeen, UpgradeTask, UpgradeWork};
 pub use version::Version;
 pub use watchdog::{FailoverOutcome, Intervention, OffScope, Remedy, Restraint, StalledDirectory, WatchdogOff};
+pub use wording::{reason_line, service_label, with_state};

@@ -111,7 +111,10 @@ fn services(report: &StatusReport, age: impl Fn(&str) -> String) -> Vec<Vec<Stri
         row(service.as_str(), format!("{}{role}", it.state), &it.since, it.restarts)
     });
     let kafka = report.services.kafka.as_ref();
-    let kafka = kafka.map(|it| row("kafka", format!("{}, {}", it.state, it.readiness), &it.since, it.restarts));
+    let kafka = kafka.map(|it| {
+        let readiness = it.further_readiness().map_or_else(String::new, |readiness| format!(", {readiness}"));
+        row("kafka", format!("{}{readiness}", it.state), &it.since, it.restarts)
+    });
     members.chain(kafka).collect()
 }
 

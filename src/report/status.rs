@@ -131,6 +131,13 @@ pub struct KafkaReport {
     pub last_exit: Option<ExitReport>,
 }
 
+impl KafkaReport {
+    /// The readiness, unless it adds nothing to the state.
+    pub fn further_readiness(&self) -> Option<&str> {
+        Some(self.readiness.as_str()).filter(|readiness| !["down", "started"].contains(readiness))
+    }
+}
+
 /// How a run ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExitReport {

@@ -3,7 +3,7 @@
 
 use crate::model::{
     BrokerReadiness, InSyncOutcome, Intervention, Moment, NodeName, NodeState, Notice, Partitions, QuorumAnswer,
-    ReadinessLevel, Role, WaitReason,
+    ReadinessLevel, Role, WaitReason, reason_line, with_state,
 };
 
 use super::event::{Action, NodeView, ServiceView, Waiting};
@@ -49,13 +49,12 @@ impl Supervisor {
         }
         for (index, Waiting { role, reason }) in waiting_for.iter().enumerate() {
             if waiting_for.iter().take(index).all(|earlier| earlier.reason != *reason) {
-                parts.push(format!("{role}: {}: {reason}", reason.code()));
+                parts.push(reason_line(role.as_str(), reason.code(), &reason.to_string()));
             }
         }
         match parts.join("; ") {
             text if self.state == NodeState::Ready => text,
-            text if text.is_empty() => self.state.to_string(),
-            text => format!("{}: {text}", self.state),
+            text => with_state(self.state, &text),
         }
     }
 

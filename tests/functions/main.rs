@@ -24,3 +24,4 @@ mod tidy;
 mod units;
 mod upgrade;
 mod upgrade_settings;
+mod wording;

@@ -86,7 +86,7 @@ fn whoever_waits_is_not_ready_and_says_why() {
         "{metrics}"
     );
     let page = get(&node, "/").1;
-    assert!(page.contains("<code>zookeeper-starting:</code> zookeeper: "), "{page}");
+    assert!(page.contains("<code>zookeeper-starting:</code> ZooKeeper is starting"), "{page}");
 }
 
 /// `status --cluster --json` contains the report of each node, and the page shows it.

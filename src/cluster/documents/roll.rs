@@ -323,6 +323,13 @@ impl RollDoc {
         lines
     }
 
+    /// The same lines, for use after the label "rolling restart".
+    pub fn labelled_lines(&self, now: &str) -> String {
+        let text = self.lines(now).join("\n  ");
+        let rest = text.strip_prefix("rolling restart of ").or_else(|| text.strip_prefix("rolling "));
+        rest.unwrap_or(&text).to_owned()
+    }
+
     fn step_line(&self, index: usize, step: &Step, now: &str) -> String {
         let earlier = self.steps.iter().take(index).find(|step| !matches!(step.state, StepState::Done { .. }));
         let state = match &step.state {
@@ -620,6 +627,15 @@ mod tests {
             plan(1).abort("ada").expect("aborted").lines(now)[1..],
             ["aborted by ada; 0 of 1 node done", "kafkanode1: skipped"]
         );
+    }
+
+    #[test]
+    fn after_a_label_the_summary_does_not_repeat_it() {
+        for (verb, begins) in [(RollVerb::Restart, "1 node, started by root"), (RollVerb::Reboot, "reboot of 1 node, ")]
+        {
+            let text = RollDoc { verb, ..plan(1) }.labelled_lines(AT);
+            assert!(text.starts_with(begins) && text.ends_with("\n  kafkanode1: next, not started yet"), "{text}");
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::documents::roll::{RollDoc, RollState, Step, StepState};
-use crate::model::{SafetyMessage, Span};
+use crate::model::{Presence, SafetyMessage, Span, service_label};
 use crate::report::cluster::{ClusterRead, ClusterReport, NodeSeen};
 use crate::report::figures::DiskFigures;
 use crate::report::status::StatusReport;
@@ -336,7 +336,7 @@ impl Row {
                 let lasting = Span(Duration::from_secs(presence.for_seconds)).to_string();
                 let (level, state) = match (presence.healthy, presence.status.as_str()) {
                     (true, _) => (Level::Good, "ready"),
-                    (false, "stopping") => (Level::Busy, "stopping"),
+                    (false, Presence::STOPPING) => (Level::Busy, "stopping"),
                     (false, _) => (Level::Bad, "not ready"),
                 };
                 (level, state.to_owned(), Some(lasting))
@@ -358,13 +358,17 @@ fn reasons(node: &NodeSeen, local: &StatusReport, is_read: bool) -> Vec<SafetyMe
     let message = |code: &str, text: String| SafetyMessage { code: code.to_owned(), text };
     match (&node.report, &node.presence) {
         (Some(report), _) => {
-            let waits = report.waiting_for.iter().map(|it| message(&it.code, format!("{}: {}", it.service, it.text)));
-            let troubles = report.troubles.iter();
-            let troubles =
-                troubles.map(|it| message(&it.code, format!("{}: {}. Help: {}", it.service, it.text, it.remedy)));
+            let of = |service: &str, code: &str, text: &str| message(code, service_label(service, code, text) + text);
+            let waits = report.waiting_for.iter().map(|it| of(&it.service, &it.code, &it.text));
+            let troubles = report
+                .troubles
+                .iter()
+                .map(|it| of(&it.service, &it.code, &format!("{}. Help: {}", it.text, it.remedy)));
             waits.chain(troubles).collect()
         }
-        (None, Some(presence)) if presence.healthy || presence.status.is_empty() => Vec::new(),
+        (None, Some(presence)) if presence.healthy || ["", Presence::STOPPING].contains(&presence.status.as_str()) => {
+            Vec::new()
+        }
         (None, Some(presence)) => vec![message("node-unwell", presence.status.clone())],
         (None, None) => {
             let machine = local.figures.peers.iter().find(|peer| peer.node == node.name).map(|peer| peer.reachable);

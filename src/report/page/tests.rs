@@ -142,7 +142,7 @@ fn a_node_says_why_it_is_not_ready() {
         &[
             "✕ 2 of 3 nodes are not ready: kafkanode2, kafkanode3",
             "✕ degraded for 1h 0m",
-            "broker-recovering: kafka: the broker is recovering logs",
+            "broker-recovering: the broker is recovering logs",
             " | 4 %, low",
             "✕ not ready for 1m 10s",
             "node-unwell: zookeeper leader, kafka started",
