@@ -17,6 +17,7 @@ use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError}
 use crate::config::{Config, Node};
 use crate::model::{Denial, NodeName, PartitionSeen, Role, SafetyMessage, SafetyRemark, Span, WatchdogOff};
 use crate::report::peers;
+use crate::report::progress::WorkProgress;
 use crate::report::status::StatusReport;
 use crate::upgrade::stages::document::UpgradeDoc;
 
@@ -304,10 +305,21 @@ impl ClusterStatus<'_> {
             "roll": self.roll.as_ref().ok().and_then(|roll| roll.as_ref().map(|roll| parsed(roll.render()))),
             // The lines of text; null if no upgrade is in progress, or if it cannot be read.
             "upgrade": self.upgrade().ok().flatten(),
+            "progress": self.progress(),
             "power_down": self.view.cluster_stop,
             "watchdog_off": self.watchdog.as_ref().ok(),
             "unread": self.view.unread,
         })
+    }
+
+    /// The upgrade and the rolling restart that are not over. One that is a step of the upgrade is not listed again.
+    fn progress(&self) -> Vec<WorkProgress> {
+        let online: Option<Vec<_>> = self.online_nodes.as_ref().ok().map(|all| all.iter().flatten().cloned().collect());
+        let (roll, now) = (self.roll.as_ref().ok().and_then(Option::as_ref), now());
+        let upgrade = self.upgrade.as_ref().ok().and_then(|doc| doc.upgrade.as_ref()).filter(|it| !it.is_over(roll));
+        let other = roll.filter(|roll| !roll.is_over() && upgrade.is_none_or(|upgrade| upgrade.roll_id() != roll.id));
+        let upgrade = upgrade.map(|upgrade| upgrade.progress(roll, online.as_deref(), &now));
+        upgrade.into_iter().chain(other.map(|roll| WorkProgress::of_roll(roll, online.as_deref(), &now))).collect()
     }
 
     /// Why the cluster is not healthy. The safety check needs a node to stop, so it gets a placeholder without a broker

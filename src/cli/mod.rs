@@ -21,6 +21,7 @@ mod import;
 mod lock;
 mod logs;
 mod plan;
+mod progress;
 mod reboot;
 mod repeat;
 mod reset;

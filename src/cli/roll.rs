@@ -4,9 +4,6 @@
 //!
 //! Effects: ZooKeeper, brokers, the clock, signals, the terminal.
 
-use std::io::IsTerminal;
-use std::time::Duration;
-
 use clap::{Args, Subcommand};
 
 use crate::cluster::documents::identity::{OnlineNode, new_id};
@@ -16,19 +13,15 @@ use crate::cluster::safety::verdict::order;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
-use crate::machine::deadline::poll_forever;
 use crate::model::{NodeName, RollVerb, Span};
+use crate::report::progress::WorkProgress;
 use crate::supervisor::SAFETY_LIMIT;
 use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::Exit;
-use super::common::{confirm, fail, interrupted, is_interactive, now, print, user_and_node, with_store};
+use super::common::{confirm, fail, is_interactive, now, print, user_and_node, with_store};
+use super::progress::{End, Screen, online};
 use super::reset::{ResetArgs, reset};
-
-/// Interval of the progress display.
-pub(super) const PAUSE: Duration = Duration::from_secs(1);
-/// Length of the progress bar, in characters.
-const BAR_LENGTH: usize = 24;
 
 /// Arguments of `kafka-node roll`.
 #[derive(Clone, Debug, Args)]
@@ -216,7 +209,7 @@ async fn status(store: &Store, json: bool) -> Exit {
     };
     match json {
         true => print(&roll.render()),
-        false => print(&lines(&roll, &store.presences(REQUEST_TIMEOUT).await.unwrap_or_default(), true).join("\n")),
+        false => print(&lines(&roll, &online(store).await.unwrap_or_default()).join("\n")),
     };
     match roll.state {
         RollState::Running | RollState::Paused { .. } | RollState::Done => Exit::Yes,
@@ -245,162 +238,71 @@ async fn change(
 /// Shows the progress until the end or an interruption. `id` is that of the rolling restart which this command has
 /// started.
 async fn follow(store: &Store, id: Option<&str>) -> Exit {
-    tokio::select! {
-        exit = show(store, id) => exit,
-        _ = interrupted() => fail(
-            Exit::TryLater,
-            "\nstopped watching; the rolling restart continues. Watch again: kafka-node roll status --watch; end it: kafka-node roll abort",
-        ),
-    }
-}
-
-async fn show(store: &Store, id: Option<&str>) -> Exit {
+    const INTERRUPTED: &str = "stopped watching; the rolling restart continues. Watch again: kafka-node roll status --watch; end it: kafka-node roll abort";
     let mut screen = Screen::new();
-    poll_forever(PAUSE, async || redraw(store, id, &mut screen).await).await
+    let end = screen.watch(async |screen| look(store, id, screen).await).await;
+    screen.end(end.unwrap_or_else(|| (Exit::TryLater, INTERRUPTED.to_owned())))
 }
 
-/// Shows the progress once. Returns the exit code if there is nothing more to watch.
-async fn redraw(store: &Store, id: Option<&str>, screen: &mut Screen) -> Option<Exit> {
-    let roll = match store.read_roll(REQUEST_TIMEOUT).await {
-        Ok(Some(roll)) => roll,
-        Ok(None) => {
-            print("there was no rolling restart yet");
-            return Some(Exit::Yes);
-        }
-        // Usually the server that stores the plan is just being restarted.
-        Err(error) => {
-            const RETRY_PREFIX: &str = "cannot read the progress, retrying: ";
-            let mut lines = screen.drawn.clone();
-            lines.retain(|drawn| !drawn.starts_with(RETRY_PREFIX));
-            lines.push(format!("{RETRY_PREFIX}{error}"));
-            screen.show(lines);
-            return None;
-        }
+/// Shows the progress once. Returns the end if there is nothing more to watch.
+async fn look(store: &Store, id: Option<&str>, screen: &mut Screen) -> Option<End> {
+    let Some(roll) = store.read_roll(REQUEST_TIMEOUT).await.map_err(|error| screen.show_error(&error)).ok()? else {
+        return Some((Exit::Yes, "there was no rolling restart yet".to_owned()));
     };
     if id.is_some_and(|id| id != roll.id) {
         let other = format!("roll {}, started by {}", roll.verb, roll.by);
         let text = format!("another rolling restart has replaced this one: {other}; to see it: kafka-node roll status");
-        return Some(fail(Exit::No, &text));
+        return Some((Exit::No, text));
     }
-    let online = store.presences(REQUEST_TIMEOUT).await.unwrap_or_default();
-    let mut lines = lines(&roll, &online, screen.terminal);
-    if screen.terminal {
-        lines.insert(1, bar(&roll));
-    }
-    screen.show(lines);
+    screen.show(WorkProgress::of_roll(&roll, online(store).await.as_deref(), &now()));
     match &roll.state {
         // Keep watching a paused one: it may be resumed.
         RollState::Running | RollState::Paused { .. } => None,
-        RollState::Done => {
-            print("the rolling restart is done: all nodes are healthy");
-            Some(Exit::Yes)
-        }
+        RollState::Done => Some((Exit::Yes, "the rolling restart is done: all nodes are healthy".to_owned())),
         RollState::Aborted { .. } => {
-            Some(fail(Exit::No, "the rolling restart was aborted: the remaining nodes were not restarted"))
+            Some((Exit::No, "the rolling restart was aborted: the remaining nodes were not restarted".to_owned()))
         }
         RollState::Stopped { node, .. } => {
             let help = format!(
                 "to find the cause, run on {node}: kafka-node why; fix it, then continue: kafka-node roll resume; or end the rolling restart: kafka-node roll abort"
             );
-            Some(fail(
+            Some((
                 Exit::No,
-                &format!("the rolling restart has stopped at {node}; the remaining nodes wait\n  help: {help}"),
+                format!("the rolling restart has stopped at {node}; the remaining nodes wait\n  help: {help}"),
             ))
         }
     }
 }
 
-/// The progress of all nodes, and the state of the current one. Without `with_ages` the lines have no ages, so that
-/// they only change if the state does.
-pub(super) fn lines(roll: &RollDoc, online: &[Result<OnlineNode, String>], with_ages: bool) -> Vec<String> {
-    let mut lines = roll.lines(&if with_ages { now() } else { String::new() });
+/// The progress of all nodes, and the state of the current one.
+pub(super) fn lines(roll: &RollDoc, online: &[OnlineNode]) -> Vec<String> {
+    let mut lines = roll.lines(&now());
     let next = roll.steps.iter().find(|step| !matches!(step.state, StepState::Done { .. }) && !roll.is_over());
     lines.extend(next.map(|step| {
-        let Some(running) = online.iter().flatten().find(|online| online.node.as_str() == step.node) else {
+        let Some(running) = online.iter().find(|online| online.node.as_str() == step.node) else {
             return format!("{}: down or unreachable, it may be restarting", step.node);
         };
-        let age = if with_ages { format!(" (for {})", Span(running.seen.lasting)) } else { String::new() };
         let status = if running.seen.status.is_empty() { "healthy" } else { &running.seen.status };
-        format!("state of {}{age}: {status}", step.node)
+        format!("state of {} (for {}): {status}", step.node, Span(running.seen.lasting))
     }));
     lines
 }
 
-fn bar(roll: &RollDoc) -> String {
-    let all = roll.steps.len().max(1);
-    // A node in progress counts half.
-    let begun = roll.steps.iter().filter(|step| matches!(step.state, StepState::Began { .. })).count();
-    let full = (BAR_LENGTH * (2 * roll.done() + begun) / (2 * all)).min(BAR_LENGTH);
-    format!("[{}{}] {} of {}", "#".repeat(full), "-".repeat(BAR_LENGTH - full), roll.done(), roll.steps.len())
-}
-
-/// On a terminal, redraws all lines; otherwise, prints a line for each change.
-pub(super) struct Screen {
-    pub(super) terminal: bool,
-    /// The lines of the last output.
-    drawn: Vec<String>,
-}
-
-impl Screen {
-    pub(super) fn new() -> Screen {
-        Screen { terminal: std::io::stdout().is_terminal(), drawn: Vec::new() }
-    }
-
-    pub(super) fn show(&mut self, mut lines: Vec<String>) {
-        if self.terminal {
-            let up = match self.drawn.len() {
-                0 => String::new(),
-                lines => format!("\x1b[{lines}A"),
-            };
-            // Truncate long lines: a wrapped line would take two rows, and the cursor moves up by the number of lines.
-            let columns = std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
-            let width = columns.filter(|columns| *columns >= 40).unwrap_or(79);
-            lines = lines.into_iter().map(|line| line.chars().take(width).collect()).collect();
-            print(&format!("{up}\x1b[J{}", lines.join("\n")));
-        } else {
-            for line in lines.iter().filter(|line| !self.drawn.contains(line)) {
-                print(&format!("{} {line}", now()));
-            }
-        }
-        self.drawn = lines;
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
-    use crate::cluster::documents::identity::PresenceSeen;
-    use crate::model::{NodeName, RollVerb};
+    use crate::cluster::documents::identity::parse;
 
     #[test]
-    fn the_bar_grows_with_each_node_and_lines_may_have_no_age() {
-        let order = (1..=3).map(|number| NodeName::new(format!("kafkanode{number}"))).collect();
-        let mut roll = RollDoc::plan("1", RollVerb::Restart, "root", "", "2026-01-01T00:00:00Z", order);
-        assert_eq!(bar(&roll), "[------------------------] 0 of 3");
-        roll.steps[0].state = StepState::Done { at: String::new(), began: String::new() };
-        roll.steps[1].state =
-            StepState::Began { boot: String::new(), life: String::new(), at: String::new(), tries: 1 };
-        assert_eq!(bar(&roll), "[############------------] 1 of 3");
-        let says = |online: &[_], aged| lines(&roll, online, aged).pop().expect("a node in progress");
-        assert_eq!(says(&[], true), "kafkanode2: down or unreachable, it may be restarting");
-        let seen = PresenceSeen {
-            healthy: false,
-            status: "waits: no".to_owned(),
-            lasting: Duration::from_secs(3),
-            powers_off: false,
-            version: String::new(),
-            config: String::new(),
-        };
-        let online = OnlineNode {
-            node: NodeName::new("kafkanode2"),
-            machine: String::new(),
-            boot: String::new(),
-            life: String::new(),
-            watchdog_off: None,
-            facts: Default::default(),
-            seen,
-        };
-        assert_eq!(says(&[Ok(online.clone())], true), "state of kafkanode2 (for 3 s): waits: no");
-        assert_eq!(says(&[Ok(online)], false), "state of kafkanode2: waits: no");
+    fn the_last_line_has_the_state_of_the_current_node() {
+        let node = NodeName::new("kafkanode2");
+        let roll = RollDoc::plan("1", RollVerb::Restart, "root", "", "2026-01-01T00:00:00Z", vec![node.clone()]);
+        let says = |online: &[_]| lines(&roll, online).pop().expect("a node in progress");
+        assert_eq!(says(&[]), "kafkanode2: down or unreachable, it may be restarting");
+        let line = br#"{"v":1,"machine":"","boot":"","version":"","config":"","well":false,"words":"kafka down"}"#;
+        let online = parse(node, line, Duration::from_secs(3)).expect("a presence");
+        assert_eq!(says(&[online]), "state of kafkanode2 (for 3 s): kafka down");
     }
 }

@@ -13,9 +13,8 @@ use clap::{Args, Subcommand};
 
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::store::repair::Resettable;
-use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store, StoreError};
+use crate::cluster::store::{Procedure, Store, StoreError};
 use crate::config::Config;
-use crate::machine::deadline::poll_forever;
 use crate::model::systemd_span;
 use crate::upgrade::stages::document::Upgrade;
 use crate::upgrade::stages::order::{Order, Standing};
@@ -24,8 +23,9 @@ use crate::upgrade::work::command::{Begun, Command, CommandError, Operator, read
 use crate::upgrade::work::planning::Request;
 
 use super::common::{confirm, fail, interrupted, now, print, user_and_node, with_store};
+use super::progress::{End, Screen, online};
 use super::reset::{ResetArgs, reset};
-use super::roll::{PAUSE, Screen, StatusArgs, lines};
+use super::roll::{StatusArgs, lines};
 use super::setup::{SetupArgs, setup, version};
 use super::{Exit, SourceArgs, load_running};
 
@@ -154,9 +154,14 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
     }
     // A migration moves the upgrade's plan out of ZooKeeper. Then load the configuration of the new phase, and continue
     // to watch there.
-    let until_soak = args.verb.is_none();
-    let again = || load_running(source).map_or_else(Some, |config| follow(&config, until_soak));
-    follow(config, until_soak).or_else(again).unwrap_or(Exit::Yes)
+    let (until_soak, mut screen) = (args.verb.is_none(), Screen::new());
+    let exit = follow(config, &mut screen, until_soak).or_else(|| {
+        // An error is printed where the table was.
+        screen.erase();
+        load_running(source).map_or_else(Some, |config| follow(&config, &mut screen, until_soak))
+    });
+    screen.leave();
+    exit.unwrap_or(Exit::Yes)
 }
 
 struct Terminal {
@@ -214,95 +219,84 @@ async fn status(store: &Store, json: bool) -> Exit {
         print(if json { "null" } else { "there was no upgrade yet; to start one: kafka-node upgrade --to VERSION" });
         return Exit::Yes;
     };
-    print(&if json { doc.render() } else { text(store, upgrade, roll.as_ref(), &now()).await.join("\n") });
+    print(&if json { doc.render() } else { text(store, upgrade, roll.as_ref()).await.join("\n") });
     if matches!(upgrade.standing(roll.as_ref()), Standing::Stopped | Standing::Aborted) { Exit::No } else { Exit::Yes }
 }
 
-/// The upgrade, and the rolling restart of its present stage. Without `now` the lines change only if the state does.
-async fn text(store: &Store, upgrade: &Upgrade, roll: Option<&RollDoc>, now: &str) -> Vec<String> {
-    let mut text = upgrade.lines(roll, now);
+/// The upgrade, and the rolling restart of its present stage.
+async fn text(store: &Store, upgrade: &Upgrade, roll: Option<&RollDoc>) -> Vec<String> {
+    let mut text = upgrade.lines(roll, &now());
     if let Some(roll) = upgrade.roll_in_progress(roll) {
-        let online = store.presences(REQUEST_TIMEOUT).await.unwrap_or_default();
-        text.extend(lines(roll, &online, !now.is_empty()).into_iter().skip(2).map(|line| format!("  {line}")));
+        let online = online(store).await.unwrap_or_default();
+        text.extend(lines(roll, &online).into_iter().skip(2).map(|line| format!("  {line}")));
     }
     text
 }
 
 /// Shows the progress until the end or an interruption; with `until_soak` only until the soak time begins. `None` if a
 /// migration has moved the upgrade's plan out of the store of this configuration.
-fn follow(config: &Config, until_soak: bool) -> Option<Exit> {
-    let (mut screen, mut id, mut has_moved) = (Screen::new(), None, false);
+fn follow(config: &Config, screen: &mut Screen, until_soak: bool) -> Option<Exit> {
+    const INTERRUPTED: &str = "stopped watching; the upgrade continues. Watch again: kafka-node upgrade status --watch; end it: kafka-node upgrade abort";
+    let (mut id, mut has_moved) = (None, false);
     let exit = with_store(config, async |store| {
-        let redraw = async || {
+        let look = async |screen: &mut Screen| {
             let (doc, roll) = match read(store).await {
                 Ok(documents) => documents,
-                // Usually a server is just being restarted.
+                Err(StoreError::Moved) => return Some(None),
                 Err(error) => {
-                    has_moved = error == StoreError::Moved;
-                    return has_moved.then_some(Exit::Yes);
+                    screen.show_error(&error);
+                    return None;
                 }
             };
             let Some(upgrade) = doc.upgrade else {
-                print("there was no upgrade yet");
-                return Some(Exit::Yes);
+                return Some(Some((Exit::Yes, "there was no upgrade yet".to_owned())));
             };
             if *id.get_or_insert_with(|| upgrade.id.clone()) != upgrade.id {
-                return Some(fail(
-                    Exit::No,
-                    "another upgrade has replaced this one; to see it: kafka-node upgrade status",
-                ));
+                let text = "another upgrade has replaced this one; to see it: kafka-node upgrade status";
+                return Some(Some((Exit::No, text.to_owned())));
             }
-            let now = if screen.terminal { now() } else { String::new() };
-            screen.show(text(store, &upgrade, roll.as_ref(), &now).await);
-            conclude(&upgrade, upgrade.standing(roll.as_ref()), until_soak)
+            let roll = roll.as_ref();
+            let online = if upgrade.roll_in_progress(roll).is_some() { online(store).await } else { None };
+            screen.show(upgrade.progress(roll, online.as_deref(), &now()));
+            conclude(&upgrade, upgrade.standing(roll), until_soak).map(Some)
         };
-        tokio::select! {
-            exit = poll_forever(PAUSE, redraw) => exit,
-            _ = interrupted() => fail(
-                Exit::TryLater,
-                "\nstopped watching; the upgrade continues. Watch again: kafka-node upgrade status --watch; end it: kafka-node upgrade abort",
-            ),
-        }
+        let end = screen.watch(look).await.unwrap_or_else(|| Some((Exit::TryLater, INTERRUPTED.to_owned())));
+        has_moved = end.is_none();
+        end.map_or(Exit::Yes, |end| screen.end(end))
     });
     (!has_moved).then_some(exit)
 }
 
-/// Prints the last words and returns the exit code, if there is nothing more to watch.
-fn conclude(upgrade: &Upgrade, standing: Standing, until_soak: bool) -> Option<Exit> {
-    match standing {
+/// The end of the command, if there is nothing more to watch.
+fn conclude(upgrade: &Upgrade, standing: Standing, until_soak: bool) -> Option<End> {
+    Some(match standing {
         Standing::Done => {
-            print(&format!("the upgrade is done: all nodes run {}", upgrade.to));
             let id =
                 if upgrade.leaves_zookeeper { ", and writes the id of the cluster into kafka-node.toml" } else { "" };
-            print(&format!(
+            let next = format!(
                 "next, run on each node as root: kafka-node setup; it makes [kafka] home a link to this release{id}. It restarts nothing"
-            ));
+            );
+            (Exit::Yes, format!("the upgrade is done: all nodes run {}\n{next}", upgrade.to))
         }
         Standing::Aborted => {
             let help =
                 "to continue: kafka-node upgrade --to VERSION; to return to the old release: kafka-node upgrade --back";
-            return Some(fail(
-                Exit::No,
-                &format!("the upgrade was aborted: each node keeps the release that it runs\n  help: {help}"),
-            ));
+            (Exit::No, format!("the upgrade was aborted: each node keeps the release that it runs\n  help: {help}"))
         }
         Standing::Stopped => {
             let help = "fix the node named above, then continue: kafka-node upgrade resume; or return to the old release: kafka-node upgrade --back";
-            return Some(fail(Exit::No, &format!("the upgrade has stopped; the remaining nodes wait\n  help: {help}")));
+            (Exit::No, format!("the upgrade has stopped; the remaining nodes wait\n  help: {help}"))
         }
         Standing::WaitsForOperator if until_soak => {
-            print(
-                "all brokers use the KRaft controllers, which still write each change to ZooKeeper. \
+            let text = "all brokers use the KRaft controllers, which still write each change to ZooKeeper. \
                  From the next step on there is no way back to ZooKeeper.\n\
-                 When you are sure, continue: kafka-node upgrade resume; or return to ZooKeeper and the old release: kafka-node upgrade --back",
-            );
+                 When you are sure, continue: kafka-node upgrade resume; or return to ZooKeeper and the old release: kafka-node upgrade --back";
+            (Exit::Yes, text.to_owned())
         }
         Standing::Soaks if until_soak => {
-            print(
-                "all nodes run the new release. The upgrade now waits for the time in --soak, then continues automatically with the step that cannot be undone. To see the remaining steps: kafka-node upgrade status",
-            );
+            let text = "all nodes run the new release. The upgrade now waits for the time in --soak, then continues automatically with the step that cannot be undone. To see the remaining steps: kafka-node upgrade status";
+            (Exit::Yes, text.to_owned())
         }
         Standing::Continues | Standing::Soaks | Standing::WaitsForOperator => return None,
-    }
-    Some(Exit::Yes)
+    })
 }

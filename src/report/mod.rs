@@ -10,6 +10,7 @@ pub(crate) mod http;
 pub mod metrics;
 pub(crate) mod page;
 pub(crate) mod peers;
+pub(crate) mod progress;
 pub(crate) mod status;
 pub(crate) mod timeline;
 pub(crate) mod watchdog;

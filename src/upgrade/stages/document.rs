@@ -63,6 +63,9 @@ pub struct Upgrade {
     pub done: usize,
     /// When the last stage was complete.
     pub at: String,
+    /// When each stage was complete. kafka-node 0.2.0 drops this list when it writes the document.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub completed: Vec<String>,
     pub nodes: Vec<NodeProgress>,
     /// Why the next stage does not advance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -214,6 +217,7 @@ impl Upgrade {
             stages,
             done: 0,
             at: String::new(),
+            completed: Vec::new(),
             nodes: nodes.collect(),
             obstacle: None,
             rewritten: false,
@@ -301,7 +305,7 @@ impl Upgrade {
         format!("{}.{}", self.id, self.done + 1)
     }
 
-    fn own_roll<'a>(&self, roll: Option<&'a RollDoc>) -> Option<&'a RollDoc> {
+    pub(super) fn own_roll<'a>(&self, roll: Option<&'a RollDoc>) -> Option<&'a RollDoc> {
         roll.filter(|roll| roll.id == self.roll_id())
     }
 
@@ -466,6 +470,8 @@ impl Upgrade {
         }
         let mut upgrade =
             Upgrade { done: self.done + 1, at: at.to_owned(), obstacle: None, rewritten: false, ..self.clone() };
+        upgrade.completed.resize(self.done.min(MAX_STAGES), String::new());
+        upgrade.completed.push(at.to_owned());
         for step in self.own_roll(roll).iter().flat_map(|roll| &roll.steps) {
             if let (StepState::Done { .. }, Some(release)) = (&step.state, &step.release) {
                 let own = upgrade.nodes.iter_mut().filter(|progress| progress.node == step.node);
@@ -514,7 +520,9 @@ impl Upgrade {
                 _ if number > self.done => "not started".to_owned(),
                 Some(roll) => format!("{} of {} done", roll.done(), roll.steps.len()),
                 None if self.is_over(roll) => "not started".to_owned(),
-                None => self.wait(number, now),
+                None => self
+                    .wait(number, now)
+                    .unwrap_or_else(|| if self.obstacle.is_some() { "waiting" } else { "begins now" }.to_owned()),
             };
             format!("{}. {stage}: {progress}", number + 1)
         }));
@@ -527,11 +535,11 @@ impl Upgrade {
         lines
     }
 
-    /// What the next stage waits for.
-    fn wait(&self, stage: usize, now: &str) -> String {
+    /// What the next stage waits for before a node may begin it.
+    pub(super) fn wait(&self, stage: usize, now: &str) -> Option<String> {
         let unprepared = self.nodes.iter().filter(|progress| !progress.prepared).map(|progress| progress.node.as_str());
         let unprepared = unprepared.collect::<Vec<_>>().join(", ");
-        match self.soak_before(stage) {
+        Some(match self.soak_before(stage) {
             _ if !unprepared.is_empty() => {
                 format!("waiting for {unprepared} to create class data archives, which shorten the JVM's start")
             }
@@ -546,9 +554,8 @@ impl Upgrade {
                     with_age(&self.at, now)
                 )
             }
-            _ if self.obstacle.is_some() => "waiting".to_owned(),
-            _ => "begins now".to_owned(),
-        }
+            _ => return None,
+        })
     }
 
     /// How to return to the release before.

@@ -2,6 +2,7 @@
 
 pub mod document;
 pub mod order;
+mod progress;
 pub mod refusal;
 pub mod release_check;
 mod settings;

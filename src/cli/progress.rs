@@ -1,0 +1,118 @@
+//! Shows the progress of long work until it ends: on a terminal as one table that is drawn again in place, elsewhere as
+//! one line for each event. `report::progress` makes both.
+//!
+//! Effects: stdout and the size of its terminal, the environment, the clock, signals.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::io::{IsTerminal, Write, stdout};
+use std::time::{Duration, Instant};
+
+use terminal_size::terminal_size_of;
+
+use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
+use crate::machine::deadline::poll_forever;
+use crate::report::progress::WorkProgress;
+use crate::report::progress::events::Events;
+use crate::report::progress::table::{self, Size};
+
+use super::Exit;
+use super::common::{fail, interrupted, now, print};
+
+/// Time between two reads of the progress.
+const PAUSE: Duration = Duration::from_secs(1);
+/// For a terminal that does not tell its size, such as a serial console.
+const USUAL_SIZE: Size = Size { columns: 80, rows: 24 };
+
+/// How a command ends: its exit code and its last words.
+pub(super) type End = (Exit, String);
+
+pub(super) struct Screen {
+    /// `None` on a terminal.
+    events: Option<Events>,
+    begun: Instant,
+    /// What the table shows: the last progress that was read, and the error of a later read.
+    work: Option<WorkProgress>,
+    error: Option<String>,
+}
+
+impl Screen {
+    pub(super) fn new() -> Screen {
+        let moves_cursor = stdout().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb");
+        Screen { events: (!moves_cursor).then(Events::default), begun: Instant::now(), work: None, error: None }
+    }
+
+    /// Repeats `look` until it has a result. `None` after SIGINT or SIGTERM.
+    pub(super) async fn watch<T>(&mut self, mut look: impl AsyncFnMut(&mut Screen) -> Option<T>) -> Option<T> {
+        tokio::select! {
+            result = poll_forever(PAUSE, async || look(self).await) => Some(result),
+            _ = interrupted() => None,
+        }
+    }
+
+    pub(super) fn show(&mut self, work: WorkProgress) {
+        match &mut self.events {
+            Some(events) => events.news(&work, self.begun.elapsed()).iter().for_each(|line| log(line)),
+            None => write(&table::redraw(Some(&work), None, size())),
+        }
+        (self.work, self.error) = (Some(work), None);
+    }
+
+    /// Usually the server that stores the plan is just being restarted.
+    pub(super) fn show_error(&mut self, error: &StoreError) {
+        let error = format!("cannot read the progress, retrying: {error}");
+        match self.events.as_mut().map(|events| events.is_news(&error, self.begun.elapsed())) {
+            Some(true) => log(&error),
+            Some(false) => {}
+            None => write(&table::redraw(self.work.as_ref(), Some(&error), size())),
+        }
+        self.error = Some(error);
+    }
+
+    /// Removes the table until the next drawing.
+    pub(super) fn erase(&self) {
+        if self.events.is_none() {
+            write(&table::redraw(None, None, size()));
+        }
+    }
+
+    /// Leaves the whole table on the terminal, with the cursor below it. Call it before anything else is printed.
+    pub(super) fn leave(&mut self) {
+        let (work, error) = (self.work.take(), self.error.take());
+        if self.events.is_none() && (work.is_some() || error.is_some()) {
+            write(&table::last(work.as_ref(), error.as_deref(), size()));
+        }
+    }
+
+    /// Prints the last words below the table, and returns the exit code.
+    pub(super) fn end(&mut self, (exit, text): End) -> Exit {
+        self.leave();
+        if exit != Exit::Yes {
+            return fail(exit, &text);
+        }
+        print(&text);
+        exit
+    }
+}
+
+/// The nodes whose kafka-node is online; `None` if that cannot be read.
+pub(super) async fn online(store: &Store) -> Option<Vec<OnlineNode>> {
+    Some(store.presences(REQUEST_TIMEOUT).await.ok()?.into_iter().flatten().collect())
+}
+
+/// The size now: the window may have been resized since the last drawing.
+fn size() -> Size {
+    terminal_size_of(stdout())
+        .map_or(USUAL_SIZE, |(width, height)| Size { columns: width.0.into(), rows: height.0.into() })
+}
+
+fn log(line: &str) {
+    print(&format!("{} {line}", now()));
+}
+
+fn write(text: &str) {
+    let mut terminal = stdout().lock();
+    // The work continues without a terminal.
+    let _ = terminal.write_all(text.as_bytes()).and_then(|()| terminal.flush());
+}
