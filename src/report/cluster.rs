@@ -22,6 +22,7 @@ use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::documents::roll::RollDoc;
 use crate::model::{NodeFacts, SafetyMessage, WatchdogOff};
 
+use super::progress::WorkProgress;
 use super::status::StatusReport;
 
 /// Shortest pause between two reads. After a slow read the pause is as long as that read, so that reading takes at most
@@ -45,8 +46,8 @@ pub struct ClusterReport {
     /// `None` if it could not be read.
     pub lock: Option<LockDoc>,
     pub roll: Option<RollDoc>,
-    /// The upgrade of Kafka that is in progress, as lines of text.
-    pub upgrade: Option<Vec<String>>,
+    /// The long work that is not over.
+    pub progress: Vec<WorkProgress>,
     /// Why the cluster is not healthy, as the safety check sees it.
     pub problems: Vec<SafetyMessage>,
 }

@@ -6,6 +6,7 @@
 
 mod html;
 mod overview;
+mod progress;
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::model::{Span, since_1970, size};
 use super::cluster::ClusterRead;
 use super::figures::{DiskFigures, ProcessFigures};
 use super::status::StatusReport;
-use super::timeline::Timeline;
+use super::timeline::{Timeline, seconds};
 use html::Html;
 
 /// The script of the page, which the browser loads from this node. No other script runs.
@@ -38,18 +39,26 @@ pub fn render(report: &StatusReport, cluster: Option<&ClusterRead>, started: Opt
         .tag("\">\n");
     overview.render(&mut html);
     this_node(&mut html, report);
+    html.tag("<div class=\"cards\">");
     if let Some(started) = started {
-        html.tag("<h3>Last start</h3>\n").chart(started, name);
+        let title = format!("{} ago, took {}", ago(&started.at, &report.figures.at), seconds(started.length));
+        html.tag("<section class=\"card\"><h3>Last start</h3>\n").chart(started, &title).tag("</section>\n");
     }
-    html.tag("<h3>Last events</h3>\n<ul class=\"reasons\">");
+    html.tag("<section class=\"card\"><h3>Last events</h3>\n<ul class=\"events\">");
     for event in report.events.iter().rev().take(EVENTS) {
         html.tag("<li><small>")
             .text(ago(&event.at, &report.figures.at))
-            .tag(" ago</small> ")
+            .tag(" ago</small> <span class=\"")
+            .tag(match event.severity.as_str() {
+                "error" => "bad",
+                "warning" => "busy",
+                _ => "",
+            })
+            .tag("\">")
             .text(&event.text)
-            .tag("</li>\n");
+            .tag("</span></li>\n");
     }
-    html.tag("</ul>\n");
+    html.tag("</ul></section></div>\n");
     html.tag("<p class=\"soft\"><a href=\"metrics\">metrics</a> &middot; <a href=\"readyz?verbose\">readyz</a> &middot; <a href=\"status\">status as JSON</a> &middot; configuration ")
         .text(&report.node.config)
         .tag("</p>\n</main></body></html>\n");
@@ -59,7 +68,11 @@ pub fn render(report: &StatusReport, cluster: Option<&ClusterRead>, started: Opt
 fn this_node(html: &mut Html, report: &StatusReport) {
     let (node, age) = (&report.node, |at: &str| ago(at, &report.figures.at));
     html.tag("<h2>This node: ").text(&node.name).tag("</h2>\n<p id=\"status\">").text(&node.status);
-    html.tag(" <small>for ").text(age(&node.since)).tag(", since ").text(&node.since).tag("</small></p>\n");
+    html.tag(" <small>for ")
+        .text(age(&node.since))
+        .tag(", since ")
+        .text(&node.since)
+        .tag("</small></p>\n<div class=\"cards\">");
     table(html, "Services", &["Service", "State", "For", "Restarts", "Memory", "Heap"], 4, services(report, age));
     if let Some(partitions) = &report.figures.partitions {
         let counts = [partitions.replicas, partitions.behind, partitions.leads, partitions.preferred]
@@ -70,6 +83,7 @@ fn this_node(html: &mut Html, report: &StatusReport) {
     }
     let disks = report.figures.disks.iter().map(|it| disk(it).to_vec()).collect();
     table(html, "Disks", &["Data directory", "Free", "Size"], 2, disks);
+    html.tag("</div>\n");
 }
 
 /// Adds nothing if there are no rows. The last `numbers` columns are aligned to the right.
@@ -77,7 +91,7 @@ fn table(html: &mut Html, title: &'static str, heads: &[&'static str], numbers: 
     if rows.is_empty() {
         return;
     }
-    html.tag("<h3>").tag(title).tag("</h3>\n");
+    html.tag("<section class=\"card\"><h3>").tag(title).tag("</h3>\n");
     html.begin_table(heads, numbers);
     for row in rows {
         html.tag("<tr role=\"row\">");
@@ -89,7 +103,7 @@ fn table(html: &mut Html, title: &'static str, heads: &[&'static str], numbers: 
         }
         html.tag("</tr>\n");
     }
-    html.tag("</tbody></table>\n");
+    html.tag("</tbody></table></section>\n");
 }
 
 /// How long `at` was before `now`; both are RFC 3339.
@@ -127,6 +141,11 @@ pub fn memory(process: &ProcessFigures) -> [String; 2] {
 /// The path, the free space and the size of a disk.
 pub fn disk(disk: &DiskFigures) -> [String; 3] {
     [disk.path.clone(), format!("{} ({} %)", size(disk.free), disk.free_percent()), size(disk.size)]
+}
+
+fn capital(text: &str) -> String {
+    let mut characters = text.chars();
+    characters.next().map_or_else(String::new, |first| first.to_uppercase().chain(characters).collect())
 }
 
 #[cfg(test)]

@@ -165,7 +165,7 @@ pub fn of_roll(roll: &RollDoc) -> Option<Timeline> {
     Some(Timeline { kind: "roll", at: rfc3339(begun), length: end - begun, bars: bars.collect() })
 }
 
-fn seconds(millis: u64) -> String {
+pub fn seconds(millis: u64) -> String {
     format!("{:.1} s", Duration::from_millis(millis).as_secs_f64())
 }
 
@@ -188,6 +188,10 @@ impl Timeline {
     /// An image as wide as its container. The text is above each bar, so that it can be read on a phone. The colours
     /// follow the reader's light or dark mode.
     pub fn svg(&self, node: &str) -> String {
+        self.svg_with_title(&head(self, node))
+    }
+
+    pub fn svg_with_title(&self, title: &str) -> String {
         const ROW: usize = 30;
         let height = ROW * (self.bars.len() + 1) + 8;
         let mut svg = format!(
@@ -195,7 +199,7 @@ impl Timeline {
              font-size=\"13\" role=\"img\">\n<style>text {{ fill: #222 }} .axis {{ fill: #ccc }} .down {{ fill: #c9302c }} \
              .moves {{ fill: #e8a33d }} .well {{ fill: #3c9a5f }} @media (prefers-color-scheme: dark) {{ text {{ fill: #ddd }} \
              .axis {{ fill: #444 }} }}</style>\n<text y=\"16\" font-weight=\"bold\">{}</text>\n",
-            escape(&head(self, node))
+            escape(title)
         );
         let share = |millis: u64| millis as f64 * 100.0 / self.length.max(1) as f64;
         for (place, Bar { who, what, from, to, stage }) in self.bars.iter().enumerate() {

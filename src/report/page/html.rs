@@ -41,8 +41,17 @@ impl Html {
         self.tag("<td role=\"cell\" data-head=\"").tag(head).tag(if is_number { "\" class=\"number\">" } else { "\">" })
     }
 
-    pub(super) fn chart(&mut self, timeline: &Timeline, node: &str) -> &mut Html {
-        self.0.push_str(&timeline.svg(node));
+    /// Adds a bar that is filled to `percent`. The text beside it must say the same.
+    pub(super) fn meter(&mut self, class: &'static str, percent: usize) -> &mut Html {
+        self.tag("<span class=\"meter ")
+            .tag(class)
+            .tag("\"><span style=\"width:")
+            .text(percent.min(100))
+            .tag("%\"></span></span>")
+    }
+
+    pub(super) fn chart(&mut self, timeline: &Timeline, title: &str) -> &mut Html {
+        self.0.push_str(&timeline.svg_with_title(title));
         self
     }
 

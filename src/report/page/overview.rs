@@ -1,25 +1,28 @@
-//! The first part of the page: whether the cluster is healthy, the rolling restart, and one row for each node.
-//! `page::render` calls it. Pure.
+//! The first part of the page: whether the cluster is healthy, the long work that is in progress, and one row for each
+//! node. `page::render` calls it. Pure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::documents::roll::{RollDoc, RollState, Step, StepState};
+use crate::cluster::documents::lock::Holder;
+use crate::cluster::documents::roll::{Step, StepState};
 use crate::model::{Presence, SafetyMessage, Span, service_label};
 use crate::report::cluster::{ClusterRead, ClusterReport, NodeSeen};
 use crate::report::figures::DiskFigures;
 use crate::report::status::StatusReport;
 
-use super::ago;
 use super::html::Html;
+use super::{ago, capital, progress};
 
 /// A disk is marked if less than this percentage is free.
 const LOW_DISK: u8 = 10;
+const DISK_HEAD: &str = "Disk free";
 /// The headline names the nodes that are not ready if their names fit into this many bytes.
 const NAMES_LIMIT: usize = 40;
-/// Codes of the safety check that the page shows elsewhere: in the row of the node, or with the number of partitions.
-const SHOWN_ELSEWHERE: [&str; 3] = ["nodes-absent", "node-unwell", "under-replicated"];
+/// Codes of the safety check that the page shows elsewhere: in the row of the node, with the number of partitions, or
+/// with the lock.
+const SHOWN_ELSEWHERE: [&str; 4] = ["nodes-absent", "node-unwell", "under-replicated", "lock-taken"];
 
 /// How urgent a fact is. Each level also has its own sign, because some readers cannot tell the colours apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,6 +67,8 @@ struct Row {
     level: Level,
     state: String,
     lasting: Option<String>,
+    /// The node is not ready because of its step in a rolling restart.
+    is_restarting: bool,
     reasons: Vec<SafetyMessage>,
 }
 
@@ -90,7 +95,7 @@ impl<'a> Overview<'a> {
         let named = |unknown: bool| {
             let rows =
                 self.rows.iter().filter(|row| row.level != Level::Good && (row.level == Level::Unknown) == unknown);
-            rows.map(|row| row.node.name.as_str()).collect::<Vec<_>>()
+            rows.filter(|row| !row.is_restarting).map(|row| row.node.name.as_str()).collect::<Vec<_>>()
         };
         let (all, not_ready, unknown) = (self.rows.len(), named(false), named(true));
         let is = |names: &[&str]| if names.len() == 1 { "is" } else { "are" };
@@ -103,6 +108,8 @@ impl<'a> Overview<'a> {
             let names = names.map_or_else(String::new, |names| format!(": {names}"));
             parts.push(format!("{} of {all} nodes {} not ready{names}", not_ready.len(), is(&not_ready)));
         }
+        let restarting = self.rows.iter().filter(|row| row.is_restarting);
+        parts.extend(restarting.map(|row| format!("node {} is restarting", row.node.name)));
         if count.offline == 0 && count.under_replicated > 0 {
             parts.push(partitions(count.under_replicated, "under-replicated"));
         }
@@ -134,46 +141,42 @@ impl<'a> Overview<'a> {
 
     pub(super) fn render(&self, html: &mut Html) {
         let (level, headline) = self.headline();
-        html.tag("<header role=\"status\"><small>").text(self.name()).tag("</small>\n<h1 class=\"");
-        html.tag(level.class()).tag("\"><span aria-hidden=\"true\">").tag(level.sign()).tag("</span> ");
+        html.tag("<div class=\"top\"><strong>")
+            .text(self.name())
+            .tag("</strong> <small>kafka-node on ")
+            .text(&self.local.node.name);
+        html.tag("</small></div>\n<header role=\"status\" class=\"").tag(level.class());
+        html.tag("\"><h1><span aria-hidden=\"true\">").tag(level.sign()).tag("</span> ");
         html.text(headline).tag("</h1>\n<ul class=\"reasons\">");
-        for problem in self.cluster.problems.iter().filter(|it| !SHOWN_ELSEWHERE.contains(&it.code.as_str())) {
+        let is_planned = self.rows.iter().all(|row| row.is_restarting == (row.node.registered == Some(false)))
+            && self.rows.iter().any(|row| row.is_restarting);
+        let is_shown = |code: &str| SHOWN_ELSEWHERE.contains(&code) || (is_planned && code == "brokers-missing");
+        for problem in self.cluster.problems.iter().filter(|it| !is_shown(&it.code)) {
             html.reason(&problem.code, &problem.text);
         }
         if let Err(reason) = &self.read {
             html.reason(&reason.code, format!("the state of the other nodes is unknown: {}", reason.text));
         }
         html.tag("</ul></header>\n");
-        if let Some((head, lines)) = self.cluster.upgrade.as_ref().and_then(|lines| lines.split_first()) {
-            html.tag("<section><h2>Upgrade of Kafka</h2>\n<p>").text(capital(head)).tag("</p>\n<ul>");
-            for line in lines {
-                html.tag("<li>").text(line).tag("</li>");
-            }
-            html.tag("</ul></section>\n");
-        }
-        let roll = self.cluster.roll.as_ref().filter(|roll| !roll.is_over());
-        if let Some(roll) = roll {
-            self.rolling(html, roll);
-        }
-        html.tag("<h2>Nodes</h2>\n");
-        html.begin_table(&self.heads(), 4);
-        self.rows.iter().for_each(|row| self.row(html, row));
-        html.tag("</tbody></table>\n<dl><dt>Partitions</dt><dd>").text(self.partitions());
-        html.tag("</dd><dt>Maintenance lock</dt><dd>").text(self.lock());
-        if roll.is_none() {
-            html.tag("</dd><dt>Rolling restart</dt><dd>").text(if self.cluster.lock.is_some() {
-                "none"
-            } else {
-                "unknown"
-            });
-        }
-        for line in self.watchdog() {
-            html.tag("</dd><dt>Watchdog</dt><dd class=\"busy\">").text(line);
-        }
-        html.tag("</dd></dl>\n");
+        self.cluster.progress.iter().for_each(|work| progress::render(html, work));
+        html.tag("<section class=\"card\"><div class=\"title\"><h2>Nodes</h2>\n");
         if let Ok(age) = &self.read {
-            html.tag("<p class=\"soft\">Other nodes as of ").text(age).tag(" ago.</p>\n");
+            html.tag("<p><small>Other nodes as of ").text(age).tag(" ago.</small></p>");
         }
+        html.tag("</div>\n").begin_table(&self.heads(), 4);
+        self.rows.iter().for_each(|row| self.row(html, row));
+        html.tag("</tbody></table></section>\n<dl>");
+        let mut tile = |name: &'static str, class: &'static str, text: String| {
+            html.tag("<div class=\"card\"><dt>").tag(name).tag("</dt><dd class=\"").tag(class).tag("\">");
+            html.text(text).tag("</dd></div>");
+        };
+        tile("Partitions", "", self.partitions());
+        tile("Maintenance lock", "", self.lock());
+        if self.cluster.roll.as_ref().is_none_or(|roll| roll.is_over()) {
+            tile("Rolling restart", "", if self.cluster.lock.is_some() { "none" } else { "unknown" }.to_owned());
+        }
+        self.watchdog().into_iter().for_each(|line| tile("Watchdog", "busy", line));
+        html.tag("</dl>\n");
     }
 
     fn heads(&self) -> [&'static str; 8] {
@@ -185,7 +188,7 @@ impl<'a> Overview<'a> {
         } else {
             "ZooKeeper"
         };
-        ["Node", "State", member, "Broker", "Out of sync", "Disk free", "Kafka", "kafka-node"]
+        ["Node", "State", member, "Broker", "Out of sync", DISK_HEAD, "Kafka", "kafka-node"]
     }
 
     fn row(&self, html: &mut Html, row: &Row) {
@@ -215,8 +218,14 @@ impl<'a> Overview<'a> {
         }
         let cells = [member(node), self.kafka(node), self.out_of_sync(node), disk(node), release(node), version(node)];
         for (at, (head, (level, text))) in heads.iter().skip(2).zip(cells).enumerate() {
-            html.tag("</td>").cell(head, at >= 2).tag("<span class=\"");
-            html.tag(if level == Level::Good { "" } else { level.class() }).tag("\">").text(text).tag("</span>");
+            html.tag("</td>").cell(head, at >= 2);
+            // A planned restart explains everything in the row except for a full disk.
+            let level = if *head == DISK_HEAD || !row.is_restarting { level } else { level.min(Level::Busy) };
+            html.tag("<span class=\"").tag(if level == Level::Good { "" } else { level.class() });
+            html.tag("\">").text(text).tag("</span>");
+            if let Some(free) = free_percent(node).filter(|_| *head == DISK_HEAD) {
+                html.meter(level.class(), free.into());
+            }
         }
         html.tag("</td></tr>\n");
     }
@@ -257,7 +266,7 @@ impl<'a> Overview<'a> {
         match (count.under_replicated, count.offline) {
             _ if !self.knows_partitions() => "unknown".to_owned(),
             (0, 0) => format!("{}, all in sync", count.all),
-            (behind, offline) => format!("{}: {behind} under-replicated, {offline} offline", count.all),
+            (behind, offline) => format!("{behind} of {} under-replicated, {offline} offline", count.all),
         }
     }
 
@@ -276,41 +285,15 @@ impl<'a> Overview<'a> {
     fn lock(&self) -> String {
         match &self.cluster.lock {
             Some(lock) if lock.holders.is_empty() => "free".to_owned(),
-            Some(lock) => lock.holders.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
+            Some(lock) => {
+                let held = |holder: &Holder| {
+                    let reason = if holder.reason.is_empty() { String::new() } else { format!(" ({})", holder.reason) };
+                    format!("{} for {}{reason}", holder.node, ago(&holder.since, &self.local.figures.at))
+                };
+                lock.holders.iter().map(held).collect::<Vec<_>>().join(", ")
+            }
             None => "unknown".to_owned(),
         }
-    }
-
-    fn rolling(&self, html: &mut Html, roll: &RollDoc) {
-        let now = self.local.figures.at.as_str();
-        let progress = format!("{}: {} of {}", roll.verb, roll.done(), roll.steps.len());
-        html.tag("<section><h2>Rolling ")
-            .text(progress)
-            .tag(" nodes done</h2>\n<p>Started by ")
-            .text(&roll.by)
-            .tag(" ")
-            .text(ago(&roll.since, now))
-            .tag(" ago");
-        if !roll.because.is_empty() {
-            html.tag(": ").text(&roll.because);
-        }
-        html.tag("</p>\n");
-        if roll.state != RollState::Running {
-            html.tag("<p class=\"state busy\">").text(capital(&roll.state.to_string())).tag("</p>\n");
-        }
-        html.tag("<ol class=\"steps\">");
-        for step in &roll.steps {
-            let (level, text) = match &step.state {
-                StepState::Waiting => (Level::Unknown, "waiting".to_owned()),
-                StepState::Began { at, .. } => (Level::Busy, format!("{} started {} ago", roll.verb, ago(at, now))),
-                StepState::Done { at, .. } => (Level::Good, format!("done {} ago", ago(at, now))),
-                StepState::Failed { reason, at } => (Level::Bad, format!("failed {} ago: {reason}", ago(at, now))),
-            };
-            html.tag("<li class=\"").tag(level.class()).tag("\"><strong><span aria-hidden=\"true\">");
-            html.tag(if level == Level::Unknown { "\u{25cb}" } else { level.sign() }).tag("</span> ").text(&step.node);
-            html.tag("</strong><br><span>").text(text).tag("</span></li>");
-        }
-        html.tag("</ol></section>\n");
     }
 }
 
@@ -346,10 +329,11 @@ impl Row {
         };
         // A node that is down for a rolling restart is no alarm.
         let mut steps = cluster.roll.iter().flat_map(|roll| &roll.steps);
-        let is_restarting = |step: &Step| step.node == node.name && matches!(step.state, StepState::Began { .. });
-        let level = if steps.any(is_restarting) { level.min(Level::Busy) } else { level };
+        let has_begun = |step: &Step| step.node == node.name && matches!(step.state, StepState::Began { .. });
+        let is_restarting = level >= Level::Busy && steps.any(has_begun);
+        let level = if is_restarting { Level::Busy } else { level };
         let reasons = reasons(&node, local, is_read);
-        Row { node, level, state, lasting, reasons }
+        Row { node, level, state, lasting, is_restarting, reasons }
     }
 }
 
@@ -424,9 +408,4 @@ fn version(node: &NodeSeen) -> (Level, String) {
 
 fn known(text: Option<&String>) -> (Level, String) {
     text.map_or_else(|| (Level::Unknown, "unknown".to_owned()), |text| (Level::Good, text.clone()))
-}
-
-fn capital(text: &str) -> String {
-    let mut characters = text.chars();
-    characters.next().map_or_else(String::new, |first| first.to_uppercase().chain(characters).collect())
 }

@@ -8,6 +8,8 @@ use serde_json::{Value, json};
 use super::*;
 use crate::model::OffScope;
 use crate::report::cluster::ClusterReport;
+use crate::report::progress::WorkProgress;
+use crate::report::progress::tests::migration;
 
 const NOW: &str = "2026-01-01T03:00:00Z";
 
@@ -119,7 +121,7 @@ fn a_node_that_is_down_is_named_first() {
             "✕ no response",
             "nodes-absent: the machine does not respond",
             " | no response | not registered | 12 | unknown | unknown | unknown",
-            "Partitions | 12: 12 under-replicated, 0 offline",
+            "Partitions | 12 of 12 under-replicated, 0 offline",
         ],
     );
 }
@@ -161,21 +163,42 @@ fn a_rolling_restart_shows_each_step() {
                   {"node": "kafkanode2", "is": "began", "at": "2026-01-01T02:59:30Z", "boot": "b", "life": "l", "tries": 1},
                   {"node": "kafkanode3", "is": "waiting"}]
     });
+    seen["problems"] = json!([{"code": "brokers-missing", "text": "brokers that are not registered: kafkanode2"}]);
+    let node = &mut seen["nodes"][1];
+    (node["registered"], node["presence"], node["report"]) = (json!(false), Value::Null, Value::Null);
+    let roll = serde_json::from_value(seen["roll"].clone()).expect("a rolling restart");
+    seen["progress"] = json!([WorkProgress::of_roll(&roll, None, NOW)]);
     seen["lock"]["holders"] =
         json!([{"machine": "m", "node": "kafkanode2", "reason": "restart", "since": "2026-01-01T02:59:30Z"}]);
     check(
         Some(Ok(seen)),
         &[
-            "Rolling restart: 1 of 3 nodes done",
+            "Rolling restart
+1 of 3 nodes done",
             "Started by alice on kafkanode1 2m 0s ago: new heap",
             "Paused by bob",
-            "✓ kafkanode1",
-            "done 1m 0s ago",
-            "▲ kafkanode2",
-            "restart started 30 s ago",
-            "○ kafkanode3",
-            "waiting",
-            "Maintenance lock | kafkanode2 (restart, since 2026-01-01T02:59:30Z)",
+            "✓ kafkanode1 done 1m 0s",
+            "● kafkanode2 in progress 30 s",
+            "○ kafkanode3 not started",
+            "Maintenance lock | kafkanode2 for 30 s (restart)",
+            "▲ Node kafkanode2 is restarting\nRolling restart",
+        ],
+    );
+}
+
+#[test]
+fn an_upgrade_shows_its_steps_and_the_nodes_of_the_current_one() {
+    let mut seen = cluster();
+    seen["progress"] = json!([migration()]);
+    check(
+        Some(Ok(seen)),
+        &[
+            "Upgrade from Kafka 2.6.0 with ZooKeeper to 4.4.0 with KRaft\n3 of 8 steps done",
+            "✓ Restart each node with Kafka 3.9.1 (inter-broker protocol 2.5) done 1m 10s",
+            "4 Restart each broker, which then uses the controllers instead of ZooKeeper 1 of 3 done 35 s",
+            "● kafkanode2 in progress 12 s\nzookeeper ready, kafka started",
+            "8 Raise metadata.version and the other feature levels to those of Kafka 4.4.0 not started",
+            "Way back: kafka-node upgrade --back",
         ],
     );
 }
@@ -226,9 +249,10 @@ fn poison(value: &mut Value, hostile: &str) {
         Value::String(text) => hostile.clone_into(text),
         Value::Array(list) => list.iter_mut().for_each(|value| poison(value, hostile)),
         Value::Object(fields) => {
+            let is_progress = fields.contains_key("seconds");
             fields
                 .iter_mut()
-                .filter(|(key, _)| !["is", "verb"].contains(&key.as_str()))
+                .filter(|(key, _)| !(["is", "verb"].contains(&key.as_str()) || (*key == "state" && is_progress)))
                 .for_each(|(_, it)| poison(it, hostile));
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
@@ -246,6 +270,7 @@ fn no_text_becomes_markup() {
     seen["lock"]["holders"] = json!([{"machine": "", "node": "", "reason": "", "since": ""}]);
     seen["roll"] = json!({"v": 1, "id": "", "verb": "restart", "by": "", "because": "", "since": "", "state": {"is": "paused", "by": ""},
                           "steps": [{"node": "", "is": "failed", "words": "", "at": ""}]});
+    seen["progress"] = json!([migration()]);
     let count = |text: &str, hostile: &str| text.matches(hostile).count();
     let harmless = {
         let (mut own, mut seen) = (own.clone(), seen.clone());
