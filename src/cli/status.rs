@@ -242,11 +242,7 @@ fn services(report: &StatusReport, now: SystemTime) -> Vec<Row> {
         add(service.as_str(), state, &it.since, it.pid, it.restarts);
     }
     if let Some(it) = &report.services.kafka {
-        // "down" and "started" add nothing to the state.
-        let state = match it.readiness.as_str() {
-            "down" | "started" => it.state.clone(),
-            readiness => format!("{} ({readiness})", it.state),
-        };
+        let state = it.further_readiness().map_or_else(|| it.state.clone(), |more| format!("{} ({more})", it.state));
         add("kafka", state, &it.since, it.pid, it.restarts);
     }
     rows
