@@ -63,6 +63,24 @@ fn a_plugin_that_the_next_release_lacks_is_named_before_the_upgrade() {
 }
 
 #[test]
+fn a_plugin_of_the_controller_is_named_too() {
+    let machine = tempfile::tempdir().expect("a directory");
+    for (name, release) in [("kafka", "KAFKA_NODE_TEST_KAFKA_3_HOME"), ("kafka-4.4.0", "KAFKA_NODE_TEST_KAFKA_4_HOME")]
+    {
+        symlink(provided(release), machine.path().join(name)).expect("a link");
+    }
+    let policy = "[controller.properties]\n\"create.topic.policy.class.name\" = \"own.Policy\"\n";
+    let mut config =
+        read("alone", &format!("{KRAFT}{policy}[[node]]\nname = \"alone\"\nid = 1\naddress = \"127.0.31.9\"\n"));
+    config.kafka.home = machine.path().join("kafka");
+    config.paths.cache_dir = machine.path().join("cache");
+    config.java = JavaHome::Path(provided("KAFKA_NODE_TEST_JAVA_17"));
+    let next = Release { kafka: "4.4.0".to_owned(), protocol: None, migration: None };
+    let problems = examine(&config, &config, next).problems;
+    assert!(problems.len() == 1 && problems[0].contains("cannot load own.Policy"), "{problems:#?}");
+}
+
+#[test]
 fn each_release_has_every_property_that_is_written_for_it() {
     let cache = tempfile::tempdir().expect("a directory");
     for (release, cluster) in [

@@ -187,8 +187,13 @@ fn removed_properties(present: &Plan, next: &Plan, version: &str) -> Vec<String>
 /// One problem for each plugin that the next release cannot load. Blocks for some seconds for each plugin.
 fn missing_plugins(next: &Plan, version: &str) -> Vec<String> {
     let is_plugin = |key: &str| PLUGINS.contains(&key) || key.starts_with("listener.name.") && key.ends_with(".class");
-    let mut problems = Vec::new();
-    for Property { key, value, place } in next.config.this_node().properties.iter().filter(|it| is_plugin(&it.key)) {
+    let (node, mut problems) = (next.config.this_node(), Vec::new());
+    // A controller has the broker's class path, but no rehearsal has loaded any of its own classes.
+    let of_controller = node.member_properties.iter().filter(|Property { key, value, .. }| {
+        let is_class = is_plugin(key) || key.ends_with(".class") || key.ends_with(".class.name");
+        node.roles.controller && is_class && !node.properties.iter().any(|it| it.key == *key && it.value == *value)
+    });
+    for Property { key, value, place } in node.properties.iter().filter(|it| is_plugin(&it.key)).chain(of_controller) {
         // Only the broker can resolve a reference to a config provider.
         for class in value.split(',').map(str::trim).filter(|class| !class.is_empty() && !value.contains("${")) {
             if let Ok(Some(error)) = rehearse(next, None, Some(class)) {
