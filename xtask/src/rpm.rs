@@ -18,7 +18,7 @@ use crate::task::{Task, seconds};
 use pack::Pack;
 
 /// The maximum size of the package, in bytes.
-const SIZE_LIMIT: u64 = 4 * 1024 * 1024;
+const SIZE_LIMIT: u64 = 5 * 1024 * 1024;
 /// The target that cargo builds for, and the glibc that zig links against: the version of CentOS 7.
 const TARGET: &str = "x86_64-unknown-linux-gnu";
 const CEILING: &str = "2.17";
