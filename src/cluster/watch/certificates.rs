@@ -6,7 +6,8 @@
 //! and a handshake shows the result. The broker also saves the setting, which would override its configuration file at
 //! the next start, so it is deleted at once. A setting that was there before is the operator's, and stays.
 //!
-//! The stores for TLS with ZooKeeper are only examined: they are read at a start.
+//! The stores for TLS with ZooKeeper are only examined: they are read at a start. The requests are encoded here, not by
+//! `client::kafka::settings`, because the supervisor must not use `kafka-protocol` (see `client::kafka::broker`).
 //!
 //! Effects: reads stores; TLS handshakes with the broker, and changes to its configuration; the clock.
 
