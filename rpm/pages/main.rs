@@ -1,5 +1,5 @@
 //! Generates the manual pages and shell completions of the package: `pages DIR` writes `man/` and `completions/` from
-//! the definitions of the command line and of the configuration keys. `rpm/kafka-node.spec` installs them.
+//! the definitions of the command line and of the configuration keys. Both packages contain them.
 //!
 //! Effects: writes files below DIR.
 
@@ -71,7 +71,10 @@ fn whole(command: &Command) -> io::Result<Vec<u8>> {
     let files = [
         ("/etc/kafka-node/kafka-node.toml", "the configuration, the same on every node; see kafka-node.toml(5)"),
         ("/etc/kafka-node/conf.d/*.toml", "more configuration files, read after it in alphabetical order"),
-        ("/etc/sysconfig/kafka-node", "environment variables of the unit, only for this machine"),
+        (
+            "/etc/sysconfig/kafka-node",
+            "environment variables of the unit on this machine (Debian: /etc/default/kafka-node)",
+        ),
         ("/var/lib/kafka-node", "records of running JVMs, history, GC logs, heap dumps"),
         ("/run/kafka-node", "control socket of kafka-node"),
         ("/usr/share/doc/kafka-node/docs/troubleshooting.md", "what to do when a node is not ready"),

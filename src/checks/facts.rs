@@ -10,7 +10,7 @@ use crate::machine::Fact;
 use crate::machine::mounts::Mount;
 use crate::machine::sockets::Listener;
 use crate::model::{NodeName, Role};
-use crate::plan::firewall::Zone;
+use crate::plan::firewall::Firewall;
 
 use super::UnitFacts;
 
@@ -165,8 +165,8 @@ pub struct Survey {
     pub names: Vec<(&'static str, String, Fact<Vec<IpAddr>>)>,
     /// Ports of the other nodes, in the order of the configuration.
     pub peers: Vec<PeerPort>,
-    /// What firewalld allows; `None` if firewalld is not running.
-    pub firewall: Fact<Option<Zone>>,
+    /// What the firewall allows; `None` if neither firewalld nor ufw is active.
+    pub firewall: Fact<Option<Firewall>>,
     /// The unit, then its drop-ins in systemd's order: path and content. Empty if there is no unit.
     pub unit: Vec<(String, Fact<String>)>,
     /// Facts of the machine that change the effect of the unit's settings.

@@ -1,5 +1,5 @@
-//! What firewalld allows to reach this node: in the zone of the interface with the node's address, and from the other
-//! nodes' addresses. `survey` and `setup` call it.
+//! Reads what the firewall allows to reach this node: ufw, or firewalld in the zone of the interface with the node's
+//! address and from the other nodes' addresses. `survey` and `setup` call it.
 //!
 //! Absent on purpose: judging whether that is enough (`plan::firewall`), and changing it (`setup`).
 
@@ -9,15 +9,43 @@ use crate::config::Config;
 use crate::machine::Fact;
 use crate::machine::programs::{ProgramOutput, Programs};
 use crate::model::NodeName;
-use crate::plan::firewall::{ACCEPT, Zone, from};
+use crate::plan::firewall::{ACCEPT, Firewall, OtherNodes, Ufw, Zone, contains, from};
 
 use super::preflight::{first, resolve};
 
 /// Services that are enabled on most machines. None of them contains a port of Kafka or ZooKeeper.
 const USUAL: [&str; 7] = ["ssh", "dhcpv6-client", "cockpit", "mdns", "samba-client", "http", "https"];
 
+/// The programs of the firewalls. Both respond only to root.
+pub const PROGRAMS: [&str; 2] = ["firewall-cmd", "ufw"];
+
+/// The firewall that is active, if any.
+///
+/// # Errors
+/// Why it could not be queried.
+pub fn active(programs: &mut dyn Programs, config: &Config) -> Fact<Option<Firewall>> {
+    match zone(programs, None, config)? {
+        Some(zone) => Ok(Some(Firewall::Firewalld(zone))),
+        None => ufw(programs, config),
+    }
+}
+
+/// As [`active`], only for ufw.
+pub fn ufw(programs: &mut dyn Programs, config: &Config) -> Fact<Option<Firewall>> {
+    if !programs.has("ufw") {
+        return Ok(None);
+    }
+    let status = programs.stdout_of(&["ufw", "status", "verbose"])?;
+    Ok(Ufw::parse(&status, || other_nodes(config)).map(Firewall::Ufw))
+}
+
+pub fn other_nodes(config: &Config) -> OtherNodes {
+    let others = config.nodes.iter().filter(|node| node.name != config.this_node().name);
+    others.map(|node| (node.name.clone(), resolve(&node.address).unwrap_or_default())).collect()
+}
+
 /// Reads what firewalld allows in the zone `chosen`, or in this node's zone. Returns `None` if firewalld is not
-/// installed or not running. firewalld responds only to root without asking for a password.
+/// installed or not running.
 ///
 /// # Errors
 /// Why firewalld could not be queried.
@@ -36,8 +64,7 @@ pub fn zone(programs: &mut dyn Programs, chosen: Option<&str>, config: &Config) 
         Some(zone) => zone,
         None => programs.stdout_of(&["firewall-cmd", "--get-default-zone"])?.trim().to_owned(),
     };
-    let others = config.nodes.iter().filter(|node| node.name != config.this_node().name);
-    let nodes: Vec<_> = others.map(|node| (node.name.clone(), resolve(&node.address).unwrap_or_default())).collect();
+    let nodes = other_nodes(config);
     let (mut permanent, mut present) = (rules_of(programs, &name, true)?, rules_of(programs, &name, false)?);
     for (other, sources) in of_other_nodes(programs, &nodes).into_iter().filter(|(other, _)| *other != name) {
         let limited = |rules: Vec<String>| rules.into_iter().map(|rule| from(&sources, &rule)).collect::<Vec<_>>();
@@ -98,18 +125,6 @@ fn sources(active_zones: &str) -> Vec<(String, String)> {
     zones
 }
 
-/// Whether a source, such as `10.0.2.4` or `10.0.2.0/24`, contains the address. A MAC address contains none.
-fn contains(source: &str, address: IpAddr) -> bool {
-    let (network, length) = source.split_once('/').unwrap_or((source, "128"));
-    let (Ok(network), Ok(length)) = (network.parse::<IpAddr>(), length.parse::<u32>()) else { return false };
-    let prefix = |bits: u128, width: u32| bits.checked_shr(width.saturating_sub(length)).unwrap_or(0);
-    match (network, address) {
-        (IpAddr::V4(one), IpAddr::V4(other)) => prefix(one.to_bits().into(), 32) == prefix(other.to_bits().into(), 32),
-        (IpAddr::V6(one), IpAddr::V6(other)) => prefix(one.to_bits(), 128) == prefix(other.to_bits(), 128),
-        _ => false,
-    }
-}
-
 /// What a zone allows, with the ports of its services that are not in `USUAL`.
 fn rules_of(programs: &mut dyn Programs, zone: &str, permanent: bool) -> Result<Vec<String>, String> {
     let of = format!("--zone={zone}");
@@ -164,23 +179,6 @@ mod tests {
         let expected = ["dhcpv6-client", "ssh", "80/tcp", "53/udp", "rule service name=\"x\" accept"];
         assert_eq!(rules(zone), expected);
         assert_eq!(rules("trusted\n  target: ACCEPT\n  services: \n"), ["target: ACCEPT"]);
-    }
-
-    #[test]
-    fn a_source_has_its_addresses() {
-        let address = |text: &str| text.parse().expect("an address");
-        for (source, other, expected) in [
-            ("10.0.2.0/24", "10.0.2.5", true),
-            ("10.0.2.0/24", "10.0.3.5", false),
-            ("10.0.2.5", "10.0.2.5", true),
-            ("10.0.2.4", "10.0.2.5", false),
-            ("0.0.0.0/0", "10.0.2.5", true),
-            ("fd00::/8", "fd12::1", true),
-            ("fd00::/8", "10.0.2.5", false),
-            ("00:11:22:33:44:55", "10.0.2.5", false),
-        ] {
-            assert_eq!(contains(source, address(other)), expected, "{source} {other}");
-        }
     }
 
     /// A machine whose node uses the second interface; the address of the other node has a zone of its own.

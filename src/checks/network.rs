@@ -140,15 +140,16 @@ pub(super) fn judge(plan: &Plan, survey: &Survey, found: &mut Findings) {
     for peers in survey.peers.chunk_by(|one, other| one.node == other.node) {
         peer(&plan.config, peers, found);
     }
-    let Some(Some(zone)) = found.known("what firewalld allows", &survey.firewall) else { return };
-    if let Some((reason, _)) = zone.closed(&plan.config) {
-        let text = format!("firewalld: {reason} ({})", firewall::reason(&plan.config));
-        let remedy = "run kafka-node setup as root: it opens these ports in firewalld, now and after reboots";
+    let Some(Some(active)) = found.known("what the firewall allows", &survey.firewall) else { return };
+    let name = active.name();
+    if let Some((reason, _)) = active.closed(&plan.config) {
+        let text = format!("{name}: {reason} ({})", firewall::reason(&plan.config));
+        let remedy = format!("run kafka-node setup as root: it opens these ports in {name}, now and after reboots");
         found.add(Warn, "firewall-closed", text, remedy);
     }
-    if let Some(reason) = zone.limited(&plan.config) {
+    if let Some(reason) = active.limited(&plan.config) {
         let remedy = "check that the rules include every node and client; kafka-node setup does not change them";
-        found.add(Note, "firewall-limited", format!("firewalld: {reason}"), remedy);
+        found.add(Note, "firewall-limited", format!("{name}: {reason}"), remedy);
     }
 }
 
@@ -176,7 +177,7 @@ fn own_name(plan: &Plan, key: &str, host: &str, addresses: &Fact<Vec<IpAddr>>, f
             "this node's host {host} (configuration key: {key}) resolves to {loopback} on this machine: other nodes cannot connect"
         );
         let remedy = format!(
-            "in /etc/hosts, remove {host} from the lines of 127.0.0.1, 127.0.1.1 and ::1, and add it with the address that other nodes use"
+            "run kafka-node setup as root, which corrects /etc/hosts; or set the configuration key {key} to the address that other nodes use"
         );
         found.add(Warn, "own-name-loopback", text, remedy);
     } else if !plan.config.nodes.iter().all(|node| literal(&node.address)) {

@@ -43,8 +43,13 @@ const CONNECT_LIMIT: Duration = Duration::from_millis(600);
 /// The permission bit with which all users can read a file.
 const EVERYONE_READS: u32 = 0o004;
 /// Where systemd looks for units. A unit in one directory hides units of the same name in later directories.
-const UNITS: [&str; 4] =
-    ["/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system"];
+const UNITS: [&str; 5] = [
+    "/etc/systemd/system",
+    "/run/systemd/system",
+    "/usr/local/lib/systemd/system",
+    "/usr/lib/systemd/system",
+    "/lib/systemd/system",
+];
 /// Directories with the drop-ins of all services, and with those of kafka-node.
 const DROP_INS: [&str; 2] = ["service.d", "kafka-node.service.d"];
 
@@ -82,9 +87,9 @@ pub fn examine(access: &HostAccess, config: &Config, deadline: Deadline) -> Surv
     });
     let firewall = query(access, config, |access, config| {
         let mut programs = (access.programs)();
-        match access.as_root || !programs.has("firewall-cmd") {
-            true => firewall::zone(programs.as_mut(), None, config),
-            false => Err("only root can query firewalld (sudo kafka-node check)".to_owned()),
+        match access.as_root || !firewall::PROGRAMS.iter().any(|name| programs.has(name)) {
+            true => firewall::active(programs.as_mut(), config),
+            false => Err("only root can query the firewall (sudo kafka-node check)".to_owned()),
         }
     });
     let mut names = vec![("address", node.address.clone())];
@@ -143,7 +148,7 @@ pub fn examine(access: &HostAccess, config: &Config, deadline: Deadline) -> Surv
             .collect(),
         peers: peers.into_iter().flat_map(|(ports, connected)| connected.wait(deadline).unwrap_or(ports)).collect(),
         clock_synchronized: clock.wait(deadline).unwrap_or_else(|| Err(late("timedatectl"))),
-        firewall: firewall.wait(deadline).unwrap_or_else(|| Err(late("firewalld"))),
+        firewall: firewall.wait(deadline).unwrap_or_else(|| Err(late("the firewall"))),
         topics: None,
         as_root: access.as_root,
         running: false,

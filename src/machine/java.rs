@@ -23,8 +23,9 @@ use super::programs::run;
 const VERSION_LIMIT: Duration = Duration::from_secs(10);
 /// Where distributions install Java.
 const JVM_DIRECTORY: &str = "/usr/lib/jvm";
-const INSTALL: &str = "install one (on CentOS 7: yum install java-11-openjdk-headless), or set [java] home";
-const INSTALL_17: &str = "install java-17-openjdk-headless; on CentOS 7, which has no such package, unpack a Java 17 for Linux, such as Eclipse Temurin, \
+const INSTALL: &str =
+    "install one (yum install java-11-openjdk-headless, or apt install default-jre-headless), or set [java] home";
+const INSTALL_17: &str = "install java-17-openjdk-headless (Debian: openjdk-17-jre-headless); on CentOS 7, which has no such package, unpack a Java 17 for Linux, such as Eclipse Temurin, \
                           into /usr/lib/jvm";
 
 /// A directory that may be a Java home, and where it was found.
@@ -305,7 +306,7 @@ mod tests {
         let error = best(candidates(&root), None, None).expect_err("there is none");
         assert_eq!(
             error,
-            "no Java found in JAVA_HOME, /usr/lib/jvm or PATH: install one (on CentOS 7: yum install java-11-openjdk-headless), or set [java] home"
+            "no Java found in JAVA_HOME, /usr/lib/jvm or PATH: install one (yum install java-11-openjdk-headless, or apt install default-jre-headless), or set [java] home"
         );
         let old = root.at(JVM_DIRECTORY).join("java-7");
         fake(&old, Some("1.7.0_80"), "");

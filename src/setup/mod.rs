@@ -10,6 +10,8 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+mod firewall;
+mod hosts;
 mod release;
 mod step;
 
@@ -26,7 +28,6 @@ use crate::config::{Config, Source, load_as, rewritten};
 use crate::machine::host::HostRoot;
 use crate::machine::node_lock::TAKEOVER_RECORD;
 use crate::machine::programs::Programs;
-use crate::plan::firewall;
 use crate::plan::separate_metadata_dir;
 
 pub(crate) use release::checksum;
@@ -108,6 +109,7 @@ impl<'a> Machine<'a> {
         }));
         steps.extend(release::steps(self));
         steps.extend(self.request.migrated.as_ref().map(|(source, cluster)| self.configuration(source, cluster)));
+        steps.extend(self.own_name());
         steps.push(self.firewall());
         steps
     }
@@ -342,45 +344,6 @@ impl<'a> Machine<'a> {
         let keep = Action::run(&["cp", "--preserve", &shown, &format!("{shown}.zookeeper")]);
         let actions = vec![keep, Action::Write(file.to_owned(), [text, new])];
         step(State::Change, "it still describes the cluster with ZooKeeper".to_owned()).actions(actions)
-    }
-
-    fn firewall(&mut self) -> SetupStep {
-        let why = firewall::reason(self.config);
-        let step = |state, detail: String| SetupStep::new("firewalld", why.as_str(), state, detail);
-        let zone = match crate::checks::firewall::zone(self.programs, self.request.zone.as_deref(), self.config) {
-            Ok(Some(zone)) => zone,
-            Ok(None) => {
-                return step(
-                    State::Left,
-                    format!(
-                        "firewalld is not running; another firewall, if there is one, must allow this node's ports ({why})"
-                    ),
-                );
-            }
-            Err(detail) => return step(State::Cannot, detail),
-        };
-        let limited = zone.limited(self.config);
-        let unresolved = Some(zone.unresolved(self.config).join(", ")).filter(|names| !names.is_empty()).map(|names| {
-            format!("the ports of the quorum stay closed to {names}: run setup again when their addresses resolve")
-        });
-        let Some((detail, options)) = zone.closed(self.config) else {
-            return match unresolved.or(limited) {
-                Some(detail) => step(State::Left, detail),
-                None => step(State::Already, format!("zone {} allows the ports", zone.name)),
-            };
-        };
-        let zone_option = format!("--zone={}", zone.name);
-        let add = options.iter().map(|option| Action::run(&["firewall-cmd", "--permanent", &zone_option, option]));
-        let mut step =
-            step(State::Change, detail).actions(add.chain([Action::run(&["firewall-cmd", "--reload"])]).collect());
-        step.warnings.extend(limited.map(|detail| format!("{detail}; setup does not change that")));
-        step.warnings.extend(unresolved);
-        let lost: Vec<String> = zone.present.into_iter().filter(|rule| !zone.permanent.contains(rule)).collect();
-        if !lost.is_empty() {
-            let detail = "the reload of firewalld removes rules that are not permanent";
-            step.warnings.push(format!("{detail}: {}", lost.join(", ")));
-        }
-        step
     }
 }
 

@@ -200,7 +200,10 @@ impl Import<'_> {
         }
         if !found.is_mine(&me.name) {
             let what = format!("the host name of this machine is {host_name}, but its [[node]] is {}", me.name);
-            let why = format!("set KAFKA_NODE_NAME={} in /etc/sysconfig/kafka-node on this machine", me.name);
+            let why = format!(
+                "set KAFKA_NODE_NAME={} in /etc/sysconfig/kafka-node (Debian: /etc/default/kafka-node) on this machine",
+                me.name
+            );
             self.warn(what, why);
         }
         let (key, address) = ("clientPortAddress", me.address());

@@ -13,7 +13,7 @@ use kafka_node::config::{Config, JvmOption};
 use kafka_node::machine::Fact;
 use kafka_node::machine::mounts::Mount;
 use kafka_node::model::{Role, Roles};
-use kafka_node::plan::firewall::Zone;
+use kafka_node::plan::firewall::{Firewall, Ufw, Zone};
 use kafka_node::plan::{Plan, make};
 
 use crate::builder::{GIB, MIB, facts, property, three_nodes};
@@ -44,10 +44,11 @@ fn peer(port: u16) -> PeerPort {
     PeerPort { node: "kafkanode2".into(), host: "kafkanode2".into(), port, state: PortState::Open }
 }
 
-fn zone(rules: &[&str]) -> Fact<Option<Zone>> {
+fn zone(rules: &[&str]) -> Fact<Option<Firewall>> {
     let rules: Vec<String> = rules.iter().map(|name| (*name).to_owned()).collect();
     let services = vec![("kafka", vec![9092]), ("zookeeper", vec![2181, 2888, 3888])];
-    Ok(Some(Zone { name: "public".into(), services, permanent: rules.clone(), present: rules, nodes: vec![] }))
+    let zone = Zone { name: "public".into(), services, permanent: rules.clone(), present: rules, nodes: vec![] };
+    Ok(Some(Firewall::Firewalld(zone)))
 }
 
 fn topic(name: &str, internal: bool, replicas: usize) -> ListedTopic {
@@ -154,6 +155,7 @@ pub const CASES: &[(&str, Change)] = &[
         }
     }),
     ("firewall-closed", |_, s| s.firewall = zone(&["ssh"])),
+    ("firewall-closed", |_, s| s.firewall = Ok(Ufw::parse("Status: active\n", Vec::new).map(Firewall::Ufw))),
     ("firewall-limited", |_, s| {
         let rule = "rule family=\"ipv4\" source address=\"10.0.2.0/24\" service name=\"zookeeper\" accept";
         s.firewall = zone(&["kafka", rule]);

@@ -146,7 +146,11 @@ impl Fakes {
 
 impl Programs for Fakes {
     fn has(&self, name: &str) -> bool {
-        name == "firewall-cmd" || SYSTEM.has(name)
+        match name {
+            "firewall-cmd" => true,
+            "ufw" => self.root.join("etc/ufw").exists(),
+            _ => SYSTEM.has(name),
+        }
     }
 
     fn run(&mut self, words: &[&str]) -> Result<ProgramOutput, String> {

@@ -150,6 +150,26 @@ states! {
             fs::remove_file(case.at(file)).expect("removed");
         }
     });
+    ubuntu_in_a_cloud_with_ufw: done().but(|case| {
+        case.config = config("[[node]]\nname = \"kafkanode2\"\nid = 2\naddress = \"192.0.2.2\"\n");
+        fs::remove_dir_all(case.at("firewall")).expect("removed");
+        for directory in ["etc/ufw", "etc/cloud/templates"] {
+            case.directory(directory, 0, 0o755);
+        }
+        case.write("etc/hosts", "# 'manage_etc_hosts' is True\n127.0.1.1 kafkanode1.test kafkanode1\n127.0.0.1 localhost\n");
+        case.write("etc/cloud/templates/hosts.debian.tmpl", "127.0.1.1 {{fqdn}} {{hostname}}\n127.0.0.1 localhost\n");
+        case.trick = Some(Box::new(|words| match words {
+            ["ufw", "status", "verbose"] => Some(said(0, "Status: active\nDefault: deny (incoming)\n")),
+            ["ip", "-o", "route", "get", "192.0.2.2"] => Some(said(0, "192.0.2.2 dev eth0 src 192.0.2.1 uid 0\n")),
+            _ => None,
+        }));
+    });
+    a_single_node_on_ubuntu_whose_ufw_cannot_work: done().but(|case| {
+        fs::remove_dir_all(case.at("firewall")).expect("removed");
+        case.directory("etc/ufw", 0, 0o755);
+        case.write("etc/hosts", "127.0.1.1 kafkanode1\n");
+        case.trick = Some(Box::new(|words| (words[0] == "ufw").then(|| said(1, "ERROR: problem running iptables"))));
+    });
     firewalld_is_in_trouble: done().but(|case| {
         let trouble = || Err("firewall-cmd: INVALID_ZONE: x".to_owned());
         case.trick = Some(Box::new(move |words| (words[0] == "firewall-cmd").then(trouble)));

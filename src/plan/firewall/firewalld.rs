@@ -1,15 +1,13 @@
-//! firewalld: which ports clients and the other nodes need, and which of them a zone does not open.
+//! Which of the needed ports a zone of firewalld does not open.
 //!
-//! `check` reports the closed ports and `setup` opens them; both use the same judgement. The firewalld services `kafka`
-//! and `zookeeper` come with the package. A port that is not in these services gets a rule of its own.
-//!
-//! The ports of ZooKeeper and of the controller have no authentication by default, so they are opened only to the other
-//! nodes, with one rich rule for each address. What an operator or an earlier version has opened is left as it is.
+//! The firewalld services `kafka` and `zookeeper` come with the package. A port that is not in these services gets a
+//! rule of its own, and each other node a rich rule for each address.
 
 use std::net::IpAddr;
 
 use crate::config::Config;
-use crate::model::NodeName;
+
+use super::{KAFKA, OtherNodes, listed, needed};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Zone {
@@ -22,8 +20,7 @@ pub struct Zone {
     pub permanent: Vec<String>,
     /// What is open now, in the same form.
     pub present: Vec<String>,
-    /// The other nodes, each with the addresses to which its `address` resolves.
-    pub nodes: Vec<(NodeName, Vec<IpAddr>)>,
+    pub nodes: OtherNodes,
 }
 
 /// The target of the zone accepts every packet that no rule matches.
@@ -46,19 +43,6 @@ enum Access {
     Open,
 }
 
-/// Why the ports must be open: a sentence that lists them.
-pub fn reason(config: &Config) -> String {
-    let ports: Vec<u16> = needed(config).iter().map(|(_, port)| *port).collect();
-    format!("clients and other nodes connect to TCP {}", listed(&ports))
-}
-
-fn listed(ports: &[u16]) -> String {
-    ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ")
-}
-
-/// In the place of a service's name, for the ports of the controller.
-const CONTROLLER: &str = "controller";
-
 /// The rich rule that opens `port` to one address, as firewalld lists it.
 fn node_rule(address: IpAddr, port: u16) -> String {
     let family = if address.is_ipv4() { "ipv4" } else { "ipv6" };
@@ -67,18 +51,6 @@ fn node_rule(address: IpAddr, port: u16) -> String {
 
 fn is_node_rule(rule: &str, port: u16) -> bool {
     rule.split('"').nth(3).and_then(|address| address.parse().ok()).is_some_and(|it| node_rule(it, port) == rule)
-}
-
-fn needed(config: &Config) -> Vec<(&'static str, u16)> {
-    let (roles, zookeeper) = (config.this_node().roles, &config.zookeeper);
-    let ports = [config.zookeeper_network_port(), zookeeper.peer_port, zookeeper.election_port];
-    let kafka =
-        config.this_node().listeners.iter().filter(|it| !it.is_loopback).map(|listener| ("kafka", listener.bind.port));
-    let controller = config.controller.listeners().filter(|_| roles.controller).map(|(_, port)| (CONTROLLER, port));
-    kafka
-        .chain(controller)
-        .chain(ports.map(|port| ("zookeeper", port)).into_iter().filter(|_| roles.zookeeper))
-        .collect()
 }
 
 impl Zone {
@@ -118,7 +90,7 @@ impl Zone {
 
     /// Whether `port` gets a rule for each node. Clients may be using a port that is open now, even if not permanently.
     fn is_for_nodes(&self, rules: &[String], service: &str, port: u16) -> bool {
-        service != "kafka"
+        service != KAFKA
             && match self.access(rules, port) {
                 Access::Closed => self.access(&self.present, port) != Access::Open,
                 Access::Restricted => rules.iter().any(|rule| is_node_rule(rule, port)),
@@ -211,6 +183,7 @@ fn contains_port(rule: &str, port: u16) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::NodeName;
 
     fn zone(rules: &[&str]) -> Zone {
         let rules: Vec<String> = rules.iter().map(|rule| (*rule).to_owned()).collect();
@@ -255,7 +228,7 @@ mod tests {
 
     /// What `setup` adds on the first of three nodes, if the zone has these rules.
     fn added(keys: &str, permanent: &[&str], present: &[&str]) -> Vec<String> {
-        let files = [("a".to_owned(), include_str!("../../config/three-nodes.toml")), ("b".to_owned(), keys)];
+        let files = [("a".to_owned(), include_str!("../../../config/three-nodes.toml")), ("b".to_owned(), keys)];
         let config = crate::config::read(&files, Some("kafkanode1"), &[]).expect("valid");
         let node = |name, address: &str| (NodeName::new(name), vec![address.parse().expect("an address")]);
         let nodes = vec![node("kafkanode2", "192.0.2.2"), node("kafkanode3", "2001:db8::3")];
