@@ -10,7 +10,7 @@ use crate::machine::host::{HostRoot, as_root, releases};
 use crate::machine::last_broker::chosen_release;
 use crate::machine::programs::SystemPrograms;
 use crate::model::{MigrationPhase, Version};
-use crate::setup::{Machine, Outcome, Request, SetupStep, State, checksum, lock};
+use crate::setup::{Machine, Outcome, Request, SetupStep, State, checksum, lock, own_program};
 
 use super::common::{confirm, fail};
 use super::{Exit, print};
@@ -96,7 +96,7 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
         Err(Some(message)) => return fail(Exit::No, &message),
     };
     let SetupArgs { sha512, release, chown, zone, migrated, .. } = args;
-    let request = Request { archive, sha512, release, chown, zone, migrated };
+    let request = Request { archive, sha512, release, chown, zone, migrated, program: own_program() };
     let prepared;
     let config = match will_migrate(config, request.archive.as_deref()) {
         true => {

@@ -1,9 +1,7 @@
 //! `kafka-node setup`: prepares a machine once, in steps. Each step is shown, confirmed by the operator, executed and
 //! checked again. `cli::setup` calls [`Machine::steps`], then [`Machine::perform`].
 //!
-//! The package installs the user, the unit, its directories and kernel settings. Setup creates the user if it is
-//! missing, and reports anything else that is missing. Setup never starts the service, and never reverts, replaces or
-//! removes anything.
+//! Setup never starts the service, and never removes anything.
 //!
 //! Effects: reads files and queries system programs; [`Machine::perform`] changes the system with such programs and
 //! with one rename at a time.
@@ -12,6 +10,7 @@
 
 mod firewall;
 mod hosts;
+mod package;
 mod release;
 mod step;
 
@@ -30,21 +29,12 @@ use crate::machine::node_lock::TAKEOVER_RECORD;
 use crate::machine::programs::Programs;
 use crate::plan::separate_metadata_dir;
 
+pub(crate) use package::own_program;
 pub(crate) use release::checksum;
 pub use step::{Outcome, SetupStep, State};
 
 use step::Action;
 
-/// The files that the package installs, apart from the user. The operator may have their own version below `/etc`
-/// instead.
-const PACKAGE_FILES: [&str; 4] = [
-    "/usr/lib/systemd/system/kafka-node.service",
-    "/usr/lib/tmpfiles.d/kafka-node.conf",
-    "/usr/lib/sysctl.d/00-kafka-node.conf",
-    "/usr/lib/sysctl.d/60-kafka-node.conf",
-];
-/// Groups whose members can become root.
-const ROOT_GROUPS: [&str; 3] = ["wheel", "sudo", "root"];
 /// Mode of the directories for records, logs and partitions: the service can write, and its group can read.
 const PRIVATE_MODE: u32 = 0o750;
 /// Mode of the runtime directory, the same as in `tmpfiles.d`. `kafka-node status` of any user must reach the control
@@ -67,6 +57,8 @@ pub struct Request {
     /// The main configuration file and the id of the cluster, if the cluster has migrated from ZooKeeper and the file
     /// does not say so yet.
     pub migrated: Option<(Source, String)>,
+    /// The path of the running kafka-node.
+    pub program: PathBuf,
 }
 
 /// The machine to set up.
@@ -81,23 +73,10 @@ pub struct Machine<'a> {
     pub programs: &'a mut dyn Programs,
 }
 
-/// The user and group of the service.
-enum Account {
-    Known {
-        uid: u32,
-        gid: u32,
-        /// Settings of the user that the operator should check.
-        warnings: Vec<String>,
-    },
-    /// The commands that create the user and group.
-    Missing(Vec<Action>),
-}
-
 impl<'a> Machine<'a> {
     /// Returns all steps in the order of their execution. No step depends on a later one.
     pub fn steps(&mut self) -> Vec<SetupStep> {
-        let (package, owner) = self.package();
-        let mut steps = vec![package];
+        let (mut steps, owner) = self.package();
         for (path, max_mode, why) in self.directories() {
             steps.extend(self.directory(path, max_mode, why, owner));
         }
@@ -112,92 +91,6 @@ impl<'a> Machine<'a> {
         steps.extend(self.own_name());
         steps.push(self.firewall());
         steps
-    }
-
-    /// Checks what the package installs, and returns the uid and gid of the service. If the user is missing, the step
-    /// creates it.
-    fn package(&mut self) -> (SetupStep, Option<(u32, u32)>) {
-        let account = self.account();
-        let is_there =
-            |file: &&str| self.root.at(file).exists() || self.root.at(file.replacen("/usr/lib", "/etc", 1)).exists();
-        let absent: Vec<&str> = PACKAGE_FILES.into_iter().filter(|file| !is_there(file)).collect();
-        let missing = format!(
-            "files of the package are missing; install the kafka-node package, or copy these files from another node: {}",
-            absent.join(", ")
-        );
-        let why = "both JVMs run as kafka, never as root, with the limits of the unit";
-        let step = |state, detail: String| SetupStep::new("user and files of the package", why, state, detail);
-        match account {
-            Err(detail) => (step(State::Cannot, detail), None),
-            Ok(Account::Missing(actions)) => {
-                let warnings = if absent.is_empty() { Vec::new() } else { vec![missing] };
-                let step =
-                    step(State::Change, "the user or the group kafka does not exist".to_owned()).actions(actions);
-                (SetupStep { warnings, ..step }, None)
-            }
-            Ok(Account::Known { uid, gid, warnings }) => {
-                let step = match absent.is_empty() {
-                    true => step(State::Already, format!("user kafka (uid {uid}), unit, tmpfiles.d, sysctl.d")),
-                    false => step(State::Left, missing),
-                };
-                (SetupStep { warnings, ..step }, Some((uid, gid)))
-            }
-        }
-    }
-
-    /// Looks up the user and group with `getent`, which finds them in any database that the system uses.
-    fn account(&mut self) -> Result<Account, String> {
-        let mut entry = |database: &str| -> Result<Option<Vec<String>>, String> {
-            let answer = self.programs.run(&["getent", database, "kafka"])?;
-            match answer.code {
-                Some(0) => Ok(Some(answer.out.trim_end().split(':').map(str::to_owned).collect())),
-                // With exit code 2, getent found no entry.
-                Some(2) => Ok(None),
-                _ => Err(format!("getent {database} kafka: {}", answer.summary())),
-            }
-        };
-        let (user, group) = match (entry("passwd")?, entry("group")?) {
-            (Some(user), Some(group)) => (user, group),
-            (user, group) => return Ok(Account::Missing(self.creation(user.is_none(), group.is_none()))),
-        };
-        // name:password:uid:gid:comment:home:shell, and name:password:gid:members
-        let number = |fields: &[String]| fields.get(2).and_then(|number| number.parse().ok());
-        let (Some(uid), Some(gid)) = (number(&user), number(&group)) else {
-            return Err(format!("unexpected output of getent: {}", user.join(":")));
-        };
-        if uid == 0 {
-            return Err("user kafka has uid 0, so it is root: give it another uid".to_owned());
-        }
-        let mut warnings = Vec::new();
-        let shell = user.get(6).filter(|shell| !shell.is_empty()).map_or("/bin/sh", String::as_str);
-        if !shell.ends_with("/nologin") && !shell.ends_with("/false") {
-            warnings.push(format!(
-                "user kafka has the shell {shell}, which the service does not need; to disable logins: usermod --shell /sbin/nologin kafka"
-            ));
-        }
-        let groups = self.programs.stdout_of(&["id", "-Gn", "kafka"]).unwrap_or_default();
-        warnings.extend(groups.split_whitespace().filter(|name| ROOT_GROUPS.contains(name)).map(|name| {
-            format!(
-                "user kafka is in group {name}, so an intruder in a broker could become root; to remove the user from the group: gpasswd --delete kafka {name}"
-            )
-        }));
-        Ok(Account::Known { uid, gid, warnings })
-    }
-
-    /// The commands that create the user and group, the same as in the package.
-    fn creation(&self, user: bool, group: bool) -> Vec<Action> {
-        // Debian before 12 may have nologin only in /usr/sbin.
-        let shells = ["/sbin/nologin", "/usr/sbin/nologin"];
-        let shell = shells.into_iter().find(|shell| self.root.at(shell).exists()).unwrap_or(shells[0]);
-        let home = "--home-dir=/var/lib/kafka-node";
-        let shell = format!("--shell={shell}");
-        let add_group = Action::run(&["groupadd", "--system", "kafka"]);
-        let add_user = Action::run(&["useradd", "--system", "--gid=kafka", home, "--no-create-home", &shell, "kafka"]);
-        [(group, add_group), (user, add_user)]
-            .into_iter()
-            .filter(|(missing, _)| *missing)
-            .map(|(_, action)| action)
-            .collect()
     }
 
     /// Returns every directory of this node: the path, the maximum permission bits, and the key that names the

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer};
 
-use crate::machine::atomic_write::edit_whole;
+use crate::machine::atomic_write::{Durability, edit_whole, write_whole};
 
 use super::{Machine, release};
 
@@ -74,6 +74,8 @@ pub enum Action {
     Compare(PathBuf, String),
     /// Writes the second text into the file, in place of the first one. After a power failure the file has one of them.
     Write(PathBuf, [String; 2]),
+    /// Writes a file that all users can read, with its directories.
+    Install(PathBuf, String),
     /// Writes the first path to disk, and renames it to the second path. After a power failure, the second path is
     /// either unchanged or complete.
     Rename(PathBuf, PathBuf),
@@ -104,6 +106,7 @@ impl fmt::Display for Action {
                 old.lines().filter(|line| lacks(new, line)).try_for_each(|line| write!(f, "\n      - {line}"))?;
                 new.lines().filter(|line| lacks(old, line)).try_for_each(|line| write!(f, "\n      + {line}"))
             }
+            Action::Install(path, _) => write!(f, "write {}", path.display()),
             Action::Rename(from, to) => write!(f, "rename {} to {}", from.display(), to.display()),
         }
     }
@@ -193,6 +196,12 @@ impl Machine<'_> {
             },
             Action::Write(path, [_, new]) => edit_whole(&self.root.at(path), new.as_bytes())
                 .map_err(|error| format!("cannot write {}: {error}", path.display())),
+            Action::Install(path, text) => {
+                let place = self.root.at(path);
+                let made = place.parent().map_or(Ok(()), fs::create_dir_all);
+                made.and_then(|()| write_whole(&place, text.as_bytes(), 0o644, Durability::PowerCut))
+                    .map_err(|error| format!("cannot write {}: {error}", path.display()))
+            }
             Action::Rename(from, to) => {
                 let (source, place) = (self.root.at(from), self.root.at(to));
                 let parent = place.parent().unwrap_or(&place);

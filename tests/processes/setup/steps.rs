@@ -243,3 +243,30 @@ fn a_disk_of_fstab_that_is_not_mounted_keeps_everything_as_it_is() {
     assert!(run.done.is_empty());
     assert_eq!(picture(dir.path()), before);
 }
+
+#[test]
+fn a_program_without_a_package_gets_its_units_and_keeps_them_current() {
+    let (dir, root) = root();
+    let archive = release(dir.path(), "2.6.0", |_| {});
+    let unit = dir.path().join("usr/local/lib/systemd/system/kafka-node.service");
+    let set_up_from = |program: &str| {
+        let request = Request { program: program.into(), ..request(&archive) };
+        let run = set_up(&config(""), &request, &root, &mut Fakes::new(&root));
+        run.done.iter().find(|step| step.what.starts_with("units")).map(|step| step.result)
+    };
+    assert_eq!(set_up_from("/usr/local/bin/kafka-node"), None, "the unit of a package is not hidden");
+    fs::remove_dir_all(dir.path().join("usr/lib")).expect("removed");
+    assert_eq!(set_up_from("/root/.cargo/bin/kafka-node"), None, "the service cannot run this file");
+    assert_eq!(set_up_from("/usr/local/bin/kafka-node"), Some(Outcome::Changed));
+    let written = fs::read_to_string(&unit).expect("the unit");
+    assert!(written.contains("\nExecStart=/usr/local/bin/kafka-node run\n") && !written.contains("/usr/bin/kafka"));
+    assert_eq!(set_up_from("/usr/local/bin/kafka-node"), None);
+
+    fs::write(&unit, written.replace("WatchdogSec", "#")).expect("the unit of an earlier version");
+    assert_eq!(set_up_from("/usr/local/bin/kafka-node"), Some(Outcome::Changed));
+    let installed = fs::read_dir(unit.parent().expect("a directory")).expect("units").count();
+    let in_the_package = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/units")).expect("units").count();
+    assert_eq!(installed, in_the_package - 1, "all but the file for tmpfiles.d");
+    fs::write(&unit, "[Service]\n").expect("an operator's unit");
+    assert_eq!(set_up_from("/usr/local/bin/kafka-node"), None);
+}
