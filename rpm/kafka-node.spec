@@ -77,7 +77,7 @@ install -d -m 0750 %{buildroot}/etc/kafka-node/conf.d
 into 0644 $src/config/kafka-node.sysconfig /etc/sysconfig/kafka-node
 into 0644 $src/config/kafka-node.needrestart /etc/needrestart/conf.d/kafka-node.conf
 for page in README.md CHANGELOG.md; do into 0644 $src/$page %{docdir}/$page; done
-for page in install takeover maintenance nodes-and-disks backup upgrades zookeeper-to-kraft security security-reference failures watchdog troubleshooting monitoring logs limits performance codes commands configuration; do
+for page in install ansible takeover maintenance nodes-and-disks backup upgrades zookeeper-to-kraft security security-reference failures watchdog troubleshooting monitoring logs limits performance codes commands configuration; do
     into 0644 $src/docs/$page.md %{docdir}/docs/$page.md
 done
 for figure in page.png startup.svg startup.json; do into 0644 $src/docs/figures/$figure %{docdir}/docs/figures/$figure; done

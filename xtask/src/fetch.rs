@@ -260,6 +260,8 @@ pub type Program = (&'static str, &'static str, &'static str);
 const MVN: Program = ("mvn", "maven", "maven");
 const PIP: Program = ("pip3", "python3-pip", "python3-pip");
 pub const RPMBUILD: Program = ("rpmbuild", "rpm", "rpm-build");
+pub const ANSIBLE: Program = ("ansible-playbook", "ansible-core", "ansible-core");
+pub const ANSIBLE_LINT: Program = ("ansible-lint", "ansible-lint", "python3-ansible-lint");
 pub const GROFF: Program = ("groff", "groff-base", "groff-base");
 /// This package contains journald and systemd-analyze. Installing it does not change how the machine boots.
 pub const JOURNALCTL: Program = ("journalctl", "systemd", "systemd");

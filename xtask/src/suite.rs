@@ -12,8 +12,9 @@ use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::cargo::{self, cargo};
+use crate::fetch::{self, ANSIBLE, ANSIBLE_LINT, GROFF, JOURNALCTL, RPMBUILD};
 use crate::task::{KAFKA_3, KAFKA_4, Task, check_interrupt, name, seconds};
-use crate::{fetch, process, testbed};
+use crate::{process, testbed};
 
 /// The test programs that the step `test` runs. `kafka` and `sim` have steps of their own.
 const QUICK: [&str; 3] = ["functions", "processes", "system"];
@@ -38,7 +39,8 @@ pub struct Options {
 /// The steps of the test command, in the order in which they run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Step {
-    /// Download Kafka, ZooKeeper, Java 11, Java 17 and promtool into the cache; install rpmbuild, groff and journald
+    /// Download Kafka, ZooKeeper, Java 11, Java 17 and promtool into the cache; install the other programs that tests
+    /// run
     Fetch,
     /// cargo fmt --check
     Fmt,
@@ -156,7 +158,8 @@ fn on_kafka(task: &Task, filter: &[&str]) -> Result<Command> {
 /// Downloads what the tests on real JVMs need, and returns the environment variables that tell them the paths.
 fn fetch_all(task: &Task) -> Result<[(&'static str, PathBuf); 7]> {
     let kafka_home = fetch::fetch(task)?.kafka_home;
-    fetch::programs(task, &[fetch::RPMBUILD, fetch::GROFF, fetch::JOURNALCTL], "the tests need them")?;
+    let programs = [RPMBUILD, ANSIBLE, ANSIBLE_LINT, GROFF, JOURNALCTL];
+    fetch::programs(task, &programs, "the tests need them")?;
     Ok([
         ("KAFKA_NODE_TEST_KAFKA_HOME", kafka_home),
         ("KAFKA_NODE_TEST_KAFKA_3_HOME", fetch::release(task, KAFKA_3)?.kafka_home),

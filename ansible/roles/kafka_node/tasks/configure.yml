@@ -1,0 +1,51 @@
+---
+- name: Look whether the node runs
+  ansible.builtin.systemd:
+    name: kafka-node
+  register: kafka_node_unit
+
+- name: Remember that, and the checksum of the configuration
+  ansible.builtin.set_fact:
+    kafka_node_runs: "{{ kafka_node_unit.status.MainPID | int > 0 }}"
+    kafka_node_digest: "{{ lookup('ansible.builtin.template', 'kafka-node.toml.j2') | hash('sha1') }}"
+
+- name: Read the checksum of the file on the host
+  ansible.builtin.stat:
+    path: "{{ kafka_node_file }}"
+    follow: true
+  register: kafka_node_present
+
+- name: Check that all hosts get the same configuration
+  ansible.builtin.assert:
+    that: kafka_node_of_hosts | map(attribute='kafka_node_digest') | unique | length == 1
+    fail_msg: kafka_node_config differs between hosts. Put the keys of one host into its kafka_node_entry.
+    quiet: true
+
+- name: Check that a change reaches all hosts together
+  ansible.builtin.assert:
+    that: kafka_node_has_all_hosts | bool or kafka_node_present.stat.checksum | default('') == kafka_node_digest
+    fail_msg: The configuration has changed. Run the role on all hosts of {{ kafka_node_group }}, without --limit and serial.
+    quiet: true
+  when: kafka_node_runs | bool
+
+- name: Write the configuration
+  ansible.builtin.template:
+    src: kafka-node.toml.j2
+    dest: "{{ kafka_node_file }}"
+    owner: root
+    group: kafka
+    mode: "0640"
+    # 78 is the exit code for an invalid configuration. The next task reports other problems.
+    validate: /bin/sh -c 'kafka-node --config "$0" setup --dry-run >/dev/null; test $? -ne 78' %s
+  # It may contain passwords.
+  diff: false
+
+- name: Prepare directories, Kafka and the firewall
+  ansible.builtin.command:
+    argv: "{{ ['kafka-node', 'setup', '--json', '--yes'] + archive + sha512 }}"
+  vars:
+    archive: "{{ ['--kafka', kafka_node_downloads ~ '/' ~ kafka_node_kafka | basename] if kafka_node_kafka else [] }}"
+    sha512: "{{ ['--sha512', kafka_node_kafka_sha512] if kafka_node_kafka and kafka_node_kafka_sha512 else [] }}"
+  register: kafka_node_setup
+  changed_when: kafka_node_setup.rc == 0 and 'change' in (kafka_node_setup.stdout | from_json).steps | map(attribute='state')
+  when: not ansible_check_mode
