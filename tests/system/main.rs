@@ -11,9 +11,9 @@ mod builder;
 mod java;
 mod journald;
 mod monitoring;
+mod package;
 #[path = "../support/release.rs"]
 mod release;
-mod rpm;
 mod setup;
 mod units;
 mod users;

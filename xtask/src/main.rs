@@ -1,5 +1,5 @@
-//! The project's own commands: `cargo xtask demo | test | bench | rpm | testbed`. This file defines the command line.
-//! No code of xtask is part of the kafka-node binary.
+//! The project's own commands: `cargo xtask demo | test | bench | rpm | deb | readme | testbed`. This file defines the
+//! command line. No code of xtask is part of the kafka-node binary.
 
 mod bench;
 mod cargo;
@@ -8,8 +8,8 @@ mod demo;
 mod fetch;
 mod files;
 mod load;
+mod package;
 mod process;
-mod rpm;
 mod suite;
 mod task;
 mod testbed;
@@ -19,6 +19,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
+use package::Family;
 use task::Task;
 
 #[derive(Debug, Parser)]
@@ -41,7 +42,9 @@ enum Command {
         figure: bench::Figure,
     },
     /// Build the package for CentOS 7, EL8 and EL9, and print what it requires
-    Rpm(rpm::Options),
+    Rpm(package::Options),
+    /// Build the package for Debian 11, Ubuntu 20.04 and later, and print what it requires
+    Deb(package::Options),
     /// Run three nodes with systemd in containers on this machine: boot, install, power off, partition, test (needs
     /// root)
     Testbed(testbed::Options),
@@ -63,7 +66,8 @@ fn run(command: &Command) -> Result<()> {
     match command {
         Command::Demo(options) => demo::run(task, options),
         Command::Test(options) => suite::run(task, options),
-        Command::Rpm(options) => rpm::run(task, options).map(|_| ()),
+        Command::Rpm(options) => package::run(task, Family::Rpm, options).map(|_| ()),
+        Command::Deb(options) => package::run(task, Family::Deb, options).map(|_| ()),
         Command::Bench { figure } => bench::run(task, figure),
         Command::Testbed(options) => testbed::run(task, options),
     }

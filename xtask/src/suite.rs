@@ -12,7 +12,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::cargo::{self, cargo};
-use crate::fetch::{self, ANSIBLE, ANSIBLE_LINT, GROFF, JOURNALCTL, RPMBUILD};
+use crate::fetch::{self, ANSIBLE, ANSIBLE_LINT, DPKG_DEB, GROFF, JOURNALCTL, LINTIAN, RPMBUILD};
 use crate::task::{KAFKA_3, KAFKA_4, Task, check_interrupt, name, seconds};
 use crate::{process, testbed};
 
@@ -158,7 +158,7 @@ fn on_kafka(task: &Task, filter: &[&str]) -> Result<Command> {
 /// Downloads what the tests on real JVMs need, and returns the environment variables that tell them the paths.
 fn fetch_all(task: &Task) -> Result<[(&'static str, PathBuf); 7]> {
     let kafka_home = fetch::fetch(task)?.kafka_home;
-    let programs = [RPMBUILD, ANSIBLE, ANSIBLE_LINT, GROFF, JOURNALCTL];
+    let programs = [RPMBUILD, DPKG_DEB, LINTIAN, ANSIBLE, ANSIBLE_LINT, GROFF, JOURNALCTL];
     fetch::programs(task, &programs, "the tests need them")?;
     Ok([
         ("KAFKA_NODE_TEST_KAFKA_HOME", kafka_home),

@@ -14,6 +14,7 @@ use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
 
 use crate::files;
+use crate::package::Family;
 use crate::task::{Task, seconds};
 use bed::{Bed, Settings};
 use install::Source;
@@ -144,7 +145,7 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
         Command::Test { only, settings, source, throughput, keep } => {
             bed.throughput = *throughput;
             bed.program = source.program(task, settings.root)?;
-            let scenarios = scenarios::chosen(only, bed.has_package(), settings.kafka)?;
+            let scenarios = scenarios::chosen(only, bed.family(), settings.kafka)?;
             // First remove a bed with other settings, or the remains of a crashed run.
             if bed.settings != *settings && bed.settings.nodes != 0 {
                 down(&bed, false)?;
@@ -164,7 +165,7 @@ pub fn short(task: &Task) -> Result<()> {
     let _lock = bed.lock()?;
     down(&bed, false)?;
     bed.settings = Settings::of(1);
-    bed.program = install::package(task, Some(crate::cargo::kafka_node(task, "fast")?), 1)?;
+    bed.program = install::package(task, Family::Rpm, Some(crate::cargo::kafka_node(task, "fast")?), 1)?;
     test(&bed, &[scenarios::SHORT], false)
 }
 

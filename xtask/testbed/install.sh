@@ -1,8 +1,16 @@
 #!/bin/sh
-# The three steps of an operator in a node, but for the start: the package, the configuration, `kafka-node setup`.
+# The steps of an operator in a node before the start: the program, the configuration, `kafka-node setup`.
 set -eu
-# The root is a Debian: it has what the package requires, but not by the names of an EL.
-rpm -i --nodeps --force-debian /mnt/share/*.rpm
+for program in /mnt/share/*.rpm /mnt/share/*.deb /mnt/share/kafka-node; do
+  [ -e "$program" ] || continue
+  case $program in
+  # The root is a Debian: it has what the package requires, but not by the names of an EL.
+  *.rpm) rpm -i --nodeps --force-debian "$program" ;;
+  *.deb) apt-get install --yes "$program" ;;
+  # What `cargo install --root /usr/local` leaves.
+  *) install "$program" /usr/local/bin/ && mkdir -p /etc/kafka-node/conf.d ;;
+  esac
+done
 # The unit as systemd 219 reads it: an empty file of that name takes the place of the drop-in for later versions.
 if grep -qx "$(hostname)" /mnt/share/old-unit; then
   mkdir -p /etc/systemd/system/kafka-node.service.d

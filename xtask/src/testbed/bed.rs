@@ -17,6 +17,7 @@ use nix::fcntl::{Flock, FlockArg};
 
 use crate::cluster::Status;
 use crate::files;
+use crate::package::Family;
 use crate::process::{self, CommandOutput, ProcessId};
 use crate::task::{KAFKA, KAFKA_3, KAFKA_4, Task, name, wait, wait_until};
 
@@ -194,9 +195,10 @@ impl<'a> Bed<'a> {
         self.dir.join("share")
     }
 
-    /// The root file system that all nodes share read-only.
+    /// The root file system that all nodes share read-only. Its name changes with the list of its packages.
     pub fn root(&self) -> PathBuf {
-        self.task.cache.join("testbed/roots").join(name(&self.settings.root))
+        let packages = super::install::INCLUDE.split(',').count();
+        self.task.cache.join(format!("testbed/roots/{}-{packages}", name(&self.settings.root)))
     }
 
     /// A script or program in `xtask/testbed`.
@@ -204,9 +206,13 @@ impl<'a> Bed<'a> {
         self.task.root.join("xtask/testbed").join(name)
     }
 
-    /// Returns `true` if kafka-node is installed as a package.
-    pub fn has_package(&self) -> bool {
-        self.program.extension().is_some_and(|end| end == "rpm")
+    /// The family of the package; `None` if kafka-node is installed without one.
+    pub fn family(&self) -> Option<Family> {
+        match self.program.extension()?.to_str()? {
+            "rpm" => Some(Family::Rpm),
+            "deb" => Some(Family::Deb),
+            _ => None,
+        }
     }
 
     pub fn left(&self) -> Duration {

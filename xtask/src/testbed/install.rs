@@ -14,15 +14,16 @@ use super::bed::{Bed, Kafka, MOST_NODES, NODES, Node, Suite};
 use crate::cargo;
 use crate::fetch::{self, Program, RPMBUILD};
 use crate::files;
+use crate::package::{self, Family};
 use crate::process;
-use crate::rpm;
 use crate::task::{Task, name, seconds};
 
 /// The maximum time of the installation in one node, mostly for unpacking Kafka; and of the start of the whole cluster.
 const STEPS: Duration = Duration::from_secs(240);
 const SERVE: Duration = Duration::from_secs(240);
 /// The packages in the root file system, in addition to Debian's essential packages and Java.
-const INCLUDE: &str = "systemd,systemd-sysv,dbus,udev,iproute2,iputils-ping,procps,netcat-openbsd,rpm,less,nftables,passwd,tar,gzip,man-db";
+pub const INCLUDE: &str = "systemd,systemd-sysv,dbus,udev,iproute2,iputils-ping,procps,netcat-openbsd,rpm,less,nftables,\
+                           passwd,tar,gzip,man-db,ufw,python3,python3-apt";
 /// The programs that create a bed.
 const PROGRAMS: [Program; 6] = [
     ("systemd-nspawn", "systemd-container", "systemd-container"),
@@ -50,11 +51,14 @@ settle = "5s"
 /// What to install.
 #[derive(Debug, Args)]
 pub struct Source {
-    /// The package to install (default: a package with kafka-node built from this source tree)
-    #[arg(long)]
-    rpm: Option<PathBuf>,
-    /// Copy the binary and its units instead of installing a package
-    #[arg(long, conflicts_with = "rpm")]
+    /// The .rpm or .deb to install (default: an .rpm with kafka-node built from this source tree)
+    #[arg(long, alias = "rpm")]
+    package: Option<PathBuf>,
+    /// Build a .deb instead of an .rpm
+    #[arg(long, conflicts_with = "package")]
+    deb: bool,
+    /// Copy only the binary, as cargo install does
+    #[arg(long, conflicts_with_all = ["package", "deb"])]
     by_hand: bool,
 }
 
@@ -63,21 +67,22 @@ impl Source {
     /// glibc of this machine, a quick build is enough; otherwise it needs the long build of `cargo xtask rpm`. With
     /// `--by-hand`, the path of the binary.
     pub fn program(&self, task: &Task, suite: Suite) -> Result<PathBuf> {
-        if let Some(rpm) = &self.rpm {
-            return rpm.canonicalize().with_context(|| format!("find {}", rpm.display()));
+        if let Some(given) = &self.package {
+            return given.canonicalize().with_context(|| format!("find {}", given.display()));
         }
+        let family = if self.deb { Family::Deb } else { Family::Rpm };
         let built = || cargo::kafka_node(task, "fast");
         match suite {
             _ if self.by_hand => built(),
-            Suite::Bookworm => package(task, Some(built()?), 1),
-            Suite::Bullseye => package(task, None, 1),
+            Suite::Bookworm => package(task, family, Some(built()?), 1),
+            Suite::Bullseye => package(task, family, None, 1),
         }
     }
 }
 
 /// Builds a package with this binary, or with a newly built one.
-pub fn package(task: &Task, binary: Option<PathBuf>, release: u32) -> Result<PathBuf> {
-    rpm::run(task, &rpm::Options { binary, out: Some(task.cache.join("testbed/packages")), release })
+pub fn package(task: &Task, family: Family, binary: Option<PathBuf>, release: u32) -> Result<PathBuf> {
+    package::run(task, family, &package::Options { binary, out: Some(task.cache.join("testbed/packages")), release })
 }
 
 /// Checks that this machine can run a bed, and installs missing programs.
@@ -145,15 +150,11 @@ pub fn share(bed: &Bed<'_>) -> Result<()> {
     files::write(bed.share().join("kafka-node.toml"), configuration(bed)?)?;
     let with_old_unit = (1..=MOST_NODES).map(|number| bed.node(number)).filter(Node::has_old_unit);
     files::write(bed.share().join("old-unit"), with_old_unit.map(|node| format!("{node}\n")).collect::<String>())?;
-    if bed.has_package() {
-        share_file(bed, &bed.program)?;
-        return share_file(bed, &bed.script("install.sh")).map(|_| ());
+    match bed.family() {
+        Some(_) => share_file(bed, &bed.program).map(|_| ())?,
+        None => files::copy(&bed.program, bed.share().join("kafka-node"))?,
     }
-    files::copy(&bed.program, bed.share().join("kafka-node"))?;
-    for unit in files::entries(bed.task.root.join("units"))? {
-        share_file(bed, &unit)?;
-    }
-    files::copy(bed.script("by-hand.sh"), bed.share().join("install.sh"))
+    share_file(bed, &bed.script("install.sh")).map(|_| ())
 }
 
 /// Copies one more file to the shared directory, and returns its path in the nodes.

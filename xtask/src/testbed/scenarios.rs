@@ -2,9 +2,11 @@
 //! whatever the previous one left, so that each can also run alone. No scenario is skipped: if it cannot run here, it
 //! fails.
 
+mod ansible;
 mod howto;
 mod migration;
 mod outage;
+mod package;
 mod release;
 mod rolling;
 mod secure;
@@ -22,6 +24,7 @@ use crate::fetch;
 use crate::files;
 use crate::load::records::longest;
 use crate::load::{Cost, Load, Logins, MEMBERS, PARTITIONS, TOPIC, Tools};
+use crate::package::Family;
 use crate::suite;
 use crate::task::{now, wait};
 
@@ -39,7 +42,7 @@ const DIAGNOSTIC_COMMANDS: [&str; 5] = [
 pub type Scenario = (&'static str, u64, fn(&Bed<'_>) -> Result<String>);
 
 /// All scenarios in the order in which they run. The first one needs a fresh bed, the last one removes kafka-node.
-const ALL: [Scenario; 42] = [
+const ALL: [Scenario; 44] = [
     ("install", 420, unit::install),
     ("status", 180, unit::status),
     ("start", 600, unit::start),
@@ -80,27 +83,33 @@ const ALL: [Scenario; 42] = [
     ("takeover", 1200, takeover::tarball),
     ("takeover-vendor", 1200, takeover::vendor),
     ("takeover-apart", 1500, takeover::apart),
-    ("upgrade", 420, unit::upgrade),
-    ("remove", 300, unit::remove),
+    ("readme", 600, package::readme),
+    ("ansible", 1500, ansible::role),
+    ("upgrade", 420, package::upgrade),
+    ("remove", 300, package::remove),
 ];
-/// The number of scenarios at the end of the list that need a package: upgrade and remove.
-const OF_THE_PACKAGE: usize = 2;
 
 /// The short test: one node, one scenario.
 pub const SHORT: Scenario = ("short", 180, unit::short);
 
 /// The scenarios with these names, or all if there are no names. Left out are: without a package, upgrade and remove;
-/// without ZooKeeper, the takeovers, the migration and the backup of ZooKeeper; with the newest release of Kafka, the
-/// upgrades to the next one.
-pub fn chosen(names: &[String], package: bool, kafka: Kafka) -> Result<Vec<Scenario>> {
+/// without a .deb, readme and ansible; without ZooKeeper, the takeovers, the migration and the backup of ZooKeeper;
+/// with the newest release of Kafka, the upgrades to the next one.
+pub fn chosen(names: &[String], package: Option<Family>, kafka: Kafka) -> Result<Vec<Scenario>> {
     let needs_zookeeper = |name: &str| name.starts_with("takeover") || name.starts_with("migrate") || name == "restore";
-    let possible = &ALL[..ALL.len() - if package { 0 } else { OF_THE_PACKAGE }];
+    let has_package = |(name, ..): &&Scenario| match *name {
+        "upgrade" | "remove" => package.is_some(),
+        // The README's commands name Kafka 2.
+        "readme" => package == Some(Family::Deb) && kafka == Kafka::Two,
+        "ansible" => package == Some(Family::Deb),
+        _ => true,
+    };
     let fits = |(name, ..): &&Scenario| match kafka {
         Kafka::Two => true,
         Kafka::Three => !needs_zookeeper(name),
         Kafka::Four => !needs_zookeeper(name) && !name.starts_with("upgrade-kafka"),
     };
-    let possible: Vec<Scenario> = possible.iter().filter(fits).copied().collect();
+    let possible: Vec<Scenario> = ALL.iter().filter(has_package).filter(fits).copied().collect();
     if let Some(unknown) = names.iter().find(|name| !possible.iter().any(|(known, ..)| known == name)) {
         let known = possible.iter().map(|(name, ..)| *name).collect::<Vec<_>>().join(", ");
         bail!("there is no scenario {unknown} for this bed; choose one of: {known}");
@@ -118,7 +127,7 @@ pub fn run(bed: &Bed<'_>, scenarios: &[Scenario]) -> Result<()> {
         bed.task.print(format!("at most {limit} s, load {}", files::read("/proc/loadavg")?.trim()));
         let bed = Bed { until: Instant::now() + Duration::from_secs(*limit), ..bed.clone() };
         // These scenarios create their own cluster, or remove it at the end.
-        let done = if [ALL[0].0, SHORT.0, "secure"].contains(name)
+        let done = if [ALL[0].0, SHORT.0, "secure", "readme", "ansible"].contains(name)
             || name.starts_with("takeover")
             || name.starts_with("migrate")
         {
@@ -156,7 +165,7 @@ impl Bed<'_> {
     fn cluster(&self) -> Result<()> {
         power::all_on(self)?;
         network::heal(self)?;
-        let missing = self.nodes().filter(|node| node.shell("test -x /usr/bin/kafka-node").is_err());
+        let missing = self.nodes().filter(|node| node.shell("command -v kafka-node").is_err());
         let missing: Vec<u8> = missing.map(|node| node.number).collect();
         if !missing.is_empty() {
             install::share(self)?;
@@ -289,10 +298,11 @@ mod tests {
             "docs/development/testing.md says what each of {names:?} proves"
         );
         let chosen = |name: &str, package| chosen(&[name.to_owned()], package, Kafka::Two).map(|found| found.len());
-        assert!(chosen("nonsense", true).unwrap_err().to_string().contains("choose one of: install, status"));
-        assert!(chosen("remove", false).is_err() && chosen("upgrade", false).is_err());
-        assert_eq!((chosen("reboot", false).ok(), chosen("remove", true).ok()), (Some(1), Some(1)));
-        assert_eq!(super::chosen(&[], true, Kafka::Two).map(|found| found.len()).ok(), Some(ALL.len()));
-        assert_eq!(super::chosen(&[], true, Kafka::Four).map(|found| found.len()).ok(), Some(ALL.len() - 11));
+        let (rpm, deb) = (Some(Family::Rpm), Some(Family::Deb));
+        assert!(chosen("nonsense", rpm).unwrap_err().to_string().contains("choose one of: install, status"));
+        assert!(chosen("remove", None).is_err() && chosen("upgrade", None).is_err() && chosen("ansible", rpm).is_err());
+        assert_eq!((chosen("reboot", None).ok(), chosen("remove", rpm).ok()), (Some(1), Some(1)));
+        assert_eq!(super::chosen(&[], deb, Kafka::Two).map(|found| found.len()).ok(), Some(ALL.len()));
+        assert_eq!(super::chosen(&[], rpm, Kafka::Four).map(|found| found.len()).ok(), Some(ALL.len() - 13));
     }
 }

@@ -31,7 +31,7 @@ const SCRIPTS: [(&str, &str); 3] = [
 ];
 
 pub fn secure(bed: &Bed<'_>) -> Result<String> {
-    if bed.node(1).shell("test -x /usr/bin/kafka-node").is_ok() {
+    if bed.node(1).shell("command -v kafka-node").is_ok() {
         testbed::recreate(bed)?;
     }
     install::share(bed)?;

@@ -1,12 +1,10 @@
-//! The unit as an operator uses it: install, status, stop, start, reload, upgrade, remove; and a supervisor that is
+//! The unit as an operator uses it: install, status, stop, start, reload; and a supervisor that is
 //! killed or frozen under systemd while both JVMs keep running.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::files;
-use crate::load::IDEMPOTENT;
 use crate::task::seconds;
 use crate::testbed::bed::{Bed, Node};
 use crate::testbed::{self, install, power};
@@ -14,16 +12,9 @@ use crate::testbed::{self, install, power};
 /// The maximum exposure that `systemd-analyze security` may report: with all settings, and with those that systemd 219
 /// knows. Without any hardening it reports 9.2.
 const MOST_EXPOSED: [f64; 2] = [3.5, 6.5];
-/// The longest allowed gap between two acknowledged writes in seconds while no broker restarts. It is generous, because
-/// the machine may compile at the same time.
-const LONGEST_GAP: f64 = 5.0;
-/// The data that must not change, compared byte by byte: ids, and the records of clients. The other files change
-/// normally: a stop writes offsets, snapshots and Kafka's internal topics, and the broker finishes earlier deletions.
-const KEPT: &str = "cd /data && find . \\( -name meta.properties -o -name myid -o -path './kafka/*/*.log' \\) \
-                    ! -path '*-delete/*' ! -path '*/kafka-node-verify-*' ! -path '*/__*' -exec sha256sum {} + | sort -k 2";
 /// A word that is not a valid key of the configuration.
 const MARKER: &str = "nonsense";
-const CONFIGURATION: &str = "/etc/kafka-node/kafka-node.toml";
+pub(super) const CONFIGURATION: &str = "/etc/kafka-node/kafka-node.toml";
 
 /// Creates a fresh bed and installs kafka-node on every node.
 pub fn install(bed: &Bed<'_>) -> Result<String> {
@@ -200,56 +191,4 @@ pub fn complaints(bed: &Bed<'_>) -> Result<String> {
         ensure!(said.is_empty(), "{node}: {said}");
     }
     bed.node(1).shell("systemctl --version | head -n 1")
-}
-
-/// Upgrades the package to its second release under load, node after node.
-pub fn upgrade(bed: &Bed<'_>) -> Result<String> {
-    // Build the package with the same binary that the node runs.
-    let binary = bed.dir.join("kafka-node");
-    files::copy(format!("/proc/{}/root/usr/bin/kafka-node", bed.node(1).leader()?), &binary)?;
-    let path = install::share_file(bed, &install::package(bed.task, Some(binary), 2)?)?;
-    let mut load = bed.clients(IDEMPOTENT)?;
-    let begun = Instant::now();
-    let done = bed.nodes().try_for_each(|node| {
-        let (jvms, unit) = (node.both_jvms()?, node.unit()?);
-        node.command(&["rpm", "-U", "--nodeps", "--force-debian", &path])?;
-        node.ready()?;
-        let after = node.unit()?;
-        // The supervisor must have executed the new program in place: the same pid, but another file.
-        let program = node.shell(&format!("readlink /proc/{}/exe", after.main_pid))?;
-        let in_place = after.main_pid == unit.main_pid && program == "/usr/bin/kafka-node";
-        ensure!(in_place, "{node}: {unit:?} became {after:?}, which runs {program}");
-        node.same_jvms(&jvms)?;
-        load.await_more(100, bed.left())
-    });
-    let time = seconds(begun.elapsed());
-    let gap = bed.finish_load(load, done)?.writes.0;
-    ensure!(gap <= LONGEST_GAP, "no broker restarted, but writes waited for {gap:.1} s");
-    bed.node(3).verified()?;
-    Ok(format!("three nodes in {time}, no record failed, longest pause {gap:.2} s"))
-}
-
-/// Removes the package from all nodes at the same time. The data must not change. (Removing it node by node works too,
-/// but then the second node's ZooKeeper keeps running for the third node's broker for the whole stop timeout, as it
-/// should.)
-pub fn remove(bed: &Bed<'_>) -> Result<String> {
-    let begun = Instant::now();
-    bed.on_all_nodes(|node| {
-        let before = node.shell(KEPT)?;
-        let config = node.shell(&format!("sha256sum <{CONFIGURATION}"))?;
-        node.command(&["rpm", "-e", "--nodeps", "kafka-node"])?;
-        node.nothing_left()?;
-        node.shell("test -e /data/kafka/.kafka_cleanshutdown && test ! -e /usr/bin/kafka-node && id kafka")?;
-        let after = node.shell(KEPT)?;
-        ensure!(before == after, "the data changed from {before} to {after}");
-        // rpm keeps an edited configuration file as `.rpmsave`.
-        let saved = node.shell(&format!("sha256sum <{CONFIGURATION}.rpmsave"))?;
-        ensure!(saved == config, "the configuration was not kept");
-        Ok(())
-    })?;
-    let time = seconds(begun.elapsed());
-    // Installs the same package again; the nodes must start with the old data.
-    bed.cluster()?;
-    bed.node(1).verified()?;
-    Ok(format!("three nodes in {time}, installed again and ready with the same data"))
 }

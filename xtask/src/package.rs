@@ -1,0 +1,123 @@
+//! `cargo xtask rpm` and `cargo xtask deb`: build a package with a binary that runs on glibc 2.17, and print its path,
+//! size and requirements.
+
+mod glibc;
+mod pack;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::cargo;
+use crate::fetch::{self, DPKG_DEB, RPMBUILD};
+use crate::files;
+use crate::process;
+use crate::task::{Task, seconds};
+use glibc::{CEILING, newest_glibc};
+pub use pack::Family;
+use pack::Pack;
+
+/// The maximum size of a package, in bytes.
+const SIZE_LIMIT: u64 = 5 * 1024 * 1024;
+const TARGET: &str = "x86_64-unknown-linux-gnu";
+
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    /// Package this binary instead of building one; its size and its glibc version are not checked
+    #[arg(long, value_name = "PATH")]
+    pub binary: Option<PathBuf>,
+    /// The output directory (default: rpm/ or deb/ in cargo's target directory)
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
+    /// The release number of the package: a higher one of the same version is an upgrade
+    #[arg(long, value_name = "NUMBER", default_value_t = 1)]
+    pub release: u32,
+}
+
+/// Builds, checks and packages kafka-node. Returns the path of the package.
+pub fn run(task: &Task, family: Family, options: &Options) -> Result<PathBuf> {
+    let (name, program, requirements) = match family {
+        Family::Rpm => ("rpm", RPMBUILD, ["rpm", "-qp", "--requires"]),
+        Family::Deb => ("deb", DPKG_DEB, ["dpkg-deb", "--showformat=${Depends}", "--show"]),
+    };
+    fetch::programs(task, &[program], "it makes the package")?;
+    let binary = match &options.binary {
+        Some(binary) => binary.canonicalize().with_context(|| format!("find {}", binary.display()))?,
+        None => build(task)?,
+    };
+    let topdir = task.target.join(format!("{name}/.build.{}", std::process::id()));
+    let pack = Pack {
+        family,
+        root: task.root.clone(),
+        binary,
+        pages: topdir.join("pages"),
+        topdir,
+        version: version(task)?,
+        release: options.release,
+        moment: commit_time(task),
+    };
+    let packed = packed(task, &pack, options.out.clone().unwrap_or_else(|| task.target.join(name)));
+    let _ = files::remove(&pack.topdir);
+    let package = packed?;
+    let bytes = std::fs::metadata(&package)?.len();
+    task.print(format!("{name}: {} ({bytes} bytes of at most {SIZE_LIMIT})", package.display()));
+    let requires = process::output(Command::new(requirements[0]).args(&requirements[1..]).arg(&package))?;
+    println!("requires:");
+    let requires: BTreeSet<&str> = requires.split([',', '\n']).map(str::trim).filter(|it| !it.is_empty()).collect();
+    requires.iter().for_each(|what| println!("    {what}"));
+    let fits = bytes <= SIZE_LIMIT || options.binary.is_some();
+    ensure!(fits, "the package is too large: {bytes} bytes of at most {SIZE_LIMIT}");
+    Ok(package)
+}
+
+/// Builds the binary, linked for CentOS 7.
+fn build(task: &Task) -> Result<PathBuf> {
+    let zig = fetch::zig(task)?;
+    task.print(format!("package: building for glibc {CEILING} (the first build takes some minutes)"));
+    let begun = Instant::now();
+    // zig compiles the old glibc here once and reuses it in later builds.
+    let cache = task.cache.join("zig-cache");
+    let mut command = Command::new(&zig.zigbuild);
+    command
+        .args(["zigbuild", "--release", "--package", "kafka-node", "--bin", "kafka-node", "--target"])
+        .arg(format!("{TARGET}.{CEILING}"))
+        .arg("--target-dir")
+        .arg(&task.target)
+        .current_dir(&task.root)
+        .env("CARGO_ZIGBUILD_ZIG_PATH", &zig.zig)
+        .env("CARGO_ZIGBUILD_CACHE_DIR", cache.join("zigbuild"))
+        .env("ZIG_GLOBAL_CACHE_DIR", cache.join("zig"));
+    process::run_logged(&mut command, &task.log("zigbuild")).context("build kafka-node with zig")?;
+    let binary = task.target.join(TARGET).join("release/kafka-node");
+    let newest = newest_glibc(&binary).with_context(|| format!("check {}", binary.display()))?;
+    let size = cargo::size(&binary)?;
+    task.print(format!("package: {}, {size}, needs glibc {newest} ({})", binary.display(), seconds(begun.elapsed())));
+    Ok(binary)
+}
+
+fn packed(task: &Task, pack: &Pack, out: PathBuf) -> Result<PathBuf> {
+    let mut write_pages = Command::new(cargo::example(task, "pages", "debug")?);
+    let written = process::run_logged(write_pages.arg(&pack.pages), &task.log("build"));
+    written.context("write manual pages and completions")?;
+    let made = pack.build().context("make the package")?;
+    files::make_dir(&out)?;
+    let package = out.canonicalize()?.join(made.file_name().unwrap_or_default());
+    files::copy(&made, &package)?;
+    Ok(package)
+}
+
+/// The package version from the root's Cargo.toml: the first `version` line, which is before any dependency.
+fn version(task: &Task) -> Result<String> {
+    let text = files::read(task.root.join("Cargo.toml"))?;
+    let version = text.lines().find_map(|line| line.strip_prefix("version = \"")?.strip_suffix('"'));
+    version.map(str::to_owned).context("Cargo.toml has no version")
+}
+
+/// The time of the last commit, or a fixed time if there is no git repository.
+fn commit_time(task: &Task) -> u64 {
+    let said = process::output(Command::new("git").args(["log", "-1", "--format=%ct"]).current_dir(&task.root));
+    said.ok().and_then(|said| said.trim().parse().ok()).unwrap_or(1_767_225_600)
+}
