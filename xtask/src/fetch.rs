@@ -264,6 +264,7 @@ pub const DPKG_DEB: Program = ("dpkg-deb", "dpkg", "dpkg");
 pub const LINTIAN: Program = ("lintian", "lintian", "lintian");
 pub const ANSIBLE: Program = ("ansible-playbook", "ansible-core", "ansible-core");
 pub const ANSIBLE_LINT: Program = ("ansible-lint", "ansible-lint", "python3-ansible-lint");
+pub const CHROMIUM: Program = ("chromium", "chromium", "chromium");
 pub const GROFF: Program = ("groff", "groff-base", "groff-base");
 /// This package contains journald and systemd-analyze. Installing it does not change how the machine boots.
 pub const JOURNALCTL: Program = ("journalctl", "systemd", "systemd");

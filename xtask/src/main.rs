@@ -10,6 +10,7 @@ mod files;
 mod load;
 mod package;
 mod process;
+mod readme;
 mod suite;
 mod task;
 mod testbed;
@@ -45,6 +46,8 @@ enum Command {
     Rpm(package::Options),
     /// Build the package for Debian 11, Ubuntu 20.04 and later, and print what it requires
     Deb(package::Options),
+    /// Renew the output and the picture in README.md, from three nodes on this machine (needs Chromium)
+    Readme,
     /// Run three nodes with systemd in containers on this machine: boot, install, power off, partition, test (needs
     /// root)
     Testbed(testbed::Options),
@@ -68,6 +71,7 @@ fn run(command: &Command) -> Result<()> {
         Command::Test(options) => suite::run(task, options),
         Command::Rpm(options) => package::run(task, Family::Rpm, options).map(|_| ()),
         Command::Deb(options) => package::run(task, Family::Deb, options).map(|_| ()),
+        Command::Readme => readme::run(task),
         Command::Bench { figure } => bench::run(task, figure),
         Command::Testbed(options) => testbed::run(task, options),
     }
