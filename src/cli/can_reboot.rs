@@ -14,8 +14,8 @@ use crate::model::Denial;
 use crate::supervisor::SAFETY_LIMIT;
 
 use super::Exit;
-use super::colour::Colours;
 use super::common::{print, with_store};
+use super::display::colour::Colours;
 
 /// A supervisor of release 0.1.0 or 0.2.0 runs this command with `--json`, and kills it after 4.5 s. Stop before that,
 /// to report by name what did not respond.

@@ -42,8 +42,8 @@ use crate::security::access::AccessError;
 use crate::security::listener_stores::Harm;
 
 use super::Exit;
-use super::colour::Colours;
 use super::common::{print, print_or_log};
+use super::display::colour::Colours;
 
 /// Timeout of all queries.
 const LIMIT: Duration = Duration::from_millis(3500);

@@ -21,9 +21,9 @@ use crate::report::progress::WorkProgress;
 use crate::report::status::StatusReport;
 use crate::upgrade::stages::document::UpgradeDoc;
 
-use super::colour::Colours;
 use super::common::{Row, now, table, with_store};
-use super::repeat::{Obstacle, Reading, wait, watch};
+use super::display::colour::Colours;
+use super::display::repeat::{Obstacle, Reading, wait, watch};
 use super::status::StatusArgs;
 use super::watchdog::ignores_switch;
 use super::{Exit, SourceArgs, reload_running};

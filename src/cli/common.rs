@@ -21,7 +21,7 @@ use crate::machine::host::as_root;
 use crate::model::Priority;
 use crate::runtime::systemd::last_status;
 
-use super::colour;
+use super::display::colour;
 
 /// The exit code of a command. The codes are stable and have the same meaning for all commands, from sysexits.h where
 /// possible. The help of each command lists its own.

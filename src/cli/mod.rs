@@ -13,17 +13,14 @@ pub mod check;
 mod check_secrets;
 mod child;
 mod cluster_status;
-mod colour;
 mod common;
-mod help;
+mod display;
 mod history;
 mod import;
 mod lock;
 mod logs;
 mod plan;
-mod progress;
 mod reboot;
-mod repeat;
 mod reset;
 mod roll;
 mod run;
@@ -51,6 +48,7 @@ use crate::report::ask;
 use crate::runtime::child::Request;
 
 pub use common::Exit;
+use display::help;
 pub use help::GROUPS;
 
 use common::{fail, print, print_error};

@@ -20,7 +20,7 @@ use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::Exit;
 use super::common::{confirm, fail, is_interactive, now, print, user_and_node, with_store};
-use super::progress::{End, Screen, online};
+use super::display::progress::{End, Screen, online};
 use super::reset::{ResetArgs, reset};
 
 /// Arguments of `kafka-node roll`.

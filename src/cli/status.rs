@@ -17,9 +17,9 @@ use crate::report::history::Entry;
 use crate::report::page::{disk, memory};
 use crate::report::status::{EventReport, KafkaReport, StatusReport, WaitingReport};
 
-use super::colour::Colours;
 use super::common::{Row, table};
-use super::repeat::{Obstacle, Reading, wait, watch};
+use super::display::colour::Colours;
+use super::display::repeat::{Obstacle, Reading, wait, watch};
 use super::{Exit, NodePaths, plan};
 
 /// Events in `status`; `--json` has more.

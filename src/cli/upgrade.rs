@@ -23,7 +23,7 @@ use crate::upgrade::work::command::{Begun, Command, CommandError, Operator, read
 use crate::upgrade::work::planning::Request;
 
 use super::common::{confirm, fail, interrupted, now, print, user_and_node, with_store};
-use super::progress::{End, Screen, online};
+use super::display::progress::{End, Screen, online};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, lines};
 use super::setup::{SetupArgs, setup, version};

@@ -23,8 +23,8 @@ use crate::machine::processes::running;
 use crate::model::{BrokerId, Priority, Role, systemd_span};
 
 use super::Exit;
-use super::colour::Colours;
 use super::common::{block_on, print, print_or_log, signalled};
+use super::display::colour::Colours;
 
 /// Arguments of `kafka-node verify`.
 #[derive(Clone, Debug, clap::Args)]

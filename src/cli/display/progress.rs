@@ -17,8 +17,8 @@ use crate::report::progress::WorkProgress;
 use crate::report::progress::events::Events;
 use crate::report::progress::table::{self, Size};
 
-use super::Exit;
-use super::common::{fail, interrupted, now, print};
+use crate::cli::Exit;
+use crate::cli::common::{fail, interrupted, now, print};
 
 /// Time between two reads of the progress.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -26,9 +26,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 const USUAL_SIZE: Size = Size { columns: 80, rows: 24 };
 
 /// How a command ends: its exit code and its last words.
-pub(super) type End = (Exit, String);
+pub(in crate::cli) type End = (Exit, String);
 
-pub(super) struct Screen {
+pub(in crate::cli) struct Screen {
     /// `None` on a terminal.
     events: Option<Events>,
     begun: Instant,
@@ -38,20 +38,20 @@ pub(super) struct Screen {
 }
 
 impl Screen {
-    pub(super) fn new() -> Screen {
+    pub(in crate::cli) fn new() -> Screen {
         let moves_cursor = stdout().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb");
         Screen { events: (!moves_cursor).then(Events::default), begun: Instant::now(), work: None, error: None }
     }
 
     /// Repeats `look` until it has a result. `None` after SIGINT or SIGTERM.
-    pub(super) async fn watch<T>(&mut self, mut look: impl AsyncFnMut(&mut Screen) -> Option<T>) -> Option<T> {
+    pub(in crate::cli) async fn watch<T>(&mut self, mut look: impl AsyncFnMut(&mut Screen) -> Option<T>) -> Option<T> {
         tokio::select! {
             result = poll_forever(PAUSE, async || look(self).await) => Some(result),
             _ = interrupted() => None,
         }
     }
 
-    pub(super) fn show(&mut self, work: WorkProgress) {
+    pub(in crate::cli) fn show(&mut self, work: WorkProgress) {
         match &mut self.events {
             Some(events) => events.news(&work, self.begun.elapsed()).iter().for_each(|line| log(line)),
             None => write(&table::redraw(Some(&work), None, size())),
@@ -60,7 +60,7 @@ impl Screen {
     }
 
     /// Usually the server that stores the plan is just being restarted.
-    pub(super) fn show_error(&mut self, error: &StoreError) {
+    pub(in crate::cli) fn show_error(&mut self, error: &StoreError) {
         let error = format!("cannot read the progress, retrying: {error}");
         match self.events.as_mut().map(|events| events.is_news(&error, self.begun.elapsed())) {
             Some(true) => log(&error),
@@ -71,14 +71,14 @@ impl Screen {
     }
 
     /// Removes the table until the next drawing.
-    pub(super) fn erase(&self) {
+    pub(in crate::cli) fn erase(&self) {
         if self.events.is_none() {
             write(&table::redraw(None, None, size()));
         }
     }
 
     /// Leaves the whole table on the terminal, with the cursor below it. Call it before anything else is printed.
-    pub(super) fn leave(&mut self) {
+    pub(in crate::cli) fn leave(&mut self) {
         let (work, error) = (self.work.take(), self.error.take());
         if self.events.is_none() && (work.is_some() || error.is_some()) {
             write(&table::last(work.as_ref(), error.as_deref(), size()));
@@ -86,7 +86,7 @@ impl Screen {
     }
 
     /// Prints the last words below the table, and returns the exit code.
-    pub(super) fn end(&mut self, (exit, text): End) -> Exit {
+    pub(in crate::cli) fn end(&mut self, (exit, text): End) -> Exit {
         self.leave();
         if exit != Exit::Yes {
             return fail(exit, &text);
@@ -97,7 +97,7 @@ impl Screen {
 }
 
 /// The nodes whose kafka-node is online; `None` if that cannot be read.
-pub(super) async fn online(store: &Store) -> Option<Vec<OnlineNode>> {
+pub(in crate::cli) async fn online(store: &Store) -> Option<Vec<OnlineNode>> {
     Some(store.presences(REQUEST_TIMEOUT).await.ok()?.into_iter().flatten().collect())
 }
 

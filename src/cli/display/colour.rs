@@ -22,19 +22,19 @@ const STATES: [(AnsiColor, &str); 4] = [
 
 /// Whether the output has colours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Colours {
+pub(in crate::cli) enum Colours {
     On,
     Off,
 }
 
 impl Colours {
-    pub(super) fn of_stdout() -> Colours {
+    pub(in crate::cli) fn of_stdout() -> Colours {
         let is_wanted = AutoStream::choice(&std::io::stdout()) != ColorChoice::Never;
         if is_wanted && !oneshot::is_for_the_journal() { Colours::On } else { Colours::Off }
     }
 
     /// Colours the state with which `text` begins, if any.
-    pub(super) fn state(self, text: &str) -> String {
+    pub(in crate::cli) fn state(self, text: &str) -> String {
         let mut states = STATES.iter().flat_map(|(colour, states)| states.split(',').map(move |state| (colour, state)));
         let found = states.find_map(|(colour, state)| {
             let rest = text.strip_prefix(state).filter(|rest| rest.is_empty() || rest.starts_with([':', ' ']))?;
@@ -44,12 +44,12 @@ impl Colours {
     }
 
     /// Colours the code of a reason to wait.
-    pub(super) fn code(self, code: &str) -> String {
+    pub(in crate::cli) fn code(self, code: &str) -> String {
         self.paint(AnsiColor::Yellow, code)
     }
 
     /// Colours the states in a row of a table. Its first cell is a name.
-    pub(super) fn row(self, mut row: Vec<String>) -> Vec<String> {
+    pub(in crate::cli) fn row(self, mut row: Vec<String>) -> Vec<String> {
         row.iter_mut().skip(1).for_each(|cell| *cell = self.state(cell));
         row
     }
@@ -61,7 +61,7 @@ impl Colours {
 }
 
 /// The number of characters without those of the colours.
-pub(super) fn width(text: &str) -> usize {
+pub(in crate::cli) fn width(text: &str) -> usize {
     strip_str(text).map(|part| part.chars().count()).sum()
 }
 

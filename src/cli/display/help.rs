@@ -61,7 +61,7 @@ sweep --now
 warm"#;
 
 /// Adds the groups and the examples to the help of the program.
-pub(super) fn with_help(program: Command) -> Command {
+pub(in crate::cli) fn with_help(program: Command) -> Command {
     let (heading, literal) = (*program.get_styles().get_header(), *program.get_styles().get_literal());
     // Clap has no groups of commands, so the template lists them.
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
@@ -96,7 +96,7 @@ fn with_examples(command: Command, parents: &str) -> Command {
 }
 
 /// Clap also suggests hidden commands for a mistyped one.
-pub(super) fn without_hidden_commands(mut error: Error, program: &Command) -> Error {
+pub(in crate::cli) fn without_hidden_commands(mut error: Error, program: &Command) -> Error {
     if let Some(ContextValue::Strings(names)) = error.get(ContextKind::SuggestedSubcommand) {
         // `roll restart` is not hidden, although `restart` is. Only the usage says whose command was mistyped.
         let usage = error.get(ContextKind::Usage).map(ToString::to_string).unwrap_or_default();
@@ -114,7 +114,7 @@ pub(super) fn without_hidden_commands(mut error: Error, program: &Command) -> Er
 }
 
 /// The reply to `start`, `restart` and `reload`, which are the job of systemd.
-pub(super) fn use_systemctl(verb: &str) -> String {
+pub(in crate::cli) fn use_systemctl(verb: &str) -> String {
     let other = match verb {
         "start" => "it also at each boot: systemctl enable --now kafka-node".to_owned(),
         _ => format!("all nodes, one after the other: kafka-node roll {verb}"),

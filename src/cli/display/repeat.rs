@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use crate::machine::deadline::Deadline;
 use crate::model::{Priority, Span};
 
-use super::Exit;
-use super::common::{print, print_error, print_remark};
+use crate::cli::Exit;
+use crate::cli::common::{print, print_error, print_remark};
 
 /// Shortest pause between two reads. After a slow read the pause is as long as that read, to spare a large cluster.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
 /// The result of one read.
-pub(super) struct Reading {
+pub(in crate::cli) struct Reading {
     pub exit: Exit,
     /// Text or JSON; empty if nothing could be read.
     pub output: String,
@@ -27,20 +27,20 @@ pub(super) struct Reading {
     pub obstacles: Vec<Obstacle>,
 }
 
-pub(super) struct Obstacle {
+pub(in crate::cli) struct Obstacle {
     /// Stays the same while only times and counts in the text change.
     pub key: String,
     pub text: String,
 }
 
 impl Obstacle {
-    pub(super) fn new(key: &str, text: &str) -> Obstacle {
+    pub(in crate::cli) fn new(key: &str, text: &str) -> Obstacle {
         Obstacle { key: key.to_owned(), text: text.replace(char::is_control, "?") }
     }
 }
 
 impl Reading {
-    pub(super) fn print(&self) -> Exit {
+    pub(in crate::cli) fn print(&self) -> Exit {
         if !self.output.is_empty() {
             print(&self.output);
         }
@@ -50,7 +50,7 @@ impl Reading {
 }
 
 /// Prints each reading. Returns when stdout is closed.
-pub(super) fn watch(json: bool, mut read: impl FnMut() -> Reading) -> Exit {
+pub(in crate::cli) fn watch(json: bool, mut read: impl FnMut() -> Reading) -> Exit {
     let clear = if !json && std::io::stdout().is_terminal() { CLEAR } else { "" };
     loop {
         let began = Instant::now();
@@ -68,7 +68,7 @@ pub(super) fn watch(json: bool, mut read: impl FnMut() -> Reading) -> Exit {
 }
 
 /// Returns the first reading without obstacles, or the one at the limit. Prints each new obstacle to stderr.
-pub(super) fn wait(limit: Option<Duration>, mut read: impl FnMut() -> Reading) -> Reading {
+pub(in crate::cli) fn wait(limit: Option<Duration>, mut read: impl FnMut() -> Reading) -> Reading {
     let deadline = limit.map(Deadline::after);
     let mut previous: Vec<Obstacle> = Vec::new();
     loop {
