@@ -22,62 +22,43 @@ fn provided(name: &str) -> PathBuf {
 /// A KRaft node of 3.9.1 with the next release beside it.
 #[test]
 fn a_java_that_is_too_old_for_the_next_release_is_named_before_the_upgrade() {
-    let machine = tempfile::tempdir().expect("a directory");
-    for (name, release) in [("kafka", "KAFKA_NODE_TEST_KAFKA_3_HOME"), ("kafka-4.4.0", "KAFKA_NODE_TEST_KAFKA_4_HOME")]
-    {
-        symlink(provided(release), machine.path().join(name)).expect("a link");
-    }
-    let mut config = read("alone", &format!("{KRAFT}[[node]]\nname = \"alone\"\nid = 1\naddress = \"127.0.31.9\"\n"));
-    config.kafka.home = machine.path().join("kafka");
-    config.paths.cache_dir = machine.path().join("cache");
-    config.java = JavaHome::Path(provided("KAFKA_NODE_TEST_JAVA_11"));
-    let next = Release { kafka: "4.4.0".to_owned(), protocol: None, migration: None };
-    let problems = examine(&config, &config, next).problems;
+    let problems = problems_of_upgrade(KRAFT, "4.4.0", "KAFKA_NODE_TEST_JAVA_11");
     assert!(problems.len() == 1 && problems[0].contains("Java 17"), "{problems:#?}");
 }
 
 /// A node of 2.6.0 with ZooKeeper. Its broker would load these classes only after it has connected to ZooKeeper.
 #[test]
 fn a_plugin_that_the_next_release_lacks_is_named_before_the_upgrade() {
-    let machine = tempfile::tempdir().expect("a directory");
-    for (name, release) in [("kafka", "KAFKA_NODE_TEST_KAFKA_HOME"), ("kafka-3.9.1", "KAFKA_NODE_TEST_KAFKA_3_HOME")] {
-        symlink(provided(release), machine.path().join(name)).expect("a link");
-    }
     let text = r#"
         [kafka.properties]
         "authorizer.class.name" = "kafka.security.auth.SimpleAclAuthorizer"
         "replica.selector.class" = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
-        [[node]]
-        name = "alone"
-        id = 1
-        address = "127.0.31.9"
     "#;
-    let mut config = read("alone", text);
-    config.kafka.home = machine.path().join("kafka");
-    config.paths.cache_dir = machine.path().join("cache");
-    config.java = JavaHome::Path(provided("KAFKA_NODE_TEST_JAVA_17"));
-    let next = Release { kafka: "3.9.1".to_owned(), protocol: None, migration: None };
-    let report = examine(&config, &config, next);
-    let plugins: Vec<&String> = report.problems.iter().filter(|it| it.contains("cannot load")).collect();
-    assert!(plugins.len() == 1 && plugins[0].contains("replace it by kafka.security.authorizer."), "{report:#?}");
+    let problems = problems_of_upgrade(text, "3.9.1", "KAFKA_NODE_TEST_JAVA_17");
+    let plugins: Vec<&String> = problems.iter().filter(|it| it.contains("cannot load")).collect();
+    assert!(plugins.len() == 1 && plugins[0].contains("replace it by kafka.security.authorizer."), "{problems:#?}");
 }
 
 #[test]
 fn a_plugin_of_the_controller_is_named_too() {
+    let text = format!("{KRAFT}[controller.properties]\n\"create.topic.policy.class.name\" = \"own.Policy\"");
+    let problems = problems_of_upgrade(&text, "4.4.0", "KAFKA_NODE_TEST_JAVA_17");
+    assert!(problems.len() == 1 && problems[0].contains("cannot load own.Policy"), "{problems:#?}");
+}
+
+/// What a single node with these tables reports before an upgrade from 2.6.0 to 3.9.1, or from that to 4.4.0.
+fn problems_of_upgrade(tables: &str, to: &str, java: &str) -> Vec<String> {
+    let homes = ["KAFKA_NODE_TEST_KAFKA_HOME", "KAFKA_NODE_TEST_KAFKA_3_HOME", "KAFKA_NODE_TEST_KAFKA_4_HOME"];
     let machine = tempfile::tempdir().expect("a directory");
-    for (name, release) in [("kafka", "KAFKA_NODE_TEST_KAFKA_3_HOME"), ("kafka-4.4.0", "KAFKA_NODE_TEST_KAFKA_4_HOME")]
-    {
-        symlink(provided(release), machine.path().join(name)).expect("a link");
+    for (name, home) in ["kafka", &format!("kafka-{to}")].into_iter().zip(&homes[usize::from(to == "4.4.0")..]) {
+        symlink(provided(home), machine.path().join(name)).expect("a link");
     }
-    let policy = "[controller.properties]\n\"create.topic.policy.class.name\" = \"own.Policy\"\n";
     let mut config =
-        read("alone", &format!("{KRAFT}{policy}[[node]]\nname = \"alone\"\nid = 1\naddress = \"127.0.31.9\"\n"));
+        read("alone", &format!("{tables}\n[[node]]\nname = \"alone\"\nid = 1\naddress = \"127.0.31.9\"\n"));
     config.kafka.home = machine.path().join("kafka");
     config.paths.cache_dir = machine.path().join("cache");
-    config.java = JavaHome::Path(provided("KAFKA_NODE_TEST_JAVA_17"));
-    let next = Release { kafka: "4.4.0".to_owned(), protocol: None, migration: None };
-    let problems = examine(&config, &config, next).problems;
-    assert!(problems.len() == 1 && problems[0].contains("cannot load own.Policy"), "{problems:#?}");
+    config.java = JavaHome::Path(provided(java));
+    examine(&config, &config, Release { kafka: to.to_owned(), protocol: None, migration: None }).problems
 }
 
 #[test]
