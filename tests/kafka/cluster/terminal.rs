@@ -24,7 +24,7 @@ fn a_cluster_is_awaited_and_watched_and_its_reboot_needs_a_confirmation() {
     let output = wait.wait_with_output().expect("it exits");
     let table = String::from_utf8_lossy(&output.stdout);
     println!("{}\n{table}", remarks.join("\n"));
-    assert!(output.status.success() && table.contains("  healthy\n"), "{}", bed.story(1));
+    assert!(output.status.success() && table.contains("  healthy  2.6.0\n"), "{}", bed.story(1));
 
     let mut watch = bed.command(1);
     let mut watch =
