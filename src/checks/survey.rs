@@ -68,7 +68,7 @@ pub struct HostAccess {
 /// whether a supervisor runs this node.
 pub fn examine(access: &HostAccess, config: &Config, deadline: Deadline) -> Survey {
     let (root, node) = (&access.root, config.this_node());
-    let roles = Role::ALL.into_iter().filter(|role| node.roles.has(*role));
+    let roles = node.roles.iter();
     let services: Vec<_> = roles.map(|role| (role, preflight::begin(root, config, role))).collect();
     let disks = query(access, config, |access, config| {
         let state_dir = config.paths.state_dir.ancestors().find(|ancestor| ancestor.exists());
@@ -235,7 +235,7 @@ pub fn logging(config: &Config, role: Role) -> Option<String> {
 /// Each data directory of this node, and ZooKeeper's transaction log directory if that is separate.
 fn disks(root: &HostRoot, config: &Config) -> Vec<DiskFacts> {
     let (mounts, node_roles) = (mounts(root), config.this_node().roles);
-    let roles = Role::ALL.into_iter().filter(|role| node_roles.has(*role));
+    let roles = node_roles.iter();
     let places = roles.flat_map(|role| data_directories(config, role).into_iter().map(move |place| (role, place)));
     let disk_facts = |(role, (key, path)): (Role, (&'static str, PathBuf))| {
         let owner = fs::metadata(&path).ok().map(|meta| meta.uid());
@@ -275,7 +275,7 @@ pub fn closed_paths(config: &Config, user: &str) -> Vec<ClosedPath> {
         let allowed = if meta.uid() == uid { meta.mode() >> 6 } else { meta.mode() >> 3 | meta.mode() };
         (allowed & needed != needed).then(|| (path.to_owned(), user_name(meta.uid())))
     };
-    let roles = Role::ALL.into_iter().filter(|role| config.this_node().roles.has(*role));
+    let roles = config.this_node().roles.iter();
     let data = roles.flat_map(|role| data_directories(config, role).into_iter().map(move |it| (Some(role), it)));
     let log = data_log_dir(config).filter(|_| config.this_node().roles.zookeeper).map(|it| (Some(Role::ZooKeeper), it));
     let own = [("[paths] state_dir", &config.paths.state_dir), ("[paths] runtime_dir", &config.paths.runtime_dir)];

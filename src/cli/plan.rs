@@ -79,8 +79,7 @@ fn diff(config: Config, json: bool) -> Exit {
             );
         }
     };
-    let stopped: Vec<Role> =
-        Role::ALL.into_iter().filter(|role| roles.has(*role) && !running_roles.contains(role)).collect();
+    let stopped: Vec<Role> = roles.iter().filter(|role| !running_roles.contains(role)).collect();
     if json {
         let differences: Value = found.iter().map(difference_json).collect();
         print(&format!("{:#}", json!({"differences": differences, "not_running": stopped})));

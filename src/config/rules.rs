@@ -169,7 +169,7 @@ fn roles(node: &NodeTable, id: i32, is_external: bool, kraft: bool) -> Result<Ro
         true => Roles { zookeeper: !is_external && !kraft, controller: kraft, kafka: true },
         false => Roles { zookeeper: has(Role::ZooKeeper), controller: has(Role::Controller), kafka: has(Role::Kafka) },
     };
-    if !node.roles.is_empty() && Role::ALL.into_iter().filter(|role| roles.has(*role)).count() != node.roles.len() {
+    if !node.roles.is_empty() && roles.iter().count() != node.roles.len() {
         return refuse("roles", "a role occurs twice, expected each role once");
     }
     if roles.controller && !kraft {

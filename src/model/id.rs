@@ -137,6 +137,11 @@ impl Roles {
         }
     }
 
+    /// The roles in the order of [`Role::ALL`].
+    pub fn iter(self) -> impl Iterator<Item = Role> {
+        Role::ALL.into_iter().filter(move |role| self.has(*role))
+    }
+
     pub fn only(role: Role) -> Roles {
         Roles { zookeeper: role == Role::ZooKeeper, controller: role == Role::Controller, kafka: role == Role::Kafka }
     }

@@ -280,7 +280,7 @@ impl Node {
 
     fn data_directories(&self) -> Vec<PathBuf> {
         let config = &self.plan.config;
-        let roles = Role::ALL.into_iter().filter(|role| config.this_node().roles.has(*role));
+        let roles = config.this_node().roles.iter();
         roles.flat_map(|role| data_directories(config, role)).map(|(_, path)| path).collect()
     }
 

@@ -24,7 +24,7 @@ pub fn check_logins(config: &Config) -> Result<(), String> {
 
 /// Blocks.
 pub fn problems(config: &Config) -> Vec<LoginProblem> {
-    let roles = Role::ALL.into_iter().filter(|role| config.this_node().roles.has(*role));
+    let roles = config.this_node().roles.iter();
     roles.flat_map(|role| of_jvm(config, role)).collect()
 }
 
