@@ -41,7 +41,7 @@ const LIMIT: Duration = Duration::from_secs(2);
 /// Maximum number of bytes read from a small file; `myid` has 2 bytes, `meta.properties` 100.
 const SMALL: u64 = 64 * 1024;
 /// The directory of KRaft's metadata log.
-const METADATA_LOG: &str = "__cluster_metadata-0";
+pub(crate) const METADATA_LOG: &str = "__cluster_metadata-0";
 
 /// Examines this machine for a start of `role`.
 pub fn examine(plan: &Plan, role: Role) -> ServiceFacts {

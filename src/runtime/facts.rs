@@ -6,10 +6,11 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use crate::logs::lock;
 use crate::machine::deadline::Deadline;
 use crate::machine::last_broker::release_of;
 use crate::model::NodeFacts;
@@ -57,10 +58,6 @@ impl Facts {
         // Not a thread of the runtime: the supervisor would wait for it when it exits.
         self.thread = thread::Builder::new().name("facts".to_owned()).spawn(measure).ok();
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -11,13 +11,12 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use crate::checks::is_blank;
+use crate::checks::preflight::METADATA_LOG;
 use crate::config::Config;
 use crate::model::Role;
 use crate::plan::features;
 use crate::plan::properties::parse;
 
-/// What a controller writes into its data directory.
-const METADATA_LOG: &str = "__cluster_metadata-0";
 const META: &str = "meta.properties";
 
 /// Removes the data of this node's controller if it belongs to `cluster`. The caller must make sure that this node's
