@@ -35,7 +35,7 @@ impl Facts {
     }
 
     /// Starts to measure what is unknown or old, unless the last measurement hangs.
-    pub(super) fn refresh(&mut self, jvm: Option<i32>, directories: Vec<PathBuf>) {
+    pub(super) fn refresh(&mut self, jvm: Option<i32>, directories: impl FnOnce() -> Vec<PathBuf>) {
         let new_jvm = jvm.filter(|_| self.current(jvm).kafka_release.is_none());
         let are_disks_due = self.disks_due.is_none_or(Deadline::is_over);
         if (new_jvm.is_none() && !are_disks_due) || self.thread.as_ref().is_some_and(|thread| !thread.is_finished()) {
@@ -44,7 +44,7 @@ impl Facts {
         if are_disks_due {
             self.disks_due = Some(Deadline::after(DISK_INTERVAL));
         }
-        let measured = Arc::clone(&self.measured);
+        let (measured, directories) = (Arc::clone(&self.measured), directories());
         let measure = move || {
             if let Some(release) = new_jvm.and_then(release_of) {
                 let mut measured = lock(&measured);
@@ -74,7 +74,7 @@ mod tests {
         let mut child = Command::new("cat").stdin(Stdio::piped()).stdout(jar).spawn().expect("cat");
         let (jvm, mut facts) = (i32::try_from(child.id()).ok(), Facts::default());
         let mut refresh = |jvm, directory: PathBuf| {
-            facts.refresh(jvm, vec![directory]);
+            facts.refresh(jvm, || vec![directory]);
             facts.thread.take().map(|thread| thread.join().map(|()| facts.current(jvm)).expect("no panic"))
         };
         let down = refresh(None, directory.path().to_owned()).expect("a measurement");

@@ -232,7 +232,7 @@ impl Node {
                 Wakeup::Request(request) => self.answer(request),
                 Wakeup::Time => self.supervisor.handle_timeout(self.reporter.clock.now()),
                 Wakeup::Tick => {
-                    self.facts.refresh(self.main_jvm(), self.data_directories());
+                    self.refresh_facts();
                     self.reporter.update_troubles(self.children.troubles());
                     status_outdated = true;
                 }
@@ -271,17 +271,15 @@ impl Node {
         let own_process = i32::try_from(report.node.supervisor_pid).ok().map(|pid| ("kafka-node".to_owned(), pid));
         let jvms = Role::ALL.into_iter().filter_map(|role| Some((role.to_string(), self.children.pid(role)?)));
         let measured =
-            self.measure.clone().take(own_process.into_iter().chain(jvms).collect(), self.data_directories());
+            self.measure.clone().take(own_process.into_iter().chain(jvms).collect(), own_directories(&self.plan));
         tokio::spawn(async move {
             (report.figures.processes, report.figures.disks) = measured.await;
             let _ = answer.send(report);
         });
     }
 
-    fn data_directories(&self) -> Vec<PathBuf> {
-        let config = &self.plan.config;
-        let roles = config.this_node().roles.iter();
-        roles.flat_map(|role| data_directories(config, role)).map(|(_, path)| path).collect()
+    fn refresh_facts(&mut self) {
+        self.facts.refresh(self.main_jvm(), || own_directories(&self.plan));
     }
 
     /// The process of the broker, or of the quorum member on a node without a broker.
@@ -430,7 +428,7 @@ impl Node {
                 };
                 self.reporter.announce(&notice, steps);
                 // A broker that has just become ready must not wait for the next tick to publish its release.
-                self.facts.refresh(self.main_jvm(), self.data_directories());
+                self.refresh_facts();
                 self.wall(&notice);
             }
             Action::Reboot => {
@@ -504,4 +502,9 @@ async fn until(due: Option<Instant>) {
 
 fn since_epoch() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// The data directories of all roles of this node.
+fn own_directories(Plan { config, .. }: &Plan) -> Vec<PathBuf> {
+    config.this_node().roles.iter().flat_map(|role| data_directories(config, role)).map(|(_, path)| path).collect()
 }
