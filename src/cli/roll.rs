@@ -13,6 +13,7 @@ use crate::cluster::safety::verdict::order;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
+use crate::machine::host::{HostRoot, facts};
 use crate::model::{NodeName, RollVerb, Span};
 use crate::report::progress::WorkProgress;
 use crate::supervisor::SAFETY_LIMIT;
@@ -22,6 +23,7 @@ use super::Exit;
 use super::common::{confirm, fail, is_interactive, now, print, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
 use super::reset::{ResetArgs, reset};
+use super::run::check_restart;
 
 /// Arguments of `kafka-node roll`.
 #[derive(Clone, Debug, Args)]
@@ -133,7 +135,8 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
     }
     obstacles.extend(in_upgrade(config, store).await);
     if verb != RollVerb::Reload {
-        obstacles.extend(config.origin.config().ok().and_then(|next| super::run::check_restart(&next).err()));
+        let check = |next: Config| check_restart(&next, facts(&next, &HostRoot::machine()).ok().as_ref()).err();
+        obstacles.extend(config.origin.config().ok().and_then(check));
     }
     if !obstacles.is_empty() {
         return fail(Exit::No, &format!("cannot start the rolling restart:\n  {}", obstacles.join("\n  ")));

@@ -136,8 +136,9 @@ fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> Successor
         runtime::successor_runs()?;
         let config = last_broker::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string())?;
         config.require_secrets()?;
+        let facts = host::facts(&config, &host::HostRoot::machine());
         if matches!(before, Before::RollStep(RollVerb::Restart | RollVerb::Reboot)) {
-            check_restart(&config)?;
+            check_restart(&config, facts.as_ref().ok())?;
         }
         if before != Before::Reload {
             next_start::check_key_stores(&config)?;
@@ -146,7 +147,7 @@ fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> Successor
         if preflight::changed_voters(&config, config.quorum()).is_some() {
             return Err(TOO_MANY_VOTERS.to_owned());
         }
-        host::facts(&config, &host::HostRoot::machine()).map_err(|error| error.to_string())?;
+        facts.map_err(|error| error.to_string())?;
         // The next supervisor would not find the running JVMs, and they hang when no process reads their output.
         let in_use = state_dir.clone().map_or_else(|| tagged_state_dirs(&source.tag()), |own| vec![own]);
         if !in_use.is_empty() && !in_use.contains(&config.paths.state_dir) {
@@ -159,11 +160,11 @@ fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> Successor
 }
 
 /// Fails with the reason if a rolling restart must not apply `config`, which is that of the files, to this node.
-pub(super) fn check_restart(config: &Config) -> Result<(), String> {
+pub(super) fn check_restart(config: &Config, facts: Option<&plan::HostFacts>) -> Result<(), String> {
     let running = started::running(config);
     config.check_rolling(&running)?;
-    let zookeeper = host::facts(config, &host::HostRoot::machine()).ok().and_then(|facts| facts.kafka.zookeeper);
-    zookeeper.map_or(Ok(()), |version| config.check_added_server(&running, &version))?;
+    let zookeeper = facts.and_then(|facts| facts.kafka.zookeeper.as_deref());
+    zookeeper.map_or(Ok(()), |version| config.check_added_server(&running, version))?;
     let lost = removed_directories::finding(config, started::last_log_dirs(config));
     lost.map_or(Ok(()), |finding| Err(format!("{}: {}; {}", finding.code, finding.text, finding.remedy)))
 }
