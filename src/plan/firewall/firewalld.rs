@@ -81,11 +81,9 @@ impl Zone {
         (!ports.is_empty()).then(|| format!("zone {}: TCP {ports} is open only to some addresses: {rules}", self.name))
     }
 
-    /// The nodes to which a port cannot be opened, because their addresses do not resolve.
-    pub fn unresolved(&self, config: &Config) -> Vec<String> {
-        let has_rules = needed(config).iter().any(|(service, port)| self.is_for_nodes(&self.permanent, service, *port));
-        let nodes = self.nodes.iter().filter(|(_, addresses)| has_rules && addresses.is_empty());
-        nodes.map(|(name, _)| name.to_string()).collect()
+    /// Whether a port gets a rule for each node.
+    pub(super) fn needs_addresses(&self, config: &Config) -> bool {
+        needed(config).iter().any(|(service, port)| self.is_for_nodes(&self.permanent, service, *port))
     }
 
     /// Whether `port` gets a rule for each node. Clients may be using a port that is open now, even if not permanently.

@@ -56,10 +56,12 @@ impl Firewall {
 
     /// The nodes to which a port cannot be opened, because their addresses do not resolve.
     pub fn unresolved(&self, config: &Config) -> Vec<String> {
-        match self {
-            Firewall::Firewalld(zone) => zone.unresolved(config),
-            Firewall::Ufw(ufw) => ufw.unresolved(config),
-        }
+        let (nodes, are_needed) = match self {
+            Firewall::Firewalld(zone) => (&zone.nodes, zone.needs_addresses(config)),
+            Firewall::Ufw(ufw) => (&ufw.nodes, ufw.needs_addresses(config)),
+        };
+        let unresolved = nodes.iter().filter(|(_, addresses)| are_needed && addresses.is_empty());
+        unresolved.map(|(name, _)| name.to_string()).collect()
     }
 }
 

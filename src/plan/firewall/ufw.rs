@@ -12,7 +12,7 @@ use super::{KAFKA, OtherNodes, contains, listed, needed, words};
 pub struct Ufw {
     allows_by_default: bool,
     rules: Vec<Rule>,
-    nodes: OtherNodes,
+    pub(super) nodes: OtherNodes,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,11 +76,10 @@ impl Ufw {
         (!ports.is_empty()).then(|| format!("TCP {} is not open to all clients and nodes: {rules}", listed(&ports)))
     }
 
-    pub(super) fn unresolved(&self, config: &Config) -> Vec<String> {
+    /// Whether a port gets a rule for each node.
+    pub(super) fn needs_addresses(&self, config: &Config) -> bool {
         let is_open = |port| self.allows_by_default || self.of_port(port).any(|it| it.allows && it.source.is_none());
-        let needs_rules = needed(config).into_iter().any(|(service, port)| service != KAFKA && !is_open(port));
-        let nodes = self.nodes.iter().filter(|(_, addresses)| needs_rules && addresses.is_empty());
-        nodes.map(|(name, _)| name.to_string()).collect()
+        needed(config).into_iter().any(|(service, port)| service != KAFKA && !is_open(port))
     }
 
     fn addresses(&self) -> BTreeSet<IpAddr> {
