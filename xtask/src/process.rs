@@ -252,10 +252,15 @@ fn live_descendants() -> Vec<Stat> {
     descendants(std::process::id()).into_iter().filter(|stat| stat.state != 'Z').collect()
 }
 
-/// Waits until all descendants of this task have ended by themselves, or the timeout is over.
+/// Waits until all descendants of this task have exited, or the timeout is over.
 pub fn wait_for_descendants() {
+    wait_while(|| !live_descendants().is_empty());
+}
+
+/// Polls until the timeout. Ctrl-C does not end this wait, because it is part of the cleanup.
+fn wait_while(is_running: impl Fn() -> bool) {
     let limit = Instant::now() + TIMEOUT;
-    while !live_descendants().is_empty() && Instant::now() < limit {
+    while is_running() && Instant::now() < limit {
         std::thread::sleep(POLL);
     }
 }
@@ -281,10 +286,7 @@ pub fn stop_all(identities: &[ProcessId]) {
         for identity in identities {
             identity.signal(signal);
         }
-        let limit = Instant::now() + TIMEOUT;
-        while identities.iter().any(|identity| identity.alive()) && Instant::now() < limit {
-            std::thread::sleep(POLL);
-        }
+        wait_while(|| identities.iter().any(|identity| identity.alive()));
     }
 }
 
