@@ -4,7 +4,7 @@ argument_specs:
     short_description: Installs, configures and starts a Kafka cluster under kafka-node
     options:
       kafka_node_id:
-        description: For each host, the id of its [[node]]. Never change it.
+        description: For each host, the id of its [[node]]. A service does not start on data that has another id.
         type: int
         required: true
       kafka_node_entry:
