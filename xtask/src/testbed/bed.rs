@@ -195,7 +195,8 @@ impl<'a> Bed<'a> {
         self.dir.join("share")
     }
 
-    /// The root file system that all nodes share read-only. Its name changes with the list of its packages.
+    /// The root file system that all nodes share read-only. Its name has the number of its packages, so a new
+    /// package makes a new root.
     pub fn root(&self) -> PathBuf {
         let packages = super::install::INCLUDE.split(',').count();
         self.task.cache.join(format!("testbed/roots/{}-{packages}", name(&self.settings.root)))
