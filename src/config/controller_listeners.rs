@@ -55,7 +55,7 @@ impl ControllerListener {
     }
 
     /// The name of a property that applies only to this listener.
-    fn key(&self, key: &str) -> String {
+    pub(super) fn key(&self, key: &str) -> String {
         format!("listener.name.{}.{key}", self.name.to_ascii_lowercase())
     }
 

@@ -87,7 +87,7 @@ pub fn changes_controllers<'a>(key: &str, value: &str, of_brokers: impl Iterator
 }
 
 /// Kafka's name for a client on a listener without TLS and SASL.
-const ANONYMOUS: &str = "User:ANONYMOUS";
+pub(super) const ANONYMOUS: &str = "User:ANONYMOUS";
 
 /// Gives brokers the permission that they need to register if the controllers have an authorizer.
 pub(super) fn authorize_brokers(properties: &mut Vec<Property>) {

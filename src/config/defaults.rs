@@ -115,10 +115,10 @@ Your properties override kafka-node's defaults, except for these. A different va
 | `zookeeper.connect` | `[zookeeper] connect`, or the `[[node]]`s |
 | `log.dir`, `log.dirs` | `[kafka] log_dirs` |
 | `port`, `advertised.port`, `host.name`, `advertised.host.name` | `port`, `bind`, `advertised` |
-| `controller.quorum.voters`, `controller.listener.names` | the `[[node]]`s and `[controller]` |
-| `controller.quorum.bootstrap.servers`, `zookeeper.*` | not allowed with KRaft |
+| `controller.quorum.voters`, `controller.quorum.bootstrap.servers`, `controller.listener.names` | the `[[node]]`s and `[controller]` |
+| `zookeeper.*`, `controller.quorum.auto.join.enable` | not allowed with KRaft, the second in a dynamic quorum |
 | a controller's `listeners`, `advertised.listeners`, `log.dir`, `log.dirs`, `metadata.log.dir` | `[controller] port`, `bind`, `data_dir` |
 
 Controllers also get the `[kafka.properties]` about topics, permissions and quotas, unless `[controller.properties]`
-overrides them. `kafka-node plan` shows all properties.
+overrides them. A combined JVM gets both tables. `kafka-node plan` shows all properties.
 ";

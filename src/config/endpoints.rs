@@ -312,6 +312,12 @@ impl Config {
         self.nodes_with(Role::Controller).map(voter).collect::<Vec<_>>().join(",")
     }
 
+    /// `controller.quorum.bootstrap.servers`: every controller; the same on all nodes.
+    pub fn bootstrap_controllers(&self) -> String {
+        let server = |node: &Node| format!("{}:{}", node.address, self.controller.port);
+        self.nodes_with(Role::Controller).map(server).collect::<Vec<_>>().join(",")
+    }
+
     /// The value of `server.N` for a ZooKeeper server of the `[[node]]`s.
     pub fn server_line(&self, member: &Node) -> String {
         let (peer, election) = (self.zookeeper.peer_port, self.zookeeper.election_port);

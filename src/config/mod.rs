@@ -7,6 +7,7 @@
 //!
 //! Absent on purpose: anything measured on the machine (`plan`, `machine`), and the exit code (`cli`).
 
+mod combined;
 mod controller_listeners;
 mod controller_properties;
 mod defaults;
@@ -33,6 +34,7 @@ mod secret_files;
 mod valid;
 mod zookeeper_ports;
 
+pub(crate) use combined::METADATA_DIR;
 pub(crate) use controller_listeners::CONTROLLER_MECHANISM;
 pub use controller_listeners::ControllerListener;
 pub(crate) use controller_properties::{changes_controllers, is_shared};
@@ -60,7 +62,8 @@ pub use secret_files::{SecretFile, Secrets};
 pub(crate) use valid::{CONTROLLERS, pairs};
 pub use valid::{
     Config, ConfigWarning, ControllerConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice, JvmOption, KafkaClient,
-    KafkaConfig, LogConfig, Node, Paths, Property, RebootConfig, StopConfig, WatchdogConfig, ZooKeeperConfig,
+    KafkaConfig, LogConfig, Node, Paths, Property, QuorumKind, RebootConfig, StopConfig, WatchdogConfig,
+    ZooKeeperConfig,
 };
 
 use file::{File, Files};

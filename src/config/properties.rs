@@ -14,17 +14,17 @@ use super::controller_listeners::is_inherited;
 use super::controller_properties::{authorize_brokers, is_shared};
 use super::endpoints::{CLIENT_LISTENER, Endpoint, Listener, has_plaintext_at, listeners};
 use super::file::{ConfigError, Files};
-use super::loopback;
 use super::passwords::names_password;
-use super::valid::{Config, Node, NodeTable, Property};
+use super::valid::{Config, Node, NodeTable, Property, QuorumKind};
 use super::zookeeper_ports::is_loopback;
+use super::{combined, loopback};
 
 /// Sets the properties and listeners of each node; `written` are the `[[node]]`s as the files have them.
 pub(super) fn each_node(files: &Files<'_>, config: &mut Config, written: &[NodeTable]) -> Result<(), ConfigError> {
     for (index, table) in written.iter().enumerate() {
         let mut node = config.nodes[index].clone();
         let by_keys = KeyListener::of(config, &node, table);
-        if node.roles.member() {
+        if node.roles.member() && !node.is_combined() {
             node.member_properties =
                 service_properties(files, config, (index, &node), config.quorum(), &table.properties, &by_keys)?;
         }
@@ -33,6 +33,9 @@ pub(super) fn each_node(files: &Files<'_>, config: &mut Config, written: &[NodeT
                 service_properties(files, config, (index, &node), Role::Kafka, &table.properties, &by_keys)?;
             node.listeners = broker_listeners(files, config, (index, &node), &by_keys)?;
             loopback::add_properties(&mut node);
+        }
+        if node.is_combined() {
+            combined::share_properties(config, &mut node);
         }
         config.nodes[index] = node;
     }
@@ -105,6 +108,9 @@ fn service_properties(
     let of_node = of_node.iter().map(|property| (vec!["node", &index, "properties", &property.key], property));
     let inherited = of_node.clone().filter(|(_, property)| inherits(&property.key));
     let (shared, of_node) = (shared.chain(inherited), of_node.filter(|_| role == Role::Kafka));
+    let of_controller = config.controller.properties.iter().filter(|_| node.is_combined());
+    let shared =
+        shared.chain(of_controller.map(|property| (vec!["controller", "properties", &property.key], property)));
     // If a key occurs twice, the later value wins.
     let all: BTreeMap<&str, _> =
         shared.chain(common).chain(of_node).map(|(path, property)| (property.key.as_str(), (path, property))).collect();
@@ -114,6 +120,7 @@ fn service_properties(
         let reserved = match role {
             Role::ZooKeeper => on_zookeeper(config, node, key, value.trim()),
             Role::Controller => on_controller(config, node, key),
+            Role::Kafka if path[0] == "controller" && key.ends_with("listeners") => on_controller(config, node, key),
             Role::Kafka => on_kafka(config, node, by_keys, key),
         };
         match reserved {
@@ -131,7 +138,11 @@ fn service_properties(
                 warnings.push(files.warning(&[&path], text));
             }
             Some(reserved) => {
-                let table = if path[0] == "node" { "[[node]] properties" } else { &format!("[{role}.properties]") };
+                let table = if path[0] == "node" {
+                    "[[node]] properties"
+                } else {
+                    &format!("[{}.properties]", if node.is_combined() { path[0] } else { role.as_str() })
+                };
                 let what = format!(
                     "{table} \"{key}\" conflicts with the settings that kafka-node generates: {}",
                     reserved.advice
@@ -252,14 +263,20 @@ fn ignored(same_values: Option<&str>, advice: &'static str) -> Option<Reserved> 
 
 /// Properties that kafka-node decides for both controllers and brokers in a KRaft cluster.
 fn on_kraft(config: &Config, key: &str) -> Option<Reserved> {
+    let is_dynamic = config.controller.quorum == QuorumKind::Dynamic;
     match key {
         "controller.quorum.voters" => reserved(
             [config.voters()],
             "remove this property, because kafka-node takes the voters from the [[node]]s with the role \"controller\"",
         ),
         "controller.quorum.bootstrap.servers" => reserved(
-            [],
-            "remove this property, because kafka-node takes the voters from the [[node]]s with the role \"controller\"",
+            is_dynamic.then(|| config.bootstrap_controllers()),
+            "remove this property, because kafka-node takes the controllers from the [[node]]s; for a dynamic quorum, set [controller] quorum",
+        ),
+        // With it, Kafka adds a removed voter again, and replaces a voter without checking the others.
+        "controller.quorum.auto.join.enable" if is_dynamic => reserved(
+            ["false".to_owned()],
+            "remove this property, because kafka-node replaces a voter that has a new disk",
         ),
         "controller.listener.names" => {
             reserved([config.controller.listener_names()], "set [controller] listener instead")
@@ -286,7 +303,10 @@ fn on_controller(config: &Config, node: &Node, key: &str) -> Option<Reserved> {
 fn on_kafka(config: &Config, node: &Node, by_keys: &KeyListener, key: &str) -> Option<Reserved> {
     if config.uses_controllers() {
         let of_kraft = match key {
-            "process.roles" => reserved(["broker".to_owned()], "set the roles of the [[node]] instead"),
+            "process.roles" => reserved(
+                [if node.is_combined() { "broker,controller" } else { "broker" }.to_owned()],
+                "set the roles of the [[node]] instead, and for both in one JVM [controller] combined",
+            ),
             "node.id" => reserved([node.broker.to_string()], "set the id or broker_id of the [[node]] instead"),
             _ => on_kraft(config, key),
         };

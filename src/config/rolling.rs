@@ -16,6 +16,7 @@ impl Config {
     /// Fails with the reason and what to do, if nodes that run like this one could not work with nodes that were
     /// restarted with this configuration.
     pub fn check_rolling(&self, running: &Running) -> Result<(), String> {
+        self.check_jvms(running)?;
         if self.nodes.len() == 1 {
             return Ok(());
         }
@@ -178,7 +179,8 @@ fn controllers(old: &Config, new: &Config, running: &Running) -> Option<String> 
     let opens = |by: &Config, used: &Config| {
         by.controller.listeners().any(|listener| listener == (&used.controller.listener, used.controller.port))
     };
-    let is_possible = opens(new, old) && (running.jvm(Role::Controller).is_none() || opens(old, new));
+    let is_possible = opens(new, old)
+        && (running.jvm(old.this_node().jvm_with(Role::Controller).name()).is_none() || opens(old, new));
     let used = |config: &Config| format!("{} on port {}", config.controller.listener, config.controller.port);
     (!is_possible).then(|| {
         format!(

@@ -10,8 +10,10 @@ use crate::model::{BrokerId, HeapOption, MyId, NodeName, Role, Roles, Span};
 use super::endpoints::{Endpoint, Server};
 use super::file::{ConfigError, Files};
 use super::kind::ClusterKind;
-use super::valid::{CONTROLLERS, Config, Gate, Heap, JavaHome, JvmOption, Node, NodeTable, Property, Tables};
-use super::{controller_listeners, ports, properties};
+use super::valid::{
+    CONTROLLERS, Config, Gate, Heap, JavaHome, JvmOption, Node, NodeTable, Property, QuorumKind, Tables,
+};
+use super::{combined, controller_listeners, ports, properties};
 
 /// The time that the safety check and the broker's stop have in a shutdown of the machine. systemd forces the shutdown
 /// after 30 minutes, and the quorum member must stop before that.
@@ -63,6 +65,8 @@ pub(super) fn validate(files: &Files<'_>, mut tables: Tables, this: usize) -> Re
     ensemble(files, &mut config)?;
     times(files, &config)?;
     properties::each_node(files, &mut config, &tables.node)?;
+    replace_placeholders(&mut config);
+    combined::validate(files, &mut config)?;
     controller_listeners::validate(files, &config)?;
     ports::validate(files, &mut config)?;
     environment(files, "zookeeper", &mut config.zookeeper.environment)?;
@@ -72,7 +76,6 @@ pub(super) fn validate(files: &Files<'_>, mut tables: Tables, this: usize) -> Re
     jvm_options(files, "controller", config.controller.heap, &mut config.controller.jvm_options)?;
     jvm_options(files, "kafka", config.kafka.heap, &mut config.kafka.jvm_options)?;
     fill_templates(files, &mut config);
-    replace_placeholders(&mut config);
     directories(files, &mut config)?;
     add_warnings(files, &mut config);
     config.warnings.extend(super::secret_files::mistaken_references(&config));
@@ -91,6 +94,12 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
         let what = "[cluster] id is only for KRaft clusters, but [zookeeper] connect is set too: remove the one that does not apply to this cluster";
         return Err(files.refuse(&[&["zookeeper", "connect"]], what));
     }
+    let of_kraft =
+        [("combined", tables.controller.combined), ("quorum", tables.controller.quorum == QuorumKind::Dynamic)];
+    if let Some((key, _)) = of_kraft.into_iter().find(|(_, is_set)| *is_set && !kraft) {
+        let what = format!("[controller] {key} needs a [cluster] id: for a new cluster, kafka-node setup offers one");
+        return Err(files.refuse(&[&["controller", key]], &what));
+    }
     let mut taken = BTreeSet::new();
     let mut nodes = Vec::new();
     for (index, node) in tables.node.iter().enumerate() {
@@ -105,7 +114,9 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
         let roles = roles(node, id, is_external, kraft).map_err(|(key, what)| refuse(key, &what))?;
         let my_id = member_id(id).filter(|_| roles.zookeeper);
         let broker = node.broker_id.unwrap_or(id);
-        let controller = node.controller_id.unwrap_or(CONTROLLERS.saturating_add(id));
+        let is_combined = tables.controller.combined && roles == Roles::COMBINED;
+        let controller =
+            node.controller_id.unwrap_or(if is_combined { broker } else { CONTROLLERS.saturating_add(id) });
         let address = node.address.as_ref().unwrap_or(name);
         let unique_values = [
             ("nodes", "name", Some(name.to_lowercase())),
@@ -143,10 +154,11 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
         });
     }
     let is_controllers = |id: i32| nodes.iter().any(|node| node.roles.controller && node.controller == id);
-    if let Some(index) = nodes.iter().position(|node| node.roles.kafka && is_controllers(node.broker.0)) {
+    let is_apart = |node: &Node| node.roles.kafka && !(tables.controller.combined && node.is_combined());
+    if let Some(index) = nodes.iter().position(|node| is_apart(node) && is_controllers(node.broker.0)) {
         let node = &nodes[index];
         let what = format!(
-            "the broker of {} and a controller both have the id {} (controller_id is {CONTROLLERS} plus id by default): set broker_id or controller_id in a [[node]], so that each broker and each controller has an id of its own",
+            "the broker of {} and a controller both have the id {} (controller_id is {CONTROLLERS} plus id by default): set broker_id or controller_id in a [[node]], so that each broker and each controller has an id of its own; for one JVM with both roles, set [controller] combined = true",
             node.name, node.broker
         );
         return Err(files.refuse(&[&["node", &index.to_string()]], &what));
@@ -173,7 +185,7 @@ fn roles(node: &NodeTable, id: i32, is_external: bool, kraft: bool) -> Result<Ro
         return refuse("roles", "a role occurs twice, expected each role once");
     }
     if roles.controller && !kraft {
-        let what = "the role \"controller\" is only for KRaft clusters: with ZooKeeper, remove the role; for a new KRaft cluster, set [cluster] id (kafka-storage.sh random-uuid creates one)";
+        let what = "the role \"controller\" is only for KRaft clusters: with ZooKeeper, remove the role; for a new KRaft cluster, set [cluster] id (kafka-node setup offers one)";
         return refuse("roles", what);
     }
     if roles.zookeeper && kraft {
@@ -392,6 +404,7 @@ fn directories(files: &Files<'_>, config: &mut Config) -> Checked {
         Role::Controller => (["controller", "data_dir"], &config.controller.data_dir),
         Role::ZooKeeper | Role::Kafka => (["zookeeper", "data_dir"], &config.zookeeper.data_dir),
     }];
+    data.retain(|_| !config.this_node().is_combined());
     data.extend(kafka.log_dirs.iter().map(|dir| (["kafka", "log_dirs"], dir)));
     for (index, (key, dir)) in data.iter().enumerate() {
         let nested = |(_, other): &&([&str; 2], &PathBuf)| dir.starts_with(other) || other.starts_with(dir);

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{BrokerId, Role};
 
+use super::combined;
 use super::controller_listeners::ControllerListener;
 use super::endpoints::{self, Endpoint, Ensemble, Listener, Server};
 use super::loopback::{self, LOGIN_KEY};
@@ -96,7 +97,9 @@ impl Config {
 
     fn follow_broker(&mut self, broker: &StartedWith) {
         let (properties, configured) = (broker.properties(), self.this_node().clone());
-        let Some(listeners) = listeners(&properties, &configured, &self.kafka.client) else { return };
+        let is_combined = value(&properties, "process.roles").is_some_and(combined::has_both_roles);
+        let of_broker = without_controller_listeners(&properties);
+        let Some(listeners) = listeners(&of_broker, &configured, &self.kafka.client) else { return };
         for (index, other) in self.nodes.iter_mut().enumerate() {
             if index != self.this && other.roles.kafka {
                 other.listeners = listeners.iter().map(|own| like(own, &configured, other)).collect();
@@ -116,6 +119,10 @@ impl Config {
         let node = &mut self.nodes[self.this];
         node.broker = id.map_or(node.broker, BrokerId);
         (node.roles.kafka, node.listeners, node.properties) = (true, listeners, properties);
+        if is_combined {
+            self.follow_controller(broker);
+            self.controller.data_dir = combined::metadata_dir(&self.kafka.properties, &self.kafka.log_dirs);
+        }
     }
 
     /// Takes the servers from the broker's `zookeeper.connect`.
@@ -195,7 +202,11 @@ impl Config {
         }
         self.follow_voters(&properties);
         let map = value(&properties, MAP).unwrap_or_default();
-        let listener = |index| endpoints::parse_listener(value(&properties, "listeners")?.split(',').nth(index)?);
+        let listener = |index| {
+            let name = value(&properties, CONTROLLER_NAMES)?.split(',').nth(index)?;
+            let mut all = value(&properties, "listeners")?.split(',').filter_map(endpoints::parse_listener);
+            all.find(|(found, _)| found == name)
+        };
         if let Some((_, at)) = listener(0).filter(|(_, at)| *at != self.controller_bind(at.port)) {
             self.controller.bind = Some(at.host);
         }
@@ -218,8 +229,10 @@ impl Config {
             let is_voter = |node: &&mut Node| node.roles.controller && id.parse() == Ok(node.controller);
             self.nodes.iter_mut().filter(is_voter).for_each(|node| node.address.clone_from(&at.host));
         }
+        let servers = value(properties, "controller.quorum.bootstrap.servers").unwrap_or_default();
+        self.controller.port = servers.split(',').find_map(Endpoint::parse).map_or(self.controller.port, |at| at.port);
         self.ensemble.servers.iter_mut().for_each(|server| server.at.port = self.controller.port);
-        let name = value(properties, "controller.listener.names").and_then(|names| names.split(',').next());
+        let name = value(properties, CONTROLLER_NAMES).and_then(|names| names.split(',').next());
         let listener = name.zip(value(properties, MAP)).and_then(|(name, map)| ControllerListener::in_map(map, name));
         if let Some(listener) = listener {
             self.controller.listener = listener;
@@ -228,6 +241,18 @@ impl Config {
 }
 
 const MAP: &str = "listener.security.protocol.map";
+const CONTROLLER_NAMES: &str = "controller.listener.names";
+
+/// The properties of a JVM, with only the broker's listeners.
+fn without_controller_listeners(properties: &[Property]) -> Vec<Property> {
+    let names = value(properties, CONTROLLER_NAMES).unwrap_or_default();
+    let is_brokers = |listener: &&str| !names.split(',').any(|name| listener.split("://").next() == Some(name));
+    let mut properties = properties.to_vec();
+    for list in properties.iter_mut().filter(|it| ["listeners", "advertised.listeners"].contains(&it.key.as_str())) {
+        list.value = list.value.split(',').filter(is_brokers).collect::<Vec<_>>().join(",");
+    }
+    properties
+}
 
 /// The listeners of a running broker. kafka-node uses the one that `client` selects, if the broker has it.
 fn listeners(properties: &[Property], configured: &Node, client: &KafkaClient) -> Option<Vec<Listener>> {

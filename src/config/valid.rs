@@ -156,7 +156,7 @@ pub struct Node {
     /// `id` if the node has a ZooKeeper server; else 0.
     pub my_id: MyId,
     /// The `node.id` of its controller: `controller_id`, else `id` plus [`CONTROLLERS`], because controllers and
-    /// brokers must have different ids.
+    /// brokers must have different ids. On a combined node it is the broker's id.
     pub controller: i32,
     /// The node has a quorum member with a vote, so not an observer.
     pub votes: bool,
@@ -166,13 +166,29 @@ pub struct Node {
     pub listeners: Vec<Listener>,
     /// The operator's properties for its broker: its own `properties` merged over `[kafka.properties]`, sorted by key.
     pub properties: Vec<Property>,
-    /// The operator's properties for its quorum member: `[zookeeper.properties]` or `[controller.properties]`.
+    /// The operator's properties for its quorum member: `[zookeeper.properties]` or `[controller.properties]`. On a
+    /// combined node they equal `properties`.
     pub member_properties: Vec<Property>,
     /// The keys of other tables that its `[[node]]` overrides, such as `kafka.heap`.
     pub(super) own_keys: Vec<String>,
 }
 
 impl Node {
+    /// Whether its broker and its controller share one JVM. Two JVMs never have the same id.
+    pub fn is_combined(&self) -> bool {
+        self.roles.controller && self.roles.kafka && self.controller == self.broker.0
+    }
+
+    /// The roles of the JVM that has `role`.
+    pub fn jvm_with(&self, role: Role) -> Roles {
+        if self.is_combined() && role != Role::ZooKeeper { Roles::COMBINED } else { Roles::only(role) }
+    }
+
+    /// The role after which each of its JVMs is named, in start order.
+    pub fn jvms(&self) -> impl Iterator<Item = Role> {
+        self.roles.iter().filter(|role| self.jvm_with(*role).name() == *role)
+    }
+
     /// Whether its `[[node]]` overrides this key of the table of `role`.
     pub fn overrides(&self, role: Role, key: &str) -> bool {
         self.own_keys.contains(&format!("{role}.{key}"))
@@ -269,6 +285,10 @@ pub struct ZooKeeperConfig {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ControllerConfig {
+    /// [`Node::is_combined`] has the result for each node.
+    pub(super) combined: bool,
+    #[serde(deserialize_with = "notation::word")]
+    pub quorum: QuorumKind,
     /// [`Config::controller_bind`] has the host.
     #[serde(deserialize_with = "notation::bind")]
     pub(super) bind: Option<String>,
@@ -280,6 +300,7 @@ pub struct ControllerConfig {
     pub(super) second_port: u16,
     #[serde(deserialize_with = "notation::second_listener")]
     pub(super) second_listener: Option<ControllerListener>,
+    /// On a combined node: the broker's directory that has the metadata log.
     #[serde(deserialize_with = "notation::path")]
     pub data_dir: PathBuf,
     #[serde(deserialize_with = "notation::heap")]
@@ -296,6 +317,16 @@ pub struct ControllerConfig {
     /// `[controller.properties]` as written. `Node::member_properties` has the values for each node.
     #[serde(default, deserialize_with = "notation::properties")]
     pub(super) properties: Vec<Property>,
+}
+
+/// `[controller] quorum`: how a node finds the controllers. Only DescribeQuorum tells what the running quorum is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum QuorumKind {
+    /// The voters are in the properties of each node.
+    Static,
+    /// The voters are in the metadata log, each as a node id and a directory id.
+    Dynamic,
 }
 
 /// `[kafka]`. Listeners and properties are different for each node, see [`Node`].
@@ -480,7 +511,7 @@ impl ConfigWarning {
 impl Config {
     /// The heap and the operator's options of this service's JVM.
     pub fn jvm(&self, role: Role) -> (Heap, &[JvmOption]) {
-        match role {
+        match self.this_node().jvm_with(role).name() {
             Role::ZooKeeper => (self.zookeeper.heap, &self.zookeeper.jvm_options),
             Role::Controller => (self.controller.heap, &self.controller.jvm_options),
             Role::Kafka => (self.kafka.heap, &self.kafka.jvm_options),
@@ -494,7 +525,7 @@ impl Config {
 
     /// The operator's own log4j file for this service; `None` if not set.
     pub fn log4j(&self, role: Role) -> Option<&PathBuf> {
-        match role {
+        match self.this_node().jvm_with(role).name() {
             Role::ZooKeeper => self.zookeeper.log4j.as_ref(),
             Role::Controller => self.controller.log4j.as_ref(),
             Role::Kafka => self.kafka.log4j.as_ref(),

@@ -28,19 +28,21 @@ use super::{RunFile, RunRecord, find_process};
 const BROKERS: &str = "brokers";
 
 /// The properties that `config::running` and `config::rolling` read, except for logins.
-const RECORDED: [&str; 23] = [
+const RECORDED: [&str; 25] = [
     "advertised.listeners",
     "broker.id",
     "client.portUnification",
     "clientPort",
     "clientPortAddress",
     "controller.listener.names",
+    "controller.quorum.bootstrap.servers",
     "controller.quorum.voters",
     "dataDir",
     "inter.broker.listener.name",
     "listener.security.protocol.map",
     "listeners",
     "log.dirs",
+    "metadata.log.dir",
     "node.id",
     "peerType",
     "portUnification",

@@ -128,6 +128,8 @@ pub struct Roles {
 
 impl Roles {
     pub const BOTH: Roles = Roles { zookeeper: true, controller: false, kafka: true };
+    /// A broker and a controller in one JVM.
+    pub const COMBINED: Roles = Roles { zookeeper: false, controller: true, kafka: true };
 
     pub fn has(self, role: Role) -> bool {
         match role {

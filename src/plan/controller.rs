@@ -8,7 +8,9 @@
 
 use std::path::Path;
 
-use crate::config::{CONTROLLER_MECHANISM, CONTROLLERS, Config, ControllerListener, DEFAULT_PROTOCOLS, Node};
+use crate::config::{
+    CONTROLLER_MECHANISM, CONTROLLERS, Config, ControllerListener, DEFAULT_PROTOCOLS, Node, QuorumKind,
+};
 use crate::model::{GIB, Role, Version};
 
 use super::properties::{Properties, escape_value};
@@ -52,10 +54,7 @@ pub(super) fn properties(
         "the smaller of 3 and the number of brokers ({brokers}), for topics created without a replication factor: the controller applies this default"
     );
     file.set_default("default.replication.factor", brokers.clamp(1, 3).to_string(), replication_reason);
-    if broker_heap.is_some_and(|heap| heap <= SMALL_HEAP) {
-        let why = "instead of the default 9000, because brokers with a heap of at most 2 GB have short pauses: the partitions of a failed machine get new leaders only after this timeout; in Kafka 4 a restarted broker must also wait for this timeout before it can register";
-        file.set_default("broker.session.timeout.ms", "5000", why);
-    }
+    session_timeout(&mut file, broker_heap);
     if let Some(zookeeper) = zookeeper {
         migration(&mut file);
         let why = "the controllers copy the metadata from this ZooKeeper ensemble, and write each change back to it until the migration to KRaft ends. This node's own ZooKeeper server is listed several times, so that the controller usually connects to it";
@@ -71,17 +70,41 @@ pub(super) fn properties(
 }
 
 fn listeners(file: &mut Properties, config: &Config, release: Option<&str>) {
+    let (bound, advertised) = endpoints(config, release);
+    let is_address = config.controller_bind(config.controller.port).host == config.this_node().address;
+    let host = if is_address { "this node's address" } else { "[controller] bind" };
+    let why = format!("{host} with [controller] port; only brokers and other controllers connect to this listener");
+    file.own("listeners", bound, why);
+    if let Some(advertised) = advertised {
+        file.own("advertised.listeners", advertised, "this node's address, as in controller.quorum.voters");
+    }
+}
+
+/// The controller's part of `listeners`, and of `advertised.listeners` if it needs one.
+fn endpoints(config: &Config, release: Option<&str>) -> (String, Option<String>) {
     let at = |host: &str| {
         let each = config.controller.listeners().map(|(listener, port)| format!("{}://{host}:{port}", listener.name));
         each.collect::<Vec<_>>().join(",")
     };
     let (address, bind) = (&config.this_node().address, config.controller_bind(config.controller.port).host);
-    let host = if bind == *address { "this node's address" } else { "[controller] bind" };
-    let why = format!("{host} with [controller] port; only brokers and other controllers connect to this listener");
-    file.own("listeners", at(&bind), why);
-    // Before 3.9 Kafka refuses this property for a controller; 3.9.0 refuses 0.0.0.0 without it (`KafkaConfig`).
-    if bind != *address && release.is_none_or(|release| Version::of(release).line() >= Some((3, 9))) {
-        file.own("advertised.listeners", at(address), "this node's address, as in controller.quorum.voters");
+    // Before 3.9 Kafka refuses to advertise a controller; 3.9.0 refuses 0.0.0.0 without that (`KafkaConfig`).
+    let advertises = bind != *address && release.is_none_or(|release| Version::of(release).line() >= Some((3, 9)));
+    (at(&bind), advertises.then(|| at(address)))
+}
+
+/// Adds the controller to the finished properties of a broker whose JVM has both roles.
+pub(super) fn combine(file: &mut Properties, config: &Config, release: Option<&str>) {
+    let (bound, advertised) = endpoints(config, release);
+    file.append("listeners", &bound, "then the controller's, from [controller] port and bind");
+    if let Some(advertised) = advertised {
+        file.append("advertised.listeners", &advertised, "then the controller's, with this node's address");
+    }
+}
+
+pub(super) fn session_timeout(file: &mut Properties, broker_heap: Option<u64>) {
+    if broker_heap.is_some_and(|heap| heap <= SMALL_HEAP) {
+        let why = "instead of the default 9000, because brokers with a heap of at most 2 GB have short pauses: the partitions of a failed machine get new leaders only after this timeout; in Kafka 4 a restarted broker must also wait for this timeout before it can register";
+        file.set_default("broker.session.timeout.ms", "5000", why);
     }
 }
 
@@ -100,11 +123,11 @@ pub(super) fn protocols(node: &Node) -> &str {
 /// Sets where the controllers are. `protocols` is the operator's `listener.security.protocol.map` for the broker; empty
 /// if not set.
 pub(super) fn quorum(file: &mut Properties, config: &Config, protocols: &str) {
-    file.own(
-        "controller.quorum.voters",
-        config.voters(),
-        "every [[node]] with the role controller; the same on all nodes",
-    );
+    let why = "every [[node]] with the role controller; the same on all nodes";
+    match config.controller.quorum {
+        QuorumKind::Static => file.own("controller.quorum.voters", config.voters(), why),
+        QuorumKind::Dynamic => file.own("controller.quorum.bootstrap.servers", config.bootstrap_controllers(), why),
+    }
     file.own("controller.listener.names", config.controller.listener_names(), "name of the controllers' listener");
     // Kafka drops its default as soon as the property is set.
     let protocols = if protocols.is_empty() { DEFAULT_PROTOCOLS } else { protocols };

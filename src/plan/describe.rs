@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::config::{Config, FROM_FILE, HIDDEN, Listener, Node, masked, masked_variable};
-use crate::model::{Role, size};
+use crate::model::{Role, Roles, size};
 
 use super::{ARGV_LIMIT, Plan, RenderedFile, ServiceSpec};
 
@@ -69,7 +69,11 @@ fn service_json(service: &ServiceSpec) -> Value {
 
 fn head(text: &mut String, plan: &Plan) {
     let node = plan.config.this_node();
-    let roles: Vec<&str> = plan.services.iter().map(|service| service.role().as_str()).collect();
+    let name = |service: &ServiceSpec| match service.roles {
+        Roles::COMBINED => "kafka, with the controller in its JVM",
+        roles => roles.name().as_str(),
+    };
+    let roles: Vec<&str> = plan.services.iter().map(name).collect();
     let java = &plan.facts.java;
     let install = &plan.facts.kafka;
     let version = |version: &Option<String>| version.clone().unwrap_or_else(|| "not found".to_string());

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use crate::config::{FROM_FILE, HIDDEN, Property, masked};
+use crate::config::{FROM_FILE, HIDDEN, METADATA_DIR, Property, masked};
 use crate::model::Role;
 
 use super::dynamic::{UpdateMode, update_mode};
-use super::make::{METADATA_DIR, OWN_TMPDIR, TMPDIR_OPTION};
+use super::make::{OWN_TMPDIR, TMPDIR_OPTION};
 use super::properties::parse;
 use super::{OFFLINE, ServiceSpec};
 

@@ -10,7 +10,7 @@ use crate::model::{Role, Version};
 
 use super::inter_broker::{self, InterBroker};
 use super::properties::Properties;
-use super::{KafkaInstall, controller};
+use super::{HostFacts, KafkaInstall, MemoryBudget, controller, memory};
 
 /// Replicas of a topic whose creator did not ask for a number. Three replicas survive the loss of one node and of a
 /// disk on another node.
@@ -31,9 +31,9 @@ const FETCH_BACKOFF_MS: u32 = 200;
 /// (measured, visible in the logs of both brokers).
 const FETCH_WAIT_MS: u32 = 100;
 
-/// The properties of this node's broker. `cores` and `install` are facts about the machine.
-pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) -> Properties {
-    let node = config.this_node();
+/// The properties of this node's broker. If its JVM is combined, they include those of the controller.
+pub(super) fn properties(config: &Config, facts: &HostFacts, memory: &MemoryBudget) -> Properties {
+    let (node, cores, install) = (config.this_node(), facts.cores, &facts.kafka);
     let kraft = config.uses_controllers();
     let mut file = Properties::default();
     if kraft {
@@ -90,16 +90,25 @@ pub(super) fn properties(config: &Config, cores: u32, install: &KafkaInstall) ->
     if let Some((protocol, why)) = install.kafka.as_deref().filter(|_| !kraft).and_then(|it| protocol(it, install)) {
         file.set_default(inter_broker::KEY, protocol, why);
     }
+    if node.is_combined() {
+        controller::session_timeout(&mut file, memory::broker_heap(config, memory));
+    }
     for property in &node.properties {
         file.pass_through(&property.key, &property.value, &property.place);
+    }
+    if node.is_combined() {
+        controller::combine(&mut file, config, install.kafka.as_deref());
     }
     file
 }
 
 /// What a broker needs in a KRaft cluster: the controllers, and shorter timeouts for requests to them.
 fn without_zookeeper(file: &mut Properties, config: &Config) {
-    let why = "this is a KRaft cluster ([cluster] id); controllers run in separate JVMs";
-    file.own("process.roles", "broker", why);
+    let (roles, why) = match config.this_node().is_combined() {
+        true => ("broker,controller", "[controller] combined: both roles of this [[node]] run in one JVM"),
+        false => ("broker", "this is a KRaft cluster ([cluster] id); controllers run in separate JVMs"),
+    };
+    file.own("process.roles", roles, why);
     controller::quorum(file, config, controller::protocols(config.this_node()));
     let why = "with the default 60000 a broker exits during its start if the controllers have no quorum";
     file.set_default("initial.broker.registration.timeout.ms", i32::MAX.to_string(), why);

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::config::{Config, ConfigWarning, OFFLINE, Property, Running};
-use crate::model::{Role, Roles, Version};
+use crate::config::{Config, ConfigWarning, METADATA_DIR, OFFLINE, Property, Running};
+use crate::model::{Role, Version};
 
 use super::java_flags::{self, JavaSupport, JvmInputs, reasoned};
 use super::{
@@ -48,7 +48,7 @@ pub fn make(mut config: Config, facts: HostFacts) -> Plan {
     warnings.extend(java_warnings(&config, &facts));
 
     let zookeeper = config.with_live_zookeeper().filter(|_| config.phase().is_some());
-    let services = Role::ALL.into_iter().filter_map(|role| {
+    let services = jvm_names(&config).filter_map(|role| {
         if config.this_node().roles.has(role) {
             return Some(service(role, &config, zookeeper, &facts, &budget));
         }
@@ -70,6 +70,11 @@ pub fn make(mut config: Config, facts: HostFacts) -> Plan {
         }
     }
     Plan { config, facts, memory: budget, services, warnings }
+}
+
+/// The roles after which a JVM on this node can be named, in start order.
+fn jvm_names(config: &Config) -> impl Iterator<Item = Role> {
+    Role::ALL.into_iter().filter(|role| config.this_node().jvm_with(*role).name() == *role)
 }
 
 fn java_warnings(config: &Config, facts: &HostFacts) -> Vec<ConfigWarning> {
@@ -138,7 +143,7 @@ fn service(
             &config.controller.environment,
         ),
         Role::Kafka => (
-            kafka::properties(config, facts.cores, &facts.kafka),
+            kafka::properties(config, facts, budget),
             runtime_dir.join(SERVER_PROPERTIES),
             "kafka.Kafka",
             &config.kafka.environment,
@@ -166,12 +171,12 @@ fn service(
     let mut files = vec![RenderedFile { path: properties_path, text: properties.render(HEAD) }];
     files.extend(config.log4j(role).is_none().then_some(rendered));
     ServiceSpec {
-        roles: Roles::only(role),
+        roles: config.this_node().jvm_with(role),
         program: facts.java.home.join("bin/java"),
         args,
         environment: environment(facts, &directory, variables),
         files,
-        identity: identity(role, config, facts, &directory),
+        identity: identity(role, config, facts),
         probe_address: probe_address(role, config),
         main_class,
         proof_args,
@@ -183,7 +188,7 @@ fn service(
 /// Nothing may be started with it.
 pub fn as_running(plan: &Plan, running: &Running) -> Plan {
     let mut result = Plan { config: plan.config.as_running(running), services: Vec::new(), ..plan.clone() };
-    for role in Role::ALL {
+    for role in jvm_names(&plan.config) {
         let config = result.config_of(role);
         let removed = || service(role, config, None, &plan.facts, &plan.memory);
         let spec = plan.service(role).cloned().or_else(|| running.jvm(role).map(|_| removed()));
@@ -215,9 +220,10 @@ pub fn without_directories(plan: &Plan, mut spec: ServiceSpec, failed: &[PathBuf
         *path = format!("{OFFLINE}{}", path.display()).into();
     }
     spec.identity.retain(|file| !file.path.parent().is_some_and(is_failed));
-    let mut properties = kafka::properties(&config, plan.facts.cores, &plan.facts.kafka);
+    let mut properties = kafka::properties(&config, &plan.facts, &plan.memory);
     let node = config.this_node();
-    if let Some(id) = config.cluster_id().filter(|_| first_failed && !node.passes(METADATA_DIR)) {
+    if let Some(id) = config.cluster_id().filter(|_| first_failed && !node.passes(METADATA_DIR) && !node.is_combined())
+    {
         // Kafka keeps the cluster's metadata in its first log directory. In an empty directory it fetches the metadata
         // from the controllers again.
         let why = "Kafka keeps the cluster's metadata in its first log directory, which is offline";
@@ -232,11 +238,14 @@ pub fn without_directories(plan: &Plan, mut spec: ServiceSpec, failed: &[PathBuf
 }
 
 const SERVER_PROPERTIES: &str = "server.properties";
-pub(super) const METADATA_DIR: &str = "metadata.log.dir";
 
 /// The directory in which this node's broker keeps its copy of the cluster's metadata, if the operator has chosen one.
-/// It may be one of the log directories. A broker with ZooKeeper does not need it.
+/// On a combined node it is the controller's too, and always known. It may be one of the log directories. A broker with
+/// ZooKeeper does not need it.
 pub fn metadata_dir(config: &Config) -> Option<&Path> {
+    if config.this_node().is_combined() {
+        return Some(&config.controller.data_dir);
+    }
     let property = config.this_node().properties.iter().rfind(|property| property.key == METADATA_DIR)?;
     let path = Path::new(property.value.trim());
     // Only Kafka can resolve the variable of a configuration provider.
@@ -250,7 +259,7 @@ pub fn separate_metadata_dir(config: &Config) -> Option<&Path> {
 
 /// The files that identify the owner of a data directory. A controller also has a copy in `state_dir`: if only the copy
 /// exists, the controller has lost its disk and must not vote with an empty log (`checks::preflight`).
-fn identity(role: Role, config: &Config, facts: &HostFacts, directory: &Path) -> Vec<RenderedFile> {
+fn identity(role: Role, config: &Config, facts: &HostFacts) -> Vec<RenderedFile> {
     let (node, kafka) = (config.this_node(), config.kafka.log_dirs.iter());
     match (role, config.cluster_id()) {
         (Role::ZooKeeper, _) => {
@@ -260,12 +269,16 @@ fn identity(role: Role, config: &Config, facts: &HostFacts, directory: &Path) ->
             let data = &config.controller.data_dir;
             // Written before meta.properties, because a directory with meta.properties counts as formatted.
             let features = facts.kafka.kafka.as_deref().and_then(|release| controller::bootstrap(data, release));
-            let meta = [data, directory].map(|place| controller::meta(place, id, node.controller));
+            let copy = config.paths.state_dir.join(role.as_str());
+            let meta = [data, &copy].map(|place| controller::meta(place, id, node.controller));
             features.into_iter().chain(meta).collect()
         }
         (Role::Kafka, Some(id)) => {
             let places = kafka.map(PathBuf::as_path).chain(separate_metadata_dir(config));
-            places.map(|place| controller::meta(place, id, node.broker.0)).collect()
+            let mut files = if node.is_combined() { identity(Role::Controller, config, facts) } else { Vec::new() };
+            let places = places.filter(|place| !node.is_combined() || *place != config.controller.data_dir);
+            files.extend(places.map(|place| controller::meta(place, id, node.broker.0)));
+            files
         }
         // The broker writes its own file. An empty one would block it, so kafka-node removes the empty file.
         (Role::Kafka, None) => {

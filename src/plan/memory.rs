@@ -87,10 +87,14 @@ struct ServiceHeap {
 
 /// Divides the memory, and returns warnings about the result.
 pub(super) fn budget(config: &Config, facts: &HostFacts) -> (MemoryBudget, Vec<ConfigWarning>) {
-    let roles = config.this_node().roles;
+    // A controller in the broker's JVM has no heap of its own.
+    let roles = if config.this_node().is_combined() { Roles::only(Role::Kafka) } else { config.this_node().roles };
     let total = total(facts);
     let quorum = config.quorum();
     let mut member = service_heap(quorum, config, total.bytes, roles);
+    if config.this_node().is_combined() {
+        "the controller uses the broker's heap".clone_into(&mut member.share.why);
+    }
     let mut kafka = service_heap(Role::Kafka, config, total.bytes, roles);
     let outside_heap = outside_heap(roles.member(), roles.kafka);
 

@@ -45,6 +45,14 @@ impl Properties {
         self.put(Property { key: key.into(), value: value.into(), why, owned: false });
     }
 
+    /// Adds `items` to the end of the list `key`, also if the operator has set it.
+    pub fn append(&mut self, key: &str, items: &str, why: &str) {
+        for entry in self.entries.iter_mut().filter(|entry| entry.key == key) {
+            entry.value = format!("{},{items}", entry.value.trim_end_matches([',', ' ']));
+            entry.why = format!("{}; {why}", entry.why);
+        }
+    }
+
     /// The text of the file: `head` as comment lines, then each property after a comment with its reason.
     pub fn render(&self, head: &str) -> String {
         let mut text = String::new();
