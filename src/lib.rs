@@ -21,6 +21,7 @@ pub mod config;
 pub mod jvm;
 pub mod logs;
 pub mod machine;
+pub mod membership;
 pub mod model;
 pub mod plan;
 pub mod report;

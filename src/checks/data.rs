@@ -12,6 +12,7 @@ use crate::plan::{Plan, metadata_dir, separate_metadata_dir};
 
 use super::Weight::{Advise, Refuse, Wait, Warn};
 use super::identity::{clusters, identity};
+use super::voters::{MOVED_CONTROLLER, STATIC_CODE};
 use super::{
     ClosedPath, Defect, DirectoryFacts, DirectoryState, DiskFacts, Finding, Findings, ServiceFacts, Survey,
     TOO_MANY_VOTERS, service_user,
@@ -42,10 +43,11 @@ const VOLATILE: &[&str] = &["tmpfs", "ramfs"];
 /// File systems of container layers.
 const LAYERS: &[&str] = &["overlay", "overlayfs", "aufs", "fuse-overlayfs"];
 
-/// Config key and path of each data directory of `role`.
+/// Config key and path of each data directory of `role`. Those of a combined JVM count as the broker's.
 pub fn data_directories(config: &Config, role: Role) -> Vec<(&'static str, PathBuf)> {
     match role {
         Role::ZooKeeper => vec![("[zookeeper] data_dir", config.zookeeper.data_dir.clone())],
+        Role::Controller if config.this_node().is_combined() => Vec::new(),
         Role::Controller => vec![("[controller] data_dir", config.controller.data_dir.clone())],
         Role::Kafka => {
             let metadata = separate_metadata_dir(config).map(|dir| (METADATA_LOG_DIR, dir.to_owned()));
@@ -163,7 +165,7 @@ fn directory(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
     // A directory below an unmounted mount point does not contain the data: a service that started there would begin
     // with empty data.
     // A broker can fetch the metadata again, so any formatted copy is good enough.
-    let is_copy = key == METADATA_LOG_DIR;
+    let is_copy = key == METADATA_LOG_DIR && !plan.config.this_node().is_combined();
     if let Some(mount) = facts.unmounted.as_ref().filter(|_| !(is_copy && matches!(facts.identity, Ok(Some(_))))) {
         let text = format!("{key} {path} is on {mount}, which is not mounted");
         let remembered = plan.config.paths.state_dir.join(role.as_str()).join(MOUNTS);
@@ -304,11 +306,22 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
                  status on their nodes), allow an empty start: rm {names}; then this controller copies the metadata from them"
             ),
         ),
+        Defect::ChangedJvms => (
+            "controller-moved",
+            format!("{MOVED_CONTROLLER} (see {first})"),
+            "undo the change of [controller] combined, roles or controller_id".to_owned(),
+        ),
+        Defect::StaticQuorum => {
+            let text = format!(
+                "[controller] quorum is \"dynamic\", but {first} has a static quorum: the JVM starts with controller.quorum.voters"
+            );
+            return Some(Finding::new(Warn, STATIC_CODE, text, "set [controller] quorum = \"static\""));
+        }
         Defect::ChangedVoters => (
             "quorum-changed",
             TOO_MANY_VOTERS.to_owned(),
             format!(
-                "undo the change; add or remove ZooKeeper servers one at a time, and restart all nodes after each step (KRaft controllers cannot be added or removed); only if the cluster has no \
+                "undo the change; add or remove ZooKeeper servers one at a time, and restart all nodes after each step (the controllers of a static quorum cannot be added or removed); only if the cluster has no \
                  data yet, skip this check: rm {names}"
             ),
         ),

@@ -89,6 +89,10 @@ pub enum Defect {
     /// The configuration changes too many voters of the quorum in one step. The file is the one that records the voters
     /// of the last start.
     ChangedVoters,
+    /// The data is that of a combined JVM and the configuration has two, or the reverse. The file shows this.
+    ChangedJvms,
+    /// The configuration has a dynamic quorum, but this file lists the voters of a static one.
+    StaticQuorum,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -24,6 +24,7 @@ pub fn binds(config: &Config, role: Role) -> Vec<(String, Endpoint)> {
     let ports = &ports[..if config.ensemble.servers.len() > 1 { 2 } else { 0 }];
     let member = |(key, port): &(&str, u16)| (key.to_string(), Endpoint { host: node.address.clone(), port: *port });
     match role {
+        Role::Kafka if node.is_combined() => listeners.chain(binds(config, Role::Controller)).collect(),
         Role::Kafka => listeners.collect(),
         Role::ZooKeeper => {
             let secure = config.zookeeper_tls_port().map(|port| ("secureClientPort", port));
@@ -41,7 +42,10 @@ pub fn binds(config: &Config, role: Role) -> Vec<(String, Endpoint)> {
 pub(super) fn ports(config: &Config, service: &ServiceSpec, facts: &ServiceFacts, found: &mut Findings) {
     for (host, address) in &facts.own_addresses {
         let ports = binds(config, service.role()).into_iter().filter(|(_, at)| at.host == *host);
-        let OwnAddress::Up(address) = address else { return own_address(service.role(), host, address, found) };
+        let OwnAddress::Up(address) = address else {
+            let is_controllers = service.roles.controller && config.controller_bind(0).host == *host;
+            return own_address(if is_controllers { Role::Controller } else { service.role() }, host, address, found);
+        };
         for (key, at) in ports {
             let blocks = |listener: &&Listener| listener.port == at.port && conflicts(listener.address, *address);
             found.0.extend(facts.listeners.iter().find(blocks).map(|listener| port_in_use(service, &key, listener)));

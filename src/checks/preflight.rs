@@ -19,13 +19,13 @@ use nix::errno::Errno;
 use nix::sys::statvfs::statvfs;
 use nix::unistd::{AccessFlags, access};
 
-use crate::config::Config;
+use crate::config::{Config, QuorumKind};
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{HostRoot, uptime};
 use crate::machine::{Fact, mounts, sockets};
-use crate::model::Role;
-use crate::plan::Plan;
+use crate::model::{Role, Roles};
+use crate::plan::{Plan, properties};
 
 use super::data_files::{ZooKeeperFiles, damaged_epochs, entries, file_defects, is_partition, name, not_partitions};
 use super::directory_check::DirectoryCheck;
@@ -63,8 +63,42 @@ pub fn directories(config: &Config, role: Role, wanted: impl Fn(&Path) -> bool) 
 pub fn changed_voters(config: &Config, role: Role) -> Option<PathBuf> {
     let record = config.paths.state_dir.join(role.as_str()).join(VOTERS);
     let before = fs::read_to_string(&record).unwrap_or_default();
-    let is_member = config.this_node().roles.has(role);
+    // The voters of a dynamic quorum do not follow the configuration.
+    let is_dynamic =
+        config.controller.quorum == QuorumKind::Dynamic && static_voters(&config.controller.data_dir).is_none();
+    let is_member = config.this_node().roles.has(role) && !is_dynamic;
     (is_member && !is_safe_change(&before, &voters(config, role))).then_some(record)
+}
+
+/// The file in which Kafka lists the voters of a static quorum, and their ids, if `directory` has the metadata log.
+fn static_voters(directory: &Path) -> Option<(PathBuf, Vec<i64>)> {
+    let path = directory.join(METADATA_LOG).join("quorum-state");
+    let state: serde_json::Value = serde_json::from_slice(&content(&path).ok()??).ok()?;
+    let ids: Vec<i64> = state["currentVoters"].as_array()?.iter().filter_map(|it| it["voterId"].as_i64()).collect();
+    (!ids.is_empty()).then_some((path, ids))
+}
+
+/// The file that shows that this node's controller had another JVM than the configuration gives it. It would then vote
+/// with the broker's copy of the metadata, or with none, in a second quorum.
+pub fn changed_jvms(config: &Config) -> Option<PathBuf> {
+    let (node, copy) = (config.this_node(), controller_copy(config));
+    let stored = properties::parse(&content(&copy).ok()??);
+    let was_combined = stored.iter().find(|(key, _)| key == "node.id")?.1 == node.broker.to_string();
+    (node.roles == Roles::COMBINED && was_combined != node.is_combined()).then_some(copy)
+}
+
+/// The copy of the controller's `meta.properties` in `state_dir`.
+fn controller_copy(config: &Config) -> PathBuf {
+    config.paths.state_dir.join(Role::Controller.as_str()).join(identity_file(Role::Controller))
+}
+
+/// Whether a log directory has a partition or a copy of the metadata log. One that cannot be read may have them.
+pub(crate) fn has_partitions(config: &Config) -> bool {
+    let has = |directory: &PathBuf| {
+        !entries(directory)
+            .is_ok_and(|all| !all.iter().any(|it| is_partition(name(it)) && !name(it).ends_with("-delete")))
+    };
+    config.kafka.log_dirs.iter().any(has)
 }
 
 /// Whether the quorum member `role` has never run with its data directory. An unreadable directory is not empty.
@@ -211,9 +245,14 @@ fn directory(root: &HostRoot, config: &Config, role: Role, key: &'static str, pa
     }
     facts.space = space(&path);
     facts.defects = file_defects(&path, role);
+    let has_controller = config.this_node().jvm_with(role).controller && path == config.controller.data_dir;
     // Without data, this is a new node or a new cluster.
     if matches!(identity, Ok(Some(_))) {
-        facts.defects.push((Defect::ChangedVoters, changed_voters(config, role).into_iter().collect()));
+        let member = if has_controller { Role::Controller } else { role };
+        facts.defects.push((Defect::ChangedVoters, changed_voters(config, member).into_iter().collect()));
+    }
+    if config.uses_controllers() && role != Role::ZooKeeper {
+        facts.defects.extend(kraft_defects(config, role, &path, has_controller.then_some(&identity)));
     }
     match role {
         Role::ZooKeeper => {
@@ -226,22 +265,35 @@ fn directory(root: &HostRoot, config: &Config, role: Role, key: &'static str, pa
                 facts.defects.push((Defect::DamagedEpoch, damaged_epochs(&path)));
             }
         }
-        Role::Controller => {
-            let (identity_copy, log) = (service_dir.join(identity_file(role)), path.join(METADATA_LOG));
-            let is_lost = match &identity {
-                Ok(Some(bytes)) => is_blank(bytes) && !log.exists(),
-                Ok(None) => true,
-                Err(_) => false,
-            };
-            if is_lost && identity_copy.exists() {
-                facts.defects.push((Defect::LostMetadata, vec![identity_copy]));
-            }
-        }
+        Role::Controller => {}
         // Kafka does not search this directory for partitions.
         Role::Kafka if key == METADATA_LOG_DIR => {}
         Role::Kafka => facts.defects.push((Defect::NotAPartition, not_partitions(&path))),
     }
     DirectoryFacts { identity, ..facts }
+}
+
+/// What is wrong with the metadata in `path`. `identity` is its `meta.properties`, if the directory is a controller's.
+fn kraft_defects(
+    config: &Config,
+    role: Role,
+    path: &Path,
+    identity: Option<&Fact<Option<Vec<u8>>>>,
+) -> Vec<(Defect, Vec<PathBuf>)> {
+    let (node, voters, copy) = (config.this_node(), static_voters(path), controller_copy(config));
+    let is_dynamic = config.controller.quorum == QuorumKind::Dynamic;
+    let is_other_jvm = |ids: &[i64]| role == Role::Kafka && ids.contains(&node.broker.0.into()) != node.is_combined();
+    let changed = changed_jvms(config).or(voters.clone().filter(|(_, ids)| is_other_jvm(ids)).map(|(file, _)| file));
+    let is_lost = match identity {
+        Some(Ok(Some(bytes))) => is_blank(bytes) && !path.join(METADATA_LOG).exists(),
+        Some(Ok(None)) => true,
+        Some(Err(_)) | None => false,
+    };
+    // In a dynamic quorum a new directory has no vote.
+    let lost = (is_lost && !is_dynamic && changed.is_none() && copy.exists()).then_some(copy);
+    let fixed = voters.filter(|_| is_dynamic).map(|(file, _)| file);
+    let all = [(Defect::ChangedJvms, changed), (Defect::LostMetadata, lost), (Defect::StaticQuorum, fixed)];
+    all.into_iter().filter_map(|(defect, file)| Some((defect, vec![file?]))).collect()
 }
 
 fn state(path: &Path) -> DirectoryState {

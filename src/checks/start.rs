@@ -3,16 +3,21 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::config::QuorumKind;
 use crate::model::Role;
-use crate::plan::{Plan, RenderedFile, ServiceSpec, without_directories};
+use crate::plan::{Plan, RenderedFile, ServiceSpec, make, without_directories};
 
-use super::{DirectoryFacts, DirectoryState, MOUNTS, VOTERS, failed_directories, voters};
+use super::{Defect, DirectoryFacts, DirectoryState, MOUNTS, VOTERS, failed_directories, voters};
 
 /// Returns `spec` of `plan` without Kafka's unusable log directories, and with files that record the mount points and
 /// the voters of the quorum. A later start uses them to detect that a mount is missing, or that too many voters have
 /// changed.
 pub fn spec_for_start(plan: &Plan, mut spec: ServiceSpec, directories: &[DirectoryFacts]) -> ServiceSpec {
-    let root = Path::new("/");
+    let changed = with_static_quorum(plan, directories);
+    if let Some(service) = changed.as_ref().and_then(|plan| plan.service(spec.role())) {
+        spec.files.clone_from(&service.files);
+    }
+    let (plan, root) = (changed.as_ref().unwrap_or(plan), Path::new("/"));
     let points = directories
         .iter()
         .filter_map(|directory| directory.unmounted.as_ref().map(PathBuf::from).or(directory.mount.clone()));
@@ -24,16 +29,22 @@ pub fn spec_for_start(plan: &Plan, mut spec: ServiceSpec, directories: &[Directo
     if !points.is_empty() && is_complete {
         spec.files.push(RenderedFile { path: spec.directory.join(MOUNTS), text: points.concat() });
     }
-    match spec.role() {
-        Role::Kafka => {
-            let failed: Vec<PathBuf> =
-                failed_directories(plan, directories).into_iter().map(|(path, _)| path).collect();
-            without_directories(plan, spec, &failed)
-        }
-        Role::ZooKeeper | Role::Controller => {
-            let text = voters(plan.config_of(spec.role()), spec.role());
-            spec.files.push(RenderedFile { path: spec.directory.join(VOTERS), text });
-            spec
-        }
+    if let Some(member) = spec.roles.iter().find(|role| *role != Role::Kafka) {
+        let path = plan.config.paths.state_dir.join(member.as_str()).join(VOTERS);
+        spec.files.push(RenderedFile { path, text: voters(plan.config_of(member), member) });
     }
+    if !spec.roles.kafka {
+        return spec;
+    }
+    let failed: Vec<PathBuf> = failed_directories(plan, directories).into_iter().map(|(path, _)| path).collect();
+    without_directories(plan, spec, &failed)
+}
+
+/// `plan` with the voters in its properties, if the quorum on disk is static: its controllers would have none
+/// otherwise. A dynamic quorum works with them too.
+fn with_static_quorum(plan: &Plan, directories: &[DirectoryFacts]) -> Option<Plan> {
+    directories.iter().flat_map(|facts| &facts.defects).find(|(defect, _)| *defect == Defect::StaticQuorum)?;
+    let mut config = plan.config.clone();
+    config.controller.quorum = QuorumKind::Static;
+    Some(make(config, plan.facts.clone()))
 }

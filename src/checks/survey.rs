@@ -68,7 +68,7 @@ pub struct HostAccess {
 /// whether a supervisor runs this node.
 pub fn examine(access: &HostAccess, config: &Config, deadline: Deadline) -> Survey {
     let (root, node) = (&access.root, config.this_node());
-    let roles = node.roles.iter();
+    let roles = node.jvms();
     let services: Vec<_> = roles.map(|role| (role, preflight::begin(root, config, role))).collect();
     let disks = query(access, config, |access, config| {
         let state_dir = config.paths.state_dir.ancestors().find(|ancestor| ancestor.exists());

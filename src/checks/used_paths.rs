@@ -52,7 +52,7 @@ pub fn used_paths(config: &Config) -> Vec<UsedPath> {
     if let JavaHome::Path(home) = &config.java {
         add("[java] home", home, false, true);
     }
-    for role in node.roles.iter() {
+    for role in node.jvms() {
         data_directories(config, role).iter().for_each(|(key, path)| add(key, path, true, true));
         let (home, class_path, options) = match role {
             Role::ZooKeeper => (

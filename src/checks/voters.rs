@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::config::Config;
+use crate::config::{Config, QuorumKind};
 use crate::model::{NodeName, Role, WaitReason};
 
 use super::{Finding, Weight};
@@ -17,6 +17,11 @@ pub const VOTERS: &str = "voters";
 /// The finding in words; also the reason why a reload is refused.
 pub const TOO_MANY_VOTERS: &str = "the configuration changes too many quorum members in one step: the old members and the new ones could elect a \
                                    leader each, and data would be lost";
+
+/// The same for a change of `[controller] combined`.
+pub const MOVED_CONTROLLER: &str = "the configuration changes whether broker and controller share a JVM: the controller would get another id, and \
+     form a second quorum without the cluster's metadata";
+pub(super) const STATIC_CODE: &str = "quorum-static";
 
 /// The text of [`VOTERS`]: the id of each node with a vote, one in a line.
 pub fn voters(config: &Config, role: Role) -> String {
@@ -76,6 +81,37 @@ pub fn empty_start(voters: &[Voter], own: usize) -> EmptyStart {
     if all_respond && count(Voter::Running) < majority && is_next { EmptyStart::Join } else { EmptyStart::Wait }
 }
 
+/// As [`empty_start`], in a dynamic quorum. Its first voters need the directory id of each member, and a member that
+/// has run before shows that the cluster is not new.
+pub fn empty_dynamic_start(voters: &[Voter], own: usize) -> EmptyStart {
+    match empty_start(voters, own) {
+        EmptyStart::Form if voters.iter().any(|voter| *voter != Voter::New) => EmptyStart::Wait,
+        start => start,
+    }
+}
+
+/// The finding for a controller without data that is configured for a dynamic quorum, while the others have a static
+/// one. They would count its vote, but it would not know that it has one.
+pub fn static_quorum() -> Finding {
+    let text = "[controller] quorum is \"dynamic\", but the running quorum is static, and this controller has no data";
+    member_waits(Role::Controller, STATIC_CODE, text.to_owned(), "set [controller] quorum = \"static\"".to_owned())
+}
+
+/// The finding for a controller whose directory cannot be formatted.
+pub fn unformatted(error: String) -> Finding {
+    member_waits(
+        Role::Controller,
+        "directory-failed",
+        error,
+        "check the disk and the owner of the directory".to_owned(),
+    )
+}
+
+fn member_waits(role: Role, code: &'static str, text: String, remedy: String) -> Finding {
+    let wait = WaitReason::Finding { text: format!("{text}; help: {remedy}") };
+    Finding { role: Some(role), ..Finding::new(Weight::Wait, code, text, remedy).waits_for(wait) }
+}
+
 /// The finding for a member that has to wait. `names` belong to `voters`.
 pub fn empty_member(config: &Config, role: Role, names: &[NodeName], voters: &[Voter]) -> Finding {
     let others = |is_silent: bool| -> Vec<NodeName> {
@@ -85,19 +121,28 @@ pub fn empty_member(config: &Config, role: Role, names: &[NodeName], voters: &[V
     let (silent, not_serving) = (others(true), others(false));
     let is_old = voters.iter().any(|voter| matches!(voter, Voter::Running | Voter::Emptied));
     let missing = silent.iter().map(NodeName::to_string).collect::<Vec<_>>().join(", ");
+    let is_dynamic = role == Role::Controller && config.controller.quorum == QuorumKind::Dynamic;
+    let touch = format!("touch {}", config.paths.runtime_dir.join(START_EMPTY).display());
     if is_old && !silent.is_empty() {
         let text = format!(
             "{role} has no data and the others have no quorum: its vote could lose the latest metadata, which may exist only on {missing}"
         );
-        let remedy = format!(
-            "start or replace {missing}; to start without their data: touch {}",
-            config.paths.runtime_dir.join(START_EMPTY).display()
-        );
-        let wait = WaitReason::Finding { text: format!("{text}; help: {remedy}") };
-        return Finding { role: Some(role), ..Finding::new(Weight::Wait, EMPTY_CODE, text, remedy).waits_for(wait) };
+        let remedy = match is_dynamic {
+            true => format!("start {missing}"),
+            false => format!("start or replace {missing}; to start without their data: {touch}"),
+        };
+        return member_waits(role, EMPTY_CODE, text, remedy);
     }
+    if is_dynamic && is_old && !voters.contains(&Voter::Running) {
+        let text = "no controller has the cluster's metadata, although this cluster has run before".to_owned();
+        let remedy = format!(
+            "check whether the disks are mounted; to start a new, empty cluster, run on each controller's node: {touch}"
+        );
+        return member_waits(role, EMPTY_CODE, text, remedy);
+    }
+    let enough = if is_dynamic { "all controllers" } else { "most nodes" };
     let text =
-        format!("{role} has no data yet: it starts when the others have a quorum, or with most nodes of a new cluster");
+        format!("{role} has no data yet: it starts when the others have a quorum, or with {enough} of a new cluster");
     let wait = WaitReason::Quorum { role, silent, not_serving };
     Finding { role: Some(role), ..Finding::new(Weight::Note, EMPTY_CODE, text, "").waits_for(wait) }
 }
@@ -146,6 +191,24 @@ mod tests {
         ];
         for (voters, own, expected) in cases {
             assert_eq!(empty_start(voters, own), expected, "{own} of {voters:?}");
+        }
+    }
+
+    #[test]
+    fn a_dynamic_quorum_is_formed_only_by_all_members_of_a_new_cluster() {
+        use EmptyStart::{Form, Join, Wait};
+        use Voter::{Emptied, InQuorum, New, Running, Silent};
+        for (voters, start) in [
+            (&[New][..], Form),
+            (&[New, New, New], Form),
+            (&[New, New, Silent], Wait),
+            (&[New, New, Emptied], Wait),
+            (&[Emptied], Wait),
+            (&[Emptied, InQuorum, Silent], Join),
+            // The member that has written the first voters could not tell the others.
+            (&[New, Running, New], Join),
+        ] {
+            assert_eq!(empty_dynamic_start(voters, 0), start, "{voters:?}");
         }
     }
 }

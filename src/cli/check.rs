@@ -83,7 +83,8 @@ pub(super) fn check(config: Config, json: bool) -> Exit {
 
 /// The findings about a start that could lose metadata or records.
 fn data_loss_findings(plan: &Plan) -> Vec<Finding> {
-    let members = plan.services.iter().filter_map(|service| empty_member::finding(plan, service.role()));
+    let members = plan.services.iter().flat_map(|service| service.roles.iter());
+    let members = members.filter_map(|role| empty_member::finding(plan, role));
     members.chain(removed_directories::finding(&plan.config, started::last_log_dirs(&plan.config))).collect()
 }
 

@@ -69,7 +69,7 @@ fn archives(plan: &Plan) -> String {
 }
 
 fn diff(config: Config, json: bool) -> Exit {
-    let roles = config.this_node().roles;
+    let mut stopped: Vec<Role> = config.this_node().jvms().collect();
     let (found, running_roles) = match compare(config) {
         Ok(found) => found,
         Err(error) => {
@@ -79,7 +79,7 @@ fn diff(config: Config, json: bool) -> Exit {
             );
         }
     };
-    let stopped: Vec<Role> = roles.iter().filter(|role| !running_roles.contains(role)).collect();
+    stopped.retain(|role| !running_roles.contains(role));
     if json {
         let differences: Value = found.iter().map(difference_json).collect();
         print(&format!("{:#}", json!({"differences": differences, "not_running": stopped})));

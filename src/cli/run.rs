@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, preflight, waits_for_fix};
+use crate::checks::{Finding, MOVED_CONTROLLER, TOO_MANY_VOTERS, Weight, judge_services, preflight, waits_for_fix};
 use crate::cluster::watch::logins::check_logins;
 use crate::cluster::watch::{next_start, removed_directories};
 use crate::config::Config;
@@ -69,6 +69,9 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
         Err(error) => {
             return Err(fail(Exit::BadConfig, &format!("cannot save which Kafka release this node runs: {error}")));
         }
+    }
+    if has_running_jvm(&config) {
+        check_jvms(&config).map_err(|error| fail(Exit::BadConfig, &error))?;
     }
     config.secrets.provided = providers::provided(&config).values;
     copies::delete_old(&config);
@@ -147,6 +150,7 @@ fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> Successor
         if preflight::changed_voters(&config, config.quorum()).is_some() {
             return Err(TOO_MANY_VOTERS.to_owned());
         }
+        check_jvms(&config)?;
         facts.map_err(|error| error.to_string())?;
         // The next supervisor would not find the running JVMs, and they hang when no process reads their output.
         let in_use = state_dir.clone().map_or_else(|| tagged_state_dirs(&source.tag()), |own| vec![own]);
@@ -157,6 +161,12 @@ fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> Successor
         }
         Ok(())
     })
+}
+
+/// Fails if `config` divides the roles between the JVMs in another way than the data or the running JVMs do.
+fn check_jvms(config: &Config) -> Result<(), String> {
+    preflight::changed_jvms(config).map_or(Ok(()), |_| Err(MOVED_CONTROLLER.to_owned()))?;
+    config.check_jvms(&started::running(config))
 }
 
 /// Fails with the reason if a rolling restart must not apply `config`, which is that of the files, to this node.

@@ -23,7 +23,7 @@ use crate::plan::{RenderedFile, ServiceSpec, features, login, properties};
 /// them.
 const RENDERED_MODE: u32 = 0o600;
 /// Records and `myid` contain no secrets, so the group can read them.
-pub(super) const PLAIN_MODE: u32 = 0o640;
+pub(crate) const PLAIN_MODE: u32 = 0o640;
 const DIRECTORY_MODE: u32 = 0o750;
 
 pub(super) fn prepare(spec: &ServiceSpec) -> Result<(), SpawnFailure> {
@@ -42,12 +42,16 @@ fn text_for_start(file: &RenderedFile) -> Result<String, SpawnFailure> {
     if !login::is_needed(&file.text) {
         return Ok(file.text.clone());
     }
-    let (source, mut random) = (Path::new("/dev/urandom"), [0; 32]);
-    File::open(source).and_then(|mut dev| dev.read_exact(&mut random)).map_err(|error| failure(source, &error))?;
-    Ok(login::with_login(&file.text, &random))
+    Ok(login::with_login(&file.text, &random()?))
 }
 
-fn write_identity(files: &[RenderedFile]) -> Result<(), SpawnFailure> {
+pub(crate) fn random<const N: usize>() -> Result<[u8; N], SpawnFailure> {
+    let (source, mut random) = (Path::new("/dev/urandom"), [0; N]);
+    File::open(source).and_then(|mut dev| dev.read_exact(&mut random)).map_err(|error| failure(source, &error))?;
+    Ok(random)
+}
+
+pub(crate) fn write_identity(files: &[RenderedFile]) -> Result<(), SpawnFailure> {
     for file in files {
         if file.path.ends_with(features::FILE) {
             write_features(file)?;
@@ -122,7 +126,7 @@ fn check_id(file: &RenderedFile, present: &[u8]) -> Result<(), SpawnFailure> {
     )))
 }
 
-pub(super) fn make_directory(path: &Path) -> Result<(), SpawnFailure> {
+pub(crate) fn make_directory(path: &Path) -> Result<(), SpawnFailure> {
     DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path).map_err(|error| failure(path, &error))
 }
 

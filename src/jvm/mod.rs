@@ -8,7 +8,7 @@
 pub mod archive;
 pub(crate) mod children;
 mod exit_evidence;
-mod files;
+pub(crate) mod files;
 pub mod hsperf;
 mod inter_broker;
 mod pipes;

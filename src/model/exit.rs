@@ -263,6 +263,8 @@ pub enum SignalReason {
     StartTookTooLong,
     #[error("a second stop request stops the broker at once, even while it is starting")]
     SecondRequest,
+    #[error("the node is stopping, and its broker has not opened its logs, because there has been no quorum")]
+    NeverHadQuorum,
     #[error("the next step of the migration from ZooKeeper needs a restart of the controller")]
     Migration,
     /// A reason for SIGTERM or SIGKILL.
@@ -289,6 +291,7 @@ impl SignalReason {
             SignalReason::StartMadeNoProgress => "start-made-no-progress",
             SignalReason::StartTookTooLong => "start-took-too-long",
             SignalReason::SecondRequest => "second-request",
+            SignalReason::NeverHadQuorum => "never-had-quorum",
             SignalReason::Migration => "migration",
             SignalReason::Health(kind) => kind.code(),
             SignalReason::GraceOver => "grace-over",

@@ -71,6 +71,12 @@ impl<'a> Fields<'a> {
         self.varint(what).map(|length| length.saturating_sub(1))
     }
 
+    /// The bytes of a string in flexible versions; empty for null.
+    pub fn compact_text(&mut self, what: &str) -> Result<&'a [u8], String> {
+        let length = self.compact(what)?;
+        self.bytes(length, what)
+    }
+
     /// Skips the tagged fields, with which later releases extend a structure in flexible versions.
     pub fn tags(&mut self) -> Result<(), String> {
         const WHAT: &str = "the tagged fields";

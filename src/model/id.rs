@@ -4,6 +4,8 @@
 
 use std::fmt;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 
 /// The name of a node as written in the configuration, e.g. `kafkanode1`.
@@ -34,6 +36,30 @@ pub struct MyId(pub u8);
 /// Kafka's `broker.id`: 0 or more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BrokerId(pub i32);
+
+/// Kafka's `directory.id`. In a dynamic quorum a voter is the pair of a node id and the id of the directory with its
+/// metadata log, so a controller that has lost its disk is another voter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DirectoryId(pub [u8; 16]);
+
+impl DirectoryId {
+    /// A UUID of version 4, which is none of those that Kafka reserves. Its text does not begin with `-`, which Kafka's
+    /// tools would take for an option.
+    pub fn from_random(mut bytes: [u8; 16]) -> DirectoryId {
+        (bytes[0], bytes[6], bytes[8]) = (bytes[0] & 0x7f, bytes[6] & 0x0f | 0x40, bytes[8] & 0x3f | 0x80);
+        DirectoryId(bytes)
+    }
+
+    pub fn parse(text: &str) -> Option<DirectoryId> {
+        URL_SAFE_NO_PAD.decode(text.trim()).ok()?.try_into().ok().map(DirectoryId)
+    }
+}
+
+impl fmt::Display for DirectoryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&URL_SAFE_NO_PAD.encode(self.0))
+    }
+}
 
 /// Identifies one registration of a broker in the cluster: its ZooKeeper session, as in `ephemeralOwner`, or in KRaft
 /// the epoch that the controller assigned to the broker. Neither is ever reused.
@@ -89,8 +115,9 @@ pub enum RunFact {
     ShutdownAnnounced,
 }
 
-/// The kind of a service. A node has at most two JVMs: a quorum member, which is a ZooKeeper server or a controller,
-/// and a broker. A node has both quorum members only while its cluster migrates from ZooKeeper to KRaft.
+/// The kind of a service. A node has a quorum member, which is a ZooKeeper server or a controller, and a broker. A
+/// controller may share the broker's JVM. A node has both quorum members only while its cluster migrates from ZooKeeper
+/// to KRaft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {

@@ -51,7 +51,7 @@ pub(crate) use denial::{CLUSTER_STOP, MOST_NAMED};
 pub use denial::{Counted, Denial, SafetyMessage, SafetyRemark};
 pub use exit::{Cure, Evidence, ExitCause, ExitStatus, HangKind, SignalReason, Signature, StopCause};
 pub use fields::Fields;
-pub use id::{BrokerId, MyId, NodeName, Role, Roles, RunFact, RunId, SessionId};
+pub use id::{BrokerId, DirectoryId, MyId, NodeName, Role, Roles, RunFact, RunId, SessionId};
 pub use machine::{ChallengeOutcome, MachineAnswer, NotFencedReason};
 pub use notice::{EventId, Notice, Priority};
 pub(crate) use outcome::RIGHTS;
@@ -69,5 +69,7 @@ pub use time::{Moment, Rng, Span};
 pub(crate) use time::{since_1970, systemd_span};
 pub use upgrade::{Migration, MigrationPhase, Release, UpgradeSeen, UpgradeTask, UpgradeWork};
 pub use version::Version;
-pub use watchdog::{FailoverOutcome, Intervention, OffScope, Remedy, Restraint, StalledDirectory, WatchdogOff};
+pub use watchdog::{
+    FailoverOutcome, Intervention, OffScope, Remedy, Restraint, StalledDirectory, VoteOutcome, WatchdogOff,
+};
 pub use wording::{reason_line, service_label, with_state};

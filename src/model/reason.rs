@@ -48,10 +48,11 @@ pub enum WaitReason {
     /// `silent` members do not respond; `not_serving` members respond, but do not serve clients yet.
     #[error(fmt = quorum)]
     Quorum { role: Role, silent: Vec<NodeName>, not_serving: Vec<NodeName> },
+    /// `next` is what kafka-node does about it, or what it waits for.
     #[error(
-        "the controller has no vote: the quorum is dynamic, and Kafka lists this controller only as an observer, as it does after a disk was replaced; run kafka-metadata-quorum.sh remove-controller with the old directory id, then add-controller"
+        "the controller has no vote: the dynamic quorum lists it only as an observer, as after a disk was replaced; {next}"
     )]
-    ControllerObserver,
+    ControllerObserver { next: String },
     #[error("kafka-node has no access to a controller, so it cannot tell whether there is a quorum: {error}")]
     ControllerAccess { error: String },
     /// `error` is empty while the registration is being read.
@@ -220,7 +221,7 @@ impl WaitReason {
             WaitReason::MemberSilent { role: Role::Controller, .. } => "controller-silent",
             WaitReason::MemberSilent { .. } => "zookeeper-silent",
             WaitReason::Quorum { .. } => "quorum",
-            WaitReason::ControllerObserver => "controller-observer",
+            WaitReason::ControllerObserver { .. } => "controller-observer",
             WaitReason::ControllerAccess { .. } => "controller-access",
             WaitReason::RegistrationUnread { .. } => "registration-unread",
             WaitReason::StaleRegistration { .. } => "stale-registration",

@@ -127,6 +127,7 @@ impl Intervention {
         match self {
             Intervention::Fence => "fence".to_owned(),
             Intervention::Restart(role) => format!("restart-{role}"),
+            Intervention::ReplaceVoter => "replace-voter".to_owned(),
         }
     }
 }

@@ -49,6 +49,26 @@ pub enum Intervention {
     Fence,
     #[error("restarted {0} because of a hang")]
     Restart(Role),
+    #[error("asked the quorum to make this controller a voter")]
+    ReplaceVoter,
+}
+
+impl Intervention {
+    pub fn all() -> impl Iterator<Item = Intervention> {
+        [Intervention::Fence]
+            .into_iter()
+            .chain(Role::ALL.map(Intervention::Restart))
+            .chain([Intervention::ReplaceVoter])
+    }
+
+    /// The service that it concerns.
+    pub fn role(self) -> Role {
+        match self {
+            Intervention::Fence => Role::Kafka,
+            Intervention::Restart(role) => role,
+            Intervention::ReplaceVoter => Role::Controller,
+        }
+    }
 }
 
 /// One automatic action, with its cause. The text completes "kafka-node would ..".
@@ -58,6 +78,8 @@ pub enum Remedy {
     Fence(FencedBroker),
     #[error("restart {role} ({kind})")]
     Restart { role: Role, kind: HangKind },
+    #[error("make this controller a voter in place of the one with its old disk")]
+    ReplaceVoter,
 }
 
 impl Remedy {
@@ -65,14 +87,12 @@ impl Remedy {
         match self {
             Remedy::Fence(_) => Intervention::Fence,
             Remedy::Restart { role, .. } => Intervention::Restart(*role),
+            Remedy::ReplaceVoter => Intervention::ReplaceVoter,
         }
     }
 
     pub fn role(&self) -> Role {
-        match self {
-            Remedy::Fence(_) => Role::Kafka,
-            Remedy::Restart { role, .. } => *role,
-        }
+        self.intervention().role()
     }
 }
 
@@ -97,6 +117,19 @@ pub enum FailoverOutcome {
     Unneeded,
     /// Contains the reasons; never empty.
     Unsafe(Vec<SafetyMessage>),
+}
+
+/// Whether this node's controller, which is only an observer of a dynamic quorum, can become a voter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum VoteOutcome {
+    /// It is a voter now.
+    Votes,
+    /// Nothing is against it, and nothing was changed.
+    Possible,
+    /// Not now, for this reason. Nothing was changed.
+    Waits(String),
+    /// A request failed, for this reason. It may have taken effect nevertheless.
+    Failed(String),
 }
 
 /// A data directory in which a small synced write has not finished.

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use crate::model::Version;
 
 use super::properties::parse;
+use super::records::{batch, compact_text};
 
 /// The file in a controller's data directory that contains the features.
 pub const FILE: &str = "bootstrap.checkpoint";
@@ -111,43 +112,12 @@ const FEATURE_LEVEL: [u8; 3] = [1, 12, 0];
 
 /// Encodes `bootstrap.checkpoint` from lines of `feature=level`, as one batch in record format 2.
 pub fn encoded(text: &str) -> Vec<u8> {
-    let features = parse(text.as_bytes());
-    let mut records = Vec::new();
-    for (offset, (name, level)) in features.iter().enumerate() {
+    let record = |(name, level): (String, String)| {
         let level: i16 = level.parse().unwrap_or_default();
-        // The name as a compact string, the level, no tagged fields.
-        let name = [&[name.len() as u8 + 1], name.as_bytes()].concat();
-        let value = [&FEATURE_LEVEL[..], &name, &level.to_be_bytes(), &[0]].concat();
-        // No attributes, no timestamp delta; the offset delta; no key; the value; no headers.
-        let record = [&[0, 0], &varint(offset)[..], &[1], &varint(value.len()), &value, &[0]].concat();
-        records.extend([varint(record.len()), record].concat());
-    }
-    let (count, last) = (features.len() as i32, features.len() as i32 - 1);
-    let none = [0xff; 14]; // no producer, its epoch and its first sequence
-    let (attributes, times) = ([0; 2], [0; 16]);
-    let body = [&attributes[..], &last.to_be_bytes(), &times, &none, &count.to_be_bytes(), &records].concat();
-    let (offset, epoch, magic) = ([0; 8], [0; 4], [2]);
-    let length = (epoch.len() + magic.len() + 4 + body.len()) as i32;
-    [&offset[..], &length.to_be_bytes(), &epoch, &magic, &crc32c(&body).to_be_bytes(), &body].concat()
-}
-
-/// A length as record format 2 encodes it: zigzag, seven bits per byte, lowest bits first.
-fn varint(length: usize) -> Vec<u8> {
-    let mut rest = length << 1;
-    let mut bytes = Vec::new();
-    while rest >= 0x80 {
-        bytes.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    bytes.push(rest as u8);
-    bytes
-}
-
-/// CRC-32C (Castagnoli), one bit at a time. Speed does not matter: it runs over a few hundred bytes, once in the life
-/// of a cluster.
-fn crc32c(bytes: &[u8]) -> u32 {
-    let step = |crc: u32| if crc & 1 == 1 { (crc >> 1) ^ 0x82f6_3b78 } else { crc >> 1 };
-    !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), |crc, _| step(crc)))
+        // The name, the level, no tagged fields.
+        (None, [&FEATURE_LEVEL[..], &compact_text(&name), &level.to_be_bytes(), &[0]].concat())
+    };
+    batch(0, &parse(text.as_bytes()).into_iter().map(record).collect::<Vec<_>>())
 }
 
 #[cfg(test)]
@@ -163,11 +133,5 @@ mod tests {
         assert_eq!(of("4.9.0"), newest, "a later release has at least these");
         assert_eq!(of("4.0.2"), "metadata.version=25 transaction.version=2 group.version=1");
         assert_eq!(of("3.9.1"), "");
-    }
-
-    #[test]
-    fn the_checksum_is_that_of_the_standard() {
-        assert_eq!(crc32c(b"123456789"), 0xe306_9283);
-        assert_eq!((varint(0), varint(63), varint(64), varint(300)), (vec![0], vec![126], vec![128, 1], vec![216, 4]));
     }
 }

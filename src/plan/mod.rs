@@ -18,6 +18,7 @@ pub(crate) mod login;
 mod make;
 pub(crate) mod memory;
 pub mod properties;
+pub mod records;
 pub(crate) mod removed;
 pub(crate) mod spec;
 mod zookeeper;

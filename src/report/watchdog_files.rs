@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::documents::json;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::node_lock::remove_file;
-use crate::model::{Intervention, OffScope, Role, SwitchChange, Switches, WatchdogOff, since_1970};
+use crate::model::{Intervention, OffScope, SwitchChange, Switches, WatchdogOff, since_1970};
 
 /// This file exists only while a switch is off.
 const SWITCHES: &str = "watchdog-off";
@@ -53,10 +53,9 @@ impl Interventions {
 
     /// Each action with how long ago it was. Actions that only a later release knows are left out.
     pub fn ages(&self, now: &str) -> Vec<(Intervention, Duration)> {
-        let known = || Role::ALL.into_iter().map(Intervention::Restart).chain([Intervention::Fence]);
         let age = |done: &Done| {
             let (at, now) = (since_1970(&done.at)?, since_1970(now)?);
-            let action = known().find(|action| action.label() == done.action)?;
+            let action = Intervention::all().find(|action| action.label() == done.action)?;
             (at <= now + CLOCK_TOLERANCE).then(|| (action, now.saturating_sub(at)))
         };
         self.done.iter().filter_map(age).collect()
@@ -132,6 +131,7 @@ fn write(path: &Path, content: Option<&impl Serialize>) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::Role;
 
     #[test]
     fn interventions_are_recalled_with_their_ages() {

@@ -390,12 +390,8 @@ impl Node {
             }
             Action::SyncSnapshots => self.children.sync_snapshots(),
             Action::RecordFact { role, run, fact } => self.children.record_fact(role, run, fact),
-            Action::ForgetRun { role, run } => {
-                self.children.forget_run(role, run);
-                if role == Role::Controller {
-                    self.probes.end_epoch();
-                }
-            }
+            Action::ForgetRun { role, run } => self.children.forget_run(role, run),
+            Action::EndEpoch => self.probes.end_epoch(),
             Action::ReleaseToken | Action::OrderClusterStop | Action::WithdrawClusterStop => {
                 self.probes.notify_nodes(action)
             }

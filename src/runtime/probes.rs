@@ -26,7 +26,7 @@ use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::srvr;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::watch::controllers::Controllers;
-use crate::cluster::watch::empty_member::EmptyMember;
+use crate::cluster::watch::empty_member::{EmptyMember, Format};
 use crate::cluster::watch::isr::in_sync;
 use crate::cluster::watch::liveness::{BrokerLiveness, LATE_LIMIT, MemberLiveness};
 use crate::cluster::watch::peer_machine::PeerMachine;
@@ -37,6 +37,7 @@ use crate::logs::entries::Journal;
 use crate::machine::disks::Disks;
 use crate::machine::progress::{self, ProcessCounters};
 use crate::machine::reboot;
+use crate::membership::voters::{directory, replace};
 use crate::model::PreflightOutcome;
 use crate::model::{
     Denial, EnsembleView, FenceOutcome, MachineAnswer, NodeName, PeerView, Priority, ProcessState, Progress,
@@ -282,6 +283,13 @@ impl Probes {
                 let child = self.child.clone();
                 self.begin_blocking(kind, move || Event::Failover { ask, outcome: child.failover() });
             }
+            Probe::Vote { ask, replace } => {
+                let (plan, journal) = (Arc::clone(&self.plan), self.journal.clone());
+                self.begin_blocking(kind, move || Event::Vote {
+                    ask,
+                    outcome: replace::vote(&plan.config, replace, &journal),
+                });
+            }
             Probe::Disks => {} // `probe_disks` needs the running services
             Probe::Elect { ask } => {
                 let (child, journal) = (self.child.clone(), self.journal.clone());
@@ -426,6 +434,10 @@ impl Probes {
     }
 
     pub(super) fn address(&self, role: Role) -> String {
+        let config = &self.plan.config;
+        if role == Role::Controller && config.this_node().is_combined() {
+            return config.controller_bind(config.controller.port).on_this_machine().to_string();
+        }
         self.plan.service(role).map(|service| service.probe_address.clone()).unwrap_or_default()
     }
 
@@ -467,10 +479,15 @@ fn before_start(plan: &Plan, role: Role, member: &mut EmptyMember) -> PreflightO
         *member = EmptyMember::default();
         return outcome;
     }
-    let obstacle = match role {
-        Role::Kafka => removed_directories::finding(&plan.config, started::last_log_dirs(&plan.config)),
-        Role::ZooKeeper | Role::Controller => member.obstacle(plan, role),
-    };
+    let format = Format { directory: directory::format, first_voters: directory::write_first_voters };
+    // The broker first: once the member may start, the others count on it.
+    let obstacle =
+        Role::ALL.into_iter().rev().filter(|it| plan.config.this_node().jvm_with(role).has(*it)).find_map(|role| {
+            match role {
+                Role::Kafka => removed_directories::finding(&plan.config, started::last_log_dirs(&plan.config)),
+                Role::ZooKeeper | Role::Controller => member.obstacle(plan, role, &format),
+            }
+        });
     checks::outcome(obstacle.as_slice())
 }
 

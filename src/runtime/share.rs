@@ -159,7 +159,7 @@ impl SharedDocuments {
         let now = since_1970();
         let outcome = match remedy {
             Remedy::Restart { .. } if RESTARTS.wait(config, now).is_zero() => TokenOutcome::Held,
-            Remedy::Restart { .. } => TokenOutcome::Taken(RESTARTS.holder(config, now)),
+            Remedy::Restart { .. } | Remedy::ReplaceVoter => TokenOutcome::Taken(RESTARTS.holder(config, now)),
             Remedy::Fence(_) => {
                 // The request in this node's turn must not wait for the topic again: the turn would be over by then.
                 let wait = FENCINGS.wait(config, now) + TURN_MARGIN;

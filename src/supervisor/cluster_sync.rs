@@ -90,7 +90,7 @@ impl Supervisor {
         } else {
             // Codes, not sentences: sentences contain numbers, and each change causes a write.
             let roles = self.out.policy.roles;
-            let member = roles.member().then(|| format!("{} {}", self.jvms.quorum(), self.jvms.member().word()));
+            let member = roles.member().then(|| format!("{} {}", self.jvms.quorum(), self.jvms.member().member_word()));
             let kafka = roles.kafka.then(|| format!("kafka {}", self.jvms.broker().readiness()));
             let disk = self.disks.any_stalled().then(|| "disk stalled".to_owned());
             [member, kafka, disk].into_iter().flatten().collect::<Vec<_>>().join(", ")

@@ -10,7 +10,7 @@ use crate::model::{
     FailoverOutcome, FenceOutcome, InSyncOutcome, Intervention, MachineAnswer, MarkOutcome, Moment, NodeName,
     NodeState, Notice, Partitions, PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole, RegistrationOutcome,
     Remedy, Role, RollVerb, RunId, SafetyOutcome, ServiceState, SessionId, SharedOutcome, SpawnFailure,
-    StalledDirectory, StepResult, StopCause, SystemOutcome, TokenOutcome, WaitReason, WatchdogOff,
+    StalledDirectory, StepResult, StopCause, SystemOutcome, TokenOutcome, VoteOutcome, WaitReason, WatchdogOff,
 };
 
 pub use crate::model::RunFact;
@@ -47,6 +47,8 @@ pub enum Event {
     TokenTurn { ask: u64, holder: String, wait: Duration },
     /// Answer to [`Probe::Failover`].
     Failover { ask: u64, outcome: FailoverOutcome },
+    /// Answer to [`Probe::Vote`].
+    Vote { ask: u64, outcome: VoteOutcome },
     /// Answer to [`Probe::Disks`]: the directories in which a write is pending.
     Disks { pending: Vec<StalledDirectory> },
     /// Answer to [`Probe::Broker`].
@@ -106,6 +108,8 @@ pub enum Action {
     AnswerAsZooKeeper { run: RunId },
     /// Fence this node's KRaft broker whenever it unfences itself, for [`super::policy::KEEP_FENCED`].
     KeepFenced { session: SessionId },
+    /// This node's controller has exited. If it led the quorum, tell the other voters, which then elect at once.
+    EndEpoch,
     /// Sync ZooKeeper's snapshots to disk, so that they survive a power failure.
     SyncSnapshots,
     /// Write this fact about `run` to the record on disk, so that the next supervisor knows it, even after a power
@@ -160,6 +164,9 @@ pub enum Probe {
     Token { ask: u64, remedy: Remedy },
     /// Check whether other brokers can take over the partitions of this node's broker.
     Failover { ask: u64 },
+    /// Check whether this node's controller, an observer, can become a voter; with `replace`, then make it one. That
+    /// may take [`super::policy::VOTE_LIMIT`].
+    Vote { ask: u64, replace: bool },
     /// Make a small synced write in each data directory of the running JVMs.
     Disks,
     /// Read the documents that the supervisors share, through a separate ZooKeeper session, and publish this node's
@@ -216,6 +223,7 @@ impl Probe {
                 let outcome = FailoverOutcome::Unsafe(vec![Denial::ViewUnread { what: reason }.message()]);
                 Event::Failover { ask, outcome }
             }
+            Probe::Vote { ask, .. } => Event::Vote { ask, outcome: VoteOutcome::Failed(reason) },
             Probe::Disks => return None,
             Probe::Elect { ask } => Event::Elect { ask, moved: false },
             Probe::System { ask } => Event::System { ask, outcome: SystemOutcome::Unknown(reason) },

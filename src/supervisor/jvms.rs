@@ -18,11 +18,15 @@ pub(super) struct Jvms {
 }
 
 impl Jvms {
-    /// Each role has a JVM of its own.
     pub(super) fn new(now: Moment, past: &FoundRuns, out: &mut Context) -> Jvms {
         let mut jvms = Jvms { list: Vec::new(), quorum: out.policy.quorum };
-        let roles = [jvms.quorum, jvms.other_quorum(), Role::Kafka].map(Roles::only);
-        jvms.list.extend(roles.map(|roles| Service::new(roles, now, past, out)));
+        let (member, other) = (Roles::only(jvms.quorum), Roles::only(jvms.other_quorum()));
+        let roles = if out.policy.combined {
+            vec![other, Roles::COMBINED]
+        } else {
+            vec![member, other, Roles::only(Role::Kafka)]
+        };
+        jvms.list.extend(roles.into_iter().map(|roles| Service::new(roles, now, past, out)));
         jvms
     }
 
@@ -47,7 +51,8 @@ impl Jvms {
         &mut self[Role::Kafka]
     }
 
-    /// The member of the quorum that the broker uses: a ZooKeeper server or a controller.
+    /// The member of the quorum that the broker uses: a ZooKeeper server or a controller. On a combined node it
+    /// is the broker's JVM, so only [`Service::is_in_quorum`] tells whether the member serves.
     pub(super) fn member(&self) -> &Service {
         &self[self.quorum]
     }

@@ -12,13 +12,15 @@ use crate::model::{
     QuorumRole, RegistrationOutcome, Role, RunId, SessionId, WaitReason,
 };
 
+use super::combined::SharedController;
 use super::event::{Action, Probe, RunFact};
 use super::policy::{
-    EAGER_FOR, EAGER_INTERVAL, HEALTH_INTERVAL, IN_SYNC_INTERVAL, LISTED_WITHIN, LOOK_AFTER, PATIENT_INTERVAL,
-    PROGRESS_INTERVAL, SESSION_PROOF,
+    EAGER_INTERVAL, HEALTH_INTERVAL, IN_SYNC_INTERVAL, LISTED_WITHIN, LOOK_AFTER, PATIENT_INTERVAL, PROGRESS_INTERVAL,
+    SESSION_PROOF,
 };
 use super::poll_timer::{Poll, PollTimer, next_aligned};
 use super::service::{Context, Level, Run, Service, State};
+use super::vote::Vote;
 use super::watchdog::health::{Hang, Health, Probed, ProgressWatch, Verdict};
 
 /// A run that is not stopping, and what is known of it.
@@ -45,7 +47,9 @@ pub(super) struct LiveRun {
     /// ZooKeeper's role in the quorum; `None` while the server reports that it is not serving.
     pub(super) role: Option<QuorumRole>,
     /// The last probe found that the controller is only an observer.
-    lacks_vote: bool,
+    pub(super) lacks_vote: bool,
+    /// `None` unless the JVM is combined.
+    pub(super) controller: Option<SharedController>,
     /// Why kafka-node had no access to the controller at the last probe.
     pub(super) no_access: Option<String>,
     /// Polls the broker's registration. Idle until the broker responds.
@@ -89,6 +93,7 @@ impl LiveRun {
             unready_since: now,
             role: None,
             lacks_vote: false,
+            controller: None,
             no_access: None,
             registration: PollTimer::default(),
             in_sync: PollTimer::default(),
@@ -111,6 +116,7 @@ impl LiveRun {
     /// The process exists, and is probed from `first` on.
     pub(super) fn begin_probing(&mut self, now: Moment, first: Moment) {
         self.probe.schedule(first);
+        self.controller.iter_mut().for_each(|controller| controller.probe.schedule(first));
         self.progress.schedule(now + PROGRESS_INTERVAL);
     }
 
@@ -137,12 +143,24 @@ impl LiveRun {
         });
     }
 
+    /// Notes what a probe says about the quorum member. Returns whether it responded.
+    pub(super) fn note_answer(&mut self, answer: &QuorumAnswer) -> bool {
+        (self.lacks_vote, self.no_access) = (*answer == QuorumAnswer::NotVoter, None);
+        match answer {
+            QuorumAnswer::Serving(role) => self.role = Some(*role),
+            QuorumAnswer::NotServing | QuorumAnswer::NotVoter => self.role = None,
+            QuorumAnswer::NoAccess(reason) => (self.role, self.no_access) = (None, Some(reason.clone())),
+            QuorumAnswer::Refused | QuorumAnswer::TimedOut | QuorumAnswer::Invalid(_) => return false,
+        }
+        true
+    }
+
     fn note_unregistered(&mut self, now: Moment) {
         self.unregistered.get_or_insert((now, now)).1 = now;
     }
 
-    /// Why the service is not ready. `None` if a quorum member responds but lacks a quorum: the supervisor knows which
-    /// members are missing.
+    /// Why the service is not ready. `None` if a quorum member responds but lacks a quorum or a vote: the
+    /// supervisor knows more.
     pub(super) fn missing(&self, now: Moment, role: Role, out: &Context) -> Option<WaitReason> {
         let since = now.since(self.health.answered);
         if let Some(error) = self.health.unknown().filter(|_| !self.answers && self.served()) {
@@ -165,7 +183,6 @@ impl LiveRun {
             Role::ZooKeeper | Role::Controller if since >= out.policy.hang_after => {
                 WaitReason::MemberSilent { role, since }
             }
-            Role::Controller if self.lacks_vote => WaitReason::ControllerObserver,
             Role::ZooKeeper | Role::Controller => return None,
         })
     }
@@ -198,25 +215,15 @@ impl LiveRun {
 
 impl Service {
     /// Handles a probe of the quorum member (`srvr` for ZooKeeper).
-    pub(super) fn handle_srvr(&mut self, now: Moment, run: RunId, outcome: QuorumAnswer, out: &mut Context) {
+    pub(super) fn handle_srvr(&mut self, now: Moment, run: RunId, outcome: &QuorumAnswer, out: &mut Context) {
+        if self.is_combined() {
+            return self.handle_controller(now, run, outcome, out);
+        }
         let Some(live) = self.live_run(run) else { return };
-        live.lacks_vote = outcome == QuorumAnswer::NotVoter;
-        live.no_access = None;
-        let probed = match outcome {
-            QuorumAnswer::Serving(role) => {
-                live.role = Some(role);
-                Probed::Responds
-            }
-            QuorumAnswer::NotServing | QuorumAnswer::NotVoter => {
-                live.role = None;
-                Probed::Responds
-            }
-            QuorumAnswer::NoAccess(reason) => {
-                (live.role, live.no_access) = (None, Some(reason));
-                Probed::Responds
-            }
-            QuorumAnswer::Refused | QuorumAnswer::TimedOut => Probed::Silent,
-            QuorumAnswer::Invalid(error) => Probed::Unknown(error),
+        let probed = match (live.note_answer(outcome), outcome) {
+            (true, _) => Probed::Responds,
+            (false, QuorumAnswer::Invalid(error)) => Probed::Unknown(error.clone()),
+            (false, _) => Probed::Silent,
         };
         self.note_probe(now, probed, out);
     }
@@ -267,14 +274,7 @@ impl Service {
         }
         self.judge(now, out);
         let State::Running(live) = &mut self.state else { return };
-        let interval = out.policy.probe_interval;
-        live.probe.schedule(if live.level == Level::Ready {
-            next_aligned(now, interval)
-        } else if now.since(live.unready_since) < EAGER_FOR {
-            now + EAGER_INTERVAL.min(interval) // short, because the interval adds to the startup time
-        } else {
-            now + PATIENT_INTERVAL.min(interval)
-        });
+        live.probe.schedule(out.policy.next_probe(now, (live.level != Level::Ready).then_some(live.unready_since)));
         if live.silent {
             // a JVM that was hung only briefly must get a chance to respond
             live.probe.bring_forward(now + PATIENT_INTERVAL);
@@ -334,7 +334,7 @@ impl Service {
         } else {
             Level::Up
         };
-        match (previous_level == Level::Ready, serves, live.role) {
+        match (previous_level == Level::Ready, serves, live.role.filter(|_| role != Role::Kafka)) {
             (false, true, Some(quorum_role)) => {
                 if role == Role::ZooKeeper {
                     out.act(Action::SyncSnapshots);
@@ -351,6 +351,7 @@ impl Service {
                 live.in_sync.stop();
                 out.say(match live.missing(now, role, out) {
                     Some(reason) => Notice::NotReady { role, reason },
+                    None if live.lacks_vote => Notice::NotReady { role, reason: Vote::default().reason() },
                     None => Notice::QuorumLost { member: role },
                 });
             }
@@ -363,6 +364,7 @@ impl Service {
 
     /// Sends the probes of a running service that are due.
     pub(super) fn tick_running(&mut self, now: Moment, out: &mut Context) {
+        self.poll_controller(now, out);
         let role = self.role();
         let State::Running(live) = &mut self.state else { return };
         let run = live.run.id;

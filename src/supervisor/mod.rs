@@ -12,6 +12,7 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants))]
 
 mod cluster_sync;
+mod combined;
 mod down_request;
 mod event;
 mod fencing;
@@ -29,6 +30,7 @@ mod service;
 mod shutdown;
 mod status;
 mod stop;
+mod vote;
 mod waiting;
 mod watchdog;
 

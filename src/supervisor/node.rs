@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::model::{
     EnsembleView, Evidence, ExitCause, ExitStatus, Moment, NodeState, Notice, PeerView, QuorumAnswer, Rng, Role, RunId,
-    SessionId, SpawnFailure, TokenOutcome, WaitReason,
+    ServiceState, SessionId, SpawnFailure, TokenOutcome, WaitReason,
 };
 
 use super::cluster_sync::ClusterSync;
@@ -23,6 +23,7 @@ use super::roll_step::Comeback;
 use super::service::{Context, Level, Run, Service, State};
 use super::shutdown::Shutdown;
 use super::stop::Quorum;
+use super::vote::Vote;
 use super::watchdog::Watchdog;
 use super::watchdog::disks::Disks;
 use super::watchdog::permit::FailoverCheck;
@@ -48,6 +49,7 @@ pub struct Supervisor {
     pub(super) token: Token,
     pub(super) failover: FailoverCheck,
     pub(super) disks: Disks,
+    pub(super) vote: Vote,
     /// Set while the broker does not respond or its disk is stalled: the supervisor may then fence it.
     pub(super) suspicion: Option<Suspicion>,
     /// Whether the machines of the other nodes respond.
@@ -89,6 +91,10 @@ impl Supervisor {
         for dead in past.dead(Role::Kafka) {
             fencing.note_end(now, dead.run, &dead.sessions, &mut out);
         }
+        let controller = jvms[Role::Controller].role();
+        if past.dead(controller).next().is_some() && past.alive(controller).is_none() {
+            out.act(Action::EndEpoch);
+        }
         for role in [jvms.quorum(), jvms.other_quorum()] {
             for dead in past.dead(role) {
                 out.act(Action::ForgetRun { role, run: dead.run });
@@ -103,6 +109,7 @@ impl Supervisor {
             token: Token::default(),
             failover: FailoverCheck::default(),
             disks: Disks::default(),
+            vote: Vote::default(),
             suspicion: None,
             machines: others,
             last_advance: now,
@@ -156,6 +163,7 @@ impl Supervisor {
                 self.token.handle(now, ask, TokenOutcome::Taken(holder), Some(wait), &mut self.out)
             }
             Event::Failover { ask, outcome } => self.failover.handle(now, ask, outcome),
+            Event::Vote { ask, outcome } => self.handle_vote(now, ask, outcome),
             Event::Disks { pending } => self.disks.handle(now, pending, &mut self.out),
             Event::Preflight { role, outcome } => {
                 let (service, out) = self.service_mut(role);
@@ -164,7 +172,7 @@ impl Supervisor {
             Event::QuorumMember { run, outcome } => {
                 // The service that does not have this run ignores the reply.
                 for member in self.jvms.iter_mut().filter(|service| service.roles.member()) {
-                    member.handle_srvr(now, run, outcome.clone(), &mut self.out);
+                    member.handle_srvr(now, run, &outcome, &mut self.out);
                 }
             }
             Event::Ensemble { view } => {
@@ -181,6 +189,7 @@ impl Supervisor {
                 let started = waited && self.jvms.broker().live().is_some();
                 if started
                     && self.out.policy.roles.member()
+                    && !self.out.policy.combined
                     && self.local_unready.is_some()
                     && self.missing_access().is_none()
                 {
@@ -239,6 +248,7 @@ impl Supervisor {
             self.machines.wakeup(),
             self.fencing.wakeup(),
             self.disks.wakeup(),
+            self.wakeup_vote(),
             self.wakeup_watch(),
             self.wakeup_cluster(),
             self.wakeup_stop(),
@@ -260,7 +270,11 @@ impl Supervisor {
             return;
         }
         let (service, out) = self.service_mut(role);
-        match (role, service.run_mut(run).and_then(Run::die)) {
+        let sessions = service.run_mut(run).and_then(Run::die);
+        if sessions.is_some() && service.roles.controller {
+            out.act(Action::EndEpoch);
+        }
+        match (role, sessions) {
             (_, None) => {}
             (Role::Kafka, Some(sessions)) => self.fencing.note_death(now, run, &sessions),
             (Role::ZooKeeper | Role::Controller, Some(_)) => out.act(Action::ForgetRun { role, run }),
@@ -279,6 +293,9 @@ impl Supervisor {
         let (service, out) = self.service_mut(role);
         let Some(mut ended) = service.handle_end(now, run, end, wanted, out) else { return };
         let clean = closed && matches!(&service.last_exit, Some((_, ExitCause::Stopped)));
+        if service.roles.controller && !ended.dead && ended.pid.is_some() {
+            out.act(Action::EndEpoch);
+        }
         match role {
             Role::ZooKeeper | Role::Controller if ended.die().is_some() => {
                 self.out.act(Action::ForgetRun { role, run })
@@ -355,18 +372,20 @@ impl Supervisor {
         if !self.has_stopped() {
             self.watch_shutdown(now);
             self.jvms.members_mut().for_each(|member| member.tick(now, true, false, &mut self.out));
-            let serves = self.jvms.member().ready().is_some();
+            let serves = self.jvms.member().is_in_quorum();
             self.local_unready = if serves { None } else { self.local_unready.or(Some(now)) };
             let (quorum, is_fencing) = (self.quorum(now), self.fencing.pending_since().is_some());
             // Without access a quorum can never be proven. A broker that starts without one waits for it.
             let unprovable = matches!(self.jvms.broker().state, State::Waiting(_)) && self.missing_access().is_some();
-            self.jvms.broker_mut().tick(now, quorum || unprovable, is_fencing, &mut self.out);
+            let may_start = quorum || unprovable || self.out.policy.combined;
+            self.jvms.broker_mut().tick(now, may_start, is_fencing, &mut self.out);
             self.note_registration(now);
             self.watch_machines(now);
             self.watchdog.begin_round();
             let runs = self.jvms.iter().any(|service| service.run().is_some());
             self.disks.tick(now, runs, &mut self.out);
             self.watch(now);
+            self.regain_vote(now);
             self.fencing.tick(now, &mut self.out);
             self.sync_with_cluster(now);
             self.last_advance = now;
@@ -385,6 +404,10 @@ impl Supervisor {
         let has_member = self.out.policy.roles.member();
         let service = if has_member { self.jvms.member() } else { self.jvms.broker() };
         let needed = match (&service.state, has_member) {
+            // The broker's trouble is the controller's too, and its stop takes the controller along.
+            _ if service.is_combined() => {
+                !service.is_in_quorum() || service.hang().is_some() || self.suspicion.is_some()
+            }
             (State::Waiting(_), _) | (State::Stopping(_), false) | (State::Backoff { .. }, true) => true,
             (State::Running(live), true) => live.hang.is_some() || live.level != Level::Ready,
             (State::Running(live), false) => live.hang.is_some() || self.suspicion.is_some(),
@@ -397,7 +420,9 @@ impl Supervisor {
             self.missing = None;
             return;
         }
-        let delay = if has_member { ENSEMBLE_DELAY } else { Duration::ZERO };
+        let is_starting =
+            has_member && (!service.is_combined() || service.run().is_none_or(|run| run.served.is_none()));
+        let delay = if is_starting { ENSEMBLE_DELAY } else { Duration::ZERO };
         self.ensemble.start(now + delay);
         if self.ensemble.poll(now) != Poll::NotDue {
             self.out.probe(Probe::Ensemble);
@@ -406,7 +431,7 @@ impl Supervisor {
 
     /// Announces which members are missing for a quorum, each time that changes.
     pub(super) fn announce_quorum(&mut self, now: Moment) {
-        let up = self.jvms.member().live().is_some_and(|live| live.level == Level::Up);
+        let up = self.jvms.member().member_word() == ServiceState::Up;
         let missing = up.then(|| self.missing_quorum());
         if let Some(reason) = &missing
             && missing != self.missing
@@ -419,13 +444,17 @@ impl Supervisor {
 
     /// Whether there is a quorum that a broker can start on. One of these is enough:
     /// - This node's own server is serving.
-    /// - Another member is serving, and this node has no server, or its server has not joined the others for
-    ///   [`LOCAL_QUORUM_PATIENCE`]. That time begins when the others start serving: before that, there was no quorum to
-    ///   join.
+    /// - Another member is serving, and this node has no server in a JVM of its own, or that has not joined the others
+    ///   for [`LOCAL_QUORUM_PATIENCE`]. That time begins when the others start serving: before that, there was no
+    ///   quorum to join.
     /// - This node has no server, and its broker is ready.
     pub(super) fn quorum(&self, now: Moment) -> bool {
         let fresh = self.ensemble_view_is_fresh(now);
-        let patience = if self.out.policy.roles.member() { LOCAL_QUORUM_PATIENCE } else { Duration::ZERO };
+        let patience = if self.out.policy.roles.member() && !self.out.policy.combined {
+            LOCAL_QUORUM_PATIENCE
+        } else {
+            Duration::ZERO
+        };
         let others = self.others_serve.is_some_and(|since| now.since(since) >= patience);
         let registered = !self.out.policy.roles.member() && self.jvms.broker().ready().is_some();
         self.local_unready.is_none() || registered || (fresh && others)

@@ -4,13 +4,17 @@
 use std::time::Duration;
 
 use crate::config::{Config, Gate};
-use crate::model::{BrokerId, NodeName, ReadinessLevel, Role, Roles, RunId};
+use crate::model::{BrokerId, Moment, NodeName, ReadinessLevel, Role, Roles, RunId};
+
+use super::poll_timer::next_aligned;
 
 /// What a supervisor knows of the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
     /// The services of this node.
     pub roles: Roles,
+    /// Its broker and its controller share one JVM.
+    pub combined: bool,
     /// This node's broker id.
     pub broker: BrokerId,
     /// `host:port` on which other brokers, including the controller, connect to this broker.
@@ -215,6 +219,10 @@ pub const TOKEN_RENEW: Duration = Duration::from_secs(120);
 /// The restart token is released if the restarted service has come no closer to being in sync for this long.
 pub const TOKEN_LIMIT: Duration = Duration::from_secs(600);
 
+/// Time between checks whether a controller that is only an observer can become a voter.
+pub const VOTE_INTERVAL: Duration = Duration::from_secs(1);
+/// The time that a change of the voters has, and the pause after one that failed.
+pub const VOTE_LIMIT: Duration = Duration::from_secs(30);
 /// Time between reads of the documents that the supervisors of the cluster share.
 pub const SHARED_INTERVAL: Duration = Duration::from_secs(5);
 /// Replaces [`SHARED_INTERVAL`] in KRaft mode, where the documents are in a Kafka topic and each read starts a process.
@@ -245,6 +253,7 @@ impl Policy {
         let between_brokers = this.listeners.iter().find(|listener| listener.between_brokers);
         Policy {
             roles: this.roles,
+            combined: this.is_combined(),
             broker: this.broker,
             advertised: between_brokers.map(|listener| listener.advertised.to_string()).unwrap_or_default(),
             quorum,
@@ -265,6 +274,16 @@ impl Policy {
             settle: config.reboot.settle,
             others: config.nodes.iter().map(|node| node.name.clone()).filter(|name| *name != this.name).collect(),
             first_run,
+        }
+    }
+
+    /// When to probe a JVM next. `unready_since` is `None` if it is ready.
+    pub(super) fn next_probe(&self, now: Moment, unready_since: Option<Moment>) -> Moment {
+        match unready_since {
+            None => next_aligned(now, self.probe_interval),
+            // Short, because the interval adds to the startup time.
+            Some(since) if now.since(since) < EAGER_FOR => now + EAGER_INTERVAL.min(self.probe_interval),
+            Some(_) => now + PATIENT_INTERVAL.min(self.probe_interval),
         }
     }
 

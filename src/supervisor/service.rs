@@ -19,6 +19,7 @@ use crate::model::{
     Evidence, ExitCause, ExitStatus, Moment, Notice, Rng, Role, Roles, RunId, ServiceState, SessionId, SpawnFailure,
 };
 
+use super::combined::SharedController;
 use super::event::{Action, FoundRuns, Probe};
 use super::living::LiveRun;
 use super::policy::{EAGER_INTERVAL, Policy};
@@ -74,7 +75,7 @@ pub(super) struct Run {
     /// ISR from then on.
     pub(super) shutdown_announced: bool,
     /// The process is gone, but it is not known yet how it exited.
-    dead: bool,
+    pub(super) dead: bool,
 }
 
 impl Run {
@@ -193,6 +194,7 @@ impl Service {
             let run =
                 Run { id, pid: Some(pid), born, served, sessions, registered, logs_sessions, shutdown_announced, dead };
             let mut live = LiveRun::new(now, run, out.late);
+            live.controller = service.is_combined().then(|| SharedController::new(now, past.served || logs_sessions));
             live.begin_probing(now, now);
             (service.state, service.starts) = (State::Running(Box::new(live)), 1);
             out.say(Notice::Adopted { role, run: past.run, pid, lived });
@@ -294,6 +296,7 @@ impl Service {
         };
         let mut live = LiveRun::new(now, new_run, out.late);
         live.previous_session = previous_session;
+        live.controller = self.is_combined().then(|| SharedController::new(now, false));
         self.enter(now, State::Running(Box::new(live)));
         out.say(Notice::Starts { role, run });
         out.act(Action::Spawn { role, run });
@@ -331,8 +334,9 @@ impl Service {
             (Ok((_, evidence)), Some(kind)) => (ExitCause::Health(kind), evidence.last_lines),
             (Ok((status, evidence)), None) => {
                 let killed = stopping.and_then(|stopping| stopping.killed);
-                let must_log_stop =
-                    (role, out.policy.quorum) == (Role::Kafka, Role::Controller) && ended.must_log_stop();
+                let must_log_stop = (role, out.policy.quorum) == (Role::Kafka, Role::Controller)
+                    && ended.must_log_stop()
+                    && stopping.is_none_or(|stopping| stopping.may_have_logs);
                 let cause = ExitCause::classify(role, status, stopping.is_some(), killed, must_log_stop, &evidence);
                 (cause, evidence.last_lines)
             }
@@ -379,7 +383,8 @@ impl Service {
             State::Waiting(wait) => earliest([wait.preflight.wakeup(), wait.registration.wakeup()]),
             State::Running(live) => {
                 let timers = [&live.probe, &live.progress, &live.registration, &live.in_sync];
-                earliest([earliest(timers.map(|timer| timer.wakeup())), live.look_at])
+                let controller = live.controller.as_ref().and_then(|controller| controller.probe.wakeup());
+                earliest([earliest(timers.map(|timer| timer.wakeup())), live.look_at, controller])
             }
             State::Stopping(stopping) => stopping.wakeup(),
             State::Backoff { until, .. } => Some(*until),

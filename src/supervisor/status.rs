@@ -20,7 +20,8 @@ impl Supervisor {
         let is_configured =
             |service: &&Service| policy.roles.has(service.role()) || policy.other_member == Some(service.role());
         let services = self.jvms.iter().filter(is_configured);
-        let services: Vec<ServiceView> = services.map(Service::view).collect();
+        let views = |service: &Service| service.controller_view(&service.view()).into_iter().chain([service.view()]);
+        let services: Vec<ServiceView> = services.flat_map(views).collect();
         NodeView {
             state: self.state,
             ready: self.state == NodeState::Ready,
@@ -61,6 +62,10 @@ impl Supervisor {
     fn waiting_for(&self, now: Moment) -> Vec<Waiting> {
         let mut list = Vec::new();
         for service in self.jvms.iter() {
+            if let Some(live) = service.live().filter(|_| service.is_combined() && !service.is_in_quorum()) {
+                let reason = live.controller_silence(now).unwrap_or_else(|| self.missing_vote(live));
+                list.push(Waiting { role: Role::Controller, reason });
+            }
             let reasons = self.disks.reasons(service.role()).chain(self.waits(service, now));
             list.extend(reasons.map(|reason| Waiting { role: service.role(), reason }));
         }
@@ -117,7 +122,7 @@ impl Supervisor {
                     reasons.retain(|reason| !matches!(reason, WaitReason::StaleRegistration { .. }));
                     reasons.insert(0, fencing);
                 }
-                if !self.quorum(now) {
+                if !self.quorum(now) && !service.is_combined() {
                     // If this node has a quorum member, that service already shows the missing members.
                     let has_member = self.out.policy.roles.member();
                     reasons.push(if has_member {
@@ -145,7 +150,7 @@ impl Supervisor {
         if live.level != Level::Ready {
             let quorum = match role == self.jvms.other_quorum() {
                 true => WaitReason::Quorum { role, silent: Vec::new(), not_serving: Vec::new() },
-                false => self.missing_quorum(),
+                false => self.missing_vote(live),
             };
             return Some(live.missing(now, role, &self.out).unwrap_or(quorum));
         }
@@ -174,6 +179,11 @@ impl Supervisor {
                 missing.then(|| if has_member { self.missing_quorum() } else { WaitReason::StopNeedsQuorum })
             }
         }
+    }
+
+    /// Why the member of the broker's quorum responds, but does not serve.
+    fn missing_vote(&self, live: &LiveRun) -> WaitReason {
+        if live.lacks_vote { self.vote.reason() } else { self.missing_quorum() }
     }
 
     /// The missing quorum, with the names of the missing members if they were polled.
@@ -207,7 +217,7 @@ impl Service {
             pid: run.and_then(|run| run.pid),
             run: run.map(|run| run.id),
             restarts: self.starts.saturating_sub(1),
-            quorum_role: self.ready().and_then(|live| live.role),
+            quorum_role: self.ready().filter(|_| !self.roles.kafka).and_then(|live| live.role),
             readiness: (self.roles.kafka).then(|| self.readiness()),
             last_exit: self.last_exit.clone(),
         }
@@ -248,12 +258,15 @@ impl Supervisor {
             ReadinessLevel::Serving => kafka.ready().is_some(),
             ReadinessLevel::InSync => kafka.ready().is_some_and(LiveRun::is_in_sync),
         };
-        (!roles.member() || self.jvms.member().ready().is_some()) && (!roles.kafka || broker)
+        (!roles.member() || self.jvms.member().is_in_quorum()) && (!roles.kafka || broker)
     }
 
     /// Whether the node is moving towards readiness: a process is starting, or the checks before a start are in
     /// progress.
     fn under_way(&self) -> bool {
+        if self.jvms.broker().live().is_some_and(LiveRun::only_waits_for_quorum) {
+            return false;
+        }
         let member = match &self.jvms.member().state {
             State::Waiting(wait) => wait.blockers.is_empty(),
             State::Running(live) => live.level == Level::Starting,

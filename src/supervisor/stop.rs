@@ -21,6 +21,7 @@ use super::down_request::{DownRequest, Phase, Purpose};
 use super::event::{Action, Probe, RunFact};
 use super::kill_timer::{KillTimer, KillVerdict};
 use super::leaving::Leaving;
+use super::living::LiveRun;
 use super::node::Supervisor;
 use super::policy::{DEFER_PATIENCE, FENCE_AT_STOP, KILL_AGAIN, PROGRESS_INTERVAL, QUORUMLESS, STOP_QUORUMLESS};
 use super::poll_timer::{Poll, PollTimer, earliest};
@@ -111,7 +112,8 @@ impl Supervisor {
     /// was serving a moment ago. A server that has just started may be the one that the others need for their quorum.
     pub(super) fn serves_nothing(&self, now: Moment) -> bool {
         let lost = self.local_unready.is_some_and(|since| now.since(since) >= QUORUMLESS);
-        self.jvms.broker().live().is_none() && (lost || self.jvms.member().live().is_none())
+        self.jvms.broker().live().is_none_or(LiveRun::only_waits_for_quorum)
+            && (lost || self.jvms.member().live().is_none())
     }
 
     /// Begins the stop itself, after all checks.
@@ -195,12 +197,15 @@ impl Supervisor {
 
     fn stop_kafka(&mut self, now: Moment) {
         let waited = self.leaving.stop().is_some_and(|stop| now >= self.end_of_wait(stop.since));
+        let has_no_quorum = self.no_other_serves(now) && !self.may_elect();
         let Some(stop) = self.leaving.stop_mut() else { return };
         self.jvms.broker_mut().give_up_start(now);
         let Some(live) = self.jvms.broker().live() else { return };
         let grace = self.out.policy.grace;
         let reason = if live.served() {
             SignalReason::Stop
+        } else if has_no_quorum && live.only_waits_for_quorum() {
+            SignalReason::NeverHadQuorum
         } else if stop.no_waits {
             SignalReason::SecondRequest
         } else if now.since(live.watch.last) >= DEFER_PATIENCE || live.watch.rejected() {
@@ -307,6 +312,8 @@ pub(super) struct StoppingRun {
     pub(super) killed: Option<SignalReason>,
     /// Why the run counts as hung; `None` if the node stops.
     pub(super) hang: Option<HangKind>,
+    /// A broker may have opened its logs, and must close them for a clean stop.
+    pub(super) may_have_logs: bool,
     /// Decides when the first SIGKILL is sent.
     timer: KillTimer,
     /// When SIGKILL is repeated; `None` before the first one.
@@ -363,8 +370,18 @@ impl Service {
             Role::ZooKeeper | Role::Controller => PollTimer::default(),
         };
         let (run, timer) = (live.run.clone(), KillTimer::begin(now, grace));
-        let id = run.id;
-        let stopping = StoppingRun { run, killed: None, hang, timer, kill_again: None, progress, leaders, drain: None };
+        let (id, may_have_logs) = (run.id, !live.only_waits_for_quorum());
+        let stopping = StoppingRun {
+            run,
+            killed: None,
+            hang,
+            may_have_logs,
+            timer,
+            kill_again: None,
+            progress,
+            leaders,
+            drain: None,
+        };
         self.enter(now, State::Stopping(Box::new(stopping)));
         Some(id)
     }
@@ -384,6 +401,8 @@ impl Service {
 
     /// Handles the progress of a stopping run. After SIGKILL progress no longer matters.
     pub(super) fn handle_stop_progress(&mut self, now: Moment, run: RunId, progress: Progress) {
+        // After the broker has closed its logs, the controller in its JVM may wait 5 s for a successor.
+        let progress = Progress { closed: progress.closed && !self.is_combined(), ..progress };
         if let Some(stopping) = self.terminating(run) {
             stopping.timer.look(now, progress);
             stopping.progress.schedule(now + PROGRESS_INTERVAL);

@@ -16,7 +16,7 @@ const HISTORY: &str = include_str!("../../src/report/history.rs");
 const ONE_WORD: [&str; 5] = ["configuration", "heaps", "java", "processes", "swappiness"];
 
 /// Strings in the source of `check` that look like codes, but are names of files, programs or settings.
-const NO_CODES: [&str; 12] = [
+const NO_CODES: [&str; 13] = [
     "dhcpv6-client",
     "firewall-cmd",
     "fuse-overlayfs",
@@ -24,6 +24,7 @@ const NO_CODES: [&str; 12] = [
     "leader-epoch-checkpoint",
     "notify-reload",
     "on-failure",
+    "quorum-state",
     "read-only",
     "remote-log-index-cache",
     "samba-client",

@@ -1,5 +1,6 @@
 //! The plan: whole plans as text, the files of a typical three-node cluster, and the facts that are read on a machine.
 
+mod combined;
 mod controllers;
 mod defaults;
 mod every_plan;

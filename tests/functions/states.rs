@@ -51,6 +51,7 @@ impl Driver {
     /// A supervisor whose stops wait for the safety check as `gate` says.
     fn gated(roles: Roles, other_member: Option<Role>, past: &FoundRuns, gate: Gate) -> Driver {
         let policy = Policy {
+            combined: false,
             roles,
             broker: BrokerId(1),
             advertised: String::from("kafkanode1:9092"),
@@ -301,6 +302,7 @@ fn outcome(driver: &Driver, before: ServiceState) -> String {
             Action::Dump { role, .. } => format!("SIGQUIT {role}"),
             Action::SyncSnapshots => "sync ZooKeeper's snapshots".to_owned(),
             Action::RecordIntervention(action) => format!("record {action:?}"),
+            Action::EndEpoch => "end the epoch".to_owned(),
             Action::KeepFenced { session } => format!("keep session {session} fenced"),
             Action::ReleaseToken => "give the token back".to_owned(),
             Action::AnswerAsZooKeeper { .. } => "answer kafka as ZooKeeper".to_owned(),

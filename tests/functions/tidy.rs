@@ -30,6 +30,7 @@ const FOLDERS: &[&str] = &[
     "upgrade/kraft",
     "upgrade/settings",
     "upgrade/work",
+    "membership/voters",
     "setup",
     "takeover",
     "runtime",

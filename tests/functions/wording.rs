@@ -28,7 +28,7 @@ fn reasons(role: Role) -> Vec<WaitReason> {
         MemberStarting { role },
         MemberSilent { role, since },
         Quorum { role, silent: nodes(), not_serving: nodes() },
-        ControllerObserver,
+        ControllerObserver { next: text() },
         ControllerAccess { error: text() },
         RegistrationUnread { error: text() },
         StaleRegistration { broker, session, seen_for: since },

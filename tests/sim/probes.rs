@@ -81,6 +81,7 @@ impl World {
                 Event::SharedState { ask, outcome: SharedOutcome::Unread(NO_SESSION.into()) }
             }
             Probe::Safety { .. } => unreachable!("only maintenance asks the safety check"),
+            Probe::Vote { .. } => unreachable!("only a dynamic quorum has observers"),
             Probe::Failover { ask } => Event::Failover { ask, outcome: self.failover(node) },
             Probe::Disks => {
                 let Some(pending) = self.pending_writes(node) else { return };

@@ -56,6 +56,7 @@ impl World {
         let others = self.others(node);
         let peers = others.clone().filter(|n| self.nodes[*n].plan.roles.member());
         Policy {
+            combined: false,
             roles: self.nodes[node].plan.roles,
             quorum: self.schedule.quorum,
             other_member: None,

@@ -609,7 +609,7 @@ impl World {
                 }
                 Probe::Token { .. } | Probe::SharedState { .. } | Probe::Machines { .. } | Probe::Challenge { .. } => {}
                 Probe::Safety { .. } | Probe::Lock { .. } | Probe::Unlock { .. } => {}
-                Probe::Failover { .. } | Probe::Disks => {}
+                Probe::Failover { .. } | Probe::Disks | Probe::Vote { .. } => {}
                 Probe::RecordStep { .. } | Probe::System { .. } | Probe::Successor { .. } | Probe::Elect { .. } => {}
             },
             Action::RecordFact { run, fact: RunFact::Session(session), .. } => {
@@ -630,7 +630,7 @@ impl World {
                 hold!(a_broker_is_back_only_with_a_new_registration(session.0, authorizers));
             }
             Action::Announce(_) | Action::Ready | Action::Stopping | Action::ReleaseToken => {}
-            Action::RecordIntervention(_) | Action::KeepFenced { .. } => {}
+            Action::RecordIntervention(_) | Action::KeepFenced { .. } | Action::EndEpoch => {}
             Action::RecordFact { fact: RunFact::Served | RunFact::ShutdownAnnounced, .. } | Action::SyncSnapshots => {}
             Action::RestartInPlace if observer.stopping && self.is_maintenance() => {
                 hold!(finish_only_when_all_down(observer))
@@ -715,8 +715,11 @@ impl World {
                 self.expire(node, run);
             }
             Action::ReleaseToken => self.ask_release(node),
-            Action::Dump { .. } | Action::SyncSnapshots | Action::RecordIntervention(_) | Action::KeepFenced { .. } => {
-            }
+            Action::Dump { .. }
+            | Action::SyncSnapshots
+            | Action::RecordIntervention(_)
+            | Action::KeepFenced { .. }
+            | Action::EndEpoch => {}
             Action::RestartInPlace => self.end_supervisor(node, End::Reload),
             // A reboot may fail to start, and the command that requested one may have been interrupted.
             Action::Reboot if self.rng.chance(97) => self.within(300 * MS..5 * SEC, Task::Reboot { node, boots }),

@@ -210,8 +210,9 @@ impl Verifier<'_> {
 
     fn jvms(&mut self) {
         let directory = &self.config.paths.runtime_dir;
-        let roles = self.config.this_node().roles;
-        for (role, code, class, file) in JVMS.into_iter().filter(|(role, ..)| roles.has(*role)) {
+        let node = self.config.this_node();
+        for (role, code, class, file) in JVMS.into_iter().filter(|(role, ..)| node.roles.has(*role)) {
+            let file = if node.is_combined() { JVMS[2].3 } else { file };
             let found = match running(Path::new("/proc"), class, &directory.join(file)).as_slice() {
                 [pid] => Ok(*pid),
                 [] => Err(format!(

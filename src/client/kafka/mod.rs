@@ -16,3 +16,4 @@ pub mod quorum;
 pub mod requests;
 pub mod rights;
 pub mod settings;
+pub(crate) mod voters;

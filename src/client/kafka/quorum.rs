@@ -21,13 +21,14 @@ use crate::client::connection::dial::NoConnection;
 use crate::client::connection::parallel::in_parallel;
 use crate::client::connection::wire::{Failure, error_code, request, text};
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, FenceOutcome, Fields, QuorumAnswer, QuorumRole, Role};
+use crate::model::{BrokerId, DirectoryId, FenceOutcome, Fields, QuorumAnswer, QuorumRole, Role};
 
 pub use super::controller::Controller;
 
 /// API keys and versions. DescribeQuorum v1 is the first version that returns times; EndQuorumEpoch v0 is the only one
 /// that needs no directory ids.
 const DESCRIBE_QUORUM: (i16, i16) = (55, 1);
+const DESCRIBE_DIRECTORIES: (i16, i16) = (55, 2);
 const BROKER_HEARTBEAT: (i16, i16) = (63, 0);
 const END_QUORUM_EPOCH: (i16, i16) = (54, 0);
 
@@ -84,42 +85,77 @@ pub struct QuorumSeen {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaSeen {
     pub id: i32,
+    /// `None` for a voter of a static quorum, and unless [`describe`] has asked.
+    pub directory: Option<DirectoryId>,
     /// -1 if the leader does not know it.
     pub end_offset: i64,
     /// How long ago the replica had the whole log of the leader, by the leader's clock; `None` if it never had.
     pub caught_up_ago: Option<Duration>,
 }
 
+impl ReplicaSeen {
+    /// Whether it had all metadata within the last [`CAUGHT_UP_WITHIN`].
+    pub fn is_fresh(&self) -> bool {
+        self.caught_up_ago.is_some_and(|ago| ago <= CAUGHT_UP_WITHIN)
+    }
+}
+
+/// In a dynamic quorum, a controller with a new disk is an observer, while the voter with the same id is dead. So a
+/// node id alone says nothing: the list tells which of the two directories is meant.
 impl QuorumSeen {
-    /// Whether this controller or broker had all metadata within the last [`CAUGHT_UP_WITHIN`]. In a dynamic quorum, a
-    /// controller with a new disk is an observer, while the voter with the same id is dead. Then the voter counts.
+    /// Whether this controller is a voter that has caught up.
+    pub fn is_fresh_voter(&self, id: i32) -> bool {
+        has_fresh(&self.voters, id)
+    }
+
+    /// Whether this broker has caught up with the metadata, as an observer or in the JVM of a voter.
     pub fn is_fresh(&self, id: i32) -> bool {
-        let is_voter = self.voters.iter().any(|voter| voter.id == id);
-        has_fresh(if is_voter { &self.voters } else { &self.observers }, id)
+        self.is_fresh_voter(id) || has_fresh(&self.observers, id)
     }
 
     /// Whether this controller copies the metadata, but has no vote.
     pub fn only_observes(&self, id: i32) -> bool {
-        has_fresh(&self.observers, id) && !has_fresh(&self.voters, id)
+        has_fresh(&self.observers, id) && !self.is_fresh_voter(id)
+    }
+
+    /// Whether a reply to [`describe`] is that of a dynamic quorum. `kraft.version` does not tell: Kafka 3.9 lets a
+    /// static quorum raise it.
+    pub fn is_dynamic(&self) -> bool {
+        self.voters.iter().any(|voter| voter.directory.is_some())
     }
 }
 
 fn has_fresh(replicas: &[ReplicaSeen], id: i32) -> bool {
-    replicas.iter().any(|replica| replica.id == id && replica.caught_up_ago.is_some_and(|ago| ago <= CAUGHT_UP_WITHIN))
+    replicas.iter().any(|replica| replica.id == id && replica.is_fresh())
 }
 
 /// Asks a controller whether it leads, within `limit` in total.
 pub async fn probe(controller: &Controller, limit: Duration) -> ControllerOutcome {
+    probe_in(DESCRIBE_QUORUM, controller, limit).await
+}
+
+/// The leader, and its view of the quorum with the ids of the directories. Needs Kafka 3.9.
+pub async fn describe(controllers: &[Controller]) -> Result<(&Controller, QuorumSeen), &'static str> {
+    let leader = leading(controllers, EXCHANGE_LIMIT).await?;
+    match probe_in(DESCRIBE_DIRECTORIES, leader, EXCHANGE_LIMIT * 2).await {
+        ControllerOutcome::Leads(quorum) if quorum.high_watermark >= 0 => Ok((leader, quorum)),
+        _ => Err("the active controller does not describe the quorum"),
+    }
+}
+
+async fn probe_in(api: (i16, i16), controller: &Controller, limit: Duration) -> ControllerOutcome {
     // The zeros at the end are the partition's index (4 bytes) and the empty tagged fields of partition, topic and
     // request (3 bytes).
     let body = [&[0, 2, METADATA.len() as u8 + 1], &METADATA[..], &[2, 0, 0, 0, 0, 0, 0, 0]].concat();
-    match timeout(limit, controller.send_in_turn(&request(DESCRIBE_QUORUM, CORRELATION, &body))).await {
-        Ok(Ok(reply)) => match parse_quorum(&reply).unwrap_or_else(ControllerOutcome::Invalid) {
-            ControllerOutcome::NoAccess(reason) => {
-                ControllerOutcome::NoAccess(format!("{reason}; add {} to super.users", controller.user()))
+    match timeout(limit, controller.send_in_turn(&request(api, CORRELATION, &body))).await {
+        Ok(Ok(reply)) => {
+            match parse_quorum(&reply, api == DESCRIBE_DIRECTORIES).unwrap_or_else(ControllerOutcome::Invalid) {
+                ControllerOutcome::NoAccess(reason) => {
+                    ControllerOutcome::NoAccess(format!("{reason}; add {} to super.users", controller.user()))
+                }
+                outcome => outcome,
             }
-            outcome => outcome,
-        },
+        }
         Ok(Err(Failure::NoConnection(NoConnection::Access(error)))) => {
             ControllerOutcome::NoAccess(error.about(Role::Controller))
         }
@@ -262,7 +298,7 @@ pub fn active(outcomes: &[(i32, ControllerOutcome)]) -> Option<&QuorumSeen> {
 /// The state of each controller, in the terms used for ZooKeeper servers.
 pub fn answers(outcomes: &[(i32, ControllerOutcome)]) -> Vec<QuorumAnswer> {
     let quorum = active(outcomes);
-    let follows = |id: i32| quorum.is_some_and(|quorum| quorum.is_fresh(id));
+    let follows = |id: i32| quorum.is_some_and(|quorum| quorum.is_fresh_voter(id));
     let each = outcomes.iter().map(|(id, outcome)| match outcome {
         ControllerOutcome::Leads(_) if quorum.is_some_and(|quorum| quorum.leader == *id) => {
             QuorumAnswer::Serving(QuorumRole::Leader)
@@ -344,15 +380,18 @@ async fn ask(controller: &Controller, api: (i16, i16), body: &[u8]) -> Result<Ve
     controller.send(&request(api, CORRELATION, body)).await
 }
 
-/// Parses a complete reply to DescribeQuorum.
-fn parse_quorum(reply: &[u8]) -> Result<ControllerOutcome, String> {
+/// Parses a complete reply to DescribeQuorum. Version 2 `has_directories`, error messages and the voters' addresses.
+fn parse_quorum(reply: &[u8], has_directories: bool) -> Result<ControllerOutcome, String> {
     let mut fields = Fields::of(reply, CORRELATION)?;
     fields.tags()?;
-    let mut code = fields.short("the error code")?;
+    let error = |fields: &mut Fields<'_>, what| {
+        let code = fields.short(what)?;
+        if has_directories { fields.compact_text("the error message").map(|_| code) } else { Ok(code) }
+    };
+    let mut code = error(&mut fields, "the error code")?;
     if code == 0 {
         let topics = fields.compact("the list of topics")?;
-        let name = fields.compact("the topic's name")?;
-        fields.bytes(name, "the topic's name")?;
+        fields.compact_text("the topic's name")?;
         let partitions = fields.compact("the list of partitions")?;
         if (topics, partitions) != (1, 1) {
             return Err(format!(
@@ -360,7 +399,7 @@ fn parse_quorum(reply: &[u8]) -> Result<ControllerOutcome, String> {
             ));
         }
         fields.int("the partition's index")?;
-        code = fields.short("the partition's error code")?;
+        code = error(&mut fields, "the partition's error code")?;
     }
     match code {
         0 => {}
@@ -374,27 +413,30 @@ fn parse_quorum(reply: &[u8]) -> Result<ControllerOutcome, String> {
     }
     let (leader, epoch) = (fields.int("the leader's id")?, fields.int("the leader's epoch")?);
     let high_watermark = fields.long("the high watermark")?;
-    let voters = replicas(&mut fields, "the list of voters")?;
-    let observers = replicas(&mut fields, "the list of observers")?;
-    for _structure in ["partition", "topic", "reply"] {
-        fields.tags()?;
+    let voters = replicas(&mut fields, has_directories, "the list of voters")?;
+    let observers = replicas(&mut fields, has_directories, "the list of observers")?;
+    if !has_directories {
+        for _structure in ["partition", "topic", "reply"] {
+            fields.tags()?;
+        }
+        fields.end()?;
     }
-    fields.end()?;
     // The leader reports the time of its reply as its own time, so no other time is later.
     let now = voters.iter().map(|(.., caught_up)| *caught_up).max().unwrap_or_default();
     let ago = |then: i64| (then >= 0).then(|| Duration::from_millis(now.abs_diff(then)));
-    let replica = |(id, end_offset, then)| ReplicaSeen { id, end_offset, caught_up_ago: ago(then) };
+    let replica = |(replica, then)| ReplicaSeen { caught_up_ago: ago(then), ..replica };
     let (voters, observers) = (voters.into_iter().map(replica).collect(), observers.into_iter().map(replica).collect());
     Ok(ControllerOutcome::Leads(QuorumSeen { leader, epoch, high_watermark, voters, observers }))
 }
 
-/// For each replica: its id, the end offset of its log, and when it last had the whole log of the leader (in
-/// milliseconds, -1 if unknown).
-fn replicas(fields: &mut Fields<'_>, what: &str) -> Result<Vec<(i32, i64, i64)>, String> {
+/// Each replica, and when it last had the whole log of the leader (in milliseconds, -1 if unknown).
+fn replicas(fields: &mut Fields<'_>, has_directories: bool, what: &str) -> Result<Vec<(ReplicaSeen, i64)>, String> {
     let mut replicas = Vec::new();
     for _ in 0..fields.compact(what)? {
-        let (id, end_offset, _last_fetch) = (fields.int(what)?, fields.long(what)?, fields.long(what)?);
-        replicas.push((id, end_offset, fields.long(what)?));
+        let (id, directory) = (fields.int(what)?, if has_directories { fields.take(what)? } else { [0; 16] });
+        let directory = (directory != [0; 16]).then_some(DirectoryId(directory));
+        let (end_offset, _last_fetch) = (fields.long(what)?, fields.long(what)?);
+        replicas.push((ReplicaSeen { id, directory, end_offset, caught_up_ago: None }, fields.long(what)?));
         fields.tags()?;
     }
     Ok(replicas)
@@ -445,6 +487,10 @@ mod tests {
     /// The reply of 3.9.1 is the same.
     const FOLLOWER: &[u8] = include_bytes!("../../../tests/processes/probes/quorum-follower-4.4.0.bin");
 
+    fn parse(reply: &[u8]) -> Result<ControllerOutcome, String> {
+        parse_quorum(reply, false)
+    }
+
     #[test]
     fn replies_recorded_from_kafka_3_9_1_and_4_4_0_are_read() {
         let seen = |leader, epoch, end_offset, ago: [u64; 4]| {
@@ -452,20 +498,21 @@ mod tests {
                 .zip(ago)
                 .map(|(id, ago)| {
                     let caught_up_ago = Some(Duration::from_millis(ago));
-                    ReplicaSeen { id, end_offset, caught_up_ago }
+                    ReplicaSeen { id, directory: None, end_offset, caught_up_ago }
                 })
                 .collect();
             let observers = voters.split_off(3);
             Ok(ControllerOutcome::Leads(QuorumSeen { leader, epoch, high_watermark: end_offset, voters, observers }))
         };
-        assert_eq!(parse_quorum(LEADER), seen(2, 1, 19, [15, 0, 24, 18]));
-        assert_eq!(parse_quorum(LEADER_3), seen(3, 3, 18, [451, 448, 0, 453]));
-        assert_eq!(parse_quorum(FOLLOWER), Ok(ControllerOutcome::Follows));
+        assert_eq!(parse(LEADER), seen(2, 1, 19, [15, 0, 24, 18]));
+        assert_eq!(parse(LEADER_3), seen(3, 3, 18, [451, 448, 0, 453]));
+        assert_eq!(parse(FOLLOWER), Ok(ControllerOutcome::Follows));
     }
 
     fn leader_of(id: i32, epoch: i32, high_watermark: i64, caught_up: &[(i32, u64)]) -> (i32, ControllerOutcome) {
         let voter = |(id, ago): &(i32, u64)| ReplicaSeen {
             id: *id,
+            directory: None,
             end_offset: 9,
             caught_up_ago: Some(Duration::from_secs(*ago)),
         };
@@ -493,7 +540,7 @@ mod tests {
             let mut leader = leader_of(1001, 3, 17, voters);
             if let ControllerOutcome::Leads(quorum) = &mut leader.1 {
                 let caught_up_ago = Some(Duration::from_secs(observed_ago));
-                quorum.observers.push(ReplicaSeen { id: 1003, end_offset: 9, caught_up_ago });
+                quorum.observers.push(ReplicaSeen { id: 1003, directory: None, end_offset: 9, caught_up_ago });
             }
             answers(&[(1003, ControllerOutcome::Follows), leader]).remove(0)
         };
@@ -505,7 +552,7 @@ mod tests {
 
     #[test]
     fn a_controller_that_denies_access_does_not_count_as_hung() {
-        let denied = parse_quorum(&[0, 0, 0, 9, 0, 0, 0, 1, 0, 0, 31, 1, 0]).expect("a valid reply");
+        let denied = parse(&[0, 0, 0, 9, 0, 0, 0, 1, 0, 0, 31, 1, 0]).expect("a valid reply");
         assert!(matches!(answers(&[(1001, denied)])[..], [QuorumAnswer::NoAccess(_)]));
     }
 
@@ -520,10 +567,9 @@ mod tests {
     #[test]
     fn half_a_reply_and_a_lie_about_lengths_are_refused() {
         for cut in 0..LEADER.len() {
-            assert!(parse_quorum(&LEADER[..cut]).is_err(), "cut after {cut} bytes");
+            assert!(parse(&LEADER[..cut]).is_err(), "cut after {cut} bytes");
         }
-        let with =
-            |at: usize, bytes: &[u8]| parse_quorum(&[&LEADER[..at], bytes, &LEADER[at + bytes.len()..]].concat());
+        let with = |at: usize, bytes: &[u8]| parse(&[&LEADER[..at], bytes, &LEADER[at + bytes.len()..]].concat());
         assert_eq!(
             with(11, &[3]),
             Err("invalid reply to DescribeQuorum: 2 topics and 1 partitions instead of only the metadata log; check which process listens on this port".into())
@@ -541,7 +587,7 @@ mod tests {
             // A valid header, so that the parser reaches the content.
             for head in [&LEADER[..8], &LEADER[..at]] {
                 let reply = [head, &bytes, LEADER.get(head.len() + bytes.len()..).unwrap_or_default()].concat();
-                let _ = (parse_quorum(&reply), parse_heartbeat(&reply), parse_end_epoch(&reply));
+                let _ = (parse(&reply), parse_quorum(&reply, true), parse_heartbeat(&reply), parse_end_epoch(&reply));
             }
         }
     }

@@ -32,7 +32,9 @@ use crate::cluster::store::topic::TOPIC;
 use crate::cluster::store::{CLUSTER_STOP, Registered, Store, StoreError, powered_off};
 use crate::config::{Config, Node};
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, PartitionSeen, QuorumAnswer, Role};
+use crate::model::{
+    BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, NodeName, PartitionSeen, QuorumAnswer, QuorumRole, Role,
+};
 
 use super::dual_write::await_written;
 use super::failover::judge_failover;
@@ -201,12 +203,19 @@ async fn members_of(config: &Config, limit: Duration) -> Vec<MemberSeen> {
     members.collect()
 }
 
-/// As [`members`], for a quorum of controllers. A controller that lags behind the leader counts as not serving.
+/// As [`members`], for a quorum of controllers. A controller that lags behind the leader or has no vote counts as not
+/// serving. A dynamic quorum may have voters that the configuration lacks; they count for its majority too.
 async fn controllers(config: &Config, limit: Duration) -> Vec<MemberSeen> {
     let outcomes = quorum::probe_all(&Controller::all(config), limit).await;
-    let each = config.nodes_with(Role::Controller).zip(quorum::answers(&outcomes));
-    each.map(|(node, outcome)| MemberSeen { node: node.name.clone(), votes: true, state: state(&outcome, None) })
-        .collect()
+    let names = config.nodes_with(Role::Controller).map(|node| node.name.clone());
+    let voters = quorum::active(&outcomes).into_iter().flat_map(|quorum| &quorum.voters);
+    let unknown = voters.filter(|voter| outcomes.iter().all(|(id, _)| *id != voter.id)).map(|voter| {
+        let answer =
+            if voter.is_fresh() { QuorumAnswer::Serving(QuorumRole::Follower) } else { QuorumAnswer::TimedOut };
+        (NodeName::new(format!("controller {}", voter.id)), answer)
+    });
+    let each = names.zip(quorum::answers(&outcomes)).chain(unknown);
+    each.map(|(node, answer)| MemberSeen { node, votes: true, state: state(&answer, None) }).collect()
 }
 
 fn state(outcome: &QuorumAnswer, zxid: Option<u64>) -> MemberState {

@@ -20,21 +20,25 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use crate::checks::preflight::{first, is_member_empty, resolve};
-use crate::checks::{EmptyStart, Finding, START_EMPTY, VOTERS, Voter, empty_member, empty_start};
+use crate::checks::preflight::{first, has_partitions, is_member_empty, resolve};
+use crate::checks::{
+    EmptyStart, Finding, START_EMPTY, VOTERS, Voter, empty_dynamic_start, empty_member, empty_start, static_quorum,
+    unformatted,
+};
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial;
 use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::quorum::{self, Controller};
 use crate::client::zookeeper::srvr;
-use crate::config::{Config, Node};
+use crate::config::{Config, Node, QuorumKind};
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
 use crate::machine::last_broker::has_data;
-use crate::model::{MigrationPhase, NodeName, QuorumAnswer, Role};
+use crate::model::{DirectoryId, MigrationPhase, NodeName, QuorumAnswer, Role};
 use crate::plan::Plan;
 
 /// The two answers of a waiting member, and the message that a new cluster starts. Nodes of all versions share them.
+/// In a dynamic quorum an answer is followed by the id of the member's directory.
 const NEW: &[u8] = b"kafka-node: new\n";
 const EMPTIED: &[u8] = b"kafka-node: emptied\n";
 const FORM: &[u8] = b"kafka-node: form\n";
@@ -57,32 +61,68 @@ impl EmptyMember {
 
     /// The reason why the member `role`, which nothing else blocks, must not start yet. Without a reason, its port is
     /// free. Blocks.
-    pub(crate) fn obstacle(&mut self, plan: &Plan, role: Role) -> Option<Finding> {
-        let obstacle = self.decide(plan, role);
+    pub(crate) fn obstacle(&mut self, plan: &Plan, role: Role, format: &Format) -> Option<Finding> {
+        let obstacle = self.decide(plan, role, format).unwrap_or_else(|error| Some(unformatted(error)));
         if obstacle.is_none() {
             self.0 = None;
         }
         obstacle
     }
 
-    fn decide(&mut self, plan: &Plan, role: Role) -> Option<Finding> {
-        let (config, own) = (plan.config_of(role), own_state(plan, role)?);
-        if fs::remove_file(config.paths.runtime_dir.join(START_EMPTY)).is_ok() {
-            return None;
+    fn decide(&mut self, plan: &Plan, role: Role, format: &Format) -> Result<Option<Finding>, String> {
+        let (config, Some(mut own)) = (plan.config_of(role), own_state(plan, role)) else { return Ok(None) };
+        let consent = config.paths.runtime_dir.join(START_EMPTY);
+        let directory = is_dynamic(config, role).then(|| (format.directory)(plan)).transpose()?;
+        match directory {
+            // Its vote would not count, so all that an operator can allow is a new cluster.
+            Some(_) if consent.exists() => own = Voter::New,
+            None if fs::remove_file(&consent).is_ok() => return Ok(None),
+            Some(_) | None => {}
         }
-        if self.0.is_none() {
+        let own = (own, directory);
+        if self.0.as_ref().is_none_or(|listener| listener.own != own) {
+            self.0 = None;
             // Without a listener the others take this member for silent, which only makes them wait.
             self.0 = Listener::open(config, role, own).ok();
         }
-        let (start, finding) = survey(config, role, own, true);
+        let Survey { start, finding, members } = survey(config, role, own);
+        if start == EmptyStart::Form {
+            if directory.is_some() {
+                let all: Option<Vec<_>> = members.iter().map(|(_, directory)| *directory).collect();
+                (format.first_voters)(
+                    config,
+                    &all.ok_or("another controller has no dynamic quorum in its configuration")?,
+                )?;
+            }
+            announce_new_cluster(config, role, &members);
+        }
         let is_formed = self.0.as_ref().is_some_and(|listener| listener.is_formed.load(Ordering::Relaxed));
-        (start == EmptyStart::Wait && !is_formed).then_some(finding)
+        if start == EmptyStart::Wait && !is_formed {
+            return Ok(Some(finding));
+        }
+        let _ = fs::remove_file(consent);
+        Ok(None)
     }
+}
+
+/// How the directory of a controller is formatted for a dynamic quorum.
+pub(crate) struct Format {
+    /// Returns the id of the directory.
+    pub directory: fn(&Plan) -> Result<DirectoryId, String>,
+    /// The members that have not written the first voters get them from the first leader.
+    pub first_voters: fn(&Config, &[DirectoryId]) -> Result<(), String>,
+}
+
+/// The state of a voter, and the id of its directory if it waits for a dynamic quorum.
+type Member = (Voter, Option<DirectoryId>);
+
+fn is_dynamic(config: &Config, role: Role) -> bool {
+    role == Role::Controller && config.controller.quorum == QuorumKind::Dynamic
 }
 
 /// The finding of `kafka-node check` if the member `role` would wait. Blocks.
 pub(crate) fn finding(plan: &Plan, role: Role) -> Option<Finding> {
-    let (start, finding) = survey(plan.config_of(role), role, own_state(plan, role)?, false);
+    let Survey { start, finding, .. } = survey(plan.config_of(role), role, (own_state(plan, role)?, None));
     (start == EmptyStart::Wait).then_some(finding)
 }
 
@@ -95,16 +135,15 @@ fn own_state(plan: &Plan, role: Role) -> Option<Voter> {
         Role::Controller => phase.is_none_or(|phase| phase >= MigrationPhase::Brokers),
         Role::Kafka => false,
     };
-    if !keeps_metadata
-        || !config.this_node().votes
-        || voters(config, role).count() < 2
-        || !is_member_empty(config, role)
-    {
+    let is_alone = voters(config, role).count() < 2 && !is_dynamic(config, role);
+    if !keeps_metadata || !config.this_node().votes || is_alone || !is_member_empty(config, role) {
         return None;
     }
     let has_run = config.paths.state_dir.join(role.as_str()).join(VOTERS).exists();
+    // While a combined node waits for a dynamic quorum, its log directory is formatted already.
+    let (has_data, config): (fn(&Config) -> bool, _) =
+        (if is_dynamic(config, role) { has_partitions } else { has_data }, config.clone());
     // A disk of the broker may hang.
-    let config = config.clone();
     let has_run = has_run || spawn(move || has_data(&config)).wait(Deadline::after(LIMIT)).unwrap_or(true);
     Some(if has_run { Voter::Emptied } else { Voter::New })
 }
@@ -118,32 +157,59 @@ fn port(config: &Config, role: Role) -> u16 {
     if role == Role::Controller { config.controller.port } else { config.zookeeper.peer_port }
 }
 
-/// Queries all other voters, and decides. With `will_start`, it also lets the other members of a new cluster start:
-/// they could not tell this member from an old one once its JVM runs.
-fn survey(config: &Config, role: Role, own: Voter, will_start: bool) -> (EmptyStart, Finding) {
+struct Survey {
+    start: EmptyStart,
+    /// The reason, if `start` is to wait.
+    finding: Finding,
+    /// In the order of the configuration.
+    members: Vec<Member>,
+}
+
+/// Queries all other voters, and decides.
+fn survey(config: &Config, role: Role, own: Member) -> Survey {
     let names: Vec<NodeName> = voters(config, role).map(|node| node.name.clone()).collect();
     let index = names.iter().position(|name| *name == config.this_node().name).unwrap_or_default();
     let moved = config.clone();
     let ask = async move || {
         let others = voters(&moved, role).filter(|node| node.name != moved.this_node().name);
-        let addresses: Vec<String> = others.map(|node| format!("{}:{}", node.address, port(&moved, role))).collect();
-        let mut states = others_states(&moved, role, &addresses).await;
-        let waiting = addresses.iter().zip(&states).filter(|(_, state)| matches!(state, Voter::New | Voter::Emptied));
-        let waiting: Vec<String> = waiting.map(|(address, _)| address.clone()).collect();
-        states.insert(index.min(states.len()), own);
-        let start = empty_start(&states, index);
-        if start == EmptyStart::Form && will_start {
-            in_parallel(waiting.into_iter().map(|address| exchange(address, FORM))).await;
-        }
-        (start, states)
+        let addresses: Vec<String> = others.map(|node| address(&moved, role, node)).collect();
+        let mut members = others_states(&moved, role, &addresses).await;
+        members.insert(index.min(members.len()), own);
+        let has_quorum = is_dynamic(&moved, role) && members.iter().any(|(state, _)| *state == Voter::InQuorum);
+        let mut controllers = Controller::all(&moved);
+        controllers.retain(|controller| has_quorum && controller.id != moved.this_node().controller);
+        let is_static = quorum::describe(&controllers).await.is_ok_and(|(_, quorum)| !quorum.is_dynamic());
+        (members, is_static)
     };
-    let unknown = || (EmptyStart::Wait, vec![Voter::Silent; names.len()]);
-    let (start, states) = block_on(Deadline::after(LIMIT * 4), ask).unwrap_or_else(unknown);
-    (start, empty_member(config, role, &names, &states))
+    let Some((members, is_static)) = block_on(Deadline::after(LIMIT * 6), ask) else {
+        let finding = empty_member(config, role, &names, &vec![Voter::Silent; names.len()]);
+        return Survey { start: EmptyStart::Wait, finding, members: Vec::new() };
+    };
+    if is_static {
+        return Survey { start: EmptyStart::Wait, finding: static_quorum(), members };
+    }
+    let states: Vec<Voter> = members.iter().map(|(state, _)| *state).collect();
+    let start =
+        if is_dynamic(config, role) { empty_dynamic_start(&states, index) } else { empty_start(&states, index) };
+    Survey { start, finding: empty_member(config, role, &names, &states), members }
+}
+
+fn address(config: &Config, role: Role, node: &Node) -> String {
+    format!("{}:{}", node.address, port(config, role))
+}
+
+/// Lets the other waiting `members` start: they could not tell this member from an old one once its JVM runs.
+fn announce_new_cluster(config: &Config, role: Role, members: &[Member]) {
+    let waiting = voters(config, role).zip(members).filter(|(node, (state, _))| {
+        node.name != config.this_node().name && matches!(state, Voter::New | Voter::Emptied)
+    });
+    let waiting: Vec<String> = waiting.map(|(node, _)| address(config, role, node)).collect();
+    let tell = async move || drop(in_parallel(waiting.into_iter().map(|address| exchange(address, FORM))).await);
+    block_on(Deadline::after(LIMIT * 2), tell);
 }
 
 /// The state of each other voter. `addresses` are those of their listeners.
-async fn others_states(config: &Config, role: Role, addresses: &[String]) -> Vec<Voter> {
+async fn others_states(config: &Config, role: Role, addresses: &[String]) -> Vec<Member> {
     let answers = if role == Role::Controller {
         let mut others = Controller::all(config);
         others.retain(|controller| controller.id != config.this_node().controller);
@@ -163,13 +229,14 @@ async fn others_states(config: &Config, role: Role, addresses: &[String]) -> Vec
     });
     let states: Vec<Voter> = states.collect();
     if states.contains(&Voter::InQuorum) {
-        return states;
+        return states.into_iter().map(|state| (state, None)).collect();
     }
     let replies = in_parallel(addresses.iter().map(|address| exchange(address.clone(), b""))).await;
-    let each = states.into_iter().zip(replies).map(|(state, reply)| match reply.flatten().as_deref() {
-        Some(NEW) => Voter::New,
-        Some(EMPTIED) => Voter::Emptied,
-        Some(_) | None => state,
+    let each = states.into_iter().zip(replies).map(|(state, reply)| {
+        let reply = reply.flatten().unwrap_or_default();
+        let known = [(NEW, Voter::New), (EMPTIED, Voter::Emptied)].into_iter();
+        let mut found = known.filter_map(|(text, state)| Some((state, reply.strip_prefix(text)?)));
+        found.next().map_or((state, None), |(state, rest)| (state, DirectoryId::parse(&String::from_utf8_lossy(rest))))
     });
     each.collect()
 }
@@ -189,6 +256,7 @@ async fn exchange(address: String, message: &'static [u8]) -> Option<Vec<u8>> {
 /// Answers the other members without data, until it is dropped.
 struct Listener {
     port: u16,
+    own: Member,
     /// Another member has found that this is a new cluster.
     is_formed: Arc<AtomicBool>,
     is_closed: Arc<AtomicBool>,
@@ -196,7 +264,7 @@ struct Listener {
 }
 
 impl Listener {
-    fn open(config: &Config, role: Role, own: Voter) -> io::Result<Listener> {
+    fn open(config: &Config, role: Role, own: Member) -> io::Result<Listener> {
         let (host, port) = (&config.this_node().address, port(config, role));
         let address = resolve(host).ok().and_then(|all| first(&all)).ok_or(io::ErrorKind::AddrNotAvailable)?;
         let socket = TcpListener::bind((address, port)).or_else(|error| match error.kind() {
@@ -215,17 +283,20 @@ impl Listener {
                 }
             }
         })?;
-        Ok(Listener { port, is_formed, is_closed, thread: Some(thread) })
+        Ok(Listener { port, own, is_formed, is_closed, thread: Some(thread) })
     }
 }
 
 /// A request of a JVM gets no reply.
-fn answer(mut stream: TcpStream, own: Voter, is_formed: &AtomicBool) -> io::Result<()> {
+fn answer(mut stream: TcpStream, (own, directory): Member, is_formed: &AtomicBool) -> io::Result<()> {
     let mut message = [0; 64];
     stream.set_read_timeout(Some(READ_LIMIT))?;
     let length = stream.read(&mut message)?;
     match message.get(..length) {
-        Some([]) => stream.write_all(if own == Voter::New { NEW } else { EMPTIED })?,
+        Some([]) => {
+            let directory = directory.map(|id| id.to_string()).unwrap_or_default();
+            stream.write_all(&[if own == Voter::New { NEW } else { EMPTIED }, directory.as_bytes()].concat())?;
+        }
         Some(FORM) => is_formed.store(true, Ordering::Relaxed),
         Some(_) | None => {}
     }

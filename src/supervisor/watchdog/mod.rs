@@ -103,10 +103,9 @@ impl Watchdog {
         let withheld = withheld.map(|(remedy, why)| (remedy.role(), WaitReason::Withheld { remedy, why }));
         let off = self.off.clone().map(|off| (main_role, WaitReason::WatchdogOff(off)));
         let (times, period) = (policy.budget, policy.budget_period);
-        let exhausted = self.exhausted(now, policy).map(|(action, left)| {
-            let role = if let Intervention::Restart(role) = action { role } else { Role::Kafka };
-            (role, WaitReason::BudgetExhausted { action, times, period, left })
-        });
+        let exhausted = self
+            .exhausted(now, policy)
+            .map(|(action, left)| (action.role(), WaitReason::BudgetExhausted { action, times, period, left }));
         withheld.chain(off).chain(exhausted).collect()
     }
 
@@ -118,7 +117,6 @@ impl Watchdog {
     }
 
     fn exhausted(&self, now: Moment, policy: &Policy) -> impl Iterator<Item = (Intervention, Duration)> {
-        let all = [Intervention::Fence].into_iter().chain(Role::ALL.map(Intervention::Restart));
-        all.filter_map(move |action| Some((action, self.exhausted_for(now, action, policy)?)))
+        Intervention::all().filter_map(move |action| Some((action, self.exhausted_for(now, action, policy)?)))
     }
 }

@@ -21,7 +21,7 @@ use crate::supervisor::poll_timer::{PollTimer, earliest};
 /// What an action needs besides the watchdog's consent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::supervisor) enum Needs {
-    /// No quorum can grant a token, and the JVM is of no use to any client.
+    /// The action stops nothing; or no quorum can grant a token, and the JVM is of no use to any client.
     Nothing,
     Token,
     /// The token, and the proof that other brokers can take over.
@@ -58,7 +58,9 @@ impl FailoverCheck {
 /// The reasons of `outcome` against `remedy`: `None` if it may go ahead, and empty if it would change nothing.
 fn objections(outcome: &FailoverOutcome, remedy: &Remedy) -> Option<Vec<SafetyMessage>> {
     match (outcome, remedy) {
-        (FailoverOutcome::Safe, _) | (FailoverOutcome::Unneeded, Remedy::Restart { .. }) => None,
+        (FailoverOutcome::Safe, _)
+        | (FailoverOutcome::Unneeded, Remedy::Restart { .. })
+        | (_, Remedy::ReplaceVoter) => None,
         (FailoverOutcome::Unneeded, Remedy::Fence(_)) => Some(Vec::new()),
         // Other replicas cannot get in sync before this very broker has restarted.
         (FailoverOutcome::Unsafe(denials), Remedy::Restart { kind: HangKind::IsrFrozen, .. }) => {

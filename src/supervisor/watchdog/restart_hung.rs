@@ -8,7 +8,8 @@
 //!     +---- the JVM responds or makes progress again -'
 //! ```
 //! # Invariants
-//! - A hung broker is never stopped while there is no quorum.
+//! - A hung broker is never stopped while there is no quorum. A combined JVM follows the rules of a quorum member too,
+//!   with their exception.
 //! - A broker is restarted only if other brokers can take over, or if it serves no partition anyway: it is not
 //!   registered, or has been silent without any progress for `slow_after`, longer than Kafka and its clients wait.
 //! - A quorum member that still serves is restarted only if the others are a majority without it.
@@ -29,6 +30,9 @@ impl Supervisor {
     /// Checks the services, and restarts a hung one as far as permitted.
     pub(in crate::supervisor) fn restart_hung(&mut self, now: Moment) {
         for role in [Role::Kafka, self.jvms.quorum(), self.jvms.other_quorum()] {
+            if self.jvms[role].role() != role {
+                continue;
+            }
             let (service, out) = self.service_mut(role);
             let Some((kind, hang)) = service.note_verdict(now, out) else { continue };
             let remedy = Remedy::Restart { role, kind };
@@ -57,11 +61,13 @@ impl Supervisor {
         let is_useless = service.live()?.health.inert(now, self.out.late) >= self.out.policy.slow_after;
         if role == Role::Kafka {
             let leads_nothing = matches!(kind, HangKind::Unregistered { .. } | HangKind::ShutdownAnnounced);
-            return self.quorum(now).then_some(if is_useless || leads_nothing {
-                Needs::Token
-            } else {
-                Needs::Failover
-            });
+            let needs = if is_useless || leads_nothing { Needs::Token } else { Needs::Failover };
+            return match (service.is_combined(), service.is_in_quorum()) {
+                (false, _) => self.quorum(now).then_some(needs),
+                (true, true) => self.others_are_a_majority(now).then_some(needs),
+                (true, false) if self.others_serve(now) => Some(needs),
+                (true, false) => (is_useless && self.no_other_serves(now)).then_some(Needs::Nothing),
+            };
         }
         match (role == self.jvms.quorum(), service.ready()) {
             // Nothing is known about the quorum of the other member. The broker's quorum grants the token.

@@ -95,6 +95,12 @@ pub const CASES: &[(&str, Role, Change)] = &[
     ("quorum-changed", ZOOKEEPER, |_, s| {
         defect(s, Defect::ChangedVoters, &["/var/lib/kafka-node/zookeeper/voters"]);
     }),
+    ("controller-moved", KAFKA, |_, s| {
+        defect(s, Defect::ChangedJvms, &["/var/lib/kafka-node/controller/meta.properties"]);
+    }),
+    ("quorum-static", KAFKA, |_, s| {
+        defect(s, Defect::StaticQuorum, &["/data/kafka/__cluster_metadata-0/quorum-state"]);
+    }),
     ("directory-temporary", KAFKA, |_, s| s.directories[0].real = Some("/tmp/x".into())),
     ("identity-unreadable", ZOOKEEPER, |_, s| s.directories[0].identity = Err("Permission denied".into())),
     ("identity-myid", ZOOKEEPER, |_, s| s.directories[0].identity = bytes(b"2\n")),

@@ -1,6 +1,6 @@
 //! Three nodes whose brokers accept only TLS with a login, and an authorizer that allows nothing to other users.
 //! kafka-node uses the certificate and the login of the brokers. And one node whose controller requires client
-//! certificates.
+//! certificates, and a combined node beside a broker.
 
 use std::fs;
 use std::path::Path;
@@ -20,7 +20,7 @@ fn run(dir: &Path, program: &str, arguments: &str) {
 
 /// One certificate for all nodes, which signs itself.
 fn make_stores(dir: &Path) {
-    let names = "subjectAltName=IP:127.0.72.1,IP:127.0.72.2,IP:127.0.72.3,IP:127.0.73.1";
+    let names = "subjectAltName=IP:127.0.72.1,IP:127.0.72.2,IP:127.0.72.3,IP:127.0.73.1,IP:127.0.83.1,IP:127.0.83.2";
     run(
         dir,
         "openssl",
@@ -92,5 +92,34 @@ fn a_controller_with_mutual_tls_accepts_the_broker_and_kafka_node() {
     let (verified, said) = say(&bed, 1, &["verify"]);
     assert!(verified, "{said}");
     stop_all_cleanly(&mut bed, &[1]);
+    assert_nothing_left(&bed);
+}
+
+#[test]
+fn a_combined_node_and_a_broker_log_in_to_the_controller_of_a_static_quorum() {
+    let stores = tempfile::tempdir().expect("a directory");
+    make_stores(stores.path());
+    let broker = properties(stores.path())
+        .replace("kafka.security.authorizer.Acl", "org.apache.kafka.metadata.authorizer.Standard");
+    let login = broker.lines().find(|line| line.contains("jaas")).expect("a login").replace("sasl_ssl", "controller");
+    let mut bed = Bed::new("127.0.83", 2, JAVA_17, &broker);
+    let text = format!(
+        "cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\nkafka.home = '{}'\nkafka.heap = '384m'\nkafka.properties.{login}\n\
+         controller = {{ combined = true, listener = 'CONTROLLER:SASL_SSL' }}\n\
+         node = [{{ name = 'kafkanode1', address = '127.0.83.1', id = 1 }},\
+                 {{ name = 'kafkanode2', address = '127.0.83.2', id = 2, roles = ['kafka'] }}]",
+        crate::server_jvm::provided("KAFKA_NODE_TEST_KAFKA_4_HOME")
+    );
+    fs::create_dir(bed.config().with_file_name("conf.d")).expect("a directory");
+    fs::write(bed.config().with_file_name("conf.d/kraft.toml"), text).expect("the drop-in");
+    [2, 1].iter().for_each(|n| bed.start(*n));
+    [1, 2].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
+    for n in [1, 2] {
+        let (verified, said) = say(&bed, n, &["verify"]);
+        assert!(verified, "{said}");
+    }
+    let (_, said) = say(&bed, 1, &["check"]);
+    assert!(!said.contains("refused:") && !said.contains("login-invalid"), "{said}");
+    [1, 2].into_iter().for_each(|n| stop_all_cleanly(&mut bed, &[n]));
     assert_nothing_left(&bed);
 }

@@ -1,0 +1,86 @@
+//! Decides the next step by which a controller with a new disk becomes a voter again. Kafka itself checks neither that
+//! the remaining voters are alive, nor that the new one has caught up recently.
+
+use crate::client::kafka::quorum::{QuorumSeen, ReplicaSeen};
+use crate::model::DirectoryId;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The controller is a voter.
+    Done,
+    /// Nothing may be changed now. Contains the reason.
+    Wait(&'static str),
+    /// Remove the voter with the same node id and this directory. Kafka refuses a second voter with that node id.
+    Remove(DirectoryId),
+    Add,
+}
+
+/// The next step for the controller `id`, whose metadata is in `directory`. `has_begun`: kafka-node has sent a request
+/// to remove the voter that this directory replaces.
+pub fn next_step(quorum: &QuorumSeen, id: i32, directory: DirectoryId, has_begun: bool) -> Step {
+    let is_own = |replica: &&ReplicaSeen| replica.id == id && replica.directory == Some(directory);
+    if quorum.voters.iter().any(|voter| is_own(&voter)) {
+        return Step::Done;
+    }
+    let old = quorum.voters.iter().find(|voter| voter.id == id);
+    let others = quorum.voters.iter().filter(|voter| voter.id != id && voter.is_fresh()).count();
+    match old.map(|old| (old.directory, old.is_fresh())) {
+        Some((None, _)) => Step::Wait("the quorum is static, so its voters cannot change"),
+        Some((_, true)) => Step::Wait("another running controller votes with this node id: stop it, or correct the id"),
+        None if !has_begun => Step::Wait(
+            "no voter has this node id, so there is none to replace: add the controller with kafka-metadata-quorum.sh add-controller, or remove its role",
+        ),
+        _ if !quorum.observers.iter().filter(is_own).any(ReplicaSeen::is_fresh) => {
+            Step::Wait("kafka-node makes it a voter when it has caught up")
+        }
+        _ if others * 2 <= quorum.voters.len() => {
+            Step::Wait("kafka-node makes it a voter when the other voters that run are a majority")
+        }
+        Some((Some(old), false)) => Step::Remove(old),
+        None => Step::Add,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use std::time::Duration;
+
+    const OLD: DirectoryId = DirectoryId([1; 16]);
+    const NEW: DirectoryId = DirectoryId([2; 16]);
+
+    /// Each replica is its id, its directory, and the seconds since it had caught up.
+    fn step(voters: &[(i32, DirectoryId, u64)], observed_ago: u64, has_begun: bool) -> Step {
+        let replica = |&(id, directory, ago): &(i32, DirectoryId, u64)| ReplicaSeen {
+            id,
+            directory: Some(directory),
+            end_offset: 9,
+            caught_up_ago: Some(Duration::from_secs(ago)),
+        };
+        // Kafka lists an observer for five minutes after its disk was replaced once more.
+        let observers = [(3, DirectoryId([3; 16]), 0), (3, NEW, observed_ago)].iter().map(replica).collect();
+        let voters = voters.iter().map(replica).collect();
+        next_step(&QuorumSeen { leader: 1, epoch: 1, high_watermark: 9, voters, observers }, 3, NEW, has_begun)
+    }
+
+    #[test]
+    fn the_dead_voter_is_removed_and_then_the_new_disk_is_added() {
+        assert_eq!(step(&[(1, OLD, 0), (2, OLD, 0), (3, OLD, 60)], 0, false), Step::Remove(OLD));
+        assert_eq!(step(&[(1, OLD, 0), (2, OLD, 0)], 0, true), Step::Add);
+        assert_eq!(step(&[(1, OLD, 0), (2, OLD, 0), (3, NEW, 0)], 0, true), Step::Done);
+    }
+
+    #[test]
+    fn nothing_changes_without_proof() {
+        for (step, reason) in [
+            (step(&[(1, OLD, 0), (2, OLD, 0), (3, OLD, 60)], 60, false), "when it has caught up"),
+            (step(&[(1, OLD, 0), (2, OLD, 60), (3, OLD, 60)], 0, false), "are a majority"),
+            (step(&[(1, OLD, 0), (2, OLD, 60)], 0, true), "are a majority"),
+            (step(&[(1, OLD, 0), (2, OLD, 0), (3, OLD, 0)], 0, false), "another running controller"),
+            (step(&[(1, OLD, 0), (2, OLD, 0)], 0, false), "none to replace"),
+        ] {
+            assert!(matches!(step, Step::Wait(text) if text.contains(reason)), "{step:?}, expected {reason}");
+        }
+    }
+}
