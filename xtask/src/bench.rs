@@ -17,7 +17,7 @@ use clap::Subcommand;
 
 use crate::cargo::{self, cargo};
 use crate::cluster::secured::{self, Security};
-use crate::cluster::{Cluster, ClusterSpec, HEALTHY_LIMIT, within, without_zookeeper};
+use crate::cluster::{Cluster, ClusterSpec, HEALTHY_LIMIT, Variant, within};
 use crate::fetch;
 use crate::files;
 use crate::load::{Load, Logins, PARTITIONS, TOPIC, Tools};
@@ -39,7 +39,7 @@ const RESTART: Duration = Duration::from_secs(1);
 pub enum Figure {
     /// Time and CPU from exec to ready: kafka-node compared with the stock command lines
     Startup(startup::Options),
-    /// Memory and CPU of the supervisor while both JVMs are ready
+    /// Memory and CPU of the supervisor while the JVMs are ready
     Idle {
         /// How long to measure
         #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
@@ -47,9 +47,8 @@ pub enum Figure {
         /// The Java version of the JVMs: 11 or 17
         #[arg(long, default_value_t = 11)]
         java: u32,
-        /// Use Kafka 4 in KRaft mode, without ZooKeeper, on Java 17
-        #[arg(long)]
-        kraft: bool,
+        #[command(flatten)]
+        variant: Variant,
         /// Use SASL_SSL and an authorizer, with ACLs in ZooKeeper or a secured controller
         #[arg(long)]
         secured: bool,
@@ -76,7 +75,7 @@ pub fn run(task: &Task, figure: &Figure) -> Result<()> {
     task.print(format!("load of this machine before: {}", load.trim()));
     match figure {
         Figure::Startup(options) => startup::run(task, options),
-        Figure::Idle { seconds, java, kraft, secured } => idle(task, *seconds, *java, *kraft, *secured),
+        Figure::Idle { seconds, java, variant, secured } => idle(task, *seconds, *java, *variant, *secured),
         Figure::Faults(options) => faults::run(task, options),
         Figure::Stress(options) => stress::run(task, options),
         Figure::Roll(options) => roll::run(task, options),
@@ -102,21 +101,20 @@ fn sim(task: &Task) -> Result<()> {
     Ok(())
 }
 
-/// Measures memory and CPU of the supervisor from `/proc` while both JVMs are ready and its probes run.
-fn idle(task: &Task, seconds: u64, java: u32, kraft: bool, secured: bool) -> Result<()> {
+/// Measures memory and CPU of the supervisor from `/proc` while the JVMs are ready and its probes run.
+fn idle(task: &Task, seconds: u64, java: u32, variant: Variant, secured: bool) -> Result<()> {
+    let kraft = variant.is_kraft();
     let fetched = if kraft { fetch::release(task, KAFKA_4) } else { fetch::fetch_for(task, java) }?;
     let binary = cargo::kafka_node(task, "release")?;
     within(task, "idle", false, |dir| {
-        if kraft {
-            without_zookeeper(dir)?;
-        }
+        variant.write(dir)?;
         if secured {
             Security { addresses: ONE_NODE.addresses, kraft, observed: false }.write(task, &fetched, dir)?;
         }
         let mut cluster = Cluster::start(dir, &binary, &fetched, &ONE_NODE)?;
         let pid = cluster.nodes[0].pid();
         let watched = cluster.await_ready().and_then(|()| {
-            task.print(format!("idle: both JVMs are ready; measuring pid {pid} for {seconds} s"));
+            task.print(format!("idle: the JVMs are ready; measuring pid {pid} for {seconds} s"));
             // Wait until the work of the startup is finished. Child processes count too, such as the JVMs that make the
             // class data archives.
             let warmed = cluster.run_command(0, 300, &["warm"])?;
@@ -147,9 +145,8 @@ struct LoadOptions {
     /// The Java version of the JVMs: 11 or 17
     #[arg(long, default_value_t = 11)]
     java: u32,
-    /// Use Kafka 4 in KRaft mode, without ZooKeeper, on Java 17
-    #[arg(long)]
-    kraft: bool,
+    #[command(flatten)]
+    variant: Variant,
     /// Use SASL_SSL and an authorizer, with ACLs in ZooKeeper or secured controllers
     #[arg(long)]
     secured: bool,
@@ -175,16 +172,14 @@ impl LoadOptions {
         (settings, members): (&str, usize),
         work: impl FnOnce(&mut Cluster, Load) -> Result<()>,
     ) -> Result<()> {
-        let clients = fetch::fetch_for(task, self.java)?;
-        let fetched = if self.kraft { fetch::release(task, KAFKA_4) } else { fetch::fetch_for(task, self.java) }?;
+        let (clients, kraft) = (fetch::fetch_for(task, self.java)?, self.variant.is_kraft());
+        let fetched = if kraft { fetch::release(task, KAFKA_4) } else { fetch::fetch_for(task, self.java) }?;
         let binary = cargo::kafka_node(task, &self.profile)?;
         within(task, name, self.keep_logs, |dir: &Path| {
-            if self.kraft {
-                without_zookeeper(dir)?;
-            }
+            self.variant.write(dir)?;
             let mut tools = Tools::new(task, &clients, dir, &THREE)?;
             if self.secured {
-                Security { addresses: spec.addresses, kraft: self.kraft, observed: true }.write(task, &fetched, dir)?;
+                Security { addresses: spec.addresses, kraft, observed: true }.write(task, &fetched, dir)?;
                 let login = files::read(dir.join(secured::CLIENT))?;
                 tools.logins = Some(Logins { admin: login.clone(), application: login });
                 tools.bootstrap = tools.bootstrap.replace(":9092", &format!(":{}", secured::PORT));

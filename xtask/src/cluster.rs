@@ -33,6 +33,10 @@ const PORTS: [u16; 6] = [2181, 2888, 3888, 9092, 9093, secured::PORT];
 /// service as ready, nor inherit its watchdog.
 pub const SYSTEMD_VARIABLES: [&str; 6] =
     ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_FDS", "LISTEN_PID", "KAFKA_NODE_NAME"];
+/// The id of every cluster without ZooKeeper.
+pub const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
+/// The keys of `[controller]` for [`Variant::combined`].
+pub const COMBINED: &str = "combined = true\nquorum = \"dynamic\"\n";
 
 /// The settings in which the clusters of the demo and the benchmarks differ.
 #[derive(Debug, Clone, Copy)]
@@ -75,11 +79,33 @@ pub struct Recovery {
     pub in_sync: Option<Duration>,
 }
 
-/// Writes a `conf.d` file that turns the configuration in `dir` into one without ZooKeeper.
-pub fn without_zookeeper(dir: &Path) -> Result<()> {
-    let text = include_str!("../kafka/kraft.toml").replace("DIR", &dir.display().to_string());
-    files::make_dir(dir.join("conf.d"))?;
-    files::write(dir.join("conf.d/kraft.toml"), text)
+/// What forms the quorum in a demo or a benchmark: ZooKeeper, unless an option is set.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::Args)]
+pub struct Variant {
+    /// Use Kafka 4 in KRaft mode, without ZooKeeper, on Java 17
+    #[arg(long)]
+    kraft: bool,
+    /// Like --kraft, with broker and controller in one JVM, and a dynamic quorum
+    #[arg(long)]
+    pub combined: bool,
+}
+
+impl Variant {
+    pub fn is_kraft(self) -> bool {
+        self.kraft || self.combined
+    }
+
+    /// For KRaft, writes a `conf.d` file that turns the configuration in `dir` into one without ZooKeeper.
+    pub fn write(self, dir: &Path) -> Result<()> {
+        let controller = match (self.combined, self.kraft) {
+            (true, _) => COMBINED.to_owned(),
+            (false, true) => format!("data_dir = \"{}/{{node}}/controller\"\nheap = \"256m\"\n", dir.display()),
+            (false, false) => return Ok(()),
+        };
+        let text = format!("[cluster]\nid = \"{CLUSTER_ID}\"\n\n[controller]\n{controller}");
+        files::make_dir(dir.join("conf.d"))?;
+        files::write(dir.join("conf.d/kraft.toml"), text)
+    }
 }
 
 impl Cluster {
@@ -286,8 +312,10 @@ impl Status {
         self.service(service)["pid"].as_u64().and_then(|pid| u32::try_from(pid).ok())
     }
 
+    /// The pid of each JVM. A combined node reports its one JVM for both services.
     pub fn jvms(&self) -> impl Iterator<Item = u32> {
-        ["zookeeper", "controller", "kafka"].into_iter().filter_map(|service| self.pid(service))
+        let controller = self.pid("controller").filter(|pid| self.pid("kafka") != Some(*pid));
+        [self.pid("zookeeper"), controller, self.pid("kafka")].into_iter().flatten()
     }
 
     /// The status line that `systemctl status` shows.
@@ -444,5 +472,11 @@ mod tests {
         assert!(earlier.is_news(None));
         assert!(!saying("controlled shutdown (1m 2s so far)").is_news(Some(&earlier)));
         assert!(saying("no answer from kafkanode2").is_news(Some(&saying("no answer from kafkanode3"))));
+    }
+
+    #[test]
+    fn the_jvm_of_a_combined_node_counts_once() {
+        let status = Status::read(r#"{"node": {}, "services": {"controller": {"pid": 7}, "kafka": {"pid": 7}}}"#);
+        assert_eq!(status.unwrap_or_default().jvms().collect::<Vec<_>>(), [7]);
     }
 }

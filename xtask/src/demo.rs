@@ -15,7 +15,7 @@ use nix::sys::signal::Signal;
 
 use crate::cargo;
 use crate::cluster::secured::{self, Security};
-use crate::cluster::{Cluster, ClusterSpec, HEALTHY_LIMIT, STOP_LIMIT, clear_run_dir, make_run_dir, without_zookeeper};
+use crate::cluster::{Cluster, ClusterSpec, HEALTHY_LIMIT, STOP_LIMIT, Variant, clear_run_dir, make_run_dir};
 use crate::fetch::{self, Fetched};
 use crate::files;
 use crate::process::{self, ProcessId};
@@ -35,16 +35,15 @@ pub struct Options {
     #[arg(long)]
     keep: bool,
     /// Stop the demo that was started with --keep
-    #[arg(long, conflicts_with_all = ["keep", "kraft", "release", "secured", "upgrade"])]
+    #[arg(long, conflicts_with_all = ["keep", "kraft", "combined", "release", "secured", "upgrade"])]
     stop: bool,
-    /// Run Kafka 4 in KRaft mode, without ZooKeeper
-    #[arg(long)]
-    kraft: bool,
+    #[command(flatten)]
+    variant: Variant,
     /// Accept only SASL_SSL, with an authorizer, and ACLs in ZooKeeper or secured controllers
     #[arg(long)]
     secured: bool,
     /// Migrate from Kafka 2.6 with ZooKeeper to Kafka 4 without it, under load; this takes some minutes
-    #[arg(long, conflicts_with_all = ["keep", "kraft", "secured"])]
+    #[arg(long, conflicts_with_all = ["keep", "kraft", "combined", "secured"])]
     upgrade: bool,
     /// Use the release build of kafka-node, which takes some minutes to build
     #[arg(long)]
@@ -70,7 +69,7 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     // The build uses the processors while the downloads use the network.
     let (fetched, binary) = thread::scope(|scope| {
         let build = scope.spawn(|| cargo::kafka_node(task, if options.release { "release" } else { "debug" }));
-        let fetched = match (options.kraft, options.upgrade) {
+        let fetched = match (options.variant.is_kraft(), options.upgrade) {
             (true, _) => fetch::release(task, KAFKA_4),
             (false, true) => upgrade::releases(task),
             (false, false) => fetch::fetch(task),
@@ -79,9 +78,7 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     });
     let (fetched, binary) = (fetched?, binary.map_err(|_| anyhow!("the build panicked"))??);
     let dir = make_run_dir(task, "demo")?;
-    if options.kraft {
-        without_zookeeper(&dir)?;
-    }
+    options.variant.write(&dir)?;
     let done = match options.upgrade {
         true => upgrade::perform(task, &binary, &fetched, &dir),
         false => perform(task, options, &binary, &fetched, &dir),
@@ -98,7 +95,8 @@ fn perform(task: &Task, options: &Options, binary: &Path, fetched: &Fetched, dir
     let addresses = [1, 2, 3].map(|n| Ipv4Addr::new(127, 0, 0, n));
     let spec = ClusterSpec { addresses: &addresses, heaps: ("256m", "512m"), properties: &[], more: "" };
     if options.secured {
-        Security { addresses: &addresses, kraft: options.kraft, observed: false }.write(task, fetched, dir)?;
+        Security { addresses: &addresses, kraft: options.variant.is_kraft(), observed: false }
+            .write(task, fetched, dir)?;
         let (port, client) = (secured::PORT, dir.join(secured::CLIENT));
         task.print(format!(
             "demo: clients connect with SASL_SSL to port {port}, with the properties in {}",

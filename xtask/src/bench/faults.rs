@@ -138,7 +138,7 @@ fn measure(task: &Task, options: &Options, cluster: &mut Cluster, load: Load) ->
     let (before, begun, figures, notes) = (Vec::new(), Instant::now(), Vec::new(), Vec::new());
     let mut trial = Trial { task, options, cluster, load, node: 0, before, begun, figures, notes };
     let asked = |fault: &&Fault| match options.only.is_empty() {
-        true => fault.hits != Victim::None && !(options.common.kraft && fault.hits == Victim::Quorum),
+        true => fault.hits != Victim::None && !(options.common.variant.is_kraft() && fault.hits == Victim::Quorum),
         false => options.only.iter().any(|name| name == fault.name),
     };
     let mut all: Vec<(&str, Figures)> = Vec::new();
@@ -266,10 +266,11 @@ impl Trial<'_> {
         let looks = self.cluster.statuses()?;
         let fits = |node: &Node| {
             // In KRaft mode a broker's metadata names any broker as the controller, so use the status of the nodes.
-            let controls = match looks.iter().zip(1..).find(|(_, id)| self.options.common.kraft && *id == node.id) {
-                Some((look, _)) => look.service("controller")["role"] == "leader",
-                None => seen.controller == node.id,
-            };
+            let controls =
+                match looks.iter().zip(1..).find(|(_, id)| self.options.common.variant.is_kraft() && *id == node.id) {
+                    Some((look, _)) => look.service("controller")["role"] == "leader",
+                    None => seen.controller == node.id,
+                };
             let leads = !seen.led_by(node.id).is_empty();
             match fault.on {
                 Role::Follower => !leads,
@@ -287,7 +288,7 @@ impl Trial<'_> {
 
     /// The service that forms the quorum.
     fn member(&self) -> &'static str {
-        if self.options.common.kraft { "controller" } else { "zookeeper" }
+        if self.options.common.variant.is_kraft() { "controller" } else { "zookeeper" }
     }
 
     /// A JVM of the affected node, as it was before the fault.
