@@ -9,7 +9,7 @@ pub mod stock;
 mod stress;
 
 use std::net::Ipv4Addr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -156,6 +156,9 @@ struct LoadOptions {
     /// The build profile of kafka-node: release, fast or debug
     #[arg(long, default_value = "release", value_parser = ["release", "fast", "debug"])]
     profile: String,
+    /// Measure this kafka-node instead of a new build
+    #[arg(long, value_name = "PATH", conflicts_with = "profile")]
+    binary: Option<PathBuf>,
     /// Keep logs and acknowledgements in the cache
     #[arg(long)]
     keep_logs: bool,
@@ -174,7 +177,7 @@ impl LoadOptions {
     ) -> Result<()> {
         let (clients, kraft) = (fetch::fetch_for(task, self.java)?, self.variant.is_kraft());
         let fetched = if kraft { fetch::release(task, KAFKA_4) } else { fetch::fetch_for(task, self.java) }?;
-        let binary = cargo::kafka_node(task, &self.profile)?;
+        let binary = cargo::given_or_built(task, self.binary.as_deref(), &self.profile)?;
         within(task, name, self.keep_logs, |dir: &Path| {
             self.variant.write(dir)?;
             let mut tools = Tools::new(task, &clients, dir, &THREE)?;

@@ -32,6 +32,14 @@ pub fn kafka_node(task: &Task, profile: &str) -> Result<PathBuf> {
     build(task, &["--bin", "kafka-node"], profile, "kafka-node")
 }
 
+/// The absolute path of the binary that the user has named, or else of a new one in this profile.
+pub fn given_or_built(task: &Task, given: Option<&Path>, profile: &str) -> Result<PathBuf> {
+    match given {
+        Some(path) => path.canonicalize().with_context(|| format!("find {}", path.display())),
+        None => kafka_node(task, profile),
+    }
+}
+
 /// Builds one of the examples, which tests and benchmarks run as child processes, and returns its path.
 pub fn example(task: &Task, name: &str, profile: &str) -> Result<PathBuf> {
     build(task, &["--example", name], profile, &format!("examples/{name}"))

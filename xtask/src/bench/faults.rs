@@ -3,13 +3,14 @@
 //! the lost records. If a node does not recover, the benchmark prints that and continues.
 
 mod inject;
+mod stock;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use super::{Figures, LoadOptions, THREE, line, stock, sum_up};
+use super::{Figures, LoadOptions, THREE, line, sum_up};
 use crate::cluster::{Cluster, ClusterSpec, HEALTHY_LIMIT, Node, Recovery, Status};
 use crate::load::records::longest;
 use crate::load::{AFTER, IDEMPOTENT, Load};
@@ -28,6 +29,7 @@ const PROPERTIES: [(&str, &str); 4] = [
 const SETTLE: Duration = Duration::from_secs(3);
 /// The maximum time for a node to recover automatically.
 const LIMIT: Duration = Duration::from_secs(90);
+const HEAPS: (&str, &str) = ("256m", "512m");
 const READY: &str = "fault to ready, s";
 
 #[derive(Debug, Clone, clap::Args)]
@@ -45,9 +47,12 @@ pub struct Options {
     /// Duration of the soak in minutes
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
     minutes: u64,
-    /// Use the stock command lines instead of kafka-node, without any restart: kill -9 of a leader
-    #[arg(long, conflicts_with_all = ["only", "profile", "secured"])]
+    /// Use the stock command lines instead of kafka-node, without any restart: kill-leader and kill-controller
+    #[arg(long, conflicts_with_all = ["profile", "binary", "kraft", "secured"])]
     stock: bool,
+    /// Run those two faults under kafka-node, and then with the stock command lines
+    #[arg(long, conflicts_with_all = ["stock", "kraft", "secured"])]
+    beside_stock: bool,
     #[command(flatten)]
     common: LoadOptions,
 }
@@ -124,12 +129,20 @@ struct Trial<'a> {
 }
 
 pub fn run(task: &Task, options: &Options) -> Result<()> {
-    if options.stock {
-        return stock::kill_leader(task, options.runs, &options.common);
+    if !options.stock && !options.beside_stock {
+        return supervised(task, options);
     }
+    let faults = stock::chosen(options)?;
+    if options.beside_stock {
+        supervised(task, &Options { only: faults.iter().map(|name| (*name).to_owned()).collect(), ..options.clone() })?;
+    }
+    stock::run(task, options, &faults)
+}
+
+fn supervised(task: &Task, options: &Options) -> Result<()> {
     // The same fault is repeated more often than the watchdog's default budget allows.
     let more = "[watchdog]\nbudget = 100\n";
-    let spec = ClusterSpec { addresses: &THREE, heaps: ("256m", "512m"), properties: &PROPERTIES, more };
+    let spec = ClusterSpec { addresses: &THREE, heaps: HEAPS, properties: &PROPERTIES, more };
     let work = |cluster: &mut Cluster, load| measure(task, options, cluster, load);
     options.common.under_load(task, "faults", &spec, (IDEMPOTENT, 0), work)
 }
@@ -137,9 +150,13 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
 fn measure(task: &Task, options: &Options, cluster: &mut Cluster, load: Load) -> Result<()> {
     let (before, begun, figures, notes) = (Vec::new(), Instant::now(), Vec::new(), Vec::new());
     let mut trial = Trial { task, options, cluster, load, node: 0, before, begun, figures, notes };
-    let asked = |fault: &&Fault| match options.only.is_empty() {
-        true => fault.hits != Victim::None && !(options.common.variant.is_kraft() && fault.hits == Victim::Quorum),
-        false => options.only.iter().any(|name| name == fault.name),
+    let asked = |fault: &&Fault| match fault.hits {
+        _ if !options.only.is_empty() => options.only.iter().any(|name| name == fault.name),
+        Victim::Broker | Victim::Supervisor => true,
+        // On a combined node these are the same as kill-controller.
+        Victim::Both | Victim::Member => !options.common.variant.combined,
+        Victim::Quorum => !options.common.variant.is_kraft(),
+        Victim::None => false,
     };
     let mut all: Vec<(&str, Figures)> = Vec::new();
     let done = FAULTS.iter().filter(asked).try_for_each(|fault| {
@@ -229,11 +246,14 @@ impl Trial<'_> {
     /// Counts the JVMs that were replaced, except for those that the fault itself affected.
     fn note_replaced(&mut self, fault: &Fault) -> Result<()> {
         let mut replaced = 0.0;
+        let combined = self.options.common.variant.combined;
+        let services = [("kafka", Victim::Broker), (self.member(), Victim::Member)];
         for (n, (before, after)) in self.before.iter().zip(&self.cluster.statuses()?).enumerate() {
-            for (service, victim) in [("kafka", Victim::Broker), (self.member(), Victim::Member)] {
+            for (service, victim) in services.into_iter().take(if combined { 1 } else { 2 }) {
                 let expected = match fault.hits {
                     Victim::Quorum => victim == Victim::Member,
                     Victim::Both => n == self.node,
+                    Victim::Member if combined => n == self.node,
                     hit => hit == victim && n == self.node,
                 };
                 if before.pid(service) != after.pid(service) && !expected {

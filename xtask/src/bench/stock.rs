@@ -1,79 +1,26 @@
 //! The stock setup that kafka-node is compared with: ZooKeeper and Kafka 2.6.0 with the command lines that their start
 //! scripts build: heap sizes, performance flags, GC log, JMX, log4j, and every jar by name. The settings are in
 //! `xtask/stock`. The scripts themselves do not run, because their own cost (0.3 CPU-s each) would make kafka-node look
-//! better. No JVM is restarted automatically. Kafka 4 runs with the same flags, and with controllers in place of
-//! ZooKeeper.
+//! better. No JVM is restarted automatically. Kafka 4 runs with the same flags, and with controllers or combined nodes
+//! in place of ZooKeeper.
 
 use std::fmt::Display;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
-use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use super::{LoadOptions, THREE, line, sum_up};
-use crate::cluster::wire::{self, Metadata};
-use crate::cluster::{HEALTHY_LIMIT, within};
-use crate::fetch::{self, Fetched};
+use crate::cluster::CLUSTER_ID;
+use crate::fetch::Fetched;
 use crate::files;
-use crate::load::records::longest;
-use crate::load::{IDEMPOTENT, Load, TOPIC, Tools};
 use crate::process;
-use crate::task::{Task, sleep, wait};
-
-/// How long a cluster is observed after a kill: longer than the session timeout of 18 s and the move of the leaders.
-const WATCH: Duration = Duration::from_secs(40);
 
 /// The main class of a ZooKeeper server, and that of a broker or a controller.
 pub const ZOOKEEPER: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 pub const BROKER: &str = "kafka.Kafka";
 /// The id of the first node's controller, as under kafka-node.
 pub const FIRST_CONTROLLER: usize = 1001;
-
-/// The fault `kill-leader` without kafka-node: the stock command lines on the same addresses, without any restart.
-pub(super) fn kill_leader(task: &Task, runs: u32, common: &LoadOptions) -> Result<()> {
-    let fetched = fetch::fetch_for(task, common.java)?;
-    within(task, "stock", common.keep_logs, |dir| {
-        let tools = Tools::new(task, &fetched, dir, &THREE)?;
-        let mut stock = Stock::start(dir, &fetched, &THREE, ("256M", "512M"))?;
-        let look = |topic| THREE.iter().find_map(|address| wire::metadata(*address, topic));
-        wait(HEALTHY_LIMIT, "three stock brokers to be ready", || {
-            let all = |address: &Ipv4Addr| wire::metadata(*address, None).is_some_and(|seen| seen.brokers.len() == 3);
-            Ok(THREE.iter().all(all).then_some(()))
-        })?;
-        tools.create_topic(TOPIC, &[])?;
-        let in_sync = || {
-            wait(HEALTHY_LIMIT, "all replicas to be in sync", || {
-                Ok(look(Some(TOPIC)).filter(Metadata::all_in_sync).map(|_| ()))
-            })
-        };
-        let mut load = Load::begin(tools, common.throughput, IDEMPOTENT, 0, in_sync)?;
-        let mut all = Vec::new();
-        for run in 1..=runs {
-            load.tools.elect_preferred()?;
-            load.quiet()?;
-            let controller = look(None).context("no broker responds")?.controller;
-            let n = usize::from(controller == 1);
-            stock.brokers[n].kill()?;
-            stock.brokers[n].wait()?;
-            sleep(WATCH)?;
-            load.read()?;
-            let (gaps, _) = load.gaps();
-            let figures = vec![
-                ("longest write gap of a partition, s", longest(&gaps, |partition| partition.is_some()).seconds()),
-                ("longest write gap over all partitions, s", longest(&gaps, |partition| partition.is_none()).seconds()),
-            ];
-            task.print(format!("stock: kill-leader {run}/{runs}, node {}: {}", n + 1, line(&figures)));
-            all.push(figures);
-            // Start the broker again for the next run. By now its old ZooKeeper session has expired.
-            stock.brokers[n] = stock.broker(n)?;
-            in_sync()?;
-        }
-        sum_up(task, "stock: kill-leader", &all);
-        load.count(task).map(|_| ())
-    })
-}
 
 /// The performance and JMX flags of `kafka-run-class.sh` 2.6.0.
 const FLAGS: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 \
@@ -163,11 +110,43 @@ pub fn controller_properties(data: &Path, hosts: &[impl Display], n: usize) -> S
     format!("{quorum}listeners=CONTROLLER://{}:9093\nlog.dirs={}\n", hosts[n], data.display())
 }
 
-/// Formats the directories that a KRaft service's properties name, as `kafka-storage.sh format` does.
-pub fn format_storage(fetched: &Fetched, properties: &Path, cluster: &str) -> Result<()> {
+/// The properties of the node on `hosts[n]` with broker and controller in one JVM, with listeners and quorum as in
+/// Kafka 4's stock file. Node ids are counted from 1.
+pub fn combined_properties(data: &Path, hosts: &[impl Display], n: usize, dynamic: bool) -> String {
+    let stock = include_str!("../../stock/server.properties").lines().filter(|line| !line.starts_with("zookeeper."));
+    let voter = |(host, id)| if dynamic { format!("{host}:9093") } else { format!("{id}@{host}:9093") };
+    let listeners = format!("PLAINTEXT://{0}:9092,CONTROLLER://{0}:9093", hosts[n]);
+    format!(
+        "{}\nprocess.roles=broker,controller\nnode.id={}\ncontroller.quorum.{}={}\nlisteners={listeners}\n\
+         advertised.listeners={listeners}\ninter.broker.listener.name=PLAINTEXT\ncontroller.listener.names=CONTROLLER\n\
+         listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\nlog.dirs={}\n",
+        stock.collect::<Vec<_>>().join("\n"),
+        n + 1,
+        if dynamic { "bootstrap.servers" } else { "voters" },
+        hosts.iter().zip(1..).map(voter).collect::<Vec<_>>().join(","),
+        data.display(),
+    )
+}
+
+/// The arguments of Java for `kafka-storage.sh format`, without the class path. `voters` are the hosts of the combined
+/// nodes of a dynamic quorum; a static quorum has none.
+pub fn format_arguments(properties: &Path, voters: &[impl Display]) -> Vec<String> {
+    let tool = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool", "format", "--cluster-id"];
+    let mut arguments = tool.map(str::to_owned).to_vec();
+    arguments.extend([CLUSTER_ID.to_owned(), "--config".to_owned(), properties.display().to_string()]);
+    // A directory id is 16 bytes in Base64.
+    let voters: Vec<String> =
+        voters.iter().zip(1..).map(|(host, id)| format!("{id}@{host}:9093:directory{id:012}A")).collect();
+    if !voters.is_empty() {
+        arguments.extend(["--initial-controllers".to_owned(), voters.join(",")]);
+    }
+    arguments
+}
+
+/// Formats the directories that a KRaft service's properties name; see [`format_arguments`].
+pub fn format_storage(fetched: &Fetched, properties: &Path, voters: &[impl Display]) -> Result<()> {
     let mut tool = Command::new(fetched.java("java"));
-    tool.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]).arg(fetched.kafka_home.join("libs/*"));
-    tool.args(["kafka.tools.StorageTool", "format", "--cluster-id", cluster, "--config"]).arg(properties);
+    tool.arg("-cp").arg(fetched.kafka_home.join("libs/*")).args(format_arguments(properties, voters));
     process::output(&mut tool).map(|_| ())
 }
 
@@ -180,6 +159,7 @@ pub struct Stock<'a> {
     java: Vec<String>,
     addresses: &'a [Ipv4Addr],
     heaps: (&'a str, &'a str),
+    /// Empty if the nodes are combined.
     zookeepers: Vec<Child>,
     /// The brokers in the order of their ids.
     brokers: Vec<Child>,
@@ -195,6 +175,20 @@ impl<'a> Stock<'a> {
     ) -> Result<Self> {
         let mut stock = Self::ensemble(dir, fetched, vec![fetched.java("java")], addresses, heaps.0)?;
         stock.heaps = heaps;
+        stock.brokers = (0..addresses.len()).map(|n| stock.broker(n)).collect::<Result<_>>()?;
+        Ok(stock)
+    }
+
+    /// Formats and starts combined nodes with a dynamic quorum.
+    pub(super) fn combined(dir: &Path, fetched: &'a Fetched, addresses: &'a [Ipv4Addr], heap: &'a str) -> Result<Self> {
+        let (dir, java, heaps) = (dir.to_owned(), vec![fetched.java("java")], (heap, heap));
+        let mut stock = Self { dir, fetched, java, addresses, heaps, zookeepers: Vec::new(), brokers: Vec::new() };
+        for n in 0..addresses.len() {
+            let file = stock.node(n).join("kafkaServer.properties");
+            files::make_dir(stock.node(n))?;
+            files::write(&file, stock.properties(n))?;
+            format_storage(fetched, &file, addresses)?;
+        }
         stock.brokers = (0..addresses.len()).map(|n| stock.broker(n)).collect::<Result<_>>()?;
         Ok(stock)
     }
@@ -222,11 +216,26 @@ impl<'a> Stock<'a> {
         self.jvm(n, "zookeeper", self.heaps.0, ZOOKEEPER, &text)
     }
 
+    /// Kills a broker with SIGKILL, calls `down`, and starts the broker again.
+    pub(super) fn crash(&mut self, n: usize, down: impl FnOnce() -> Result<()>) -> Result<()> {
+        self.brokers[n].kill()?;
+        self.brokers[n].wait()?;
+        down()?;
+        self.brokers[n] = self.broker(n)?;
+        Ok(())
+    }
+
     /// Starts only the broker, as a start script would.
     fn broker(&self, n: usize) -> Result<Child> {
+        self.jvm(n, "kafkaServer", self.heaps.1, BROKER, &self.properties(n))
+    }
+
+    fn properties(&self, n: usize) -> String {
         let data = self.node(n).join("kafka");
-        let text = broker_properties(&data, &self.addresses[n].to_string()) + &with_zookeeper(self.addresses, n);
-        self.jvm(n, "kafkaServer", self.heaps.1, BROKER, &text)
+        match self.zookeepers.is_empty() {
+            true => combined_properties(&data, self.addresses, n, true),
+            false => broker_properties(&data, &self.addresses[n].to_string()) + &with_zookeeper(self.addresses, n),
+        }
     }
 
     fn node(&self, n: usize) -> PathBuf {
@@ -243,6 +252,10 @@ impl<'a> Stock<'a> {
 
 impl Drop for Stock<'_> {
     fn drop(&mut self) {
+        if self.zookeepers.is_empty() {
+            // The last combined node would wait for a quorum in its shutdown. An error means that it has exited.
+            self.brokers.iter_mut().for_each(|node| drop(node.kill()));
+        }
         // Stop the brokers first: without ZooKeeper a broker hangs in its shutdown.
         self.brokers.iter_mut().chain(&mut self.zookeepers).for_each(process::stop);
     }

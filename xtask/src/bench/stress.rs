@@ -20,7 +20,7 @@ use clap::ValueEnum;
 use nix::unistd::Uid;
 
 use crate::cargo;
-use crate::cluster::within;
+use crate::cluster::{Variant, within};
 use crate::fetch::{self, Fetched};
 use crate::files;
 use crate::process;
@@ -44,9 +44,8 @@ pub struct Options {
     /// Run only these situations (default: all that apply)
     #[arg(long, value_delimiter = ',', value_parser = SITUATIONS.map(|situation| situation.name))]
     only: Vec<String>,
-    /// Use Kafka 4 in KRaft mode, without ZooKeeper, on Java 17
-    #[arg(long)]
-    kraft: bool,
+    #[command(flatten)]
+    variant: Variant,
     /// What runs the JVMs
     #[arg(long, value_enum, default_value = "both")]
     side: Sides,
@@ -98,7 +97,7 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     fetch::programs(task, &PROGRAMS, "the stress benchmark needs them")?;
     // The children have no network, and find everything in the cache.
     let clients = fetch::fetch_for(task, 11)?;
-    let servers = if options.kraft { fetch::release(task, KAFKA_4) } else { fetch::fetch_for(task, 11) }?;
+    let servers = if options.variant.is_kraft() { fetch::release(task, KAFKA_4) } else { fetch::fetch_for(task, 11) }?;
     fetch::test_tools(task)?;
     let sides = options.sides(task)?;
     if let Some(dir) = &options.rows {
@@ -118,19 +117,20 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
 
 impl Options {
     fn situations(&self) -> Result<Vec<Situation>> {
-        let applies = |situation: &Situation| situation.layout(self.kraft).is_some();
+        let applies = |situation: &Situation| situation.layout(self.variant).is_some();
         let named = |situation: &Situation| self.only.iter().any(|name| name == situation.name);
         if let Some(other) = SITUATIONS.iter().find(|situation| named(situation) && !applies(situation)) {
-            bail!("{} applies only {} --kraft", other.name, if self.kraft { "without" } else { "with" });
+            bail!(
+                "{} applies only {} --kraft or --combined",
+                other.name,
+                if self.variant.is_kraft() { "without" } else { "with" }
+            );
         }
         Ok(SITUATIONS.into_iter().filter(|it| if self.only.is_empty() { applies(it) } else { named(it) }).collect())
     }
 
     fn sides(&self, task: &Task) -> Result<Vec<Side>> {
-        let kafka_node = || match &self.binary {
-            Some(path) => path.canonicalize().with_context(|| format!("find {}", path.display())).map(Side::KafkaNode),
-            None => cargo::kafka_node(task, "release").map(Side::KafkaNode),
-        };
+        let kafka_node = || cargo::given_or_built(task, self.binary.as_deref(), "release").map(Side::KafkaNode);
         Ok(match self.side {
             Sides::KafkaNode => vec![kafka_node()?],
             Sides::Plain => vec![Side::Plain],
@@ -155,7 +155,12 @@ impl Options {
         command.args(["--net", "--mount", "--propagation", "private"]).arg(std::env::current_exe()?);
         command.args(["bench", "stress", "--side", &side.name(), "--throughput", &self.throughput.to_string()]);
         command.arg("--rows").arg(rows).args(self.only.iter().flat_map(|name| ["--only", name]));
-        let flags = [("--kraft", self.kraft), ("--short", self.short), ("--keep-logs", self.keep_logs)];
+        let flags = [
+            ("--kraft", self.variant.is_kraft()),
+            ("--combined", self.variant.combined),
+            ("--short", self.short),
+            ("--keep-logs", self.keep_logs),
+        ];
         command.args(flags.iter().filter(|(_, set)| *set).map(|(flag, _)| flag));
         if let Side::KafkaNode(binary) = side {
             command.arg("--binary").arg(binary);
@@ -178,14 +183,20 @@ impl Bench<'_> {
     /// Runs the situations in order. A cluster serves until a situation needs another layout or leaves it broken.
     fn run(self, mut left: &[Situation], rows: &Path) -> Result<()> {
         machines::create()?;
-        let (side, kraft) = (self.side.name(), self.options.kraft);
+        let (side, variant) = (self.side.name(), self.options.variant);
         let mut rows = files::append(rows.join(&side))?;
-        while let Some((first, Some(layout))) = left.first().map(|first| (first.name, first.layout(kraft))) {
-            let name = format!("stress-{side}-{}{first}", if layout == Layout::Kraft { "kraft-" } else { "" });
+        while let Some((first, Some(layout))) = left.first().map(|first| (first.name, first.layout(variant))) {
+            let kind = match layout {
+                Layout::Kraft => "kraft-",
+                Layout::Combined => "combined-",
+                Layout::ZooKeeper | Layout::External => "",
+            };
+            let name = format!("stress-{side}-{kind}{first}");
             within(self.task, &name, self.options.keep_logs, |dir| {
                 self.task.print(format!("stress: {side}: starting a cluster {layout}"));
                 let mut nodes = Nodes::start(self.side, layout, self.servers, dir)?;
-                while let Some((situation, rest)) = left.split_first().filter(|it| it.0.layout(kraft) == Some(layout)) {
+                while let Some((situation, rest)) = left.split_first().filter(|it| it.0.layout(variant) == Some(layout))
+                {
                     let measured = trial::measure(self, &mut nodes, situation);
                     let (row, healthy) = measured.with_context(|| format!("run {} under {side}", situation.name))?;
                     self.task.print(format!("stress: {side}: {row}"));

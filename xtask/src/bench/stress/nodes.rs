@@ -14,7 +14,7 @@ use super::Side;
 use super::disk::Disk;
 use super::machines::{self, BRIDGE, NAMES};
 use crate::bench::{RESTART, stock};
-use crate::cluster::{SYSTEMD_VARIABLES, Status};
+use crate::cluster::{CLUSTER_ID, COMBINED, SYSTEMD_VARIABLES, Status};
 use crate::fetch::Fetched;
 use crate::files;
 use crate::process::{self, CommandOutput, ProcessId};
@@ -24,7 +24,6 @@ use crate::task::POLL;
 const HEAPS: (&str, &str) = ("256m", "512m");
 /// Java's optimising compiler would keep the processors busy for minutes after each start of a cluster.
 const C1: &str = "-XX:TieredStopAtLevel=1";
-const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 /// Leaders move only because of a situation, and a query of a topic does not create it.
 const PROPERTIES: &str = "auto.leader.rebalance.enable=false\nauto.create.topics.enable=false\n";
 /// `max.connections` of the brokers with an external ensemble.
@@ -40,6 +39,8 @@ pub enum Layout {
     External,
     /// Each node has a broker and a controller.
     Kraft,
+    /// Each node has broker and controller in one JVM. The quorum is dynamic.
+    Combined,
 }
 
 impl fmt::Display for Layout {
@@ -48,6 +49,7 @@ impl fmt::Display for Layout {
             Layout::ZooKeeper => "with ZooKeeper",
             Layout::External => "with an external ensemble",
             Layout::Kraft => "with KRaft",
+            Layout::Combined => "of combined nodes",
         })
     }
 }
@@ -127,6 +129,7 @@ impl<'a> Nodes<'a> {
             Layout::ZooKeeper => format!("[zookeeper]\n{member}"),
             Layout::External => format!("[zookeeper]\nconnect = \"{BRIDGE}:2181\""),
             Layout::Kraft => format!("[cluster]\nid = \"{CLUSTER_ID}\"\n[controller]\n{member}"),
+            Layout::Combined => format!("[cluster]\nid = \"{CLUSTER_ID}\"\n[controller]\n{COMBINED}"),
         };
         let nodes = NAMES.iter().zip(1..).map(|(name, id)| format!("[[node]]\nname = \"{name}\"\nid = {id}\n"));
         format!(
@@ -160,7 +163,7 @@ heap = "{heap}"
     fn properties(&self) -> String {
         match self.layout {
             Layout::External => format!("{PROPERTIES}max.connections={MAX_CONNECTIONS}\n"),
-            Layout::ZooKeeper | Layout::Kraft => PROPERTIES.to_owned(),
+            Layout::ZooKeeper | Layout::Kraft | Layout::Combined => PROPERTIES.to_owned(),
         }
     }
 
@@ -181,11 +184,16 @@ heap = "{heap}"
             Layout::Kraft => {
                 let text = stock::controller_properties(&data, &NAMES, n);
                 let controller = unit("controller", HEAPS.0, stock::BROKER, &text)?;
-                stock::format_storage(fetched, &home.join("controller.properties"), CLUSTER_ID)?;
+                stock::format_storage(fetched, &home.join("controller.properties"), &NAMES[..0])?;
                 // A broker needs only this file of a formatted directory, which saves a JVM.
                 let identity = format!("version=1\ncluster.id={CLUSTER_ID}\nnode.id={}\n", n + 1);
                 files::write(log_dir.join("meta.properties"), identity)?;
                 (Some(controller), stock::with_controllers(&NAMES, "broker", n + 1))
+            }
+            Layout::Combined => {
+                let text = stock::combined_properties(&log_dir, &NAMES, n, true) + &self.properties();
+                let server = unit("server", HEAPS.1, stock::BROKER, &text)?;
+                return stock::format_storage(fetched, &self.file(n), &NAMES).map(|()| vec![server]);
             }
         };
         let text = stock::broker_properties(&log_dir, NAMES[n]) + &quorum + &self.properties();
@@ -262,7 +270,7 @@ heap = "{heap}"
 
     /// The number of JVMs in a healthy cluster.
     pub fn all_jvms(&self) -> usize {
-        NAMES.len() * if self.layout == Layout::External { 1 } else { 2 }
+        NAMES.len() * if matches!(self.layout, Layout::External | Layout::Combined) { 1 } else { 2 }
     }
 
     pub fn broker(&self, n: usize) -> Result<ProcessId> {

@@ -13,7 +13,7 @@ use super::machines::{self, ADDRESSES, NAMES};
 use super::nodes::{Layout, MAX_CONNECTIONS};
 use super::trial::Trial;
 use crate::cluster::wire::{self, requests};
-use crate::cluster::{HEALTHY_LIMIT, STOP_LIMIT};
+use crate::cluster::{HEALTHY_LIMIT, STOP_LIMIT, Variant};
 use crate::files;
 use crate::load::PLAIN;
 use crate::process;
@@ -80,9 +80,11 @@ const fn situation(
 }
 
 impl Situation {
-    /// The layout in which the situation runs, or `None` if it does not apply.
-    pub fn layout(&self, kraft: bool) -> Option<Layout> {
-        self.layouts.iter().copied().find(|layout| (*layout == Layout::Kraft) == kraft)
+    /// The layout in which the situation runs, or `None` if it does not apply. What applies to KRaft also applies to
+    /// combined nodes.
+    pub fn layout(&self, variant: Variant) -> Option<Layout> {
+        let found = self.layouts.iter().copied().find(|layout| (*layout == Layout::Kraft) == variant.is_kraft());
+        found.map(|layout| if variant.combined { Layout::Combined } else { layout })
     }
 
     pub fn time(&self, short: bool) -> Duration {

@@ -13,6 +13,7 @@ use super::situations::Situation;
 use super::table::Row;
 use crate::bench::stock::FIRST_CONTROLLER;
 use crate::cluster::HEALTHY_LIMIT;
+use crate::cluster::wire::quorum::Quorum;
 use crate::cluster::wire::{self, Metadata, requests};
 use crate::load::records::longest;
 use crate::load::{Load, PARTITIONS, TOPIC, Tools};
@@ -94,7 +95,8 @@ fn prepare(nodes: &mut Nodes<'_>) -> Result<(usize, Metadata)> {
     let any = wire::metadata(ADDRESSES[0], None).filter(|seen| seen.brokers.len() == NAMES.len());
     let any = any.context("not all brokers are registered")?;
     let controller = match nodes.layout {
-        Layout::Kraft => usize::try_from(requests::active_controller(ADDRESSES[0])?)?.checked_sub(FIRST_CONTROLLER),
+        Layout::Kraft => usize::try_from(Quorum::at(ADDRESSES[0])?.leader)?.checked_sub(FIRST_CONTROLLER),
+        Layout::Combined => usize::try_from(Quorum::at(ADDRESSES[0])?.leader)?.checked_sub(1),
         Layout::ZooKeeper | Layout::External => usize::try_from(any.controller)?.checked_sub(1),
     };
     let controller = controller.filter(|n| *n < NAMES.len()).context("there is no active controller")?;

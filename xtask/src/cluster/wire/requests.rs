@@ -11,8 +11,6 @@ use crate::task::now;
 const PRODUCE: &[u8] = b"\0\0\0\x03\0\0\0\x07\0\x05bench";
 const DELETE_TOPICS: &[u8] = b"\0\x14\0\x01\0\0\0\x07\0\x05bench";
 const ELECT_LEADERS: &[u8] = b"\0\x2b\0\0\0\0\0\x07\0\x05bench";
-/// A whole `DescribeQuorum` request for partition 0 of the metadata log.
-const DESCRIBE_QUORUM: &[u8] = b"\0\x37\0\0\0\0\0\x07\0\x05bench\0\x02\x13__cluster_metadata\x02\0\0\0\0\0\0\0";
 /// The length of an array with one element.
 const ONE: [u8; 4] = 1_i32.to_be_bytes();
 /// The milliseconds that a broker may wait for a change: less than the time limit of the connection.
@@ -38,13 +36,6 @@ pub fn delete_topic(address: Ipv4Addr, name: &str) -> io::Result<()> {
 /// Asks for the election of the preferred leaders of all partitions. The metadata shows the result.
 pub fn elect_preferred(address: Ipv4Addr) -> io::Result<()> {
     send_request(address, &[ELECT_LEADERS, &[0xff; 4], &WAIT].concat()).map(|_| ())
-}
-
-/// The id of the active KRaft controller, as the broker at this address reports it.
-pub fn active_controller(address: Ipv4Addr) -> io::Result<i32> {
-    let mut answer = send_request(address, DESCRIBE_QUORUM)?;
-    bytes::<34>(&mut answer)?; // header, error, the topic with its name, the partition with its error
-    number(&mut answer)
 }
 
 /// Writes a record of 1 kB to partition 0 with acks=1. Returns `true` if the broker acknowledged it.
