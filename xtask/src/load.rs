@@ -165,6 +165,16 @@ impl Load {
         })
     }
 
+    /// Waits until every partition has acknowledged another record.
+    pub fn await_all_partitions(&mut self, limit: Duration) -> Result<()> {
+        let from = now();
+        wait(limit, "every partition to be written to", || {
+            self.read()?;
+            let new = self.written().list.iter().rev().take_while(|record| record.at > from);
+            Ok((new.map(|record| record.partition).collect::<BTreeSet<_>>().len() == PARTITIONS).then_some(()))
+        })
+    }
+
     /// Lets the quiet time pass. The measurement starts when this function returns.
     pub fn quiet(&mut self) -> Result<()> {
         self.quiet = now();

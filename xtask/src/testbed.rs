@@ -7,6 +7,7 @@ mod install;
 mod network;
 mod power;
 mod scenarios;
+mod witness;
 
 use std::time::{Duration, Instant};
 
@@ -64,8 +65,8 @@ enum Command {
     Partition(Partition),
     /// Test kafka-node under a real systemd: all scenarios on a fresh bed of three nodes, or some of them
     Test {
-        /// Run only this scenario, on the running bed if there is one; can be repeated
-        #[arg(long)]
+        /// Run only these scenarios, in their usual order, on the running bed if there is one
+        #[arg(long, value_delimiter = ',')]
         only: Vec<String>,
         #[command(flatten)]
         settings: Settings,
@@ -115,6 +116,7 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
         Command::Exec { node, command } => bed.named(node)?.exec(command)?,
         Command::Freeze { node, seconds } => bed.named(node)?.freeze(Duration::from_secs(*seconds))?,
         Command::Up(settings) => {
+            settings.check()?;
             let free = bed.settings == *settings || !bed.nodes().any(|node| node.is_on());
             ensure!(
                 free,
@@ -143,9 +145,10 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
         Command::Partition(Partition::Isolate { node }) => network::plug(bed.named(node)?, false)?,
         Command::Partition(Partition::Heal) => network::heal(&bed)?,
         Command::Test { only, settings, source, throughput, keep } => {
+            settings.check()?;
             bed.throughput = *throughput;
             bed.program = source.program(task, settings.root)?;
-            let scenarios = scenarios::chosen(only, bed.family(), settings.kafka)?;
+            let scenarios = scenarios::chosen(only, bed.family(), settings)?;
             // First remove a bed with other settings, or the remains of a crashed run.
             if bed.settings != *settings && bed.settings.nodes != 0 {
                 down(&bed, false)?;

@@ -8,7 +8,7 @@ for program in /mnt/share/*.rpm /mnt/share/*.deb /mnt/share/kafka-node; do
   *.rpm) rpm -i --nodeps --force-debian "$program" ;;
   *.deb) apt-get install --yes "$program" ;;
   # What `cargo install --root /usr/local` leaves.
-  *) install "$program" /usr/local/bin/ && mkdir -p /etc/kafka-node/conf.d ;;
+  *) install "$program" /usr/local/bin/ && sync /usr/local/bin/kafka-node && mkdir -p /etc/kafka-node/conf.d ;;
   esac
 done
 # The unit as systemd 219 reads it: an empty file of that name takes the place of the drop-in for later versions.

@@ -21,6 +21,7 @@ pub const ZOOKEEPER: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 pub const BROKER: &str = "kafka.Kafka";
 /// The id of the first node's controller, as under kafka-node.
 pub const FIRST_CONTROLLER: usize = 1001;
+const LOG4J2: &str = "log4j2.properties";
 
 /// The performance and JMX flags of `kafka-run-class.sh` 2.6.0.
 const FLAGS: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 \
@@ -35,8 +36,17 @@ pub fn options(name: &str, heap: &str, logs: &Path, log4j: &Path) -> Vec<String>
     let gc = logs.join(format!("{name}-gc.log"));
     options.push(format!("-Xlog:gc*:file={}:time,tags:filecount=10,filesize=102400", gc.display()));
     options.push(format!("-Dkafka.logs.dir={}", logs.display()));
-    options.push(format!("-Dlog4j.configuration=file:{}", log4j.display()));
+    let key = if log4j.ends_with(LOG4J2) { "log4j2.configurationFile" } else { "log4j.configuration" };
+    options.push(format!("-D{key}=file:{}", log4j.display()));
     options
+}
+
+/// The name and the text of the stock log settings for the Kafka with this class path.
+pub fn log4j(jars: &str) -> (&'static str, &'static str) {
+    match jars.contains("/log4j-core-2") {
+        true => (LOG4J2, include_str!("../../stock/log4j2.properties")),
+        false => ("log4j.properties", include_str!("../../stock/log4j.properties")),
+    }
 }
 
 /// The class path with every jar by name, for a Kafka in the directory `home`.
@@ -55,17 +65,12 @@ pub fn arguments(
     main: &str,
     properties: &str,
 ) -> Result<Vec<String>> {
-    let (logs, log4j, file) = (dir.join("logs"), dir.join("log4j.properties"), dir.join(format!("{name}.properties")));
+    let jars = jars(fetched, &fetched.kafka_home)?;
+    let (logs, (log4j, settings), file) = (dir.join("logs"), log4j(&jars), dir.join(format!("{name}.properties")));
     files::make_dir(&logs)?;
-    files::write(&log4j, include_str!("../../stock/log4j.properties"))?;
+    files::write(dir.join(log4j), settings)?;
     files::write(&file, properties)?;
-    let (mut arguments, jars) = (options(name, heap, &logs, &log4j), jars(fetched, &fetched.kafka_home)?);
-    if jars.contains("/log4j-core-2") {
-        let log4j2 = dir.join("log4j2.properties");
-        files::write(&log4j2, include_str!("../../stock/log4j2.properties"))?;
-        arguments.retain(|option| !option.starts_with("-Dlog4j.configuration="));
-        arguments.push(format!("-Dlog4j2.configurationFile=file:{}", log4j2.display()));
-    }
+    let mut arguments = options(name, heap, &logs, &dir.join(log4j));
     arguments.extend(["-cp".to_owned(), jars, main.to_owned(), file.display().to_string()]);
     Ok(arguments)
 }

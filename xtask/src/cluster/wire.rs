@@ -80,6 +80,11 @@ pub fn metadata(address: Ipv4Addr, topic: Option<&str>) -> Option<Metadata> {
     read(&mut send_request(address, &request).ok()?).ok()
 }
 
+/// A request for the metadata of all topics. Unlike a request that names a topic, it never creates one.
+pub fn all_topics() -> Vec<u8> {
+    [METADATA, &(-1_i32).to_be_bytes()].concat()
+}
+
 /// Creates a topic with one partition. The controller must acknowledge this change of metadata.
 pub fn create_topic(address: Ipv4Addr, name: &str) -> io::Result<bool> {
     let mut request = CREATE_TOPICS.to_vec();
@@ -119,7 +124,7 @@ pub fn connect(address: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
 }
 
 /// Parses a Metadata response of version 1, after its length field.
-fn read(answer: &mut impl Read) -> io::Result<Metadata> {
+pub fn read(answer: &mut impl Read) -> io::Result<Metadata> {
     let mut metadata = Metadata::default();
     number(answer)?; // correlation id
     for _ in 0..number(answer)? {

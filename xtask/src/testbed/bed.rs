@@ -90,6 +90,12 @@ pub struct Settings {
     /// The Kafka release
     #[arg(long, value_enum, default_value = KAFKA)]
     pub kafka: Kafka,
+    /// Run broker and controller in one JVM; needs a Kafka release in KRaft mode
+    #[arg(long)]
+    pub combined: bool,
+    /// Give the controllers a dynamic quorum; needs a Kafka release in KRaft mode
+    #[arg(long)]
+    pub dynamic: bool,
     /// The systemd version that the unit is made for
     #[arg(long, value_enum, default_value = "231")]
     pub unit: UnitFor,
@@ -100,15 +106,28 @@ pub struct Settings {
 
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Settings { root, cgroup, kafka, unit, nodes } = self;
-        write!(f, "{} {} {} {} {nodes}", name(root), name(cgroup), name(kafka), name(unit))
+        let Settings { root, cgroup, kafka, combined, dynamic, unit, nodes } = self;
+        write!(f, "{} {} {} {} {nodes}", name(root), name(cgroup), name(kafka), name(unit))?;
+        write!(f, "{}{}", if *combined { " combined" } else { "" }, if *dynamic { " dynamic" } else { "" })
     }
 }
 
 impl Settings {
     /// The default settings with this number of nodes.
     pub fn of(nodes: u8) -> Self {
-        Self { root: Suite::Bookworm, cgroup: Layout::Legacy, kafka: Kafka::Two, unit: UnitFor::New, nodes }
+        let (root, cgroup, kafka, unit) = (Suite::Bookworm, Layout::Legacy, Kafka::Two, UnitFor::New);
+        Self { root, cgroup, kafka, combined: false, dynamic: false, unit, nodes }
+    }
+
+    pub fn is_kraft(&self) -> bool {
+        self.kafka != Kafka::Two
+    }
+
+    /// Fails if the options contradict each other.
+    pub fn check(&self) -> Result<()> {
+        let fits = self.is_kraft() || !(self.combined || self.dynamic);
+        ensure!(fits, "--combined and --dynamic need KRaft: add --kafka {KAFKA_3} or --kafka {KAFKA_4}");
+        Ok(())
     }
 
     fn parse(text: &str) -> Option<Self> {
@@ -117,7 +136,9 @@ impl Settings {
         let cgroup = ValueEnum::from_str(words.next()?, false).ok()?;
         let kafka = ValueEnum::from_str(words.next()?, false).ok()?;
         let unit = ValueEnum::from_str(words.next()?, false).ok()?;
-        Some(Self { root, cgroup, kafka, unit, nodes: words.next()?.parse().ok()? })
+        let nodes = words.next()?.parse().ok()?;
+        let [combined, dynamic] = ["combined", "dynamic"].map(|flag| words.clone().any(|word| word == flag));
+        Some(Self { root, cgroup, kafka, combined, dynamic, unit, nodes })
     }
 }
 
@@ -372,16 +393,16 @@ impl Node<'_> {
         )
     }
 
-    /// The same, if both services are running.
-    pub fn both_jvms(&self) -> Result<String> {
-        let found = self.jvms()?;
-        ensure!(found.lines().count() == 2, "{self} should run two JVMs: {found:?}");
+    /// The same, if all services are running: two JVMs, or one on a combined node.
+    pub fn all_jvms(&self) -> Result<String> {
+        let (found, expected) = (self.jvms()?, if self.bed.settings.combined { 1 } else { 2 });
+        ensure!(found.lines().count() == expected, "the number of JVMs on {self} should be {expected}: {found:?}");
         Ok(found)
     }
 
     /// Fails if a JVM has exited or started since `before`.
     pub fn same_jvms(&self, before: &str) -> Result<()> {
-        let found = self.both_jvms()?;
+        let found = self.all_jvms()?;
         ensure!(found == before, "{self}: the JVMs were replaced: {before:?} before, {found:?} after");
         Ok(())
     }
@@ -405,6 +426,22 @@ impl Node<'_> {
     /// Waits until `kafka-node verify` passes on it.
     pub fn verified(&self) -> Result<Duration> {
         self.until_it_passes("verify", VERIFY_LIMIT)
+    }
+
+    pub fn status(&self) -> Result<Status> {
+        let answer = self.run(COMMAND_LIMIT.min(self.bed.left()), &["kafka-node", "status", "--json"])?;
+        Status::read(&answer.out).with_context(|| format!("{self} has no status: {}", answer.summary()))
+    }
+
+    /// Whether its ZooKeeper server or its controller leads the quorum.
+    pub fn leads_quorum(&self) -> Result<bool> {
+        let member = if self.bed.settings.is_kraft() { "controller" } else { "zookeeper" };
+        Ok(self.status()?.service(member)["role"] == "leader")
+    }
+
+    /// Waits until the safety check allows this node to stop. It does not while partitions are being moved.
+    pub fn safe_to_stop(&self) -> Result<()> {
+        self.until_it_passes("can-reboot", self.bed.left()).map(|_| ())
     }
 
     /// Waits until the node reports that it is ready and in sync.
@@ -479,9 +516,12 @@ mod tests {
                 root: Suite::Bullseye,
                 cgroup: Layout::Unified,
                 kafka: Kafka::Four,
+                combined: true,
+                dynamic: true,
                 unit: UnitFor::Old,
                 nodes: 1,
             },
+            Settings { kafka: Kafka::Three, dynamic: true, ..Settings::of(3) },
         ] {
             assert_eq!(Settings::parse(&settings.to_string()), Some(settings));
         }

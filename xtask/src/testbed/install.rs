@@ -36,10 +36,6 @@ const PROGRAMS: [Program; 6] = [
 /// Small heaps and no optimising compiler, because one machine runs three nodes and may compile at the same time; and a
 /// short pause between nodes, so that tests need not wait long.
 const HEAPS: &str = r#"
-[QUORUM]
-heap = "128m"
-jvm_options = ["-XX:TieredStopAtLevel=1"]
-
 [kafka]
 heap = "384m"
 jvm_options = ["-XX:TieredStopAtLevel=1"]
@@ -47,6 +43,8 @@ jvm_options = ["-XX:TieredStopAtLevel=1"]
 [reboot]
 settle = "5s"
 "#;
+/// The same for a ZooKeeper server or a controller that has its own JVM.
+const MEMBER: &str = "heap = \"128m\"\njvm_options = [\"-XX:TieredStopAtLevel=1\"]\n";
 
 /// What to install.
 #[derive(Debug, Args)]
@@ -60,6 +58,9 @@ pub struct Source {
     /// Copy only the binary, as cargo install does
     #[arg(long, conflicts_with_all = ["package", "deb"])]
     by_hand: bool,
+    /// Install this kafka-node, such as a debug build, instead of building one
+    #[arg(long, value_name = "PATH", conflicts_with = "package")]
+    binary: Option<PathBuf>,
 }
 
 impl Source {
@@ -71,13 +72,20 @@ impl Source {
             return given.canonicalize().with_context(|| format!("find {}", given.display()));
         }
         let family = if self.deb { Family::Deb } else { Family::Rpm };
-        let built = || cargo::kafka_node(task, "fast");
+        let built = || cargo::given_or_built(task, self.binary.as_deref(), "fast");
         match suite {
             _ if self.by_hand => built(),
+            _ if self.binary.is_some() => package(task, family, Some(stripped(task, &built()?)?), 1),
             Suite::Bookworm => package(task, family, Some(built()?), 1),
             Suite::Bullseye => package(task, family, None, 1),
         }
     }
+}
+
+/// A copy of a binary without its debug information, which would take a minute to compress.
+fn stripped(task: &Task, binary: &Path) -> Result<PathBuf> {
+    let copy = task.target.join("kafka-node.stripped");
+    process::output(Command::new("strip").arg("-o").arg(&copy).arg(binary)).map(|_| copy)
 }
 
 /// Builds a package with this binary, or with a newly built one.
@@ -170,7 +178,9 @@ fn configuration(bed: &Bed<'_>) -> Result<String> {
         Kafka::Two => ("three-nodes", "zookeeper"),
         Kafka::Three | Kafka::Four => ("three-nodes-kraft", "controller"),
     };
-    let heaps = HEAPS.replace("QUORUM", quorum);
+    let member = if bed.settings.combined { "combined = true\n" } else { MEMBER };
+    let dynamic = if bed.settings.dynamic { "quorum = \"dynamic\"\n" } else { "" };
+    let heaps = format!("\n[{quorum}]\n{member}{dynamic}{HEAPS}");
     if bed.settings.nodes == NODES {
         return Ok(files::read(bed.task.root.join(format!("config/{file}.toml")))? + &heaps);
     }

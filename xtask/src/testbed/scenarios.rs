@@ -3,6 +3,7 @@
 //! fails.
 
 mod ansible;
+mod disk;
 mod howto;
 mod migration;
 mod outage;
@@ -18,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 
-use super::bed::{Bed, Kafka, Node};
+use super::bed::{Bed, Kafka, Node, Settings};
 use super::{install, network, power};
 use crate::fetch;
 use crate::files;
@@ -42,7 +43,7 @@ const DIAGNOSTIC_COMMANDS: [&str; 5] = [
 pub type Scenario = (&'static str, u64, fn(&Bed<'_>) -> Result<String>);
 
 /// All scenarios in the order in which they run. The first one needs a fresh bed, the last one removes kafka-node.
-const ALL: [Scenario; 44] = [
+const ALL: [Scenario; 47] = [
     ("install", 420, unit::install),
     ("status", 180, unit::status),
     ("start", 600, unit::start),
@@ -51,13 +52,14 @@ const ALL: [Scenario; 44] = [
     ("reload", 240, unit::reload),
     ("refused", 240, unit::refused),
     ("complaints", 180, unit::complaints),
+    ("crash", 420, outage::crash),
     ("partition", 300, outage::partition),
     ("reboot", 300, outage::reboot),
     ("quorumless", 420, outage::quorumless),
     ("machine-off", 600, outage::machine_off),
     ("cable-out", 600, outage::cable_out),
     ("power-cut", 300, outage::power_cut),
-    ("power-cut-all", 360, outage::power_cut_all),
+    ("power-cut-all", 480, outage::power_cut_all),
     ("old-kernel", 420, outage::old_kernel),
     ("roll-reboot", 900, rolling::roll_reboot),
     ("reboots-at-once", 600, rolling::reboots_at_once),
@@ -68,6 +70,7 @@ const ALL: [Scenario; 44] = [
     ("stop-cluster", 480, rolling::stop_cluster),
     ("stops", 600, rolling::stops),
     ("replace-machine", 600, howto::replace_machine),
+    ("replace-disk", 480, disk::replace),
     ("move-directory", 480, howto::move_directory),
     ("add-disk", 900, howto::add_disk),
     ("restore", 900, howto::restore),
@@ -83,6 +86,7 @@ const ALL: [Scenario; 44] = [
     ("takeover", 1200, takeover::tarball),
     ("takeover-vendor", 1200, takeover::vendor),
     ("takeover-apart", 1500, takeover::apart),
+    ("takeover-combined", 1200, takeover::combined),
     ("readme", 600, package::readme),
     ("ansible", 1500, ansible::role),
     ("upgrade", 420, package::upgrade),
@@ -92,30 +96,36 @@ const ALL: [Scenario; 44] = [
 /// The short test: one node, one scenario.
 pub const SHORT: Scenario = ("short", 180, unit::short);
 
-/// The scenarios with these names, or all if there are no names. Left out are: without a package, upgrade and remove;
-/// without a .deb, readme and ansible; without ZooKeeper, the takeovers, the migration and the backup of ZooKeeper;
-/// with the newest release of Kafka, the upgrades to the next one.
-pub fn chosen(names: &[String], package: Option<Family>, kafka: Kafka) -> Result<Vec<Scenario>> {
-    let needs_zookeeper = |name: &str| name.starts_with("takeover") || name.starts_with("migrate") || name == "restore";
-    let has_package = |(name, ..): &&Scenario| match *name {
-        "upgrade" | "remove" => package.is_some(),
-        // The README's commands name Kafka 2.
-        "readme" => package == Some(Family::Deb) && kafka == Kafka::Two,
-        "ansible" => package == Some(Family::Deb),
-        _ => true,
-    };
-    let fits = |(name, ..): &&Scenario| match kafka {
-        Kafka::Two => true,
-        Kafka::Three => !needs_zookeeper(name),
-        Kafka::Four => !needs_zookeeper(name) && !name.starts_with("upgrade-kafka"),
-    };
-    let possible: Vec<Scenario> = ALL.iter().filter(has_package).filter(fits).copied().collect();
-    if let Some(unknown) = names.iter().find(|name| !possible.iter().any(|(known, ..)| known == name)) {
-        let known = possible.iter().map(|(name, ..)| *name).collect::<Vec<_>>().join(", ");
-        bail!("there is no scenario {unknown} for this bed; choose one of: {known}");
+/// The scenarios with these names, or all that can run on this bed if there are no names.
+pub fn chosen(names: &[String], package: Option<Family>, settings: &Settings) -> Result<Vec<Scenario>> {
+    for name in names {
+        if !ALL.iter().any(|(known, ..)| known == name) {
+            bail!("there is no scenario {name}; choose one of: {}", ALL.map(|(name, ..)| name).join(", "));
+        }
+        if let Some(reason) = left_out(name, package, settings) {
+            bail!("the scenario {name} cannot run on this bed: it {reason}");
+        }
     }
     let wanted = |(name, ..): &Scenario| names.is_empty() || names.iter().any(|wanted| wanted == name);
-    Ok(possible.into_iter().filter(wanted).collect())
+    Ok(ALL.into_iter().filter(wanted).filter(|(name, ..)| left_out(name, package, settings).is_none()).collect())
+}
+
+/// The reason why a scenario cannot run on a bed.
+fn left_out(name: &str, package: Option<Family>, settings: &Settings) -> Option<&'static str> {
+    let Settings { kafka, combined, dynamic, .. } = *settings;
+    let needs_zookeeper = name.starts_with("takeover") || name.starts_with("migrate") || name == "restore";
+    match name {
+        "upgrade" | "remove" if package.is_none() => Some("needs a package"),
+        "readme" | "ansible" if package != Some(Family::Deb) => Some("needs a .deb"),
+        "readme" if settings.is_kraft() => Some("types the README's commands, which name Kafka 2"),
+        "replace-disk" if !dynamic => Some("needs --dynamic"),
+        "takeover-combined" => (!combined).then_some("needs --combined"),
+        "move-directory" if combined => Some("returns to an old copy of the data, in which a voter would lack records"),
+        "secure" if combined || dynamic => Some("expects controllers with their own JVM and a static quorum"),
+        _ if needs_zookeeper && settings.is_kraft() => Some("needs ZooKeeper"),
+        _ if name.starts_with("upgrade-kafka") && kafka == Kafka::Four => Some("needs a later release of Kafka"),
+        _ => None,
+    }
 }
 
 /// Runs scenarios one after the other, even if one fails.
@@ -206,18 +216,26 @@ impl Bed<'_> {
         self.clients_at(9092, 1, settings, || self.in_sync())
     }
 
+    /// Like [`Bed::clients`], on a topic whose replicas sync every record. By default Kafka leaves that to the kernel,
+    /// so a power cut of all replicas loses acknowledged records.
+    fn synced_clients(&self, settings: &str) -> Result<Load> {
+        self.clients_with(9092, 1, (settings, self.throughput), &["flush.messages=1"], None, || self.in_sync())
+    }
+
     /// Like [`Bed::clients`], for brokers that listen on `port` and whose ids start at `first`. `await_in_sync` must
     /// wait until all replicas are in sync; the caller provides it, because kafka-node may not run on every node.
     fn clients_at(&self, port: u16, first: u8, settings: &str, await_in_sync: impl Fn() -> Result<()>) -> Result<Load> {
-        self.clients_with(port, first, (settings, self.throughput), None, await_in_sync)
+        self.clients_with(port, first, (settings, self.throughput), &[], None, await_in_sync)
     }
 
-    /// Like [`Bed::clients_at`], with this number of records per second, and with `logins` if the listener is secured.
+    /// Like [`Bed::clients_at`], with this number of records per second, these settings of the topic, and with
+    /// `logins` if the listener is secured.
     fn clients_with(
         &self,
         port: u16,
         first: u8,
         (settings, throughput): (&str, u32),
+        topic: &[&str],
         logins: Option<Logins>,
         await_in_sync: impl Fn() -> Result<()>,
     ) -> Result<Load> {
@@ -242,7 +260,7 @@ impl Bed<'_> {
         // The topic exists only if the bed was kept after an earlier run.
         let _ = tools.delete_topic(TOPIC);
         // A slow controller creates the topic, and then reports to the repeated request that it exists.
-        let create = || tools.create_topic(TOPIC, &[]).inspect_err(|_| drop(tools.delete_topic(TOPIC)));
+        let create = || tools.create_topic(TOPIC, topic).inspect_err(|_| drop(tools.delete_topic(TOPIC)));
         self.wait("the topic to be created", create)?;
         let mut load = Load::begin(tools, throughput, settings, MEMBERS, await_in_sync)?;
         load.quiet()?;
@@ -297,12 +315,24 @@ mod tests {
             names.iter().all(|name| page.contains(name)),
             "docs/development/testing.md says what each of {names:?} proves"
         );
-        let chosen = |name: &str, package| chosen(&[name.to_owned()], package, Kafka::Two).map(|found| found.len());
-        let (rpm, deb) = (Some(Family::Rpm), Some(Family::Deb));
-        assert!(chosen("nonsense", rpm).unwrap_err().to_string().contains("choose one of: install, status"));
-        assert!(chosen("remove", None).is_err() && chosen("upgrade", None).is_err() && chosen("ansible", rpm).is_err());
-        assert_eq!((chosen("reboot", None).ok(), chosen("remove", rpm).ok()), (Some(1), Some(1)));
-        assert_eq!(super::chosen(&[], deb, Kafka::Two).map(|found| found.len()).ok(), Some(ALL.len()));
-        assert_eq!(super::chosen(&[], rpm, Kafka::Four).map(|found| found.len()).ok(), Some(ALL.len() - 13));
+        let refusal = chosen(&["nonsense".to_owned()], None, &Settings::of(3)).unwrap_err();
+        assert!(refusal.to_string().contains("choose one of: install, status"));
+    }
+
+    #[test]
+    fn scenarios_that_do_not_fit_a_bed_are_left_out_or_refused_with_the_reason() -> Result<()> {
+        let (rpm, deb, zookeeper) = (Some(Family::Rpm), Some(Family::Deb), Settings::of(3));
+        let kraft = Settings { kafka: Kafka::Four, ..zookeeper };
+        let combined = Settings { combined: true, dynamic: true, ..kraft };
+        let names = ["takeover-combined", "crash", "replace-disk"].map(str::to_owned);
+        let found: Vec<&str> = chosen(&names, None, &combined)?.iter().map(|scenario| scenario.0).collect();
+        assert_eq!(found, ["crash", "replace-disk", "takeover-combined"]);
+        assert!(chosen(&names, None, &kraft).unwrap_err().to_string().ends_with("it needs --combined"));
+        for (package, settings, missing) in
+            [(deb, zookeeper, 2), (rpm, zookeeper, 4), (None, zookeeper, 6), (rpm, kraft, 15), (rpm, combined, 15)]
+        {
+            assert_eq!(chosen(&[], package, &settings)?.len(), ALL.len() - missing, "{package:?} {settings}");
+        }
+        Ok(())
     }
 }

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::package::{in_place, next_release};
+use crate::cluster::CLUSTER_ID;
 use crate::fetch::{self, ANSIBLE};
 use crate::files;
 use crate::load::{IDEMPOTENT, Load};
@@ -23,9 +24,16 @@ pub fn role(bed: &Bed<'_>) -> Result<String> {
     testbed::recreate(bed)?;
     let (quorum, cluster) = match bed.settings.kafka {
         Kafka::Two => ("zookeeper", ""),
-        Kafka::Three | Kafka::Four => ("controller", "MkU3OEVBNTcwNTJENDM2Qg"),
+        Kafka::Three | Kafka::Four => ("controller", CLUSTER_ID),
     };
     let quick = json!(["-XX:TieredStopAtLevel=1"]);
+    let mut member = match bed.settings.combined {
+        true => json!({ "combined": true }),
+        false => json!({ "heap": "128m", "jvm_options": quick }),
+    };
+    if bed.settings.dynamic {
+        member["quorum"] = json!("dynamic");
+    }
     let mut variables = json!({
         "kafka_node_package": bed.program,
         "kafka_node_kafka": install::tarball(bed.task, bed.settings.kafka)?,
@@ -33,7 +41,7 @@ pub fn role(bed: &Bed<'_>) -> Result<String> {
         "kafka_node_java_package": "",
         "kafka_node_config": {
             "cluster": { "id": cluster },
-            quorum: { "heap": "128m", "jvm_options": quick },
+            quorum: member,
             "kafka": { "heap": "384m", "jvm_options": quick, "properties": { "min.insync.replicas": 2 } },
             "reboot": { "settle": "5s" },
         },
@@ -49,7 +57,7 @@ pub fn role(bed: &Bed<'_>) -> Result<String> {
 }
 
 fn change(bed: &Bed<'_>, variables: &mut Value, load: &mut Load) -> Result<()> {
-    let jvms = || bed.nodes().map(|node| node.both_jvms()).collect::<Result<Vec<_>>>();
+    let jvms = || bed.nodes().map(|node| node.all_jvms()).collect::<Result<Vec<_>>>();
     let before = jvms()?;
     let second = play(bed, variables, &[])?;
     ensure!(!second.contains("changed: ["), "the second run changed something:\n{second}");

@@ -70,7 +70,7 @@ fn replace(dead: Node<'_>) -> Result<()> {
     let (bed, name) = (dead.bed, dead.to_string());
     let one = bed.node(1);
     // A power-off waits only briefly for the safety check, and takes the lock only if that passes.
-    bed.wait("the node to be safe to stop", || dead.command(&["kafka-node", "can-reboot"]))?;
+    dead.safe_to_stop()?;
     dead.off_cleanly()?;
     dead.unmount_disk()?;
     files::remove(dead.dir())?;
@@ -98,7 +98,7 @@ pub fn move_directory(bed: &Bed<'_>) -> Result<String> {
     let node = bed.node(2);
     let load = bed.clients(IDEMPOTENT)?;
     let begun = Instant::now();
-    let moved = await_safe(node).and_then(|()| script(node, MOVE)).and_then(|()| node.in_sync());
+    let moved = node.safe_to_stop().and_then(|()| script(node, MOVE)).and_then(|()| node.in_sync());
     let time = begun.elapsed();
     let done = moved.and_then(|()| script(node, MOVE_BACK)).and_then(|()| node.in_sync());
     let cost = bed.finish_load(load, done)?;
@@ -190,13 +190,13 @@ fn add_and_remove_node(bed: &Bed<'_>, fourth: Node<'_>, load: &Load) -> Result<(
         rolling::roll(wide, verb)?;
     }
     reassign(load, "1,2,3,4")?;
-    await_safe(one)?;
+    one.safe_to_stop()?;
     fourth.shell(&format!("ls -d /data/kafka/{TOPIC}-*"))?;
     // It exits with 0 only if all four nodes are healthy.
     one.command(&["kafka-node", "status", "--cluster"])?;
 
     reassign(load, "1,2,3")?;
-    await_safe(one)?;
+    one.safe_to_stop()?;
     fourth.command(&["systemctl", "disable", "--now", "kafka-node"])?;
     fourth.off_cleanly()?;
     files::write(&shared, three)?;
@@ -223,11 +223,6 @@ fn execute(load: &Load, plan: &str) -> Result<()> {
     files::write(&file, plan)?;
     let file = file.display().to_string();
     load.tools.output(REASSIGN, &["--reassignment-json-file", &file, "--execute"]).map(|_| ())
-}
-
-/// Waits until the safety check allows this node to stop. It does not while partitions are being moved.
-fn await_safe(node: Node<'_>) -> Result<()> {
-    node.bed.wait(&format!("{node} to be safe to stop"), || node.command(&["kafka-node", "can-reboot"]).map(|_| ()))
 }
 
 /// Runs the lines of a shell script until one fails.

@@ -52,7 +52,7 @@ fn through(bed: &Bed<'_>, options: &[&str]) -> Result<String> {
     let cost = measured(bed, &[&["--to", &to, "--soak", "0", "--through"], options].concat())?;
     runs(bed, &to)?;
     bed.on_all_nodes(|node| {
-        node.both_jvms()?; // ZooKeeper has stopped
+        node.all_jvms()?; // ZooKeeper has stopped
         node.command(&["kafka-node", "setup", "--yes"])?;
         node.shell(&format!("grep -q '^id = \"' {CONFIGURATION} && test -s {CONFIGURATION}.zookeeper"))?;
         node.systemctl("restart").map(|_| ())

@@ -1,13 +1,13 @@
-//! Nodes that reboot or lose their power; machines that vanish without closing their connections; and a kernel as old
-//! as that of CentOS 7.
+//! JVMs that crash; nodes that reboot or lose their power; machines that vanish without closing their connections; and
+//! a kernel as old as that of CentOS 7.
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::gaps_once_all_are_written;
 use super::unit::kill_and_stop;
-use crate::load::IDEMPOTENT;
+use crate::load::{IDEMPOTENT, Load};
 use crate::task::{now, seconds, sleep};
 use crate::testbed::bed::{Bed, Node};
 use crate::testbed::{network, power};
@@ -19,10 +19,39 @@ const PARTITIONED_SECONDS: usize = 25;
 const QUICK: &str =
     "retries=2147483647\nrequest.timeout.ms=8000\ndelivery.timeout.ms=120000\nmetadata.max.age.ms=5000\n";
 
+/// Kills the JVMs of a node under load: first those of a follower of the quorum, then those of its leader.
+pub fn crash(bed: &Bed<'_>) -> Result<String> {
+    let (mut load, mut words) = (bed.clients(IDEMPOTENT)?, Vec::new());
+    let done = [(false, "a follower"), (true, "the quorum's leader")].into_iter().try_for_each(|(leads, who)| {
+        bed.wait("the first replica of every partition to be its leader", || load.tools.elect_preferred())?;
+        let fits = |node: &Node<'_>| node.leads_quorum().is_ok_and(|is_so| is_so == leads);
+        let node = bed.wait(who, || bed.nodes().find(fits).context("no node reports that role"))?;
+        let (led, elsewhere) = kill_jvms(node, &mut load)?;
+        words.push(format!("{node} ({who}): partitions led elsewhere {elsewhere:.2} s, its own {led:.2} s"));
+        bed.task.print(format!("crash: write gaps, {}", words[words.len() - 1]));
+        Ok(())
+    });
+    bed.finish_load(load, done)?;
+    Ok(format!("write gaps: {}; no record lost", words.join("; ")))
+}
+
+/// Returns the write gaps when all nodes are in sync again. The other nodes must keep their JVMs.
+fn kill_jvms(node: Node<'_>, load: &mut Load) -> Result<(f64, f64)> {
+    let others = || node.bed.nodes().filter(|other| other.number != node.number);
+    let before: Vec<String> = others().map(|other| other.all_jvms()).collect::<Result<_>>()?;
+    let pids: Vec<String> = node.status()?.jvms().map(|pid| pid.to_string()).collect();
+    load.await_all_partitions(node.bed.left())?;
+    let from = now();
+    node.shell(&format!("kill -KILL {}", pids.join(" ")))?;
+    let gaps = gaps_once_all_are_written(load, from, node)?;
+    node.bed.in_sync()?;
+    others().zip(before).try_for_each(|(other, jvms)| other.same_jvms(&jvms)).map(|()| gaps)
+}
+
 /// Unplugs the network cable of one node under load. The other two must continue, and afterwards all three must be in
 /// sync.
 pub fn partition(bed: &Bed<'_>) -> Result<String> {
-    let (cut_off, jvms) = (bed.node(3), bed.node(3).both_jvms()?);
+    let (cut_off, jvms) = (bed.node(3), bed.node(3).all_jvms()?);
     let mut load = bed.clients(IDEMPOTENT)?;
     network::plug(cut_off, false)?;
     // Writes to partitions that the third node leads wait until its session expires, so require more records than fit
@@ -85,15 +114,19 @@ pub fn power_cut(bed: &Bed<'_>) -> Result<String> {
     Ok(format!("ready {} after its boot", seconds(ready)))
 }
 
-/// Cuts the power of all nodes at the same time.
+/// Cuts the power of all nodes at the same time, under load.
 pub fn power_cut_all(bed: &Bed<'_>) -> Result<String> {
-    bed.on_all_nodes(|node| node.cut())?;
-    power::all_on(bed)?;
-    let begun = Instant::now();
-    bed.all_ready()?;
-    let ready = begun.elapsed();
-    bed.nodes().try_for_each(|node| node.verified().map(|_| ()))?;
-    Ok(format!("all ready {} after their boot", seconds(ready)))
+    let (mut load, mut ready) = (bed.synced_clients(IDEMPOTENT)?, Duration::ZERO);
+    let done = bed.on_all_nodes(|node| node.cut()).and_then(|()| {
+        power::all_on(bed)?;
+        let begun = Instant::now();
+        bed.all_ready()?;
+        ready = begun.elapsed();
+        bed.nodes().try_for_each(|node| node.verified().map(|_| ()))?;
+        load.await_all_partitions(bed.left())
+    });
+    let cost = bed.finish_load(load, done)?;
+    Ok(format!("all ready {} after their boot; {cost}", seconds(ready)))
 }
 
 /// Cuts the power of each node in turn, including the leader of the quorum.
@@ -116,7 +149,7 @@ fn lose_each_node(
     let done = bed.nodes().try_for_each(|node| {
         // A broker whose session expired can lead again only a moment after it is in sync.
         bed.wait("the first replica of every partition to be its leader", || load.tools.elect_preferred())?;
-        let leads = node.shell("kafka-node status")?.contains("ready (leader)");
+        let leads = node.leads_quorum()?;
         let (from, begun) = (now(), Instant::now());
         gone(node)?;
         let (led, elsewhere) = gaps_once_all_are_written(&mut load, from, node)?;

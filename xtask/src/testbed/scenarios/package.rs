@@ -85,7 +85,7 @@ pub(super) fn in_place(bed: &Bed<'_>, upgrade: impl FnOnce() -> Result<()>) -> R
     let program = |node: Node<'_>, pid| node.shell(&format!("stat -L -c %i /proc/{pid}/exe"));
     let state = |node: Node<'_>| {
         let pid = node.unit()?.main_pid;
-        Ok((pid, program(node, pid)?, node.both_jvms()?))
+        Ok((pid, program(node, pid)?, node.all_jvms()?))
     };
     let before = bed.nodes().map(state).collect::<Result<Vec<_>>>()?;
     upgrade()?;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 
 use crate::bench::roll::Roll;
-use crate::load::PLAIN;
+use crate::load::{IDEMPOTENT, Load, PLAIN};
 use crate::task::{now, seconds};
 use crate::testbed::bed::{Bed, NODES, Node, Unit};
 use crate::testbed::power;
@@ -73,7 +73,7 @@ pub fn reboot_denied(bed: &Bed<'_>) -> Result<String> {
     let (node, third) = (bed.node(2), bed.node(3));
     let name = third.to_string();
     third.systemctl("stop")?;
-    let jvms = node.both_jvms()?;
+    let jvms = node.all_jvms()?;
     let denied = bed.node(1).run_refused(&["kafka-node", "can-reboot"])?;
     let dry = node.run(bed.left(), &["kafka-node", "reboot", "--dry-run"])?.summary();
     for said in [&denied, &dry] {
@@ -139,7 +139,7 @@ pub fn holder_gone(bed: &Bed<'_>) -> Result<String> {
     let (two, gone) = (bed.node(2), bed.node(3));
     let name = gone.to_string();
     // A power-off waits only briefly for the safety check, and takes the lock only if that passes.
-    bed.wait("the node to be safe to stop", || gone.command(&["kafka-node", "can-reboot"]))?;
+    gone.safe_to_stop()?;
     gone.off_cleanly()?;
     let held = lock_held_by(gone)?;
     let denied = two.run_refused(&["kafka-node", "can-reboot"])?;
@@ -221,10 +221,16 @@ pub fn stop_cluster(bed: &Bed<'_>) -> Result<String> {
     Ok(format!("all stopped cleanly in {}, all in sync {whole} after their start", seconds(stopped)))
 }
 
-/// `systemctl stop` on all nodes: at the same time, 6 s apart, and one after the other. No stop may wait for another
-/// node, and each broker must stop cleanly.
+/// `systemctl stop` on all nodes under load: at the same time, 6 s apart, and one after the other. No stop may wait
+/// for another node, and each broker must stop cleanly.
 pub fn stops(bed: &Bed<'_>) -> Result<String> {
-    let mut said = Vec::new();
+    let (mut load, mut said) = (bed.clients(IDEMPOTENT)?, Vec::new());
+    let done = stop_in_each_way(bed, &mut load, &mut said);
+    bed.finish_load(load, done)?;
+    Ok(format!("longest stop of a node: {}; every broker clean, no record lost", said.join(", ")))
+}
+
+fn stop_in_each_way(bed: &Bed<'_>, load: &mut Load, said: &mut Vec<String>) -> Result<()> {
     for (way, apart) in [("at once", Some(Duration::ZERO)), ("6 s apart", Some(APART)), ("one after the other", None)] {
         let longest = Mutex::new(Duration::ZERO);
         let stop = |node: Node<'_>| {
@@ -242,6 +248,7 @@ pub fn stops(bed: &Bed<'_>) -> Result<String> {
         }
         said.push(format!("{way} {}", seconds(longest.into_inner().unwrap_or_else(PoisonError::into_inner))));
         bed.cluster()?;
+        load.await_all_partitions(bed.left())?;
     }
-    Ok(format!("longest stop of a node: {}; every broker clean", said.join(", ")))
+    Ok(())
 }

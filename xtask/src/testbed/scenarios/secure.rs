@@ -35,7 +35,7 @@ pub fn secure(bed: &Bed<'_>) -> Result<String> {
         testbed::recreate(bed)?;
     }
     install::share(bed)?;
-    let services = ["kafka", if is_kraft(bed) { "controller" } else { "zookeeper" }];
+    let services = ["kafka", if bed.settings.is_kraft() { "controller" } else { "zookeeper" }];
     let light = services.map(|service| format!("{service}.jvm_options = [\"{QUICK}\"]\n")).concat();
     let light = format!("{light}kafka.properties.\"offsets.topic.num.partitions\" = 3");
     bed.on_all_nodes(|node| {
@@ -44,10 +44,10 @@ pub fn secure(bed: &Bed<'_>) -> Result<String> {
     })?;
     bed.cluster()?;
     install_scripts(bed.node(1))?;
-    let load = bed.clients_with(9092, 1, (PLAIN, THROUGHPUT), None, || bed.in_sync())?;
+    let load = bed.clients_with(9092, 1, (PLAIN, THROUGHPUT), &[], None, || bed.in_sync())?;
     let plain = bed.finish_load(load, (1..=4).try_for_each(|step| follow(bed, step)))?;
     let logins = logins(bed)?;
-    let mut load = bed.clients_with(BROKER_PORT, 1, (IDEMPOTENT, THROUGHPUT), Some(logins), || bed.in_sync())?;
+    let mut load = bed.clients_with(BROKER_PORT, 1, (IDEMPOTENT, THROUGHPUT), &[], Some(logins), || bed.in_sync())?;
     let mut notes = String::new();
     let done = follow(bed, 5).and_then(|()| operate(bed, &mut load)).map(|text| notes = text);
     let secured = bed.finish_load(load, done)?;
@@ -109,7 +109,7 @@ fn blocks(page: &str, step: u8, kraft: bool) -> Result<Vec<Block<'_>>> {
 /// already have.
 fn follow(bed: &Bed<'_>, step: u8) -> Result<()> {
     let (page, begun) = (files::read(bed.task.root.join("docs/security.md"))?, Instant::now());
-    for Block { on_every_node, commands } in blocks(&page, step, is_kraft(bed))? {
+    for Block { on_every_node, commands } in blocks(&page, step, bed.settings.is_kraft())? {
         let commands = commands.replace("--topic orders --group billing", &format!("--topic {TOPIC} --group {GROUP}"));
         let commands = commands.replace("jvm_options = [", &format!("jvm_options = [\"{QUICK}\", "));
         let run = |node: Node<'_>| script(node, &commands).map(|_| ());
@@ -120,10 +120,6 @@ fn follow(bed: &Bed<'_>, step: u8) -> Result<()> {
     }
     bed.task.print(format!("secure: step {step} took {}", seconds(begun.elapsed())));
     Ok(())
-}
-
-fn is_kraft(bed: &Bed<'_>) -> bool {
-    bed.settings.kafka != Kafka::Two
 }
 
 fn script(node: Node<'_>, lines: &str) -> Result<String> {
@@ -147,7 +143,7 @@ fn copy_certificate(node: Node<'_>) -> Result<()> {
 /// written here.
 fn install_scripts(node: Node<'_>) -> Result<()> {
     let bed = node.bed;
-    let tarball = install::tarball(bed.task, if is_kraft(bed) { Kafka::Three } else { Kafka::Two })?;
+    let tarball = install::tarball(bed.task, if bed.settings.is_kraft() { Kafka::Three } else { Kafka::Two })?;
     let tarball = install::share_file(bed, &tarball)?;
     script(
         node,
@@ -173,7 +169,7 @@ fn is_closed(node: Node<'_>) -> Result<()> {
     let open =
         node.shell("ss -Hltn 'sport = :9092 or sport = :9093'; grep ANONYMOUS /run/kafka-node/*.properties; true")?;
     ensure!(open.is_empty(), "still open: {open}");
-    if !is_kraft(node.bed) {
+    if !node.bed.settings.is_kraft() {
         // Each node reads one of them.
         let znode = ["/brokers/ids", "/kafka-acl", "/kafka-node"][usize::from(node.number) % 3];
         let shell = format!("java -cp '/opt/kafka/libs/*' org.apache.zookeeper.ZooKeeperMain -server {node}:2181");
@@ -193,11 +189,11 @@ fn await_safe(node: Node<'_>) -> Result<String> {
 
 /// Step 6: every listener serves the new certificate, in the same JVM.
 fn renew(bed: &Bed<'_>) -> Result<String> {
-    let jvms: Vec<String> = bed.nodes().map(|node| node.both_jvms()).collect::<Result<_>>()?;
+    let jvms: Vec<String> = bed.nodes().map(|node| node.all_jvms()).collect::<Result<_>>()?;
     let since = now() / 1000;
     follow(bed, 6)?;
     let begun = Instant::now();
-    let ports: &[u16] = if is_kraft(bed) { &[BROKER_PORT, CONTROLLER_PORT] } else { &[BROKER_PORT] };
+    let ports: &[u16] = if bed.settings.is_kraft() { &[BROKER_PORT, CONTROLLER_PORT] } else { &[BROKER_PORT] };
     for (node, jvms) in bed.nodes().zip(jvms) {
         let serial = |from: &str| script(node, &format!("{from} | openssl x509 -noout -serial"));
         let issued = serial(&format!(
@@ -240,7 +236,7 @@ fn signal_broker(node: Node<'_>, signal: &str, load: &mut Load) -> Result<String
 /// Runs the services of a node without kafka-node, imports them, and starts kafka-node with the imported file as its
 /// only configuration. It must render the same properties as before.
 fn import(node: Node<'_>) -> Result<String> {
-    let (member, class, option) = match is_kraft(node.bed) {
+    let (member, class, option) = match node.bed.settings.is_kraft() {
         true => ("controller", "kafka.Kafka", ""),
         false => (
             "zookeeper",

@@ -1,7 +1,8 @@
 //! Clusters that run without kafka-node move to it under load, node by node, and back again. Each scenario has another
 //! typical layout of such a cluster.
 
-use std::time::{Duration, Instant};
+use std::path::Path;
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 
@@ -10,7 +11,7 @@ use crate::bench::stock::{self, Stock};
 use crate::fetch;
 use crate::files;
 use crate::load::{Load, PLAIN};
-use crate::task::{KAFKA, KAFKA_3, seconds};
+use crate::task::{KAFKA_3, name, seconds};
 use crate::testbed::bed::{Bed, Node};
 use crate::testbed::{self, install, network};
 
@@ -22,8 +23,8 @@ const BY_HAND: &str = "broker";
 
 /// The layout of a cluster that runs without kafka-node.
 struct ClusterLayout {
-    /// The Kafka release. Any other than the default is installed where a vendor's package puts its jars.
-    kafka: &'static str,
+    /// A Kafka release that is installed where a vendor's package puts its jars. `None` for the release of the bed.
+    vendor: Option<&'static str>,
     /// The text before `kafka` and `zookeeper` in the names of the units.
     prefix: &'static str,
     /// The directories of start scripts, settings and data. Each service has its own data directory below the last one.
@@ -32,8 +33,7 @@ struct ClusterLayout {
     data: &'static str,
     /// The user of the services on each node.
     users: [&'static str; 3],
-    /// ZooKeeper runs on other machines.
-    apart: bool,
+    quorum: Quorum,
     /// The chroot in ZooKeeper.
     chroot: &'static str,
     /// The id of the first broker; the others follow.
@@ -44,16 +44,27 @@ struct ClusterLayout {
     properties: &'static str,
 }
 
+/// Where the quorum runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Quorum {
+    /// Each node has a ZooKeeper server.
+    Beside,
+    /// ZooKeeper runs on other machines.
+    Apart,
+    /// Each broker's JVM is also a controller. The bed's settings say whether the quorum is dynamic.
+    Combined,
+}
+
 /// Kafka's tarball, with broker ids from 0, a chroot and named listeners. The services run as root, as the user `kafka`
 /// that kafka-node also uses, and from a script.
 const TARBALL: ClusterLayout = ClusterLayout {
-    kafka: KAFKA,
+    vendor: None,
     prefix: "",
     bin: "/opt/kafka/bin",
     config: "/opt/kafka/config",
     data: "/data",
     users: ["root", "kafka", BY_HAND],
-    apart: false,
+    quorum: Quorum::Beside,
     chroot: "/kafka",
     first: 0,
     port: 9094,
@@ -62,13 +73,13 @@ const TARBALL: ClusterLayout = ClusterLayout {
 };
 /// The layout of Confluent's packages.
 const VENDOR: ClusterLayout = ClusterLayout {
-    kafka: KAFKA_3,
+    vendor: Some(KAFKA_3),
     prefix: "confluent-",
     bin: "/usr/bin",
     config: "/etc/kafka",
     data: "/var/lib",
     users: ["cp-kafka"; 3],
-    apart: false,
+    quorum: Quorum::Beside,
     chroot: "",
     first: 1,
     port: 9092,
@@ -76,12 +87,22 @@ const VENDOR: ClusterLayout = ClusterLayout {
 };
 /// Only brokers; ZooKeeper runs elsewhere.
 const APART: ClusterLayout = ClusterLayout {
-    apart: true,
+    quorum: Quorum::Apart,
     users: ["kafka"; 3],
     chroot: "/clusters/main",
     first: 10,
     port: 9092,
     properties: "listeners=PLAINTEXT://NODE:9092\nbroker.rack=NODE\n",
+    ..TARBALL
+};
+/// Kafka's tarball with its stock file for KRaft.
+const COMBINED: ClusterLayout = ClusterLayout {
+    quorum: Quorum::Combined,
+    users: ["kafka"; 3],
+    chroot: "",
+    first: 1,
+    port: 9092,
+    properties: "",
     ..TARBALL
 };
 
@@ -93,7 +114,8 @@ cd /mnt/share/$(hostname)
 mkdir -p BIN CONFIG /opt/kafka/logs DATA/zookeeper DATA/kafka
 install -m 0644 *.properties CONFIG/
 install -m 0755 *.sh BIN/
-install -m 0644 myid DATA/zookeeper/
+[ ! -f myid ] || install -m 0644 myid DATA/zookeeper/
+[ ! -f format ] || sh format
 [ ! -d ../jars ] || { mkdir -p /usr/share/java/kafka && cp ../jars/* /usr/share/java/kafka/; }
 chown -R USER: /opt/kafka/logs DATA/zookeeper DATA/kafka
 ";
@@ -124,6 +146,10 @@ pub fn vendor(bed: &Bed<'_>) -> Result<String> {
     VENDOR.moves(bed, |_| Ok(()))
 }
 
+pub fn combined(bed: &Bed<'_>) -> Result<String> {
+    COMBINED.moves(bed, |_| Ok(()))
+}
+
 /// Brokers with a ZooKeeper on other machines. Also causes some faults while kafka-node runs the cluster.
 pub fn apart(bed: &Bed<'_>) -> Result<String> {
     let fetched = fetch::release(bed.task, KAFKA_3)?;
@@ -139,14 +165,14 @@ impl ClusterLayout {
     /// Moves all nodes to kafka-node and back while clients are running, and kills one takeover in the middle.
     /// `between` runs when all nodes have moved.
     fn moves(&self, bed: &Bed<'_>, between: fn(&Bed<'_>) -> Result<()>) -> Result<String> {
-        if !self.apart {
+        if self.quorum != Quorum::Apart {
             testbed::recreate(bed)?;
         }
         install::share(bed)?;
-        if self.kafka != KAFKA {
+        if let Some(release) = self.vendor {
             let jars = bed.share().join("jars");
             files::make_dir(&jars)?;
-            for jar in files::entries(fetch::release(bed.task, self.kafka)?.kafka_home.join("libs"))? {
+            for jar in files::entries(fetch::release(bed.task, release)?.kafka_home.join("libs"))? {
                 files::copy(&jar, jars.join(jar.file_name().unwrap_or_default()))?;
             }
         }
@@ -154,15 +180,21 @@ impl ClusterLayout {
         bed.on_all_nodes(|node| {
             install::steps(node)?;
             let start = if self.user(node) == BY_HAND { START_BY_HAND } else { START };
-            node.shell(&self.line(node, &(MAKE.to_owned() + start))).map(|_| ())
+            node.command(&["sh", "-c", &self.line(node, &(MAKE.to_owned() + start))]).map(|_| ())
         })?;
         import(bed)?;
         let kept = |node: Node<'_>| node.shell(&self.line(node, KEPT));
         let mut load = bed.clients_at(self.port, self.first, PLAIN, || brokers_in_sync(bed))?;
         let before: Vec<String> = bed.nodes().map(kept).collect::<Result<_>>()?;
-        let mut times = Vec::new();
+        let voters = || match self.quorum {
+            Quorum::Combined => bed.wait("the description of the quorum", || bed.node(1).quorum()).map(|it| it.voters),
+            Quorum::Beside | Quorum::Apart => Ok(Vec::new()),
+        };
+        let (old_voters, mut times) = (voters()?, Vec::new());
         let done = self.there_and_back(bed, &mut load, between, &mut times);
         let cost = bed.finish_load(load, done)?;
+        let voters = voters()?;
+        ensure!(voters == old_voters, "the takeover changed the voters: {old_voters:x?} before, {voters:x?} after");
         for (node, before) in bed.nodes().zip(before) {
             let after = kept(node)?;
             ensure!(after == before, "the takeover changed files on {node}: {before} before, {after} after");
@@ -176,6 +208,11 @@ impl ClusterLayout {
         self.users[usize::from(node.number - 1) % self.users.len()]
     }
 
+    /// The number of JVMs on each node.
+    fn jvms(&self) -> usize {
+        if self.quorum == Quorum::Beside { 2 } else { 1 }
+    }
+
     /// A script with the paths and names of this layout.
     fn line(&self, node: Node<'_>, script: &str) -> String {
         let words = [("USER", self.user(node)), ("CONFIG", self.config), ("BIN", self.bin), ("DATA", self.data)];
@@ -186,41 +223,55 @@ impl ClusterLayout {
     /// Writes the settings, scripts and units of the services on this node to the shared directory.
     fn describe(&self, node: Node<'_>) -> Result<()> {
         let bed = node.bed;
-        let (dir, home) = (bed.share().join(node.to_string()), std::path::Path::new(HOME));
-        let jars = match self.kafka {
-            KAFKA => stock::jars(&fetch::fetch(bed.task)?, home)?,
-            _ => "/usr/share/java/kafka/*".to_owned(),
+        let (dir, home) = (bed.share().join(node.to_string()), Path::new(HOME));
+        let jars = match self.vendor {
+            None => stock::jars(&fetch::release(bed.task, &name(&bed.settings.kafka))?, home)?,
+            Some(_) => "/usr/share/java/kafka/*".to_owned(),
         };
         files::remove(&dir)?;
         files::make_dir(&dir)?;
         let write = |name: &str, text: String| files::write(dir.join(name), text);
-        let servers = bed.nodes().map(|other| format!("server.{}={other}:2888:3888\n", other.number));
-        let zookeeper =
-            format!("dataDir={}/zookeeper\nclientPortAddress={node}\n{}", self.data, servers.collect::<String>());
-        let members: Vec<String> = match self.apart {
-            true => network::GUESTS.iter().map(|guest| format!("{guest}:2181")).collect(),
-            false => bed.nodes().map(|other| format!("{other}:2181")).collect(),
+        let hosts: Vec<String> = bed.nodes().map(|other| other.to_string()).collect();
+        let data = Path::new(self.data).join("kafka");
+        let with_zookeeper = |hosts: &[String]| {
+            format!(
+                "{}broker.id={}\nlog.dirs={}\nzookeeper.connect={}:2181{}\n",
+                include_str!("../../../stock/server.properties"),
+                self.first + node.number - 1,
+                data.display(),
+                hosts.join(":2181,"),
+                self.chroot,
+            )
+        };
+        let kafka = match self.quorum {
+            Quorum::Beside => {
+                let servers = bed.nodes().map(|other| format!("server.{}={other}:2888:3888\n", other.number));
+                let own = format!("dataDir={}/zookeeper\nclientPortAddress={node}\n", self.data);
+                let stock = include_str!("../../../stock/zookeeper.properties");
+                write("myid", format!("{}\n", node.number))?;
+                write("zookeeper.properties", format!("{stock}{own}{}", servers.collect::<String>()))?;
+                with_zookeeper(&hosts)
+            }
+            Quorum::Apart => with_zookeeper(&network::GUESTS.map(|guest| guest.to_string())),
+            Quorum::Combined => {
+                let voters = if bed.settings.dynamic { &hosts[..] } else { &[] };
+                let tool = stock::format_arguments(&Path::new(self.config).join("kafka.properties"), voters);
+                write("format", format!("java -cp '{jars}' {}\n", tool.join(" ")))?;
+                stock::combined_properties(&data, &hosts, usize::from(node.number - 1), bed.settings.dynamic)
+            }
         };
         // The stock file sets one replica for the offsets topic, but then the cluster could not lose any broker.
-        let kafka = format!(
-            "offsets.topic.replication.factor=3\nbroker.id={}\nlog.dirs={}/kafka\nzookeeper.connect={}{}\n{}",
-            self.first + node.number - 1,
-            self.data,
-            members.join(","),
-            self.chroot,
-            self.properties.replace("NODE", &node.to_string())
-        );
-        write("myid", format!("{}\n", node.number))?;
-        write("log4j.properties", include_str!("../../../stock/log4j.properties").to_owned())?;
-        write("zookeeper.properties", include_str!("../../../stock/zookeeper.properties").to_owned() + &zookeeper)?;
-        write("kafka.properties", include_str!("../../../stock/server.properties").to_owned() + &kafka)?;
+        let more = self.properties.replace("NODE", &node.to_string());
+        write("kafka.properties", format!("{kafka}offsets.topic.replication.factor=3\n{more}"))?;
+        let (log4j, settings) = stock::log4j(&jars);
+        write(log4j, settings.to_owned())?;
         let after = format!("Requires={0}zookeeper.service\nAfter={0}zookeeper.service\n", self.prefix);
         let services = [
-            ("kafka", "kafkaServer", "384M", "kafka.Kafka", if self.apart { "" } else { &after }),
+            ("kafka", "kafkaServer", "384M", "kafka.Kafka", if self.quorum == Quorum::Beside { &after } else { "" }),
             ("zookeeper", "zookeeper", "128M", "org.apache.zookeeper.server.quorum.QuorumPeerMain", ""),
         ];
-        for (service, name, heap, main, after) in &services[..if self.apart { 1 } else { 2 }] {
-            let log4j = std::path::Path::new(self.config).join("log4j.properties");
+        for (service, name, heap, main, after) in &services[..self.jvms()] {
+            let log4j = Path::new(self.config).join(log4j);
             let options = stock::options(name, heap, &home.join("logs"), &log4j).join(" ");
             write(
                 &format!("{service}-start.sh"),
@@ -252,7 +303,7 @@ impl ClusterLayout {
         let begun = Instant::now();
         let zookeeper = format!("{}zookeeper", self.prefix);
         let units = [format!("{}kafka", self.prefix), zookeeper];
-        let units: Vec<&str> = units[..if self.apart { 1 } else { 2 }].iter().map(String::as_str).collect();
+        let units: Vec<&str> = units[..self.jvms()].iter().map(String::as_str).collect();
         units.iter().try_for_each(|unit| first.command(&["systemctl", "stop", unit]).map(|_| ()))?;
         first.command(&[&["systemctl", "start"], units.as_slice()].concat())?;
         brokers_in_sync(bed)?;
@@ -347,20 +398,16 @@ fn import(bed: &Bed<'_>) -> Result<()> {
     bed.nodes().try_for_each(|node| node.shell(&line).map(|_| ()))
 }
 
-/// Waits until all replicas are in sync, whether kafka-node runs the brokers or not. `can-reboot` may still deny a
-/// reboot, but only because supervisors are missing or have just started.
+/// Waits until every broker reports that all brokers are registered and all replicas are in sync, whether kafka-node
+/// runs the brokers or not.
 fn brokers_in_sync(bed: &Bed<'_>) -> Result<()> {
     bed.wait("all brokers to be in sync", || {
-        for node in bed.nodes() {
-            let said = node.run(Duration::from_secs(20), &["kafka-node", "can-reboot", "--json"])?;
-            let verdict: serde_json::Value = serde_json::from_str(&said.out).unwrap_or_default();
-            let denials = verdict["denials"].as_array().cloned().unwrap_or_default();
-            let only_supervisors = denials
-                .iter()
-                .all(|denial| ["nodes-absent", "settling", "lock-taken"].iter().any(|code| denial["code"] == *code));
-            ensure!(!verdict["allowed"].is_null() && only_supervisors, "{node}: {}", said.summary());
-        }
-        Ok(())
+        bed.nodes().try_for_each(|node| {
+            let seen = node.metadata()?;
+            ensure!(seen.brokers.len() == bed.nodes().count(), "{node} knows only the brokers {:?}", seen.brokers);
+            ensure!(seen.partitions.is_empty() || seen.all_in_sync(), "{node} reports replicas that are out of sync");
+            Ok(())
+        })
     })
 }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
+use crate::load::PLAIN;
 use crate::task::seconds;
 use crate::testbed::bed::{Bed, Node};
 use crate::testbed::{self, install, power};
@@ -16,13 +17,24 @@ const MOST_EXPOSED: [f64; 2] = [3.5, 6.5];
 const MARKER: &str = "nonsense";
 pub(super) const CONFIGURATION: &str = "/etc/kafka-node/kafka-node.toml";
 
-/// Creates a fresh bed and installs kafka-node on every node.
+/// Creates a fresh bed and installs kafka-node on every node. The cluster must be of the kind that the bed's
+/// settings name, and serve clients.
 pub fn install(bed: &Bed<'_>) -> Result<String> {
     testbed::recreate(bed)?;
     let times = install::all_nodes(bed)?;
     // systemctl has returned, so all nodes must be ready.
     bed.nodes().try_for_each(|node| node.shell("kafka-node status").map(|_| ()))?;
-    Ok(format!("{times}, verify {}", seconds(bed.node(1).verified()?)))
+    let verify = seconds(bed.node(1).verified()?);
+    if bed.settings.is_kraft() {
+        let quorum = bed.wait("the description of the quorum", || bed.node(1).quorum())?;
+        let fits = quorum.voters.len() == bed.nodes().count() && quorum.is_dynamic() == bed.settings.dynamic;
+        ensure!(fits, "the quorum does not fit the bed: {quorum:?}");
+    }
+    let mut load = bed.clients(PLAIN)?;
+    let done = load.await_more(bed.throughput as usize, bed.left());
+    let cost = bed.finish_load(load, done)?;
+    bed.nodes().try_for_each(|node| node.all_jvms().map(|_| ()))?;
+    Ok(format!("{times}, verify {verify}; {cost}"))
 }
 
 /// Checks the output of `systemctl status`, and that `kafka-node verify` succeeds on every node.
@@ -36,7 +48,7 @@ pub fn status(bed: &Bed<'_>) -> Result<String> {
             ensure!(shown.contains(word), "systemctl status on {node} does not show {word:?}:\n{shown}");
         }
         // `jps` and `jstat` of any user read these files, so the sandbox of the unit must not hide them.
-        for jvm in node.both_jvms()?.lines() {
+        for jvm in node.all_jvms()?.lines() {
             let pid = jvm.split(' ').next().unwrap_or_default();
             node.shell(&format!("test -s /tmp/hsperfdata_kafka/{pid}"))?;
         }
@@ -92,7 +104,7 @@ pub fn kill_and_stop(node: Node<'_>) -> Result<String> {
 /// Sends a signal to the supervisor, and waits until another one has replaced it with the same JVMs. Returns how long
 /// that took.
 fn signal_supervisor(node: Node<'_>, signal: &str) -> Result<Duration> {
-    let (unit, jvms) = (node.unit()?, node.both_jvms()?);
+    let (unit, jvms) = (node.unit()?, node.all_jvms()?);
     let begun = Instant::now();
     node.shell(&format!("kill -{signal} {}", unit.main_pid))?;
     node.replaced(unit.main_pid)?;
@@ -118,7 +130,7 @@ pub fn short(bed: &Bed<'_>) -> Result<String> {
 /// A successful reload, and one that must fail.
 pub fn reload(bed: &Bed<'_>) -> Result<String> {
     let node = bed.node(1);
-    let (unit, jvms) = (node.unit()?, node.both_jvms()?);
+    let (unit, jvms) = (node.unit()?, node.all_jvms()?);
     let same = |what: &str| {
         node.ready()?;
         node.same_jvms(&jvms)?;

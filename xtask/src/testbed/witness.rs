@@ -1,0 +1,37 @@
+//! What Kafka itself reports about a cluster in the bed, without kafka-node. This process has no route to the nodes, so
+//! a shell in the node sends each request.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use super::bed::Node;
+use crate::cluster::wire::quorum::{self, Quorum};
+use crate::cluster::wire::{self, Metadata};
+
+const LIMIT: Duration = Duration::from_secs(10);
+/// Sends the bytes in `$1` to the broker on the host `$0`. Prints the response after its length field, in decimal.
+const EXCHANGE: &str = r#"exec 3<>/dev/tcp/$0/9092
+printf "$1" >&3
+head -c $(($(head -c 4 <&3 | od -An -tu4 --endian=big))) <&3 | od -An -v -tu1"#;
+
+impl Node<'_> {
+    /// The metadata of all topics, from the broker of this node.
+    pub fn metadata(&self) -> Result<Metadata> {
+        let answer = self.exchange(&wire::all_topics())?;
+        wire::read(&mut &answer[..]).with_context(|| format!("read the metadata of {self}"))
+    }
+
+    /// The quorum of the controllers, through the broker of this node.
+    pub fn quorum(&self) -> Result<Quorum> {
+        let answer = self.exchange(quorum::REQUEST)?;
+        Quorum::read(&mut &answer[..]).with_context(|| format!("describe the quorum through {self}"))
+    }
+
+    fn exchange(&self, request: &[u8]) -> Result<Vec<u8>> {
+        let length = u32::try_from(request.len())?.to_be_bytes();
+        let escaped: Vec<String> = length.iter().chain(request).map(|byte| format!("\\{byte:03o}")).collect();
+        let said = self.run_checked(LIMIT, &["bash", "-ec", EXCHANGE, &self.to_string(), &escaped.concat()])?;
+        Ok(said.split_whitespace().map(str::parse).collect::<Result<_, _>>()?)
+    }
+}
