@@ -6,6 +6,7 @@ mod layouts;
 mod living;
 mod moves;
 mod odd;
+mod quorums;
 mod same;
 mod secrets;
 mod tree;
@@ -182,9 +183,9 @@ const REFUSED: [(&str, Change); 21] = [
     }),
     ("a broker without a number", |tree| tree.replace(SERVER, "broker.id=1\n", "")),
     ("a broker's number is a word", |tree| tree.replace(SERVER, "broker.id=1", "broker.id=one")),
-    ("a broker and a controller in one", |tree| tree.append(SERVER, "process.roles=broker,controller\n")),
+    ("a role that Kafka does not have", |tree| tree.append(SERVER, "process.roles=broker,voter\n")),
     ("on its way to controllers", |tree| tree.append(SERVER, "zookeeper.metadata.migration.enable=true\n")),
-    ("controllers without their ids", |tree| without_zookeeper(tree, "voters=1@", "bootstrap.servers=")),
+    ("controllers without their ids", |tree| without_zookeeper(tree, "voters=1@", "voters=")),
     ("controllers with two listeners", |tree| without_zookeeper(tree, "names=CONTROLLER", "names=CONTROLLER,CTRL")),
     ("controllers with TLS, but no trust store", |tree| {
         without_zookeeper(

@@ -4,30 +4,78 @@
 use crate::config::{CONTROLLER_MECHANISM, ControllerListener, changes_controllers};
 use crate::model::Role;
 
-use super::broker::{host_and_port, replaced};
+use super::broker::{host_and_port, is_wildcard, replaced};
 use super::draft::DraftNode;
 use super::lines::labelled;
 use super::nodes::ImportError;
 use super::{Effective, Import, NoteKind, Service, shown};
 
-const NAMES: &str = "controller.listener.names";
+pub(super) const LISTENERS: [&str; 2] = ["listeners", "advertised.listeners"];
+pub(super) const NAMES: &str = "controller.listener.names";
+const DEFAULT_PORT: u64 = 9093;
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const MAP: &str = "listener.security.protocol.map";
 /// The end of the note about a property of the brokers that is new for a controller.
 pub(super) const NOW_EFFECTIVE: &str = "but kafka-node gives it to them, and they decide about topics, permissions and quotas. Check that it \
     should take effect; otherwise set Kafka's default in [controller.properties]";
 
+/// Whether a JVM with these properties runs both broker and controller.
+pub(in crate::takeover) fn is_combined(properties: &Effective) -> bool {
+    properties.get("process.roles").is_some_and(|roles| roles == "broker,controller")
+}
+
+/// Returns the controllers' entries of both lists, and removes them from a broker's, where kafka-node adds them itself.
+pub(super) fn split_listeners(properties: &mut Effective) -> Effective {
+    let prefix = format!("{}://", properties.get(NAMES).map_or("", String::as_str)).to_ascii_uppercase();
+    let has_broker = properties.get("process.roles").is_some_and(|roles| roles.contains("broker"));
+    let mut entries = Effective::new();
+    for key in LISTENERS {
+        let list = properties.get(key).cloned().unwrap_or_default();
+        let each = list.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+        let (of_controller, of_broker): (Vec<&str>, Vec<&str>) =
+            each.partition(|entry| entry.to_ascii_uppercase().starts_with(&prefix));
+        let Some(entry) = of_controller.first() else { continue };
+        entries.insert(key.to_owned(), (*entry).to_owned());
+        if has_broker {
+            properties.remove(key);
+            properties.extend((!of_broker.is_empty()).then(|| (key.to_owned(), of_broker.join(","))));
+        }
+    }
+    entries
+}
+
+impl Service {
+    /// The controller's host and port in one of [`LISTENERS`].
+    pub(super) fn controller_endpoint(&self, key: &str) -> Option<(&str, u16)> {
+        host_and_port(self.controller_listeners.get(key)?.split_once("://")?.1)
+    }
+}
+
 impl Import<'_> {
     /// Imports the address on which the controller listens, which need not be the one that other nodes connect to.
     pub fn controller_bind(&mut self, me: &DraftNode) {
-        let Some(Service { text, properties, .. }) = self.found.service(Role::Controller) else { return };
-        let listener = properties.get("listeners").and_then(|list| host_and_port(list.split_once("://")?.1));
-        let Some((host, port)) = listener else { return };
-        let voter = self.found.property(Role::Controller, "controller.quorum.voters").split(',').next();
-        if let Some((_, used)) = voter.and_then(host_and_port).filter(|(_, used)| *used != port) {
+        let Some(service @ Service { text, controller_listeners, .. }) = self.found.controller() else { return };
+        let Some((host, port)) = service.controller_endpoint("listeners") else { return };
+        let written = self.draft.tables.get("controller").and_then(|table| table.get("port")?.as_u64());
+        let used = written.unwrap_or(DEFAULT_PORT);
+        if used != u64::from(port) {
             let why = format!(
                 "other nodes connect to port {used}, but kafka-node does not support a controller that listens on another port: use the same port, and import again"
             );
             return self.refuse(text.line("listeners"), why);
+        }
+        for (key, entry) in controller_listeners.iter().filter(|_| self.found.combined().is_some()) {
+            self.note(NoteKind::Taken, "", format!("{entry} in {key}"), "[controller] port and bind, [[node]] address");
+        }
+        if let Some((advertised, _)) = service.controller_endpoint("advertised.listeners")
+            && !is_wildcard(advertised)
+            && advertised != me.address()
+        {
+            let why = format!(
+                "kafka-node advertises {}, the address of the [[node]]: check that all nodes and administration tools can reach it",
+                me.address()
+            );
+            self.warn(format!("the controller advertised {advertised}"), why);
         }
         match host {
             "" | "0.0.0.0" => self.draft.set("controller.bind", "0.0.0.0"),
@@ -54,7 +102,7 @@ impl Import<'_> {
         }
         let written = self.draft.for_all_brokers();
         for (key, value) in written.iter().filter_map(|(key, value)| Some((key, value.as_str()?))) {
-            let why = match found.file(Role::Controller) {
+            let why = match found.controller().map(|controller| &controller.properties) {
                 _ if !changes_controllers(key, value, written.keys().map(String::as_str)) => continue,
                 Some(file) if file.contains_key(key) => continue,
                 Some(_) => format!("the controllers did not have this line, {NOW_EFFECTIVE}"),
@@ -106,6 +154,14 @@ impl Import<'_> {
         let is_sasl = |key: &str| {
             listener.has_sasl() && (key == CONTROLLER_MECHANISM || key.starts_with(&prefix) && key.contains("sasl."))
         };
+        // kafka-node would offer only PLAIN on this listener of a combined JVM.
+        let own_mechanisms = format!("{prefix}{MECHANISMS}");
+        if let Some(all) = file.get(MECHANISMS).filter(|all| *all != "PLAIN" && !file.contains_key(&own_mechanisms))
+            && listener.has_sasl()
+            && is_combined(file)
+        {
+            self.set_nested(Role::Kafka, (&own_mechanisms, all), all, me, false);
+        }
         for belongs in [&is_tls as &dyn Fn(&str) -> bool, &is_sasl] {
             let part =
                 |file: &Effective| file.clone().into_iter().filter(|(key, _)| belongs(key)).collect::<Effective>();

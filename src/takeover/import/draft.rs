@@ -12,11 +12,19 @@ use serde_json::{Map, Value, json};
 use crate::config::{CONTROLLERS, HIDDEN, keys, masked, may_show, may_show_variable, node_keys};
 use crate::model::Role;
 
+/// The id of a controller that this machine's files do not show. Its `[[node]]` is written without an id.
+pub(super) const UNKNOWN_ID: i64 = -1;
+
+fn unknown_id() -> i64 {
+    UNKNOWN_ID
+}
+
 /// One `[[node]]` table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct DraftNode {
     pub name: String,
+    #[serde(default = "unknown_id")]
     pub id: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub broker_id: Option<i64>,
@@ -56,10 +64,10 @@ impl DraftNode {
     }
 
     /// A number that identifies this node's quorum member (ZooKeeper server or controller); `None` if the node runs
-    /// only a broker.
+    /// only a broker, or if its id is unknown.
     pub fn member(&self) -> Option<i64> {
         let number = self.controller_id.unwrap_or(self.id.saturating_add(CONTROLLERS.into()));
-        (self.roles != [Role::Kafka]).then_some(number)
+        (self.roles != [Role::Kafka] && self.id != UNKNOWN_ID).then_some(number)
     }
 }
 
@@ -97,6 +105,15 @@ impl Draft {
         all
     }
 
+    /// The draft with a free id for each unknown one, so that it can be planned.
+    pub fn completed(&self) -> Draft {
+        let mut draft = self.clone();
+        let unknown = draft.node.iter_mut().filter(|node| node.id == UNKNOWN_ID);
+        let is_free = |id: &i64| self.node.iter().all(|node| node.id != *id && node.controller_id != Some(*id));
+        unknown.zip((100_000..).filter(is_free)).for_each(|(node, id)| node.id = id);
+        draft
+    }
+
     /// The draft for printing, with secrets hidden.
     pub fn shown(&self) -> Draft {
         let node = |node: &DraftNode| serde_json::from_value(shown_value("", "", &json!(node))).unwrap_or_default();
@@ -118,6 +135,9 @@ impl Draft {
             text += "\n[[node]]\n";
             for key in keys.iter().filter(|key| key.table == "node") {
                 match node.get(key.name) {
+                    Some(id) if key.name == "id" && *id == UNKNOWN_ID => {
+                        text += "# The id is unknown: merge the files of all nodes with kafka-node import --join.\n";
+                    }
                     Some(value) if !node_keys(key.name).is_empty() => text += &dotted(key.name, value),
                     Some(value) => text += &format!("{} = {}\n", key.name, toml(value)),
                     None => {}

@@ -2,7 +2,7 @@
 //! configuration.
 //!
 //! Import looks for running JVMs. If a service does not run, import looks for the unit that would start it. It then
-//! reads the properties files that the JVMs or units name, and `myid` or `meta.properties`.
+//! reads the properties files that the JVMs or units name, `myid` or `meta.properties`, and the metadata log.
 //!
 //! Paths on the command line are used as given. Paths in a file are relative to the root directory. Symbolic links are
 //! followed as the system does.
@@ -11,6 +11,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
@@ -29,10 +30,11 @@ use crate::takeover::command::{Jvm, ServiceManager, absolute};
 use crate::takeover::running::jvms;
 use crate::takeover::tree::below;
 
+use super::controller::split_listeners;
 use super::installed::{Installed, Unclear, installed, own_settings};
 use super::jvms::{is_stock, log4j};
 use super::unit::{self, Starts};
-use super::{Effective, FileContent, Found, Service, Warning};
+use super::{Effective, FileContent, Found, Service, Warning, metadata_log};
 
 /// The maximum size of a file that import reads, in bytes.
 const MAX_SIZE: u64 = 1 << 20;
@@ -180,6 +182,10 @@ pub(in crate::takeover) fn effective(jvm: &Jvm, text: &[u8]) -> Effective {
     let mut properties: Effective = options.chain(pairs).chain(jvm.overrides.iter().cloned()).collect();
     // An empty `process.roles` counts as not set: such a broker uses ZooKeeper.
     properties.retain(|key, value| key != "process.roles" || !value.is_empty());
+    if let Some(roles) = properties.get_mut("process.roles") {
+        let each: BTreeSet<&str> = roles.split(',').map(str::trim).collect();
+        *roles = Vec::from_iter(each).join(",");
+    }
     // Kafka accepts both names for the same id.
     let (id_key, alias_key) =
         if properties.contains_key("process.roles") { ("node.id", "broker.id") } else { ("broker.id", "node.id") };
@@ -256,7 +262,8 @@ impl Reader<'_> {
     /// Reads the properties of a JVM, from the file `given` or else from the JVM's own file.
     fn service(&mut self, mut jvm: Jvm, given: Option<PathBuf>) -> Option<Service> {
         let text = self.read_required(&given.unwrap_or_else(|| self.below(&jvm.properties)))?;
-        let properties = effective(&jvm, &text.bytes);
+        let mut properties = effective(&jvm, &text.bytes);
+        let controller_listeners = split_listeners(&mut properties);
         let typical_keys = match jvm.role {
             Role::ZooKeeper => ["dataDir", "clientPort", "server.1", "tickTime"],
             Role::Controller => ["node.id", "controller.quorum.voters", "log.dirs", "process.roles"],
@@ -279,14 +286,26 @@ impl Reader<'_> {
         let metadata =
             properties.get("metadata.log.dir").map(String::as_str).or(dirs.first().copied()).filter(|_| is_kraft);
         dirs.extend(metadata.filter(|dir| !dirs.contains(dir)));
-        let quorum_state =
-            metadata.and_then(|dir| self.read_optional(&self.below(dir).join("__cluster_metadata-0/quorum-state")));
+        let log = metadata.map(|dir| self.below(dir).join(metadata_log::DIRECTORY)).filter(|log| log.is_dir());
+        let quorum_state = log.as_ref().and_then(|log| self.read_optional(&log.join("quorum-state")));
+        let voters =
+            log.and_then(|log| metadata_log::voters(&log).map_err(|error| self.add_error(&log, &error)).ok()?);
         let files = dirs.into_iter().map(|dir| self.below(dir).join(identity_file(jvm.role)));
         let files: Vec<PathBuf> = files.collect();
         let identity = files.iter().filter_map(|file| self.read_optional(file)).collect();
         let log4j = log4j(&jvm).and_then(|(_, file)| self.read_optional(&self.below(file)));
         let own_log4j = log4j.is_some_and(|text| !is_stock(&String::from_utf8_lossy(&text.bytes)));
-        Some(Service { jvm, text, properties, identity, quorum_state, changed, own_log4j })
+        Some(Service {
+            jvm,
+            text,
+            properties,
+            controller_listeners,
+            identity,
+            quorum_state,
+            voters,
+            changed,
+            own_log4j,
+        })
     }
 
     /// Warns about settings of the old unit that import does not transfer.

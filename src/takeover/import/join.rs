@@ -13,7 +13,7 @@ use crate::model::Role;
 
 use super::broker::replaced;
 use super::controller::NOW_EFFECTIVE;
-use super::draft::{Draft, DraftNode, shown_value, whose};
+use super::draft::{Draft, DraftNode, UNKNOWN_ID, shown_value, whose};
 use super::{FileContent, Imported, Note, NoteKind, shown};
 
 /// Table and key; and the name of the entry if the key is a nested table, such as `[kafka.properties]`.
@@ -27,11 +27,18 @@ struct NodeFile<'a> {
     settings: BTreeMap<Path, Value>,
     /// All nodes that the file lists.
     listed: Vec<DraftNode>,
+    /// This node runs broker and controller in one JVM.
+    combined: bool,
 }
 
 impl NodeFile<'_> {
     fn read(FileContent { path, bytes }: &FileContent) -> Result<NodeFile<'_>, String> {
-        let Draft { node: listed, tables } = config::written(path, bytes).map_err(|error| error.to_string())?;
+        let Draft { node: mut listed, mut tables } = config::written(path, bytes).map_err(|error| error.to_string())?;
+        // The default of `controller_id` depends on `combined`, which other files may lack.
+        let combined = tables.get_mut("controller").and_then(|table| table.remove("combined")) == Some(json!(true));
+        for node in listed.iter_mut().filter(|node| combined && has_both(node) && node.id != UNKNOWN_ID) {
+            node.controller_id.get_or_insert(node.broker_id.unwrap_or(node.id));
+        }
         let text = String::from_utf8_lossy(bytes);
         let Some(mut node) = listed.iter().find(|node| whose(&text) == Some(&node.name)).cloned() else {
             return Err(format!(
@@ -55,7 +62,10 @@ impl NodeFile<'_> {
         let node_properties =
             node.properties.iter().map(|(line, text)| (["kafka", "properties", line].map(str::to_owned), json!(text)));
         settings.extend(node_properties);
-        Ok(NodeFile { file: path, node, settings, listed })
+        // A broker's files do not always show the kind of quorum, so the controllers decide.
+        settings.retain(|[table, key, _], _| node.has(Role::Controller) || [table, key] != ["controller", "quorum"]);
+        let combined = combined && has_both(&node) && node.controller_id == Some(node.broker_id.unwrap_or(node.id));
+        Ok(NodeFile { file: path, node, settings, listed, combined })
     }
 
     fn get(&self, table: &str, key: &str, line: &str) -> Option<&Value> {
@@ -80,6 +90,10 @@ impl NodeFile<'_> {
     }
 }
 
+fn has_both(node: &DraftNode) -> bool {
+    node.has(Role::Kafka) && node.has(Role::Controller)
+}
+
 pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
     let (sources, invalid): (Vec<_>, Vec<_>) = files.iter().map(NodeFile::read).partition(Result::is_ok);
     if !invalid.is_empty() {
@@ -99,15 +113,18 @@ pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
     for NodeFile { listed, file, settings, .. } in &mut sources {
         // Compare quorum members by number, since each file may use another name for the same node.
         let is_given = |node: &DraftNode| {
-            let number = node.member();
-            joined.node.iter().any(|other| other.name == node.name || number.is_some() && other.member() == number)
+            let is_same = |other: &DraftNode| match node.member() {
+                Some(number) => other.member() == Some(number),
+                None => other.address() == node.address(),
+            };
+            joined.node.iter().any(|other| other.name == node.name || is_same(other))
         };
         if let Some(node) = listed.iter().find(|node| !is_given(node)) {
-            add_note(
-                NoteKind::Refused,
-                format!("the file of {} is missing; {file} lists this node", node.name),
-                "run kafka-node import on every node, and join all files".to_owned(),
-            );
+            let mut why = "run kafka-node import on every node, and join all files".to_owned();
+            if node.id == UNKNOWN_ID {
+                why += "; if this is only another name of a controller, remove its [[node]] from the file";
+            }
+            add_note(NoteKind::Refused, format!("the file of {} is missing; {file} lists this node", node.name), why);
         }
         // If all ZooKeeper hosts in `connect` are nodes of this cluster, keep only the chroot.
         let connect = ["zookeeper", "connect", ""].map(str::to_owned);
@@ -180,6 +197,13 @@ pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
     if joined.tables.get("cluster").is_some_and(|cluster| cluster.contains_key("id")) {
         notes.extend(controllers(&sources, &mut joined));
     }
+    if sources.iter().any(|source| source.combined) {
+        joined.set("controller.combined", true);
+        // A node keeps two JVMs only if it has a `controller_id`.
+        for (node, source) in joined.node.iter_mut().zip(&sources).filter(|(node, _)| has_both(node)) {
+            node.controller_id = node.member().filter(|_| !source.combined);
+        }
+    }
     let names: Vec<&str> = sources.iter().map(|source| source.node.name.as_str()).collect();
     let source_nodes = names.join(", ");
     let files = [("the joined file".to_owned(), joined.toml(&source_nodes))];
@@ -235,7 +259,7 @@ fn common<T: PartialEq>(mut items: impl Iterator<Item = Option<T>>) -> Option<T>
 fn controllers(sources: &[NodeFile], joined: &mut Draft) -> Vec<Note> {
     let for_all = joined.for_all_brokers();
     let lacks = |source: &NodeFile, line: &str| {
-        source.node.has(Role::Controller) && source.get("controller", "properties", line).is_none()
+        source.node.has(Role::Controller) && !source.combined && source.get("controller", "properties", line).is_none()
     };
     for (node, source) in joined.node.iter_mut().zip(sources) {
         let moved = source

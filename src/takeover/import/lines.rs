@@ -10,8 +10,10 @@ use crate::plan::properties::parse;
 use crate::plan::{HostFacts, Java, KafkaInstall, Plan, ServiceSpec, make};
 
 use super::broker::host_and_port;
+use super::controller::split_listeners;
 use super::draft::DraftNode;
 use super::files::{BYTE_ORDER_MARK, is_comment};
+use super::voters::{BOOTSTRAP, VOTERS};
 use super::{Effective, FileContent, Import, NoteKind, Service, shown};
 
 /// Known properties, with what import does with each.
@@ -194,7 +196,7 @@ impl<'a> Import<'a> {
 
     /// The plan of a node, with the draft as its configuration.
     fn plan(&mut self, node: &str) -> Option<Plan> {
-        let files = [("kafka-node.toml".to_owned(), self.draft.toml(node))];
+        let files = [("kafka-node.toml".to_owned(), self.draft.completed().toml(node))];
         let config = config::read(&files, Some(node), &[]).map_err(|error| {
             let text = error.to_string();
             let what = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
@@ -226,7 +228,8 @@ impl<'a> Import<'a> {
     /// For each service of the node: its old properties, and the properties that the plan writes instead.
     fn old_and_new(&self, plan: &Plan) -> Vec<(Role, &'a Effective, Effective)> {
         let side = |service: &ServiceSpec| {
-            let planned = parse(service.files.first()?.text.as_bytes()).into_iter().collect();
+            let mut planned = parse(service.files.first()?.text.as_bytes()).into_iter().collect();
+            split_listeners(&mut planned);
             Some((service.role(), self.found.file(service.role())?, planned))
         };
         plan.services.iter().filter_map(side).collect()
@@ -238,6 +241,11 @@ impl<'a> Import<'a> {
         let (kind, why) = match known(&format!("{role} {key}={value}")) {
             Some(("same", to)) => (NoteKind::Taken, to.to_owned()),
             Some(("covered", to)) if same => (NoteKind::Taken, to.to_owned()),
+            Some(("covered", _)) if planned == "nothing" && [VOTERS, BOOTSTRAP].contains(&key) => {
+                (NoteKind::LeftOut, "not needed for this kind of quorum ([controller] quorum)".to_owned())
+            }
+            // The planned line would have the ids that stand in for the unknown ones.
+            Some(("covered", to)) if key == VOTERS && value.is_empty() => (NoteKind::LeftOut, to.to_owned()),
             Some(("covered", _)) => (NoteKind::LeftOut, format!("kafka-node writes {planned}")),
             Some(("unwise", why)) => {
                 self.warn(shown(key, value), why);
@@ -351,7 +359,7 @@ fn normalized(key: &str, value: &str) -> String {
     let (value, chroot) = value.split_at(chroot);
     let parts = value.trim_end_matches(":participant").split(',').map(|part| slashes(part.trim()));
     let mut parts: Vec<String> = parts.filter(|part| !part.is_empty()).collect();
-    if ["controller.quorum.voters", "listener.security.protocol.map"].contains(&key) {
+    if [VOTERS, BOOTSTRAP, "process.roles", "listener.security.protocol.map"].contains(&key) {
         parts.sort();
     }
     // zookeeper.connect may list this node's own server several times.

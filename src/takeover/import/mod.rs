@@ -15,16 +15,19 @@ mod installed;
 mod join;
 mod jvms;
 mod lines;
+pub(super) mod metadata_log;
 mod nodes;
 mod scripts;
 mod shell;
 mod unit;
+mod voters;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use kafka_protocol::messages::VotersRecord;
 use serde::Serialize;
 
 use crate::config::{HIDDEN, may_show};
@@ -34,12 +37,14 @@ use super::command::Jvm;
 
 use draft::Draft;
 
+pub(super) use controller::is_combined;
 pub(crate) use files::write;
 pub(super) use files::{as_property, data, effective};
 pub(super) use installed::started_by;
 pub(super) use lines::{is_same, known};
 pub(super) use shell::ReadFile;
 pub(super) use unit::words as split_words;
+pub(super) use voters::VOTERS;
 
 /// The contents of a file.
 struct FileContent {
@@ -49,7 +54,7 @@ struct FileContent {
 }
 
 /// Properties as the service reads them: the last of two equal keys wins, and whitespace around values is removed.
-type Effective = BTreeMap<String, String>;
+pub(super) type Effective = BTreeMap<String, String>;
 
 /// One service of the node.
 struct Service {
@@ -58,11 +63,15 @@ struct Service {
     text: FileContent,
     /// The properties in `text`, with the overrides from the command line. Directories are absolute paths.
     properties: Effective,
+    /// The controllers' entry of `listeners` and of `advertised.listeners`, which a broker's `properties` lack.
+    controller_listeners: Effective,
     /// The `myid` or `meta.properties` file of each data directory that has one. It identifies the server that owns the
     /// data.
     identity: Vec<FileContent>,
     /// The file `quorum-state` beside the metadata log, with KRaft.
     quorum_state: Option<FileContent>,
+    /// The voters in the metadata log, if there is such a log.
+    voters: Option<VotersRecord>,
     /// `text` was modified after the service had started.
     changed: bool,
     /// The log4j file contains lines that neither Kafka nor ZooKeeper ships, whatever its path is.
@@ -75,7 +84,7 @@ type Warning = (String, String);
 /// Everything that import found on a node.
 #[derive(Default)]
 struct Found {
-    /// At most one service of each role.
+    /// At most one service of each role. A JVM with broker and controller has the role of the broker.
     services: Vec<Service>,
     /// The host name of this machine: full, then short.
     host_names: Vec<String>,
@@ -91,6 +100,16 @@ struct Found {
 impl Found {
     fn service(&self, role: Role) -> Option<&Service> {
         self.services.iter().find(|service| service.jvm.role == role)
+    }
+
+    /// The JVM with both broker and controller.
+    fn combined(&self) -> Option<&Service> {
+        self.service(Role::Kafka).filter(|service| is_combined(&service.properties))
+    }
+
+    /// The JVM in which the controller runs.
+    fn controller(&self) -> Option<&Service> {
+        self.combined().or_else(|| self.service(Role::Controller))
     }
 
     fn file(&self, role: Role) -> Option<&Effective> {

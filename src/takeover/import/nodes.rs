@@ -1,6 +1,6 @@
 //! The first phase of `import`: writes the list of nodes and their common settings into the draft (the new
-//! configuration), and finds this node in it. The sources are ZooKeeper's properties and `myid`, or the controller's
-//! properties, and the id of the broker.
+//! configuration), and finds this node in it. The sources are ZooKeeper's properties and `myid`, or the controllers
+//! (`voters`), and the id of the broker.
 //!
 //! The files of one node show only the quorum members (ZooKeeper servers or controllers) of the other nodes. Import
 //! assumes that the other nodes run the same services as this one; `--join` with their files verifies that.
@@ -12,17 +12,17 @@ use crate::model::Role;
 use crate::plan::properties::parse;
 
 use super::broker::{LOOPBACK, host_and_port, hosts, is_wildcard};
-use super::draft::DraftNode;
+use super::draft::{DraftNode, UNKNOWN_ID};
 use super::{FileContent, Found, Import, NoteKind, Service};
 
-/// A quorum member: a `server.N` line, or an entry of `controller.quorum.voters`.
-struct Member {
+/// A quorum member: a `server.N` line, or a controller.
+pub(super) struct Member {
     /// The entry as written in the file.
     text: String,
-    id: i64,
-    host: String,
+    pub id: i64,
+    pub host: String,
     /// For a ZooKeeper server, the ports for followers and for elections. For a controller, its only port and 0.
-    ports: (u16, u16),
+    pub ports: (u16, u16),
     client: Option<u16>,
     observer: bool,
 }
@@ -30,7 +30,7 @@ struct Member {
 /// A setting that cannot be imported, and why.
 pub(super) type ImportError = (String, String);
 
-fn import_error<T>(what: impl Into<String>, why: impl Into<String>) -> Result<T, ImportError> {
+pub(super) fn import_error<T>(what: impl Into<String>, why: impl Into<String>) -> Result<T, ImportError> {
     Err((what.into(), why.into()))
 }
 
@@ -94,7 +94,7 @@ impl Found {
 
     /// The id of the broker or controller, according to its properties and data directories; `None` if this node has no
     /// such service.
-    fn service_id(&self, role: Role) -> Result<Option<i64>, ImportError> {
+    pub(super) fn service_id(&self, role: Role) -> Result<Option<i64>, ImportError> {
         let Some(Service { text, properties, identity, .. }) = self.service(role) else { return Ok(None) };
         let key = if self.kraft() { "node.id" } else { "broker.id" };
         // With -1, Kafka generates an id and stores it in `meta.properties`.
@@ -162,17 +162,20 @@ impl Import<'_> {
         // controllers cannot use the same ids.
         let offset = broker.zip(own_member).map_or(0, |(broker, own_member)| broker - own_member.id);
         let is_free = |id: &i64| *id >= 0 && !(kraft && members.iter().any(|member| member.id == *id));
+        let combined = found.combined().is_some();
         for (index, member) in members.iter().enumerate() {
+            let is_known = member.id != UNKNOWN_ID;
             let name = self.name(member, short, own_index == Some(index));
             let broker_id = [offset, CONTROLLERS.into()].map(|offset| member.id + offset).into_iter().find(is_free);
-            let broker_id = broker_id.filter(|_| offset != 0);
+            let broker_id = broker_id.filter(|_| offset != 0 && is_known);
             let id = broker_id.filter(|_| kraft).unwrap_or(member.id);
             self.draft.node.push(DraftNode {
                 address: Some(member.host.clone()).filter(|host| *host != name && !is_wildcard(host)),
                 name,
                 id,
                 broker_id: broker_id.filter(|_| !kraft),
-                controller_id: Some(member.id).filter(|member_id| kraft && *member_id != id + i64::from(CONTROLLERS)),
+                controller_id: Some(member.id)
+                    .filter(|member_id| kraft && is_known && !combined && *member_id != id + i64::from(CONTROLLERS)),
                 observer: member.observer,
                 roles: match broker.and(own_member) {
                     Some(_) => vec![],
@@ -186,7 +189,7 @@ impl Import<'_> {
         else {
             if let Some(member) = members.iter().find(|member| found.is_here(&member.host)) {
                 let why = "this machine should have a controller, but none runs, and import found no unit for it: start the controller, and import again";
-                return import_error(format!("{} in controller.quorum.voters", member.text), why);
+                return import_error(format!("the controller {}", member.text), why);
             }
             return Ok(self.broker_alone(host_name, broker.unwrap_or_default()));
         };
@@ -197,6 +200,10 @@ impl Import<'_> {
             });
             let why = "import assumes that the other nodes have the same roles and numbering; to verify that, import on every node, and merge the files with kafka-node import --join";
             self.note(NoteKind::ByNode, "", what, why);
+        }
+        if members.len() > 1 && combined {
+            let why = "import assumes that the other controllers are combined too, and that there are no other brokers; to verify that, import on every node, and merge the files with kafka-node import --join";
+            self.note(NoteKind::ByNode, "", "broker and controller in one JVM", why);
         }
         if !found.is_mine(&me.name) {
             let what = format!("the host name of this machine is {host_name}, but its [[node]] is {}", me.name);
@@ -280,46 +287,6 @@ impl Import<'_> {
         Ok((members, Some(own_index)))
     }
 
-    /// Returns the controllers, and the index of this node's controller if it has one.
-    fn controllers(&mut self, cluster: Option<String>) -> Result<(Vec<Member>, Option<usize>), ImportError> {
-        let services = &self.found.services;
-        if let Some(state) =
-            services.iter().filter_map(|service| service.quorum_state.as_ref()).find(|state| is_dynamic(state))
-        {
-            let why = "kafka-node does not support a dynamic quorum: it would count a controller with a new disk as a voter, although Kafka does not. Kafka \
-                       cannot make the quorum static again, so keep running this cluster without kafka-node";
-            return import_error(format!("the quorum is dynamic (kraft.version 1), according to {}", state.path), why);
-        }
-        self.controller_listener()?;
-        let find = |key| services.iter().find_map(|service| Some((&service.text, service.properties.get(key)?)));
-        let key = "controller.quorum.voters";
-        let Some((text, voters)) = find(key).filter(|(_, voters)| !voters.is_empty()) else {
-            let key = "controller.quorum.bootstrap.servers";
-            let why = "without controller.quorum.voters the quorum is probably dynamic, which kafka-node does not support. If kafka-features.sh describe shows \
-                       kraft.version with FinalizedVersionLevel 1, keep running this cluster without kafka-node. If the level is 0, the quorum is static: copy \
-                       controller.quorum.voters from the file of a controller, and import again";
-            return import_error(find(key).map_or(key.to_owned(), |(text, _)| text.line(key)), why);
-        };
-        let Some(members) = voters.split(',').map(Member::parse_voter).collect::<Option<Vec<_>>>() else {
-            return import_error(text.line(key), "expected controllers such as 1@kafkanode1:9093");
-        };
-        self.draft.set("controller.port", ports(&members)?.0.0);
-        let own_id = self.found.service_id(Role::Controller)?;
-        let own_index = members.iter().position(|member| Some(member.id) == own_id);
-        if let Some(controller) = self.found.service(Role::Controller).filter(|_| own_index.is_none()) {
-            let why = "controller.quorum.voters does not list this controller, so Kafka cannot start: correct node.id or the list";
-            return import_error(controller.text.line("node.id"), why);
-        }
-        match cluster {
-            Some(id) => self.draft.set("cluster.id", id),
-            None => self.refuse(
-                "no meta.properties in log.dirs has a cluster.id",
-                "Kafka cannot start without a cluster id: check that log.dirs is correct and mounted; if this node is new, run kafka-storage.sh format",
-            ),
-        }
-        Ok((members, own_index))
-    }
-
     /// Adds a node whose quorum is on other machines. Its files do not name any other broker.
     fn broker_alone(&mut self, name: &str, id: i64) -> DraftNode {
         let file = self.found.file(Role::Kafka);
@@ -346,17 +313,12 @@ impl Import<'_> {
         hosts_entry.map(|(_, name)| name).or(own_name).cloned().unwrap_or_else(|| {
             let why =
                 "/etc/hosts has no name for this address: set name in this [[node]] to the host name of that machine";
-            self.warn(format!("[[node]] node{id} at {host}"), why);
-            format!("node{id}")
+            let name =
+                if *id == UNKNOWN_ID { format!("node-{}", host.replace(['.', ':'], "-")) } else { format!("node{id}") };
+            self.warn(format!("[[node]] {name} at {host}"), why);
+            name
         })
     }
-}
-
-/// Kafka writes version 1 of `quorum-state` only with `kraft.version` 1 (`KRaftVersion.quorumStateVersion`). It then
-/// ignores `controller.quorum.voters`, so the properties do not tell.
-fn is_dynamic(quorum_state: &FileContent) -> bool {
-    let state: serde_json::Value = serde_json::from_slice(&quorum_state.bytes).unwrap_or_default();
-    state.get("data_version").and_then(serde_json::Value::as_u64) > Some(0)
 }
 
 /// ZooKeeper reads only the first line of `myid`.
@@ -365,7 +327,7 @@ fn first_line(text: &FileContent) -> String {
 }
 
 /// The common ports of all members.
-fn ports(members: &[Member]) -> Result<((u16, u16), Option<u16>), ImportError> {
+pub(super) fn ports(members: &[Member]) -> Result<((u16, u16), Option<u16>), ImportError> {
     let ports = |member: &Member| (member.ports, member.client);
     let first = members.first().map(ports).unwrap_or_default();
     match members.iter().find(|member| ports(member) != first) {
@@ -403,11 +365,7 @@ impl Member {
         })
     }
 
-    /// Parses `1@host:9093`.
-    fn parse_voter(text: &str) -> Option<Member> {
-        let (id, at) = text.trim().split_once('@')?;
-        let ((host, port), id) = (host_and_port(at)?, id.parse::<u32>().ok()?.into());
-        let (text, host) = (text.to_owned(), host.to_owned());
-        Some(Member { text, id, host, ports: (port, 0), client: None, observer: false })
+    pub fn controller(text: &str, id: i64, (host, port): (&str, u16)) -> Member {
+        Member { text: text.to_owned(), id, host: host.to_owned(), ports: (port, 0), client: None, observer: false }
     }
 }

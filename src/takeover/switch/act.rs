@@ -6,6 +6,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Read};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -21,7 +22,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, geteuid};
 
 use crate::checks::{METADATA_LOG_DIR, data_directories, data_log_dir};
-use crate::config::Config;
+use crate::config::{Config, QuorumKind};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::HostRoot;
@@ -30,7 +31,7 @@ use crate::machine::proc::{NODE_TAG, is_running};
 use crate::machine::programs::{Programs, SystemPrograms};
 use crate::model::Role;
 use crate::takeover::command::{Jvm, ServiceManager};
-use crate::takeover::import::{self, effective};
+use crate::takeover::import::{self, VOTERS, effective, metadata_log};
 use crate::takeover::running::jvms;
 
 use super::{Executor, OldService, UNIT};
@@ -89,9 +90,16 @@ fn service(
             enabled.then(|| linked.map_or_else(|_| unit.clone(), |file| file.display().to_string()))
         }
     };
+    let text = fs::read(root.at(&jvm.properties))
+        .map_err(|error| format!("cannot read {}: {error}", jvm.properties.display()))?;
+    let properties = effective(&jvm, &text);
+    if config.uses_controllers() {
+        check_kraft(config, root, &jvm, &properties)?;
+    }
     let mut configured = data_directories(config, jvm.role);
     let expected = configured.iter().filter(|(key, _)| *key != METADATA_LOG_DIR).map(|(_, path)| path.clone());
-    let (mut data, mut expected) = (data(root, &jvm)?, expected.collect::<Vec<_>>());
+    let mut data: Vec<PathBuf> = import::data(jvm.role, &properties).into_iter().map(PathBuf::from).collect();
+    let mut expected: Vec<PathBuf> = expected.collect();
     data.sort();
     expected.sort();
     if data != expected {
@@ -115,12 +123,41 @@ fn service(
     Ok(OldService { jvm, enable, data })
 }
 
-/// The configured data directories of a JVM.
-fn data(root: &HostRoot, jvm: &Jvm) -> Result<Vec<PathBuf>, String> {
-    let text = fs::read(root.at(&jvm.properties))
-        .map_err(|error| format!("cannot read {}: {error}", jvm.properties.display()))?;
-    let properties = effective(jvm, &text);
-    Ok(import::data(jvm.role, &properties).into_iter().map(PathBuf::from).collect())
+/// Refuses a configuration with which the node would not find its metadata log, or not join its quorum.
+fn check_kraft(config: &Config, root: &HostRoot, jvm: &Jvm, properties: &import::Effective) -> Result<(), String> {
+    let combined = import::is_combined(properties);
+    if combined != config.this_node().is_combined() {
+        let (runs, configured) = if combined { ("one JVM", "does not") } else { ("separate JVMs", "does") };
+        return Err(format!(
+            "{jvm} is set up for broker and controller in {runs}, but the configuration {configured} combine them on this node: correct [controller] combined and the [[node]], or create the configuration with kafka-node import"
+        ));
+    }
+    // The order of the log directories matters here, because the first one has the metadata log by default.
+    let metadata = PathBuf::from(import::data(Role::Controller, properties).concat());
+    if combined && metadata != config.controller.data_dir {
+        return Err(format!(
+            "the metadata log of {jvm} is in {}, but the configuration has it in {}: correct metadata.log.dir or the order of [kafka] log_dirs",
+            metadata.display(),
+            config.controller.data_dir.display()
+        ));
+    }
+    let logged = metadata_log::voters(&root.at(metadata.join(metadata_log::DIRECTORY))).ok().flatten();
+    let mut voters: BTreeSet<i32> = logged.iter().flat_map(|log| &log.voters).map(|voter| voter.voter_id.0).collect();
+    if logged.is_some() && voters.is_empty() != (config.controller.quorum == QuorumKind::Static) {
+        let kind = if voters.is_empty() { "static" } else { "dynamic" };
+        return Err(format!("the metadata log of {jvm} shows a {kind} quorum: set [controller] quorum = \"{kind}\""));
+    }
+    if let Some(list) = properties.get(VOTERS).filter(|_| config.controller.quorum == QuorumKind::Static) {
+        voters.extend(list.split(',').filter_map(|voter| voter.trim().split_once('@')?.0.parse::<i32>().ok()));
+    }
+    // The safety check counts the configured controllers. With other voters it could allow a stop that ends the quorum.
+    let configured: BTreeSet<i32> = config.nodes_with(Role::Controller).map(|node| node.controller).collect();
+    if !voters.is_empty() && voters != configured {
+        return Err(format!(
+            "{jvm} has the voters {voters:?}, but the configuration has the controllers {configured:?}: correct the [[node]]s, or import on every node and join the files"
+        ));
+    }
+    Ok(())
 }
 
 /// The real machine. Tests of the steps use a simulated one.

@@ -40,13 +40,13 @@ fn export(tree: &Tree, service: &str, variable: &str) {
     tree.append(&format!("etc/systemd/system/{service}.service"), &format!("Environment=\"{variable}\"\n"));
 }
 
-fn imported(tree: &Tree) -> Ended {
+pub fn imported(tree: &Tree) -> Ended {
     let ended = tree.import(&[]);
     assert_eq!(ended.code, 0, "{}", ended.shown());
     ended
 }
 
-fn joined(nodes: &[Tree]) -> Ended {
+pub fn joined(nodes: &[Tree]) -> Ended {
     let all = Tree::empty();
     let mut args = vec!["--join".to_owned()];
     for (at, node) in nodes.iter().enumerate() {
@@ -58,13 +58,15 @@ fn joined(nodes: &[Tree]) -> Ended {
     ended
 }
 
-fn planned(ended: &Ended, node: &str, role: Role) -> ServiceSpec {
+pub fn planned(ended: &Ended, node: &str, role: Role) -> ServiceSpec {
     let config = config::read(&[("imported.toml".to_owned(), &ended.out)], Some(node), &[]);
-    let plan = make(config.unwrap_or_else(|error| panic!("{error}")), facts("17.0.15"));
+    let mut facts = facts("17.0.15");
+    facts.kafka.kafka = Some("4.1.1".to_owned());
+    let plan = make(config.unwrap_or_else(|error| panic!("{error}")), facts);
     plan.service(role).expect("the service").clone()
 }
 
-fn property(spec: &ServiceSpec, key: &str) -> Option<String> {
+pub fn property(spec: &ServiceSpec, key: &str) -> Option<String> {
     parse(spec.files[0].text.as_bytes()).into_iter().find(|(name, _)| name == key).map(|(_, value)| value)
 }
 
@@ -72,7 +74,7 @@ fn has_argument(spec: &ServiceSpec, text: &str) -> bool {
     spec.args.iter().any(|arg| arg.text == text)
 }
 
-fn to_check(ended: &Ended) -> &str {
+pub fn to_check(ended: &Ended) -> &str {
     ended.err.split_once("check these").map_or("", |(_, notes)| notes)
 }
 
@@ -232,18 +234,21 @@ fn a_metadata_directory_that_the_system_empties_is_reported() {
 }
 
 #[test]
+fn the_state_of_the_quorum_shows_whether_it_is_dynamic() {
+    for version in [0, 1] {
+        let tree = node(1, BOTH);
+        let state = format!(r#"{{"leaderId":2,"data_version":{version}}}"#);
+        tree.write("data/controller/__cluster_metadata-0/quorum-state", state);
+        let ended = imported(&tree);
+        assert_eq!(ended.out.contains("quorum = \"dynamic\""), version == 1, "{}", ended.shown());
+        assert_eq!(to_check(&ended).contains("assumes that this line lists all controllers"), version == 1);
+    }
+}
+
+#[test]
 fn what_kafka_node_cannot_run_is_refused_plainly() {
-    const STATE: &str = "data/controller/__cluster_metadata-0/quorum-state";
-    let cases: [(&str, super::Change); 5] = [
-        ("does not support a dynamic quorum", |tree| tree.write(STATE, r#"{"leaderId":2,"data_version":1}"#)),
-        ("probably dynamic, which kafka-node does not support", |tree| {
-            for file in [BROKER, CONTROLLER] {
-                tree.append(file, "controller.quorum.voters=\ncontroller.quorum.bootstrap.servers=k1:9093\n");
-            }
-        }),
-        ("does not support a broker and a controller in one JVM", |tree| {
-            tree.append(BROKER, "process.roles=broker,controller\n")
-        }),
+    let cases: [(&str, super::Change); 3] = [
+        ("two controllers on one machine", |tree| tree.append(BROKER, "process.roles=broker,controller\n")),
         ("listens on another port", |tree| tree.append(CONTROLLER, "listeners=CONTROLLER://:19093\n")),
         ("belong to different brokers or clusters", |tree| {
             tree.append(BROKER, "metadata.log.dir=/meta\n");
@@ -252,7 +257,6 @@ fn what_kafka_node_cannot_run_is_refused_plainly() {
     ];
     for (words, change) in cases {
         let tree = node(1, BOTH);
-        tree.write(STATE, r#"{"leaderId":2,"data_version":0}"#);
         imported(&tree);
         change(&tree);
         let ended = tree.import(&[]);

@@ -12,7 +12,7 @@ use super::layouts::layouts;
 use super::tree::Tree;
 
 /// A systemd on which every unit is enabled.
-struct Systemd;
+pub struct Systemd;
 
 impl Programs for Systemd {
     fn has(&self, _: &str) -> bool {

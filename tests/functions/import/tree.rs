@@ -7,6 +7,10 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::messages::voters_record::{Endpoint, Voter, VotersRecord};
+use kafka_protocol::protocol::Encodable;
+use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
 use tempfile::TempDir;
 
 /// `config/server.properties` of Kafka 2.6.0 as shipped, comments left out, with four lines changed for a cluster of
@@ -51,6 +55,44 @@ pub const STOCK_OPTIONS: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -X
                                  -Dcom.sun.management.jmxremote.ssl=false -Dkafka.logs.dir=/opt/kafka/bin/../logs \
                                  -Dlog4j.configuration=file:/opt/kafka/bin/../config/log4j.properties ";
 
+/// A metadata log with a batch for each line: a control batch for `voters LISTENER 1@k1:9093,..`, else any data.
+pub fn metadata_log(lines: &str) -> Vec<u8> {
+    let mut log = BytesMut::new();
+    for (line, offset) in lines.lines().zip(0..) {
+        let voters = line.strip_prefix("voters ").and_then(|rest| rest.split_once(' '));
+        let mut value = BytesMut::new();
+        if let Some((listener, list)) = voters {
+            let voter = |entry: &str| {
+                let parts: Vec<String> = entry.split(['@', ':']).map(str::to_owned).collect();
+                let at = Endpoint::default().with_name(listener.to_owned().into()).with_host(parts[1].clone().into());
+                let id: i32 = parts[0].parse().expect("an id");
+                let at = at.with_port(parts[2].parse().expect("a port"));
+                Voter::default().with_voter_id(id.into()).with_endpoints(vec![at])
+            };
+            let record = VotersRecord::default().with_voters(list.split(',').map(voter).collect());
+            record.encode(&mut value, 0).expect("encoded");
+        }
+        let record = Record {
+            transactional: false,
+            control: voters.is_some(),
+            delete_horizon: false,
+            partition_leader_epoch: 1,
+            producer_id: -1,
+            producer_epoch: -1,
+            timestamp_type: TimestampType::Creation,
+            offset,
+            sequence: -1,
+            timestamp: 0,
+            key: Some(Bytes::from_static(&[0, 0, 0, 6])),
+            value: Some(value.freeze()),
+            headers: Default::default(),
+        };
+        let options = RecordEncodeOptions { version: 2, compression: Compression::None };
+        RecordBatchEncoder::encode(&mut log, [&record], &options).expect("encoded");
+    }
+    log.to_vec()
+}
+
 /// The files of one machine.
 pub struct Tree {
     dir: TempDir,
@@ -78,7 +120,7 @@ impl Tree {
 
     /// Creates the tree that a layout describes: `=== path` and the text of that file, or `=== proc/PID` and a process
     /// with its command line at the end. A line `...` stands for the content of the stock scripts and files, and
-    /// `=== path -> target` creates a link.
+    /// `=== path -> target` creates a link. A text that begins with `voters` is a [`metadata_log`].
     pub fn unpacked(layout: &str) -> Tree {
         let tree = Tree::empty();
         for part in layout.split("=== ").skip(1) {
@@ -90,6 +132,7 @@ impl Tree {
             }
             match path.strip_prefix("proc/").filter(|pid| pid.parse::<i32>().is_ok()) {
                 Some(_) => tree.process(path, text),
+                None if text.starts_with("voters ") => tree.write(path, metadata_log(text)),
                 None => tree.write(path, text.replace("...\n", STOCK_LINES)),
             }
         }
