@@ -119,7 +119,10 @@ fn without_zookeeper(file: &mut Properties, config: &Config) {
     // Before Kafka 4.1 the limit was half of the session timeout (`BrokerServer.scala`).
     let limit = "since Kafka 4.1 this setting also limits the time for a broker's registration: increase it if an fsync on a controller takes longer than this";
     file.set_default("broker.heartbeat.interval.ms", "500", format!("{why}; {limit}"));
-    file.set_default("controller.quorum.request.timeout.ms", "1000", why);
+    // A voter notices a failed leader by its fetch timeout, and its votes need time for an fsync.
+    if !config.this_node().is_combined() {
+        file.set_default("controller.quorum.request.timeout.ms", "1000", why);
+    }
     let why = "instead of the default 30000: if a controller's machine fails, partition leaders wait this long for that controller's response, which delays writes. Requests that take longer are repeated, so a client that creates very many partitions at once may receive \
                TopicExistsException";
     file.set_default("controller.socket.timeout.ms", "2000", why);

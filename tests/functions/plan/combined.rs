@@ -70,6 +70,7 @@ fn a_combined_node_has_one_jvm_with_the_id_of_its_broker() {
     ] {
         assert_eq!(file[key], value, "{key}");
     }
+    assert_eq!(file.get("controller.quorum.request.timeout.ms"), None, "a voter keeps Kafka's default");
     let formatted: Vec<_> = jvm.identity.iter().map(|file| file.path.to_str().expect("text")).collect();
     let copy = "/var/lib/kafka-node/controller/meta.properties";
     assert_eq!(formatted, ["/one/bootstrap.checkpoint", "/one/meta.properties", copy, "/two/meta.properties"]);
