@@ -138,6 +138,11 @@ impl Ensemble {
         self.serving
     }
 
+    /// Returns `true` if the other members that serve are a majority.
+    pub fn serves_without(&self, node: usize) -> bool {
+        self.is_majority(self.serving & !bit(node))
+    }
+
     pub fn leads(&self, node: usize) -> bool {
         self.leader == Some(node)
     }
@@ -222,7 +227,7 @@ impl Ensemble {
             .fold(0, |mask, n| mask | bit(n))
     }
 
-    fn is_majority(&self, mask: Mask) -> bool {
+    pub fn is_majority(&self, mask: Mask) -> bool {
         mask.count_ones() * 2 > self.members.count_ones()
     }
 

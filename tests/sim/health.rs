@@ -60,13 +60,22 @@ impl World {
         let told = reply_faults.lost + reply_faults.late > 0
             && observer.run_with_id(role, run).is_some_and(|current| current.unanswered);
         hold!(recovering_broker_is_never_killed(role, truth));
-        hold!(a_broker_is_never_restarted_without_a_quorum(role, self.quorum_lost_for(node)));
+        // A combined JVM that has been useless for long is restarted like a quorum member: it may be the missing vote.
+        let is_useless = truth.hang.is_some_and(|(_, lasted, _)| lasted.saturating_add(self.max_age()) >= SLOW_AFTER);
+        let is_member = role != Role::Kafka || (observer.combined && (is_useless || told));
+        if !is_member {
+            hold!(a_broker_is_never_restarted_without_a_quorum(role, self.quorum_lost_for(node)));
+        }
+        if reply_faults.is_reliable() {
+            let needed_for = self.nodes[node].vote_needed.map_or(0, |since| now - since);
+            hold!(a_combined_jvm_is_never_restarted_while_the_quorum_needs_it(needed_for));
+        }
         if !told {
             hold!(zookeeper_is_never_restarted_for_a_quorum_lost_elsewhere(role, truth));
             hold!(a_working_jvm_is_never_restarted(truth, kind, self.max_age()));
         }
         let by_the_clock = self.is_kraft() && now < self.nodes[node].minute + 10 * SEC;
-        let needs_no_token = by_the_clock || (role != Role::Kafka && !observer.peers_serve);
+        let needs_no_token = by_the_clock || (is_member && !observer.peers_serve);
         let holds = self.token.is_some_and(|token| token.node == node && token.instance == self.nodes[node].instance);
         hold!(never_two_health_restarts_at_once(node, needs_no_token, holds, self.token, self.restarting));
         Ok(())
@@ -107,6 +116,7 @@ impl World {
             self.note_undisturbed(node);
             self.check_bound(node)?;
             self.check_stop(node)?;
+            self.inspect_combined(node)?;
         }
         Ok(())
     }
@@ -115,7 +125,11 @@ impl World {
     pub fn note_undisturbed(&mut self, node: usize) {
         let now = self.now;
         let this = &self.nodes[node];
-        let serves = |n: usize| self.ensemble.serving() & bit(n) != 0;
+        // The controller of a combined node hangs and dies with its broker, so the others must have the quorum.
+        let has_quorum = match this.plan.combined && !self.ensemble.standalone() {
+            true => self.ensemble.serves_without(node),
+            false => !this.plan.roles.member() || self.ensemble.serving() & bit(node) != 0,
+        };
         let reliable = self.reply_faults.is_reliable()
             && (self.schedule.reply_faults.is_reliable() || now >= self.schedule.heal_at + LAST_LATE_ANSWER);
         let calm = reliable
@@ -124,7 +138,7 @@ impl World {
             && now >= this.frozen_until
             && now >= this.duplicate
             && self.session_is_up(node)
-            && (!this.plan.roles.member() || serves(node));
+            && has_quorum;
         let supervised = calm
             && this.alive.as_ref().is_some_and(|alive| !alive.observer.stopping)
             && self.token.is_none_or(|token| token.node == node)

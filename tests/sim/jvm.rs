@@ -121,6 +121,17 @@ pub enum SessionLogging {
     Never,
 }
 
+/// The controller in the JVM of a combined node. It listens from the end of `Phase::Loads` until the process exits.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SharedController {
+    /// It takes part in elections.
+    pub joined: bool,
+    /// Until then it does not respond, whatever the broker does.
+    pub silent_until: Time,
+    /// The current hang of the JVM affects only the threads of the broker.
+    pub is_spared: bool,
+}
+
 /// A process.
 #[derive(Clone, Debug)]
 pub struct Jvm {
@@ -171,6 +182,8 @@ pub struct Jvm {
     /// The heap usage after a collection in percent, while the JVM is healthy.
     pub heap: u64,
     pub stuck: Option<Stuck>,
+    /// `None` unless the JVM is combined.
+    pub controller: Option<SharedController>,
     counters: Counters,
 }
 
@@ -203,6 +216,7 @@ impl Jvm {
             counted: true,
             heap: 40,
             stuck: None,
+            controller: None,
             counters: Counters { at: now, rate: Rate::Busy, pauses: 1, cpu: 0, bytes: 0, steps: 0, stopped: 0 },
         }
     }
@@ -264,6 +278,26 @@ impl Jvm {
     /// The process does not respond.
     pub fn is_silent(&self, now: Time) -> bool {
         self.hang(now).is_some_and(Hang::is_silent)
+    }
+
+    /// The quorum member in the process does not respond.
+    pub fn is_member_silent(&self, now: Time) -> bool {
+        let SharedController { silent_until, is_spared, .. } = self.controller.unwrap_or_default();
+        now < silent_until || (self.is_silent(now) && !is_spared)
+    }
+
+    /// The port of the quorum member in the process is open.
+    pub fn member_listens(&self) -> bool {
+        match self.phase {
+            Phase::Loads | Phase::Exiting(_) => false,
+            Phase::Stops => self.controller.is_some(), // the broker stops first
+            _ => true,
+        }
+    }
+
+    /// The quorum member in the process takes part in elections.
+    pub fn has_joined(&self) -> bool {
+        self.controller.map_or(self.phase == Phase::Joined, |it| it.joined && self.member_listens())
     }
 
     /// The process does nothing at all.

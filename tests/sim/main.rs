@@ -16,6 +16,8 @@
 //! quorum:     a majority of joined members that respond and are on the same side of the network, after an election
 //! controller: like ZooKeeper; a broker has its session from Connects on, and waits there until its previous run is forgotten (5 s);
 //!             SIGTERM before Serves exits with 143; Stops needs no quorum, because kafka-node has asked the controllers before
+//! combined:   a broker whose controller listens after Loads and until the exit; Connects waits until that controller serves;
+//!             a hang affects both roles, only the broker, or (without a restart) only the controller
 //! supervisor: starts with the run record -> running <-> frozen -> dies, immediately or in the middle of a batch of actions
 //! fence:      requested -> the session is closed, up to 5 s later; a running broker then registers with a new one
 //! token:      free -> held by the session of a supervisor -> released, taken over by the next supervisor of the same node, or
@@ -58,11 +60,12 @@
 //!
 //! # Replay
 //! `KAFKA_NODE_SIM_SEED=n cargo test --test sim replay --
-//! --nocapture` prints all events of a seed. `KAFKA_NODE_SIM_SCHEDULES=n` sets how many seeds `schedules` runs, `KAFKA_NODE_SIM_MAINTENANCE=n` how many `maintenance_schedules` runs; `KAFKA_NODE_SIM_FIRST=n`
+//! --nocapture` prints all events of a seed. `KAFKA_NODE_SIM_SCHEDULES=n` sets how many seeds `schedules` runs, `KAFKA_NODE_SIM_MAINTENANCE=n` how many `maintenance_schedules` runs, `KAFKA_NODE_SIM_COMBINED=n` how many `combined_schedules` runs; `KAFKA_NODE_SIM_FIRST=n`
 //! skips the first n seeds of each. A seed that broke an invariant is added to `regressions/` in the commit with the
 //! fix.
 
 mod clock;
+mod combined;
 mod driver;
 mod ensemble;
 mod health;
@@ -92,7 +95,7 @@ use kafka_node::model::{BrokerId, NodeName, Rng, Role};
 
 use crate::driver::Flaw;
 use crate::invariants::Broken;
-use crate::schedule::{FIRST_MAINTENANCE_SEED, Kind, Schedule};
+use crate::schedule::{FIRST_COMBINED_SEED, FIRST_MAINTENANCE_SEED, Kind, Schedule};
 use crate::world::{Counts, Trace, World};
 
 /// The two services of a node in the models. `Role::ZooKeeper` also means a controller where the quorum consists of
@@ -171,6 +174,11 @@ fn maintenance_schedules() {
     assert!(counts.permissions > number / 4, "the safety check hardly ever lets a node go down");
 }
 
+#[test]
+fn combined_schedules() {
+    run_schedules(FIRST_COMBINED_SEED, from_environment("KAFKA_NODE_SIM_COMBINED").unwrap_or(scaled(800)));
+}
+
 /// A line of a file in `regressions/` starts with a seed. All other text is a comment.
 #[test]
 fn regressions_stay_fixed() {
@@ -201,7 +209,7 @@ fn the_same_seed_produces_the_same_events() {
         let mut world = World::new(seed, None, Trace::Kept);
         (world.run(), world.trace)
     };
-    for seed in (0..20).chain((FIRST_MAINTENANCE_SEED..).take(10)) {
+    for seed in (0..20).chain((FIRST_MAINTENANCE_SEED..).take(10)).chain((FIRST_COMBINED_SEED..).take(5)) {
         assert_eq!(story(seed), story(seed), "seed {seed}");
     }
 }

@@ -10,7 +10,7 @@ use kafka_node::model::{
 use kafka_node::supervisor::{Action, Event, FoundRuns, NodeView, Policy, Probe, RunFact};
 
 use crate::driver::{CORRECT, Flaw, Memory};
-use crate::schedule::FIRST_MAINTENANCE_SEED;
+use crate::schedule::{FIRST_COMBINED_SEED, FIRST_MAINTENANCE_SEED};
 use crate::{run, slot};
 
 /// The number of schedules within which a flaw must be caught.
@@ -21,6 +21,7 @@ const SEEDS: u64 = 4000;
 /// each flaw.
 const PROMISING: [u64; 3] = [3675, 1024, 468];
 const PROMISING_MAINTENANCE: [u64; 2] = [360, 39];
+const PROMISING_COMBINED: [u64; 2] = [375, 204];
 
 /// The invariant that the flaw breaks in this schedule.
 fn broken_by(flaw: Flaw, seed: u64) -> Option<&'static str> {
@@ -31,8 +32,17 @@ fn broken_by(flaw: Flaw, seed: u64) -> Option<&'static str> {
 
 /// The flaw must break this invariant. With some seeds, another invariant may fail sooner.
 fn expect_caught(flaw: Flaw, invariant: &str) {
+    expect_caught_in(PROMISING.into_iter().chain(0..SEEDS), flaw, invariant);
+}
+
+fn expect_caught_on_combined_nodes(flaw: Flaw, invariant: &str) {
+    let seeds = PROMISING_COMBINED.into_iter().chain(0..SEEDS);
+    expect_caught_in(seeds.map(|seed| FIRST_COMBINED_SEED + seed), flaw, invariant);
+}
+
+fn expect_caught_in(seeds: impl Iterator<Item = u64>, flaw: Flaw, invariant: &str) {
     let mut all = Vec::new();
-    let broken = PROMISING.into_iter().chain(0..SEEDS).filter_map(|seed| broken_by(flaw, seed));
+    let broken = seeds.filter_map(|seed| broken_by(flaw, seed));
     let caught = broken.inspect(|name| all.push(*name)).any(|name| name == invariant);
     assert!(caught, "`{invariant}` held in {SEEDS} schedules; these failed: {all:?}");
 }
@@ -549,6 +559,83 @@ fn caught_showing_a_wrong_pid() {
         }
     };
     expect_caught(Flaw { change_view, ..CORRECT }, "adopted_runs_keep_their_pid");
+}
+
+// Combined nodes.
+
+#[test]
+fn caught_waiting_for_a_quorum_that_needs_its_own_vote() {
+    let change_event = |memory: &mut Memory, event: &mut Event| match event {
+        Event::Ensemble { view } => {
+            memory.count = view.peers.iter().filter(|it| matches!(it.answer, QuorumAnswer::Serving(_))).count() as u32
+        }
+        Event::Registration { outcome, .. } if memory.count == 0 => {
+            *outcome = RegistrationOutcome::Unreadable("no quorum".into())
+        }
+        _ => {}
+    };
+    expect_caught_on_combined_nodes(Flaw { change_event, ..CORRECT }, "a_combined_jvm_starts_without_a_quorum");
+}
+
+#[test]
+fn caught_fencing_before_the_end_of_the_epoch() {
+    let change_event =
+        |memory: &mut Memory, event: &mut Event| memory.count = u32::from(matches!(event, Event::Died { .. }));
+    // After a death, a fencing takes the place of the end of the epoch, which then follows it.
+    let change_action = |memory: &mut Memory, action: &mut Action| match (&*action, memory.session) {
+        (Action::RecordFact { fact: RunFact::Session(session), .. }, _) => memory.session = Some(*session),
+        (Action::EndEpoch, Some(session)) if memory.count == 1 => *action = fence(session).remove(0),
+        _ => {}
+    };
+    let after_action = |action: &Action| {
+        matches!(action, Action::Probe(Probe::Fence { ask: u64::MAX, .. })).then_some(Action::EndEpoch)
+    };
+    let flaw = Flaw { change_event, change_action, after_action, ..CORRECT };
+    expect_caught_on_combined_nodes(flaw, "the_death_of_a_controller_ends_its_epoch_before_any_fencing");
+}
+
+#[test]
+fn caught_ending_the_epoch_with_the_signal() {
+    let after_action = |action: &Action| matches!(action, Action::Terminate { .. }).then_some(Action::EndEpoch);
+    expect_caught_on_combined_nodes(
+        Flaw { after_action, ..CORRECT },
+        "the_epoch_of_a_running_controller_is_never_ended",
+    );
+}
+
+#[test]
+fn caught_restarting_a_vote_that_the_quorum_needs() {
+    let change_event = |_: &mut Memory, event: &mut Event| {
+        if let Event::Ensemble { view } = event {
+            view.peers.iter_mut().for_each(|peer| peer.answer = QuorumAnswer::Serving(QuorumRole::Follower));
+        }
+    };
+    let flaw = Flaw { change_event, ..CORRECT };
+    expect_caught_on_combined_nodes(flaw, "a_combined_jvm_is_never_restarted_while_the_quorum_needs_it");
+}
+
+#[test]
+fn caught_being_ready_with_the_broker_alone() {
+    let change_event = |memory: &mut Memory, event: &mut Event| {
+        if let (Event::QuorumMember { outcome, .. }, true) = (event, memory.broker_responded) {
+            *outcome = QuorumAnswer::Serving(QuorumRole::Follower);
+        }
+    };
+    expect_caught_on_combined_nodes(Flaw { change_event, ..CORRECT }, "a_combined_node_is_ready_only_with_both_roles");
+}
+
+#[test]
+fn caught_deferring_a_stop_for_a_quorum_that_cannot_come() {
+    let change_event = |_: &mut Memory, event: &mut Event| {
+        if let Event::Ensemble { view } = event {
+            let silent = view.peers.iter_mut().filter(|peer| peer.answer == QuorumAnswer::TimedOut);
+            silent.for_each(|peer| peer.answer = QuorumAnswer::NotServing);
+        }
+    };
+    expect_caught_on_combined_nodes(
+        Flaw { change_event, ..CORRECT },
+        "a_jvm_that_can_get_no_first_quorum_stops_at_once",
+    );
 }
 
 // Maintenance.

@@ -38,6 +38,16 @@ pub struct ObservedRun {
     pub unanswered: bool,
     /// When a probe last showed certain progress since the start, or since SIGTERM.
     pub progressed: Option<Time>,
+    /// The supervisor was told that the process is gone.
+    died: bool,
+    /// Combined: its controller responded to the last probe.
+    controller_responds: bool,
+    /// Combined: its controller has been in a quorum.
+    had_quorum: bool,
+    /// A probe has shown log recovery.
+    recovered: bool,
+    /// Combined: it only waited for its first quorum when it got SIGTERM.
+    only_waited: bool,
     looked: Option<(Time, Progress)>,
 }
 
@@ -72,6 +82,10 @@ pub struct Observer {
     /// The service that forms the quorum: ZooKeeper or the controller.
     pub quorum: Role,
     pub roles: Roles,
+    /// Both roles have the same records.
+    pub combined: bool,
+    /// The supervisor knows that its controller has died, and has not told the other voters.
+    pub epoch_is_open: bool,
     pub level: ReadinessLevel,
     pub grace: Time,
     pub zookeeper_grace: Time,
@@ -119,7 +133,7 @@ pub struct Observer {
     pub window: Time,
 }
 
-const KINDS: usize = 23;
+const KINDS: usize = 24;
 
 fn kind(probe: &Probe) -> (usize, u64) {
     match *probe {
@@ -198,6 +212,8 @@ impl Observer {
                 observer.service_mut(run.role).last_run = None;
             }
         }
+        let has_run = found.runs.iter().any(|run| observer.has_controller(run.role));
+        observer.epoch_is_open = has_run && observer.run(Role::Controller).is_none();
         observer
     }
 
@@ -205,6 +221,8 @@ impl Observer {
         Observer {
             quorum: policy.quorum,
             roles: policy.roles,
+            combined: policy.combined,
+            epoch_is_open: false,
             level: policy.level,
             grace: to_time(policy.grace),
             zookeeper_grace: to_time(policy.zookeeper_grace()),
@@ -238,11 +256,26 @@ impl Observer {
     }
 
     pub fn service(&self, role: Role) -> &ObservedService {
-        &self.services[slot(role)]
+        &self.services[self.slot(role)]
     }
 
     pub fn service_mut(&mut self, role: Role) -> &mut ObservedService {
-        &mut self.services[slot(role)]
+        &mut self.services[self.slot(role)]
+    }
+
+    fn slot(&self, role: Role) -> usize {
+        slot(if self.combined { Role::Kafka } else { role })
+    }
+
+    /// Whether the JVM that is named after `role` has a controller.
+    fn has_controller(&self, role: Role) -> bool {
+        self.combined || role == Role::Controller
+    }
+
+    fn note_death(&mut self, role: Role) {
+        let Some(current) = &mut self.service_mut(role).current else { return };
+        let is_news = !std::mem::replace(&mut current.died, true);
+        self.epoch_is_open |= is_news && self.has_controller(role);
     }
 
     pub fn run(&self, role: Role) -> Option<&ObservedRun> {
@@ -298,7 +331,9 @@ impl Observer {
                 self.unclean_end |= self.stopping && !self.kafka_needs(role);
                 self.note_exit(now, role);
             }
+            Event::Died { role, .. } => self.note_death(role),
             Event::Exited { role, status, ref evidence, .. } => {
+                self.note_death(role);
                 let said = evidence.said_stopped;
                 let asked =
                     self.run(role).is_some_and(|current| current.terminated.is_some() && current.health.is_none());
@@ -309,7 +344,7 @@ impl Observer {
                     ExitStatus::Code(143) if role == Role::Kafka && self.quorum == Role::Controller => {
                         said || self
                             .run(role)
-                            .is_some_and(|current| !current.logged_session && current.served_at.is_some())
+                            .is_some_and(|it| it.only_waited || (!it.logged_session && it.served_at.is_some()))
                     }
                     ExitStatus::Code(0 | 143) | ExitStatus::Signal(15) => true,
                     ExitStatus::Code(_) | ExitStatus::Signal(_) => false,
@@ -329,8 +364,14 @@ impl Observer {
                 if answered {
                     self.zookeeper = Some(outcome.clone());
                 }
-                if let Some(current) = &mut self.service_mut(Role::ZooKeeper).current {
-                    current.unanswered = !answered;
+                let combined = self.combined;
+                match &mut self.service_mut(Role::ZooKeeper).current {
+                    Some(current) if combined => {
+                        current.controller_responds = answered;
+                        current.had_quorum |= matches!(outcome, QuorumAnswer::Serving(_));
+                    }
+                    Some(current) => current.unanswered = !answered,
+                    None => {}
                 }
                 if matches!(outcome, QuorumAnswer::Serving(_)) {
                     self.zookeeper_served = now;
@@ -444,9 +485,14 @@ impl Observer {
             answered: false,
             unanswered: false,
             progressed: None,
+            died: false,
+            controller_responds: false,
+            had_quorum: false,
+            recovered: false,
+            only_waited: false,
             looked: None,
         });
-        if role != Role::Kafka {
+        if role != Role::Kafka || self.combined {
             self.zookeeper = None;
         }
     }
@@ -457,6 +503,7 @@ impl Observer {
         self.awaited[7 + slot(role)] = None;
         let Some(current) = &mut self.service_mut(role).current else { return false };
         current.terminated = Some(now);
+        current.only_waited = current.only_waits_for_quorum();
         current.looked = None;
         current.progressed = None;
         let health = current.health.is_some();
@@ -552,8 +599,18 @@ pub struct Backoff {
 }
 
 impl ObservedRun {
+    /// Nothing shows that this combined JVM has ever had a quorum, so its broker has not opened its logs.
+    pub fn only_waits_for_quorum(&self) -> bool {
+        self.controller_responds
+            && !self.had_quorum
+            && self.served_at.is_none()
+            && !self.logged_session
+            && !self.recovered
+    }
+
     /// Records a progress reading. Only certain progress counts: four times what the policy requires.
     fn note_progress(&mut self, now: Time, seen: Progress) {
+        self.recovered |= seen.recovering;
         // Counters never decrease. A smaller value comes from an older reply that arrived late.
         if self.looked.is_some_and(|(_, before)| seen.cpu < before.cpu) {
             return;

@@ -41,7 +41,7 @@ impl World {
                 if self.waits_for_answer(node, Role::ZooKeeper, run) {
                     return;
                 }
-                let ours = self.jvm(node, Role::ZooKeeper).is_some_and(|jvm| jvm.run == run);
+                let ours = self.member(node).is_some_and(|jvm| jvm.run == run);
                 Event::QuorumMember { run, outcome: if ours { self.srvr(node) } else { QuorumAnswer::Refused } }
             }
             Probe::Ensemble => Event::Ensemble { view: self.ensemble_view(node) },
@@ -81,7 +81,7 @@ impl World {
                 Event::SharedState { ask, outcome: SharedOutcome::Unread(NO_SESSION.into()) }
             }
             Probe::Safety { .. } => unreachable!("only maintenance asks the safety check"),
-            Probe::Vote { .. } => unreachable!("only a dynamic quorum has observers"),
+            Probe::Vote { .. } => unreachable!("only `voters` has a dynamic quorum"),
             Probe::Failover { ask } => Event::Failover { ask, outcome: self.failover(node) },
             Probe::Disks => {
                 let Some(pending) = self.pending_writes(node) else { return };
@@ -182,10 +182,10 @@ impl World {
 
     /// The response of the node's ZooKeeper to a client that can reach it.
     fn srvr(&self, node: usize) -> QuorumAnswer {
-        match self.jvm(node, Role::ZooKeeper) {
+        match self.member(node) {
             None => QuorumAnswer::Refused,
-            Some(jvm) if jvm.is_silent(self.now) => QuorumAnswer::TimedOut,
-            Some(jvm) if matches!(jvm.phase, Phase::Loads | Phase::Stops | Phase::Exiting(_)) => QuorumAnswer::Refused,
+            Some(jvm) if jvm.is_member_silent(self.now) => QuorumAnswer::TimedOut,
+            Some(jvm) if !jvm.member_listens() => QuorumAnswer::Refused,
             Some(_) if self.ensemble.serving() & bit(node) == 0 => QuorumAnswer::NotServing,
             Some(_) if self.ensemble.standalone() && !self.is_kraft() => QuorumAnswer::Serving(QuorumRole::Standalone),
             Some(_) if self.ensemble.leads(node) => QuorumAnswer::Serving(QuorumRole::Leader),

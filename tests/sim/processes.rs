@@ -6,7 +6,7 @@ use kafka_node::supervisor::{Event, Probe};
 use crate::clock::{MIN, MS, SEC, Time};
 use crate::ensemble::{Consequences, Owner, Registration, bit};
 use crate::invariants::{Broken, hold};
-use crate::jvm::{Hang, Jvm, Phase, SessionLogging, Stuck};
+use crate::jvm::{Hang, Jvm, Phase, SessionLogging, SharedController, Stuck};
 use crate::schedule::{between, pick, skewed};
 use crate::slot;
 use crate::stages::Stage;
@@ -33,6 +33,7 @@ impl World {
         let told = self.now + between(&mut self.rng, MS, 20 * MS);
         let mut jvm = Jvm::new(run, pid, self.now);
         jvm.told = told;
+        jvm.controller = self.nodes[node].plan.combined.then(SharedController::default);
         jvm.stuck = self.nodes[node].stuck[slot(role)];
         jvm.parent = self.nodes[node].instance;
         jvm.unread = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.observer.started_unread);
@@ -89,7 +90,11 @@ impl World {
             (Role::Kafka, Phase::Connects) if !self.is_kraft() => {
                 self.exit_within(node, role, ExitStatus::Code(1), 3 * SEC)
             }
-            (Role::Kafka, Phase::Loads | Phase::Connects) => {
+            (Role::Kafka, phase @ (Phase::Loads | Phase::Connects)) => {
+                if phase == Phase::Loads && self.nodes[node].plan.combined {
+                    let joins = skewed(&mut self.rng, 10 * MS, 5 * SEC);
+                    self.after(joins, Task::ControllerJoins { node, run });
+                }
                 let patience = if self.is_kraft() { REGISTERS_AGAIN } else { CONNECTION_TIMEOUT };
                 self.enter(node, role, Phase::Connects, Some(patience));
                 self.connect(node);
@@ -108,7 +113,9 @@ impl World {
 
     /// A broker that waits for a quorum continues if there is one.
     fn connect(&mut self, node: usize) {
-        if !self.ensemble.lets_in(node, self.now) {
+        // A combined JVM has one copy of the metadata for both roles.
+        let lacks_metadata = self.nodes[node].plan.combined && self.ensemble.serving() & bit(node) == 0;
+        if lacks_metadata || !self.ensemble.lets_in(node, self.now) {
             return;
         }
         self.give_session(node);
@@ -315,6 +322,9 @@ impl World {
             return; // one at a time
         }
         jvm.hang_from(hang, now, now.saturating_add(lasts));
+        if let Some(controller) = &mut jvm.controller {
+            controller.is_spared = matches!(hang, Hang::Deadlocked | Hang::Busy) && self.rng.chance(60);
+        }
         let run = jvm.run;
         self.nodes[node].stopping = None;
         if lasts != Time::MAX {
@@ -364,16 +374,15 @@ impl World {
                     registration.owner_lives = session == Some(registration.session);
                 }
                 self.note_broker(node);
-                self.update_ensemble();
+                if self.nodes[node].plan.combined { self.note_member(node) } else { self.update_ensemble() }
             }
         }
     }
 
     /// A server is part of the ensemble while it has joined and responds.
-    fn note_member(&mut self, node: usize) {
+    pub fn note_member(&mut self, node: usize) {
         let now = self.now;
-        let takes_part =
-            self.jvm(node, Role::ZooKeeper).is_some_and(|jvm| jvm.phase == Phase::Joined && !jvm.is_silent(now));
+        let takes_part = self.member(node).is_some_and(|jvm| jvm.has_joined() && !jvm.is_member_silent(now));
         if takes_part {
             self.ensemble.join(node);
         } else {
@@ -547,6 +556,9 @@ impl World {
         match role {
             Role::ZooKeeper | Role::Controller => self.ensemble.leave(node),
             Role::Kafka => {
+                if jvm.controller.is_some() {
+                    self.ensemble.leave(node);
+                }
                 if let Some(registration) = &mut self.ensemble.registrations[node]
                     && registration.session == jvm.session
                 {

@@ -11,9 +11,11 @@ use crate::operator::Operation;
 use crate::store::Document;
 use crate::topics::Topics;
 
-/// All seeds from this one on are maintenance schedules. They are much longer than the others, so tests choose the
-/// number of each.
+/// The next billion seeds are maintenance schedules. They are much longer than the others, so tests choose the number
+/// of each.
 pub const FIRST_MAINTENANCE_SEED: u64 = 1_000_000_000;
+/// All seeds from this one on have combined nodes.
+pub const FIRST_COMBINED_SEED: u64 = 2_000_000_000;
 
 /// The kind of a schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,6 +142,8 @@ pub struct RequestFaults {
 #[derive(Clone, Copy, Debug)]
 pub struct NodePlan {
     pub roles: Roles,
+    /// Its broker and its controller share one JVM.
+    pub combined: bool,
     /// When the node boots for the first time.
     pub first_on: Time,
     /// The offset of its clock when the simulation starts.
@@ -175,8 +179,9 @@ pub struct Schedule {
 impl Schedule {
     /// Creates the schedule of a seed. `rng` starts with that seed.
     pub fn new(seed: u64, rng: &mut Rng) -> Schedule {
+        let combined = seed >= FIRST_COMBINED_SEED;
         let kind = match rng.below(100) {
-            _ if seed >= FIRST_MAINTENANCE_SEED => Kind::Maintenance,
+            _ if seed >= FIRST_MAINTENANCE_SEED && !combined => Kind::Maintenance,
             0..6 => Kind::Alone,
             6..14 => Kind::Calm,
             14..25 => Kind::Stops,
@@ -185,9 +190,9 @@ impl Schedule {
             _ => Kind::Faults,
         };
         // Use a separate random sequence, so that a seed has the same cluster and faults with both kinds of quorum.
-        let kraft = Rng::new(rng.clone().next_u64()).below(3) == 0 && kind != Kind::Maintenance;
+        let kraft = combined || (Rng::new(rng.clone().next_u64()).below(3) == 0 && kind != Kind::Maintenance);
         let quorum = if kraft { Role::Controller } else { Role::ZooKeeper };
-        let mut nodes = cluster(kind, rng);
+        let mut nodes = cluster(kind, combined, rng);
         for roles in nodes.iter_mut().map(|node| &mut node.roles) {
             (roles.zookeeper, roles.controller) = (roles.zookeeper && !kraft, roles.zookeeper && kraft);
         }
@@ -234,6 +239,11 @@ impl Schedule {
             Kind::SupervisorDeaths => schedule.add_supervisor_deaths(last_on, rng),
             Kind::Faults => schedule.add_faults(rng),
             Kind::Maintenance => schedule.add_maintenance(rng),
+        }
+        if combined && kind == Kind::Hangs && rng.chance(40) {
+            // The quorum needs the vote of a hung JVM.
+            let (at, node) = (schedule.faults[0].0.saturating_sub(rng.below(20 * SEC)), schedule.a_node(rng));
+            schedule.faults.push((at, Fault::PowerOff { node }));
         }
         schedule
     }
@@ -536,7 +546,7 @@ fn sides(rng: &mut Rng) -> [u8; MAX_NODES] {
     sides
 }
 
-fn cluster(kind: Kind, rng: &mut Rng) -> Vec<NodePlan> {
+fn cluster(kind: Kind, combined: bool, rng: &mut Rng) -> Vec<NodePlan> {
     const KAFKA: Roles = Roles { zookeeper: false, controller: false, kafka: true };
     const ZOOKEEPER: Roles = Roles { zookeeper: true, controller: false, kafka: false };
     let both = Roles::BOTH;
@@ -544,6 +554,8 @@ fn cluster(kind: Kind, rng: &mut Rng) -> Vec<NodePlan> {
         (Kind::Alone, _) => &[both, both, both],
         (Kind::Maintenance, 0..60) => &[both; 3],
         (Kind::Maintenance, _) => &[both; 5],
+        (_, 15..35) if combined => &[both, both, both, KAFKA, KAFKA],
+        (_, 35..45) if combined => &[both; 5],
         (_, 0..45) => &[both],
         (_, 45..85) => &[both, both, both],
         (_, 85..91) => &[ZOOKEEPER, ZOOKEEPER, ZOOKEEPER, KAFKA, KAFKA],
@@ -553,6 +565,12 @@ fn cluster(kind: Kind, rng: &mut Rng) -> Vec<NodePlan> {
     let dirt = pick(rng, &[0, 30, 100]);
     roles
         .iter()
-        .map(|roles| NodePlan { roles: *roles, first_on: 0, offset: rng.below(100 * MIN), dirty: rng.chance(dirt) })
+        .map(|roles| NodePlan {
+            roles: *roles,
+            combined: combined && *roles == both && rng.chance(95),
+            first_on: 0,
+            offset: rng.below(100 * MIN),
+            dirty: rng.chance(dirt),
+        })
         .collect()
 }

@@ -61,11 +61,15 @@ impl World {
         }
         match fault {
             Fault::Death { node, role, how } => {
+                let role = self.jvm_with(node, role);
                 if self.nodes[node].jvms[slot(role)].is_some() {
                     self.exit_within(node, role, death(role, how), 2_000_000);
                 }
             }
-            Fault::StuckStop { node, role, stuck } => self.stick(node, role, stuck),
+            Fault::StuckStop { node, role, stuck } => self.stick(node, self.jvm_with(node, role), stuck),
+            Fault::Hang { node, role: Role::Controller, lasts, .. } if self.nodes[node].plan.combined => {
+                self.silence_controller(node, lasts)
+            }
             Fault::Hang { node, role, hang, lasts } => self.hang(node, role, hang, lasts),
             Fault::HangAll { hang, lasts } => {
                 for node in 0..self.nodes.len() {

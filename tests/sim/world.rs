@@ -4,7 +4,7 @@
 //! Other files contain the model JVMs (`processes.rs`), the probes (`probes.rs`), the requests to ZooKeeper
 //! (`requests.rs`), the restart of supervisors (`supervisors.rs`), the checks of health restarts (`health.rs`), the
 //! faults and the end of a schedule (`stages.rs`). Maintenance schedules add operators (`operator.rs`), the shared
-//! documents (`store.rs`) and topics (`topics.rs`).
+//! documents (`store.rs`) and topics (`topics.rs`). `combined.rs` adds what differs on combined nodes.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BinaryHeap, VecDeque};
@@ -68,6 +68,10 @@ pub enum Task {
     Deliver { node: usize, instance: u32, event: Box<Event> },
     /// The current phase of a process ends.
     Step { node: usize, role: Role, run: RunId, token: u32 },
+    /// The controller in a combined JVM begins to take part in elections.
+    ControllerJoins { node: usize, run: RunId },
+    /// The controller in a combined JVM may respond again.
+    ControllerResponds { node: usize },
     /// An election ends.
     Elected { epoch: u32 },
     /// A quorum member has synced with the leader.
@@ -192,6 +196,10 @@ pub struct Node {
     pub stopping: Option<(Time, Time)>,
     /// Since when the clients of this node cannot reach a quorum leader.
     pub quorum_lost: Option<Time>,
+    /// Since when the quorum would be lost without the controller of this combined node.
+    pub vote_needed: Option<Time>,
+    /// Since when a stop is deferred for a combined JVM that can get no quorum.
+    pub deferred_in_vain: Option<Time>,
     pids: i32,
     pub jvms: [Option<Jvm>; 2],
     /// The broker's logs were not closed cleanly.
@@ -341,6 +349,8 @@ impl World {
                 self.follow(follows);
                 self.reconnect();
             }
+            Task::ControllerJoins { node, run } => self.controller_joins(node, run),
+            Task::ControllerResponds { node } => self.note_member(node),
             Task::Synced { node } => self.ensemble.synced(node),
             Task::ExpireSession { node, session } => self.expire_session(node, session),
             Task::Reregister { node, run } => self.reregister(node, run),
@@ -406,6 +416,16 @@ impl World {
 
     pub fn broker(&self, node: usize) -> Option<&Jvm> {
         self.jvm(node, Role::Kafka)
+    }
+
+    /// The process with the node's quorum member.
+    pub fn member(&self, node: usize) -> Option<&Jvm> {
+        self.jvm(node, self.jvm_with(node, self.schedule.quorum))
+    }
+
+    /// The role after which the JVM with `role` is named.
+    pub fn jvm_with(&self, node: usize, role: Role) -> Role {
+        if self.nodes[node].plan.combined { Role::Kafka } else { role }
     }
 
     pub fn is_maintenance(&self) -> bool {
@@ -544,6 +564,7 @@ impl World {
         }
         let Some(alive) = &mut self.nodes[node].alive else { return Ok(()) };
         hold!(stopping_is_sent_once_at_the_first_request(&alive.observer));
+        hold!(the_death_of_a_controller_ends_its_epoch_before_any_fencing(&alive.observer));
         alive.wake = alive.supervisor.poll_timeout().map(|at| world_time(at, offset));
         if announced || alive.handled % VIEW_EVERY == 0 {
             self.check_view(node)?;
@@ -591,6 +612,7 @@ impl World {
                 Probe::Progress { role, run } => hold!(probes_ask_the_present_run(observer, role, run)),
                 Probe::Preflight { .. } | Probe::Ensemble | Probe::Registration { .. } => {}
                 Probe::Fence { session, .. } => {
+                    hold!(the_death_of_a_controller_ends_its_epoch_before_any_fencing(observer));
                     if let Some(owner) = self.other_owner(node, session.0).filter(|_| self.is_maintenance()) {
                         if self.session_is_up(node) {
                             hold!(a_reachable_machine_keeps_its_session(self, owner, session.0));
@@ -619,6 +641,7 @@ impl World {
                 let lives = self.jvm(node, role).is_some_and(|jvm| jvm.run == run);
                 hold!(a_running_process_stays_in_the_run_record(role, run, lives));
             }
+            Action::EndEpoch => hold!(the_epoch_of_a_running_controller_is_never_ended(self.member(node))),
             Action::AnswerAsZooKeeper { run } => hold!(signals_go_to_the_present_run(observer, Role::Kafka, run)),
             Action::Dump { role, run } => hold!(signals_go_to_the_present_run(observer, role, run)),
             Action::Finish { clean } => {
@@ -714,6 +737,7 @@ impl World {
                 alive.observer.gives_up_quorum();
                 self.expire(node, run);
             }
+            Action::EndEpoch => alive.observer.epoch_is_open = false,
             Action::ReleaseToken => self.ask_release(node),
             Action::Dump { .. }
             | Action::SyncSnapshots
@@ -742,10 +766,11 @@ impl World {
         }
         hold!(probes_are_spaced(observer));
         hold!(ready_only_when_level_reached(&view, observer, self.truth(node), self.now, self.staleness()));
+        hold!(a_combined_node_is_ready_only_with_both_roles(&view, observer));
         hold!(every_wait_has_a_reason(&view, observer));
         hold!(the_view_matches_the_observed_state(&view, observer));
         for service in &view.services {
-            let jvm = self.jvm(node, service.role).filter(|jvm| service.run == Some(jvm.run));
+            let jvm = self.jvm(node, self.jvm_with(node, service.role)).filter(|jvm| service.run == Some(jvm.run));
             hold!(adopted_runs_keep_their_pid(service, observer, jvm.map(|jvm| jvm.pid)));
         }
         hold!(ready_is_sent_once(observer, &view));
@@ -878,6 +903,8 @@ impl Node {
             supervised: None,
             stopping: None,
             quorum_lost: None,
+            vote_needed: None,
+            deferred_in_vain: None,
             pids: 0,
             jvms: [None, None],
             dirty: plan.dirty,

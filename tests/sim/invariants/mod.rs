@@ -4,11 +4,13 @@
 //! Statements about ZooKeeper also apply to controllers. Invariants that apply only to one of the two say so.
 
 mod cluster;
+mod combined;
 
 use kafka_node::model::{HangKind, Intervention, NodeState, QuorumAnswer, ReadinessLevel, Role, RunId, ServiceState};
 use kafka_node::supervisor::{Action, NodeView, PROBE_LIMIT, ServiceView, policy};
 
 pub use self::cluster::*;
+pub use self::combined::*;
 use crate::clock::{SEC, Time, to_time};
 use crate::ensemble::Owner;
 use crate::health::{HANG_AFTER, JvmHealth, SLOW_AFTER};
@@ -70,7 +72,7 @@ pub fn nothing_starts_before_its_preflight_is_clear(observer: &Observer, role: R
 const READY_FOR: Time = 30 * SEC;
 
 /// `woke`: the end of the time for which the supervisor was frozen. What happened during that time does not invalidate
-/// what it knew before.
+/// what it knew before. A combined JVM is exempt, because it has one of the votes.
 pub fn kafka_never_starts_before_quorum_ready(observer: &Observer, woke: Time, now: Time) -> Verdict {
     let own = matches!(observer.zookeeper, Some(QuorumAnswer::Serving(_)))
         && now - observer.zookeeper_served.max(woke) <= READY_FOR;
@@ -79,7 +81,7 @@ pub fn kafka_never_starts_before_quorum_ready(observer: &Observer, woke: Time, n
         false => observer.peers_serve,
         true => observer.peers_serve && observer.peers_serve_since.is_some_and(|since| now - since + SEC >= patience),
     };
-    require(own || theirs, || {
+    require(own || theirs || observer.combined, || {
         format!(
             "own ZooKeeper: {:?}; a peer serves: {}, since {:?}, now {now}",
             observer.zookeeper, observer.peers_serve, observer.peers_serve_since
@@ -180,7 +182,7 @@ pub fn term_never_during_start_or_recovery_unless_second_request_or_no_progress(
     let no_progress = now - quiet_since + 2 * SEC >= to_time(policy::DEFER_PATIENCE);
     let grace_is_over = now - observer.stop_at + SEC >= observer.grace;
     let allowed = current.answered || observer.stops > 1 || no_progress || grace_is_over;
-    require(allowed || current.health.is_some(), || {
+    require(allowed || current.health.is_some() || current.only_waits_for_quorum(), || {
         format!(
             "asked to stop {} ago, {} requests, last progress {} ago: {current:?}",
             s(now - observer.stop_at),
