@@ -24,7 +24,8 @@ pub(super) struct SharedController {
     silent: bool,
     /// Since when it is not in a quorum; meaningless while it is.
     unready_since: Moment,
-    /// It has followed a leader in this run. Until then the broker has no metadata, and does not open its logs.
+    /// It has followed a leader in this run. Until then the broker has no metadata, and does not open its logs. The
+    /// probes can miss a short quorum, so a registration or a log recovery of the broker counts as proof too.
     had_quorum: bool,
 }
 
@@ -39,7 +40,11 @@ impl LiveRun {
     /// Whether the JVM does nothing but wait for its first quorum.
     pub(super) fn only_waits_for_quorum(&self) -> bool {
         let waits = |it: &SharedController| !it.silent && !it.had_quorum && self.no_access.is_none();
-        self.controller.as_ref().is_some_and(waits) && !self.served()
+        self.controller.as_ref().is_some_and(waits) && !self.served() && !self.run.logs_sessions
+    }
+
+    pub(super) fn note_recovery(&mut self, is_recovering: bool) {
+        self.controller.iter_mut().for_each(|controller| controller.had_quorum |= is_recovering);
     }
 
     /// Why the controller of a combined JVM does not serve; `None` if it responds.

@@ -303,6 +303,7 @@ impl Service {
     pub(super) fn handle_progress(&mut self, now: Moment, run: RunId, progress: Progress, late: Duration) {
         let Some(live) = self.live_run(run) else { return self.handle_stop_progress(now, run, progress) };
         live.watch.look(now, progress);
+        live.note_recovery(progress.recovering);
         live.health.look(now, progress);
         let responds = live.served() && live.answers && !live.silent && live.health.silent(now, late) < LOOK_AFTER / 2;
         live.progress.schedule(if responds { next_aligned(now, HEALTH_INTERVAL) } else { now + PROGRESS_INTERVAL });

@@ -70,7 +70,7 @@ pub(super) struct Run {
     registered: Option<SessionId>,
     /// The broker logs its sessions. Then no other evidence counts: another broker with the same id could have taken
     /// over the registration.
-    logs_sessions: bool,
+    pub(super) logs_sessions: bool,
     /// The controllers were told that this broker shuts down, or may have been told. They keep this run out of every
     /// ISR from then on.
     pub(super) shutdown_announced: bool,
@@ -194,7 +194,7 @@ impl Service {
             let run =
                 Run { id, pid: Some(pid), born, served, sessions, registered, logs_sessions, shutdown_announced, dead };
             let mut live = LiveRun::new(now, run, out.late);
-            live.controller = service.is_combined().then(|| SharedController::new(now, past.served || logs_sessions));
+            live.controller = service.is_combined().then(|| SharedController::new(now, past.served));
             live.begin_probing(now, now);
             (service.state, service.starts) = (State::Running(Box::new(live)), 1);
             out.say(Notice::Adopted { role, run: past.run, pid, lived });
