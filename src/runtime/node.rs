@@ -24,6 +24,7 @@ use crate::jvm::children::{Children, find_runs};
 use crate::jvm::{Order, remove_stale_pipes, started};
 use crate::machine::node_lock::{StartError, mark_stop, unmark_stop};
 use crate::machine::reboot::{self, wall};
+use crate::membership::voters::replace;
 use crate::model::clock::rfc3339_millis;
 use crate::model::{
     DownKind, Moment, Notice, Priority, Progress, Rng, Role, RollVerb, RunId, SafetyOutcome, SharedOutcome, StopCause,
@@ -392,6 +393,10 @@ impl Node {
             Action::RecordFact { role, run, fact } => self.children.record_fact(role, run, fact),
             Action::ForgetRun { role, run } => self.children.forget_run(role, run),
             Action::EndEpoch => self.probes.end_epoch(),
+            Action::ForgetReplacement => {
+                let plan = self.probes.plan();
+                tokio::task::spawn_blocking(move || replace::forget(&plan.config));
+            }
             Action::ReleaseToken | Action::OrderClusterStop | Action::WithdrawClusterStop => {
                 self.probes.notify_nodes(action)
             }

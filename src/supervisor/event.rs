@@ -110,6 +110,8 @@ pub enum Action {
     KeepFenced { session: SessionId },
     /// This node's controller has exited. If it led the quorum, tell the other voters, which then elect at once.
     EndEpoch,
+    /// This node's controller votes: remove the record that its voter is being replaced, if there is one.
+    ForgetReplacement,
     /// Sync ZooKeeper's snapshots to disk, so that they survive a power failure.
     SyncSnapshots,
     /// Write this fact about `run` to the record on disk, so that the next supervisor knows it, even after a power

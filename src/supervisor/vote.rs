@@ -13,7 +13,7 @@
 
 use crate::model::{Moment, Notice, Remedy, Role, VoteOutcome, WaitReason};
 
-use super::event::Probe;
+use super::event::{Action, Probe};
 use super::node::Supervisor;
 use super::policy::{VOTE_INTERVAL, VOTE_LIMIT};
 use super::poll_timer::PollTimer;
@@ -26,6 +26,8 @@ pub(super) struct Vote {
     /// `None` before the first answer, and while the voter is being replaced.
     last: Option<VoteOutcome>,
     announced: Option<WaitReason>,
+    /// The controller was in the quorum in the last round of decisions.
+    voted: bool,
 }
 
 impl Vote {
@@ -43,6 +45,12 @@ impl Vote {
 impl Supervisor {
     /// Sends the check or the replacement that is due.
     pub(super) fn regain_vote(&mut self, now: Moment) {
+        // Not after the outcome `Votes`: an addition can take effect after its request has failed or its sender has
+        // died.
+        let votes = self.jvms.quorum() == Role::Controller && self.jvms.member().is_in_quorum();
+        if !std::mem::replace(&mut self.vote.voted, votes) && votes {
+            self.out.act(Action::ForgetReplacement);
+        }
         if self.is_stopping() || !self.jvms.member().live().is_some_and(|live| live.lacks_vote) {
             // The pause after a failure outlasts a short loss of the leader.
             if self.jvms.member().is_in_quorum() || !matches!(self.vote.last, Some(VoteOutcome::Failed(_))) {

@@ -653,7 +653,7 @@ impl World {
                 hold!(a_broker_is_back_only_with_a_new_registration(session.0, authorizers));
             }
             Action::Announce(_) | Action::Ready | Action::Stopping | Action::ReleaseToken => {}
-            Action::RecordIntervention(_) | Action::KeepFenced { .. } | Action::EndEpoch => {}
+            Action::RecordIntervention(_) | Action::KeepFenced { .. } | Action::ForgetReplacement => {}
             Action::RecordFact { fact: RunFact::Served | RunFact::ShutdownAnnounced, .. } | Action::SyncSnapshots => {}
             Action::RestartInPlace if observer.stopping && self.is_maintenance() => {
                 hold!(finish_only_when_all_down(observer))
@@ -739,11 +739,8 @@ impl World {
             }
             Action::EndEpoch => alive.observer.epoch_is_open = false,
             Action::ReleaseToken => self.ask_release(node),
-            Action::Dump { .. }
-            | Action::SyncSnapshots
-            | Action::RecordIntervention(_)
-            | Action::KeepFenced { .. }
-            | Action::EndEpoch => {}
+            Action::Dump { .. } | Action::SyncSnapshots | Action::KeepFenced { .. } => {}
+            Action::RecordIntervention(_) | Action::ForgetReplacement => {}
             Action::RestartInPlace => self.end_supervisor(node, End::Reload),
             // A reboot may fail to start, and the command that requested one may have been interrupted.
             Action::Reboot if self.rng.chance(97) => self.within(300 * MS..5 * SEC, Task::Reboot { node, boots }),

@@ -1,8 +1,8 @@
 //! Replaces the voter with this node's old disk by its running controller, step by step as `step` decides.
 //!
-//! Between the removal and the addition the quorum has no trace of this node. So a file in `state_dir` records the new
-//! directory id first, and a later supervisor finishes the work. Without that file, a controller that an operator has
-//! removed would be added again.
+//! Between the removal and the addition the quorum has no trace of this node. So a file in `state_dir` records the
+//! replacement first, and a later supervisor finishes the work, even with yet another disk. The file exists until the
+//! controller votes. Without that file, a controller that an operator has removed would be added again.
 //!
 //! Effects: requests to the controllers; reads, writes and removes files; the clock for time limits.
 
@@ -34,6 +34,11 @@ fn record(config: &Config) -> PathBuf {
     config.paths.state_dir.join(Role::Controller.as_str()).join("replaces-voter")
 }
 
+/// Removes the record of a replacement, because the controller votes. Blocks.
+pub(crate) fn forget(config: &Config) {
+    let _ = fs::remove_file(record(config));
+}
+
 /// Checks whether this node's controller can become a voter, and with `replace` makes it one. Blocks.
 pub(crate) fn vote(config: &Config, replace: bool, journal: &Journal) -> VoteOutcome {
     let Some(own) = directory::read(config) else {
@@ -53,17 +58,13 @@ async fn steps(config: &Config, own: DirectoryId, replace: bool, journal: &Journ
             Ok(described) => described,
             Err(reason) => return Ok(VoteOutcome::Waits(reason.to_owned())),
         };
-        let has_begun = fs::read_to_string(&record).is_ok_and(|text| DirectoryId::parse(&text) == Some(own));
-        let step = next_step(&quorum, id, own, has_begun);
+        let step = next_step(&quorum, id, own, record.exists());
         // A request that fails may have taken effect, so only the quorum tells.
         if let Some((_, result)) = sent.take_if(|(last, _)| *last == step) {
             return Err(result.err().unwrap_or_else(|| "the voters have not changed".to_owned()));
         }
         let result = match step {
-            Step::Done => {
-                let _ = fs::remove_file(&record);
-                return Ok(VoteOutcome::Votes);
-            }
+            Step::Done => return Ok(VoteOutcome::Votes),
             Step::Wait(reason) => return Ok(VoteOutcome::Waits(reason.to_owned())),
             Step::Remove(_) | Step::Add if !replace => return Ok(VoteOutcome::Possible),
             Step::Remove(old) => {

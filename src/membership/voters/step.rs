@@ -16,7 +16,7 @@ pub enum Step {
 }
 
 /// The next step for the controller `id`, whose metadata is in `directory`. `has_begun`: kafka-node has sent a request
-/// to remove the voter that this directory replaces.
+/// to remove the voter with this node id, and the controller has not voted since.
 pub fn next_step(quorum: &QuorumSeen, id: i32, directory: DirectoryId, has_begun: bool) -> Step {
     let is_own = |replica: &&ReplicaSeen| replica.id == id && replica.directory == Some(directory);
     if quorum.voters.iter().any(|voter| is_own(&voter)) {
