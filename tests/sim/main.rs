@@ -50,6 +50,7 @@
 //! # What is not simulated
 //! - Maintenance schedules have three or five nodes with ZooKeeper, and no hung JVMs. The other schedules have no
 //!   topics, no safety check before a stop, and no replies to the probes of other machines.
+//! - The quorum is static; `voters.rs` has a small world with a dynamic one.
 //! - If no supervisor saw a run ready, and the run then hangs forever, the supervisor never restarts it, because it may
 //!   recover. The world ends such hangs when the faults are over.
 //! - In KRaft mode, no supervisor sees a broker vanish together with its machine, no other broker removes a broker from
@@ -86,6 +87,7 @@ mod store;
 mod supervisors;
 mod topics;
 mod upgrade;
+mod voters;
 mod watchdog;
 mod world;
 

@@ -5,12 +5,14 @@
 
 mod cluster;
 mod combined;
+mod voters;
 
 use kafka_node::model::{HangKind, Intervention, NodeState, QuorumAnswer, ReadinessLevel, Role, RunId, ServiceState};
 use kafka_node::supervisor::{Action, NodeView, PROBE_LIMIT, ServiceView, policy};
 
 pub use self::cluster::*;
 pub use self::combined::*;
+pub use self::voters::*;
 use crate::clock::{SEC, Time, to_time};
 use crate::ensemble::Owner;
 use crate::health::{HANG_AFTER, JvmHealth, SLOW_AFTER};
