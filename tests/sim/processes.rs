@@ -616,6 +616,7 @@ impl World {
     /// From now on a stop of this process never finishes.
     pub fn stick(&mut self, node: usize, role: Role, stuck: Stuck) {
         self.nodes[node].stuck[slot(role)] = Some(stuck);
+        self.nodes[node].stopping = None;
         if let Some(jvm) = &mut self.nodes[node].jvms[slot(role)]
             && !matches!(jvm.phase, Phase::Stops | Phase::Exiting(_))
         {
