@@ -198,7 +198,7 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     let has_no = |jar| format!("has no {jar} in libs, lib, share/java/kafka or the directory itself");
     let kraft = config.uses_controllers();
     if (roles.kafka || kraft) && kafka.is_none() && chosen.is_none() {
-        let release = if kraft { "Kafka 3.9 or later" } else { "kafka_2.13-2.6.0.tgz" };
+        let release = if kraft { "Kafka 3.6 or later" } else { "kafka_2.13-2.6.0.tgz" };
         let unpack = format!(
             "unpack {release} into this directory, or set [kafka] home to the directory where Kafka is installed"
         );

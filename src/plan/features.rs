@@ -44,24 +44,39 @@ pub fn of_release(version: &str) -> impl Iterator<Item = (&'static str, i16)> {
     NAMES.into_iter().zip(levels.into_iter().flatten().copied()).filter(|(_, level)| *level > 0)
 }
 
+/// The `metadata.version` that `kafka-storage.sh format` gives a cluster before Kafka 4, by the minor version of the
+/// release: the last stable entry of its `MetadataVersion`. These releases need no [`FILE`] to start with it.
+const METADATA_OF_3: [(u32, i16); 7] = [(3, 7), (4, 8), (5, 11), (6, 14), (7, 19), (8, 20), (9, 21)];
+
+/// The name of the feature that every cluster has.
+const METADATA: &str = NAMES[0];
+
+/// The features of this release with their default levels. `kraft.version` is never among them: it changes the kind of
+/// the quorum, which the configuration chooses.
+fn defaults(version: &str) -> impl Iterator<Item = (&'static str, i16)> {
+    let line = Version::of(version).line();
+    let of_3 = METADATA_OF_3.iter().find(|(minor, _)| line == Some((3, *minor)));
+    of_release(version).chain(of_3.map(|(_, level)| (METADATA, *level)))
+}
+
 /// The features whose level in `cluster` is below this release's default, each with that default.
 pub fn lower_than(cluster: &BTreeMap<String, i16>, version: &str) -> Vec<(&'static str, i16)> {
     let level = |name: &str| cluster.get(name).copied().unwrap_or_default();
-    of_release(version).filter(|(name, of_release)| level(name) < *of_release).collect()
+    defaults(version).filter(|(name, of_release)| level(name) < *of_release).collect()
 }
-
-/// The `metadata.version` of a cluster that was formatted with 3.9.
-const METADATA_OF_3_9: i16 = 21;
 
 /// The features whose level in `cluster` is above this release's default, each as `name level`.
 pub fn newer_than(cluster: &BTreeMap<String, i16>, version: &str) -> Vec<String> {
-    let supported = |name: &str| match of_release(version).find(|(feature, _)| *feature == name) {
-        Some((_, level)) => level,
-        None if name == NAMES[0] => METADATA_OF_3_9,
-        None => 0,
-    };
+    let supported = |name: &str| defaults(version).find(|(feature, _)| *feature == name).map_or(0, |(_, level)| level);
     let newer = cluster.iter().filter(|(name, level)| NAMES.contains(&name.as_str()) && **level > supported(name));
     newer.map(|(name, level)| format!("{name} {level}")).collect()
+}
+
+/// The `metadata.version` of `cluster`, if this release is too new for it. Kafka 4 needs that of 3.3
+/// (`MetadataVersion.MINIMUM_VERSION`). A cluster keeps the level of its first release until an operator raises it.
+pub fn too_old_for(cluster: &BTreeMap<String, i16>, version: &str) -> Option<i16> {
+    let is_too_old = |level: &i16| Version::of(version).major() >= Some(4) && *level < METADATA_OF_3[0].1;
+    cluster.get(METADATA).copied().filter(is_too_old)
 }
 
 /// Checks whether a release can run in a cluster that uses ZooKeeper or controllers.
@@ -71,7 +86,7 @@ pub fn newer_than(cluster: &BTreeMap<String, i16>, version: &str) -> Vec<String>
 pub fn suits(uses_controllers: bool, version: &str) -> Result<(), String> {
     match (Version::of(version).major(), uses_controllers) {
         (Some(4..), false) => Err("does not support ZooKeeper: use 2.6 to 3.9".to_owned()),
-        (Some(..=2), true) => Err("needs ZooKeeper, but this cluster uses KRaft: use Kafka 3.9 or later".to_owned()),
+        (Some(..=2), true) => Err("needs ZooKeeper, but this cluster uses KRaft: use Kafka 3.6 or later".to_owned()),
         _ => Ok(()),
     }
 }
@@ -86,11 +101,17 @@ pub fn reads_offsets_of_kafka_4(version: &str) -> bool {
 }
 
 /// Checks whether a node that runs `present` can change to `version` with the data that it has. `ran_kafka_4`: a broker
-/// has run Kafka 4 in a migration that was undone.
+/// has run Kafka 4 in a migration that was undone. `features` are those of a cluster with controllers, empty if they
+/// are unknown; `None` with ZooKeeper.
 ///
 /// # Errors
 /// The reason, and what to do.
-pub fn may_change(uses_controllers: bool, ran_kafka_4: bool, present: &str, version: &str) -> Result<(), String> {
+pub fn may_change(
+    features: Option<&BTreeMap<String, i16>>,
+    ran_kafka_4: bool,
+    present: &str,
+    version: &str,
+) -> Result<(), String> {
     let line = Version::of(version).line();
     if ran_kafka_4 && !reads_offsets_of_kafka_4(version) {
         return Err(format!(
@@ -98,12 +119,15 @@ pub fn may_change(uses_controllers: bool, ran_kafka_4: bool, present: &str, vers
         ));
     }
     // Each release before 3.9 has a `metadata.version` of its own, and refuses the higher ones.
-    if uses_controllers && line < Some((3, 9)) && line < Version::of(present).line() {
-        return Err(format!(
-            "it cannot read the KRaft metadata that Kafka {present} has written; use Kafka 3.9 or later"
-        ));
-    }
-    Ok(())
+    let is_older = line < Some((3, 9)) && line < Version::of(present).line();
+    let Some(features) = features.filter(|_| is_older) else { return Ok(()) };
+    let remedy = match features.contains_key(METADATA) {
+        _ if line < Some((3, 6)) => "stay on the present release",
+        true if newer_than(features, version).is_empty() => return Ok(()),
+        true => "the feature levels were raised, and Kafka cannot lower them; stay on the present release",
+        false => "kafka-node upgrade --to returns to this release if the feature levels were not raised",
+    };
+    Err(format!("it cannot read the KRaft metadata that Kafka {present} has written; {remedy}"))
 }
 
 /// The header of a metadata record (`MetadataRecordSerde`): frame version 1, then record type 12 (FeatureLevelRecord)

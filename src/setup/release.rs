@@ -58,7 +58,8 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     if let Some(wanted) = &request.release {
         let present = chosen(machine).map(|chosen| chosen.kafka).or(version.clone()).unwrap_or_default();
         let ran_kafka_4 = machine.root.at(offsets_file(machine.config)).exists();
-        if let Err(detail) = may_change(machine.config.uses_controllers(), ran_kafka_4, &present, wanted) {
+        let unknown_features = machine.config.uses_controllers().then(BTreeMap::new);
+        if let Err(detail) = may_change(unknown_features.as_ref(), ran_kafka_4, &present, wanted) {
             return vec![step(format!("Kafka {wanted}"), State::Cannot, detail)];
         }
     }

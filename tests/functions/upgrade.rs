@@ -197,6 +197,39 @@ fn a_release_that_cannot_read_the_data_of_the_cluster_is_refused() {
 }
 
 #[test]
+fn the_metadata_version_decides_between_releases_with_kraft() {
+    let of = |kafka: &str| Release { kafka: kafka.to_owned(), ..Release::default() };
+    let planned = |runs: &str, level: i16, to: &str, is_back: bool| {
+        let answers = vec![CheckAnswer { node: "n1".to_owned(), runs: of(runs), ..CheckAnswer::default() }];
+        let known = Known {
+            last: is_back.then(|| Upgrade::plan(of("4.4.0"), vec![("n1".to_owned(), of(to))], true, 0)),
+            uses_controllers: true,
+            answers: [(Question { kafka: to.to_owned(), cluster: None }, answers)].into(),
+            features: Some([("metadata.version".to_owned(), level)].into()),
+            settings: Some(Default::default()),
+            ..Known::default()
+        };
+        match plan(&Request { to: (!is_back).then(|| to.to_owned()), ..Request::default() }, &known) {
+            Ok(planned) => Ok(planned.upgrade.stages),
+            Err(Unplanned::Refused(refusal)) => Err(refusal.to_string()),
+            Err(Unplanned::Needs(need)) => panic!("needs {need:?}"),
+        }
+    };
+    let (restart, raise) = (|to| Stage::Release(of(to)), |to: &str| Stage::Features(to.to_owned()));
+    for to in ["3.7.2", "3.8.1", "3.9.1", "4.4.0"] {
+        assert_eq!(planned("3.6.2", 14, to, false), Ok(vec![restart(to), raise(to)]));
+        assert_eq!(planned(to, 14, "3.6.2", true), Ok(vec![restart("3.6.2")]), "from {to}");
+        assert!(planned(to, 19, "3.6.2", true).is_err_and(|it| it.contains("levels were raised")), "from {to}");
+    }
+    assert_eq!(planned("3.9.0", 21, "3.9.1", false), Ok(vec![restart("3.9.1")]));
+    assert!(planned("3.9.1", 11, "3.5.2", false).is_err_and(|it| it.contains("cannot read the KRaft metadata")));
+    // This cluster began with Kafka 3.2.
+    assert!(planned("3.6.2", 1, "4.4.0", false).is_err_and(|it| it.contains("first: kafka-node upgrade --to 3.6.2")));
+    assert_eq!(planned("3.6.2", 1, "3.6.2", false), Ok(vec![raise("3.6.2")]));
+    assert_eq!(planned("3.6.2", 1, "3.6.2", true), Ok(vec![]), "the way back raises nothing");
+}
+
+#[test]
 fn a_pause_just_before_the_first_controller_stops_does_not_leave_the_cluster_without_one() {
     let copying = walk(migration()).1[3].nodes[0].runs.clone();
     let nodes = ["n1", "n2", "n3"].map(|node| (node.to_owned(), copying.clone())).into();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::documents::roll::RollDoc;
 use crate::model::{MigrationPhase, Release, Version};
-use crate::plan::features::{UNREADABLE_OFFSETS, lower_than, may_change, newer_than, suits};
+use crate::plan::features::{UNREADABLE_OFFSETS, lower_than, may_change, newer_than, suits, too_old_for};
 use crate::upgrade::settings::judge;
 use crate::upgrade::settings::stored::Stored;
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
@@ -173,13 +173,14 @@ fn change_of_release(
     to: &str,
     answers: &[CheckAnswer],
 ) -> Result<Planned, Unplanned> {
-    for answer in answers {
-        let allowed = may_change(known.uses_controllers, answer.ran_kafka_4, &answer.runs.kafka, to);
-        allowed.map_err(|reason| Refusal::Unsuitable { to: to.to_owned(), reason })?;
-    }
     let none = BTreeMap::new();
     let features =
         if known.uses_controllers { known.features.as_ref().ok_or(Unplanned::Needs(Need::Features))? } else { &none };
+    for answer in answers {
+        let allowed =
+            may_change(known.uses_controllers.then_some(features), answer.ran_kafka_4, &answer.runs.kafka, to);
+        allowed.map_err(|reason| Refusal::Unsuitable { to: to.to_owned(), reason })?;
+    }
     let runs: Vec<Release> = answers.iter().map(|answer| answer.runs.clone()).collect();
     let is_downgrade = runs.iter().any(|runs| Version::of(&runs.kafka) > Version::of(to));
     let (mut obstacles, newer) = (obstacles(answers), newer_than(features, to));
@@ -189,8 +190,16 @@ fn change_of_release(
             newer.join(", ")
         ));
     }
+    if let Some((level, runs)) = too_old_for(features, to).zip(runs.first()) {
+        obstacles.push(format!(
+            "the cluster has metadata.version {level}, which is too old for Kafka {to}; raise it first: kafka-node upgrade --to {}",
+            runs.kafka
+        ));
+    }
     refuse(to, obstacles)?;
-    let raises_features = known.uses_controllers && !is_downgrade && !lower_than(features, to).is_empty();
+    // The way back raises nothing, even if no node has left the old release yet.
+    let is_forward = request.to.is_some() && !is_downgrade;
+    let raises_features = known.uses_controllers && is_forward && !lower_than(features, to).is_empty();
     let advances = raises_features || !is_downgrade && runs.iter().any(|runs| runs.kafka != to);
     let notes = if advances && Version::of(to).major() >= Some(4) { known.judge_settings(to)? } else { Vec::new() };
     let target = target(to, &runs);

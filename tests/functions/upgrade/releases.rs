@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use kafka_node::model::{Release, Version};
-use kafka_node::plan::features::{newer_than, of_release};
+use kafka_node::plan::features::{lower_than, newer_than, of_release};
 use kafka_node::plan::inter_broker::{BrokerProtocol, ClusterProtocol, InterBroker};
 
 /// The version of each release, and its figures by name.
@@ -58,13 +58,15 @@ fn a_broker_of_every_release_is_recognised_and_gets_no_protocol_that_it_lacks() 
 
 #[test]
 fn every_release_gets_its_own_feature_levels() {
-    for (version, figures) in releases().into_iter().filter(|(version, _)| Version::of(version).line() >= Some((3, 9)))
+    for (version, figures) in releases().into_iter().filter(|(version, _)| Version::of(version).line() >= Some((3, 3)))
     {
         let features = figures
             .into_iter()
             .filter(|(name, level)| name.ends_with(".version") && *name != "kraft.version" && *level > 0);
         let features: BTreeMap<String, i16> = features.map(|(name, level)| (name.to_owned(), level)).collect();
         assert_eq!(newer_than(&features, version), [""; 0], "{version}");
+        let raised = lower_than(&BTreeMap::new(), version).into_iter().map(|(name, level)| (name.to_owned(), level));
+        assert_eq!(raised.collect::<BTreeMap<_, _>>(), features, "{version} raises these, and never kraft.version");
         if Version::of(version).major() >= Some(4) {
             assert_eq!(
                 of_release(version).map(|(name, level)| (name.to_owned(), level)).collect::<BTreeMap<_, _>>(),

@@ -15,7 +15,7 @@ item() {
     item org.slf4j slf4j-api 1.7.36
     for version in $versions; do
         item org.apache.kafka kafka-clients "$version"
-        case $version in 3.9.* | 4.*) item org.apache.kafka kafka-server-common "$version" ;; esac
+        case $version in 3.[3-9].* | 4.*) item org.apache.kafka kafka-server-common "$version" ;; esac
     done
     echo "</artifactItems></configuration></plugin></plugins></build></project>"
 } >pom.xml
@@ -39,7 +39,9 @@ class Figures {
             }
             if (new File(jars[2] + ".jar").exists()) {
                 Class<?> metadata = release.loadClass("org.apache.kafka.server.common.MetadataVersion");
-                Object latest = metadata.getField("LATEST_PRODUCTION").get(null);
+                Object latest = version.compareTo("3.7") < 0
+                    ? metadata.getMethod("latest").invoke(null)
+                    : metadata.getField("LATEST_PRODUCTION").get(null);
                 line.append("\tmetadata.version=" + call(latest, "featureLevel"));
                 if (version.startsWith("4.")) {
                     Class<?> features = release.loadClass("org.apache.kafka.server.common.Feature");
