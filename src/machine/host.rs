@@ -19,7 +19,7 @@ use thiserror::Error;
 use crate::config::Config;
 use crate::machine::last_broker::{chosen_release, last_run};
 use crate::model::{Release, Version};
-use crate::plan::features::suits;
+use crate::plan::features::suits_config;
 use crate::plan::inter_broker::ClusterProtocol;
 use crate::plan::{HostFacts, Java, KafkaInstall};
 
@@ -213,8 +213,7 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
         )));
     }
     if let Some(version) = &kafka {
-        suits(config.uses_controllers(), version)
-            .map_err(|reason| refuse(format!("contains Kafka {version}, which {reason}")))?;
+        suits_config(config, version).map_err(|reason| refuse(format!("contains Kafka {version}, which {reason}")))?;
     }
     let zookeeper_home = config.zookeeper.home.as_deref();
     let key = if zookeeper_home.is_some() { "[zookeeper] home" } else { "[kafka] home" };

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::config::{Config, QuorumKind};
 use crate::model::Version;
 
 use super::properties::parse;
@@ -91,6 +92,19 @@ pub fn suits(uses_controllers: bool, version: &str) -> Result<(), String> {
     }
 }
 
+/// As [`suits`], for the cluster that this configuration describes.
+///
+/// # Errors
+/// The reason, as a verb phrase about the release.
+pub fn suits_config(config: &Config, version: &str) -> Result<(), String> {
+    suits(config.uses_controllers(), version)?;
+    let is_too_old = Version::of(version).line().is_some_and(|line| line < (3, 9));
+    match config.controller.quorum == QuorumKind::Dynamic && is_too_old {
+        true => Err("does not support [controller] quorum = \"dynamic\": use Kafka 3.9 or later".to_owned()),
+        false => Ok(()),
+    }
+}
+
 /// Why the way back may end before the release that an upgrade began with.
 pub const UNREADABLE_OFFSETS: &str = "Kafka before 3.5 cannot read the consumer offsets that Kafka 4 writes";
 
@@ -157,5 +171,16 @@ mod tests {
         assert_eq!(of("4.9.0"), newest, "a later release has at least these");
         assert_eq!(of("4.0.2"), "metadata.version=25 transaction.version=2 group.version=1");
         assert_eq!(of("3.9.1"), "");
+    }
+
+    #[test]
+    fn a_dynamic_quorum_needs_kafka_3_9() {
+        let suited = |quorum: &str| {
+            let text = format!("cluster.id = 'a'\ncontroller.quorum = '{quorum}'\n[[node]]\nname = 'a'\nid = 1\n");
+            let config = crate::config::read(&[("a.toml".to_owned(), text)], Some("a"), &[]).expect("valid");
+            ["2.8.2", "3.6.0", "3.8.1", "3.9.0", "4.4.0"].map(|version| suits_config(&config, version).is_ok())
+        };
+        assert_eq!(suited("static"), [false, true, true, true, true]);
+        assert_eq!(suited("dynamic"), [false, false, false, true, true]);
     }
 }

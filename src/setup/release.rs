@@ -21,7 +21,7 @@ use crate::machine::kafka_jar;
 use crate::machine::last_broker::{chosen_file, offsets_file, read_release};
 use crate::machine::programs::Programs;
 use crate::model::{MigrationPhase, Release, Version};
-use crate::plan::features::{may_change, suits};
+use crate::plan::features::{may_change, suits_config};
 
 use super::Machine;
 use super::step::{Action, Outcome, SetupStep, State};
@@ -47,7 +47,7 @@ fn step(what: String, state: State, detail: String) -> SetupStep {
 pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     let (home, request) = (&machine.config.kafka.home, machine.request);
     if let Some(wanted) = &request.release
-        && let Err(detail) = suits(machine.config.uses_controllers(), wanted)
+        && let Err(detail) = suits_config(machine.config, wanted)
     {
         return vec![step(format!("Kafka {wanted}"), State::Cannot, format!("it {detail}"))];
     }
