@@ -238,6 +238,9 @@ fn rehearse(plan: &Plan, class_list: Option<&Path>, plugin: Option<&str>) -> Res
     if properties::parse(text.as_bytes()).iter().any(|(key, _)| key == "zookeeper.connect") {
         // No process listens on port 1.
         changes.extend(["zookeeper.connect=127.0.0.1:1", "zookeeper.connection.timeout.ms=1"].map(str::to_owned));
+    } else {
+        // With its metadata log the new release would start, and a combined one would vote.
+        changes.push(format!("metadata.log.dir={NOWHERE}"));
     }
     let path = file.display().to_string();
     let mut args = vec!["kafka.Kafka", path.as_str()];
