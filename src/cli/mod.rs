@@ -402,9 +402,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         }),
         Command::Logs(args) => logs::logs(&line.source, args),
         Command::Verify(args) => with_running(&line.source, |config| verify::verify(&config, &args)),
-        Command::Setup(args) => {
-            with_config(&line.source, |config| setup::setup(&config, args.with_migration(&line.source.resolve())))
-        }
+        Command::Setup(args) => setup::setup_from_files(&line.source, args),
         Command::Import(args) => import::import(args),
         Command::Takeover(args) => with_config(&line.source, |config| takeover::takeover(&config, args)),
         Command::CanReboot { json, powering_off } => {

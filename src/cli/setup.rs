@@ -10,10 +10,10 @@ use crate::machine::host::{HostRoot, as_root, releases};
 use crate::machine::last_broker::chosen_release;
 use crate::machine::programs::SystemPrograms;
 use crate::model::{MigrationPhase, Version};
-use crate::setup::{Machine, Outcome, Request, SetupStep, State, checksum, lock, own_program};
+use crate::setup::{IdOffer, Machine, Outcome, Request, SetupStep, State, checksum, lock, offer_id, own_program};
 
 use super::common::{confirm, fail};
-use super::{Exit, print};
+use super::{Exit, SourceArgs, print, with_config};
 
 /// Timeout of one program. Unpacking a release takes 5 s, but minutes on a slow disk.
 const PROGRAM_LIMIT: Duration = Duration::from_secs(600);
@@ -48,6 +48,8 @@ pub(super) struct SetupArgs {
     /// See `Request::migrated`.
     #[arg(skip)]
     migrated: Option<(Source, String)>,
+    #[arg(skip)]
+    id_offer: Option<IdOffer>,
 }
 
 /// The output of `--json`.
@@ -63,7 +65,7 @@ struct Report {
 impl SetupArgs {
     /// Adds the id of the cluster, if the cluster has migrated from ZooKeeper and the configuration in `source` does
     /// not say so yet.
-    pub(super) fn with_migration(self, source: &Source) -> SetupArgs {
+    fn with_migration(self, source: &Source) -> SetupArgs {
         let migration = config::load(source).ok().filter(|config| config.uses_zookeeper());
         let migration = migration.and_then(|config| chosen_release(&config)?.migration);
         let migrated = migration.filter(|migration| migration.phase == MigrationPhase::Done);
@@ -73,6 +75,18 @@ impl SetupArgs {
     /// A setup that also unpacks this release.
     pub(super) fn unpack(archive: &Path, yes: bool) -> SetupArgs {
         SetupArgs { kafka: Some(archive.to_owned()), yes, ..SetupArgs::default() }
+    }
+}
+
+/// Runs [`setup`] for the configuration files, which may lack `[cluster] id`.
+pub(super) fn setup_from_files(files: &SourceArgs, args: SetupArgs) -> Exit {
+    let mut source = files.resolve();
+    source.path = std::path::absolute(&source.path).unwrap_or(source.path);
+    let first_release = args.release.as_deref().or_else(|| named_version(args.kafka.as_deref()?));
+    match offer_id(&source, &HostRoot::machine(), first_release, args.yes) {
+        Ok(Some((config, offer))) => setup(&config, SetupArgs { id_offer: Some(offer), ..args }),
+        Ok(None) => with_config(files, |config| setup(&config, args.with_migration(&source))),
+        Err(error) => fail(Exit::BadConfig, &error.to_string()),
     }
 }
 
@@ -95,8 +109,8 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
         }
         Err(Some(message)) => return fail(Exit::No, &message),
     };
-    let SetupArgs { sha512, release, chown, zone, migrated, .. } = args;
-    let request = Request { archive, sha512, release, chown, zone, migrated, program: own_program() };
+    let SetupArgs { sha512, release, chown, zone, migrated, id_offer, .. } = args;
+    let request = Request { archive, sha512, release, chown, zone, migrated, id_offer, program: own_program() };
     let prepared;
     let config = match will_migrate(config, request.archive.as_deref()) {
         true => {
@@ -151,10 +165,14 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
 
 /// Whether this node uses ZooKeeper, but has a release that does not support it, or is about to get one.
 fn will_migrate(config: &Config, archive: Option<&Path>) -> bool {
-    let name = archive.and_then(Path::file_name).map(|name| name.to_string_lossy().into_owned());
-    let unpacks = name.and_then(|name| Version::of(name.strip_prefix("kafka_")?.split_once('-')?.1).major());
+    let unpacks = archive.and_then(named_version).and_then(|version| Version::of(version).major());
     config.uses_zookeeper()
         && releases(config).iter().filter_map(|version| Version::of(version).major()).chain(unpacks).any(|it| it >= 4)
+}
+
+/// The end of a name such as `kafka_2.13-4.4.0.tgz`, which begins with the version.
+fn named_version(archive: &Path) -> Option<&str> {
+    Some(archive.file_name()?.to_str()?.strip_prefix("kafka_")?.split_once('-')?.1)
 }
 
 /// Only characters that are safe in a path, because the version becomes part of one.

@@ -40,6 +40,18 @@ pub fn load_as(source: &Source, text: &str) -> Result<Config, ConfigError> {
     read(&files, source.node.as_deref(), &source.host_names).map(with_secrets)
 }
 
+/// As [`load`], as if a last drop-in set `[cluster] id`.
+pub fn load_with_id(source: &Source, id: &str) -> Result<Config, ConfigError> {
+    let mut files = files(source)?;
+    files.push(("kafka-node setup".to_owned(), format!("cluster.id = {id:?}").into_bytes()));
+    read(&files, source.node.as_deref(), &source.host_names).map(with_secrets)
+}
+
+/// Whether the files describe a KRaft cluster, but have no `[cluster] id`.
+pub fn lacks_cluster_id(source: &Source) -> bool {
+    files(source).is_ok_and(|files| super::cluster_id::lacks_id(&files) == Some(true))
+}
+
 fn with_secrets(mut config: Config) -> Config {
     secret_files::fill(&mut config, secret);
     config

@@ -5,8 +5,8 @@
 
 use crate::model::{MigrationPhase, Role};
 
+use super::cluster_id::{header, with_cluster_id};
 use super::endpoints::Ensemble;
-use super::file::File;
 use super::kind::ClusterKind;
 use super::valid::{Config, Tables};
 
@@ -38,40 +38,22 @@ pub(super) fn without_zookeeper(tables: &mut Tables, cluster: &str) {
 /// place of ZooKeeper servers. Comments and everything else stay. `None` if the text is written in a way that only a
 /// person can change.
 pub fn rewritten(name: &str, text: &str, cluster: &str) -> Option<String> {
-    let (mut table, mut lines, mut has_id) = (String::new(), Vec::new(), false);
-    let id = format!("id = \"{cluster}\"");
-    for line in text.lines() {
-        let code = line.trim();
-        if code.starts_with('[') && code.ends_with(']') {
-            table = code.trim_matches(['[', ']']).trim().to_owned();
-        }
-        let is =
-            |wanted: &str, key: &str| table == wanted && code.split('=').next().is_some_and(|left| left.trim() == key);
-        let key = code.split('=').next().unwrap_or_default().trim().trim_matches(['"', '\'']);
-        if table == "cluster" && code.starts_with('[') {
-            lines.extend([line.to_owned(), id.clone()]);
-            has_id = true;
-        } else if is("cluster", "id") {
-            // Drop the old id: the new one was added below the table header.
-        } else if is("node", "roles") {
-            lines.push(line.replace("\"zookeeper\"", "\"controller\""));
-        } else if is("zookeeper", "connect") || table.ends_with(".properties") && ZOOKEEPER_TUNING.contains(&key) {
-            lines.push(format!("#{line}"));
-        } else {
-            lines.push(line.to_owned());
-        }
+    let (mut table, mut new) = ("", String::new());
+    for line in text.split_inclusive('\n') {
+        table = header(line).unwrap_or(table);
+        let key = line.split('=').next().unwrap_or_default().trim().trim_matches(['"', '\'']);
+        new += &match (table, key) {
+            ("node", "roles") => line.replace("\"zookeeper\"", "\"controller\""),
+            ("zookeeper", "connect") => format!("#{line}"),
+            _ if table.ends_with(".properties") && ZOOKEEPER_TUNING.contains(&key) => format!("#{line}"),
+            _ => line.to_owned(),
+        };
     }
-    if !has_id {
-        lines.extend([String::new(), "[cluster]".to_owned(), id]);
-    }
-    let new = lines.join("\n") + "\n";
-    // Editing line by line misses unusual TOML, so parse the result and check it.
-    let file = File::parse(name, &new).ok()?.written::<toml::Table>().ok()?;
-    let cluster_id = file.get("cluster").and_then(|table| table.get("id")).and_then(|id| id.as_str());
+    let new = with_cluster_id(name, &new, cluster)?;
+    let file = super::written::<toml::Table>(name, new.as_bytes()).ok()?;
     let nodes = file.get("node").and_then(|nodes| nodes.as_array()).into_iter().flatten();
-    let roles = nodes.filter_map(|node| node.get("roles")?.as_array()).flatten();
-    let is_complete = cluster_id == Some(cluster) && !roles.clone().any(|role| role.as_str() == Some("zookeeper"));
-    is_complete.then_some(new)
+    let mut roles = nodes.filter_map(|node| node.get("roles")?.as_array()).flatten();
+    roles.all(|role| role.as_str() != Some("zookeeper")).then_some(new)
 }
 
 impl Config {

@@ -7,6 +7,7 @@
 //!
 //! Absent on purpose: anything measured on the machine (`plan`, `machine`), and the exit code (`cli`).
 
+mod cluster_id;
 mod combined;
 mod controller_listeners;
 mod controller_properties;
@@ -34,6 +35,7 @@ mod secret_files;
 mod valid;
 mod zookeeper_ports;
 
+pub(crate) use cluster_id::with_cluster_id;
 pub(crate) use combined::METADATA_DIR;
 pub(crate) use controller_listeners::CONTROLLER_MECHANISM;
 pub use controller_listeners::ControllerListener;
@@ -44,8 +46,8 @@ pub(crate) use endpoints::{DEFAULT_PROTOCOLS, MECHANISMS};
 pub use endpoints::{Endpoint, Ensemble, Listener, Server};
 pub use file::ConfigError;
 pub use kind::ClusterKind;
-pub(crate) use loader::load_as;
 pub use loader::{Source, load};
+pub(crate) use loader::{lacks_cluster_id, load_as, load_with_id};
 pub(crate) use loopback::{LOGIN_KEY, PLANNED_LOGIN, PLANNED_USER};
 pub use migration::rewritten;
 pub(crate) use node_keys::node_keys;

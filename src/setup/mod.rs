@@ -8,6 +8,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+mod cluster_id;
 mod firewall;
 mod hosts;
 mod package;
@@ -29,6 +30,7 @@ use crate::machine::node_lock::TAKEOVER_RECORD;
 use crate::machine::programs::Programs;
 use crate::plan::separate_metadata_dir;
 
+pub use cluster_id::{IdOffer, offer_id};
 pub(crate) use package::own_program;
 pub(crate) use release::checksum;
 pub use step::{Outcome, SetupStep, State};
@@ -57,6 +59,8 @@ pub struct Request {
     /// The main configuration file and the id of the cluster, if the cluster has migrated from ZooKeeper and the file
     /// does not say so yet.
     pub migrated: Option<(Source, String)>,
+    /// The result of [`offer_id`], if the configuration needs `[cluster] id`.
+    pub id_offer: Option<IdOffer>,
     /// The path of the running kafka-node.
     pub program: PathBuf,
 }
@@ -88,6 +92,7 @@ impl<'a> Machine<'a> {
         }));
         steps.extend(release::steps(self));
         steps.extend(self.request.migrated.as_ref().map(|(source, cluster)| self.configuration(source, cluster)));
+        steps.extend(self.request.id_offer.as_ref().map(IdOffer::step));
         steps.extend(self.own_name());
         steps.push(self.firewall());
         steps
@@ -117,7 +122,9 @@ impl<'a> Machine<'a> {
         ];
         let log = [(&paths.log_dir, PRIVATE_MODE, "[paths] log_dir: log files, because [log] files is set")];
         let data = zookeeper.into_iter().filter(|_| roles.zookeeper);
-        let data = data.chain(controller.into_iter().filter(|_| roles.controller)).chain(kafka.filter(|_| roles.kafka));
+        // A combined node keeps the metadata where its broker does.
+        let has_own_jvm = roles.controller && !config.this_node().is_combined();
+        let data = data.chain(controller.into_iter().filter(|_| has_own_jvm)).chain(kafka.filter(|_| roles.kafka));
         let all = data.chain(own_directories).chain(log.into_iter().filter(|_| config.log.files));
         let why = "[kafka.properties] metadata.log.dir: the broker's copy of the cluster's metadata";
         let metadata = separate_metadata_dir(config).filter(|_| roles.kafka).map(|path| (path, PRIVATE_MODE, why));

@@ -53,8 +53,7 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     }
     let place = machine.root.at(home);
     let link = fs::read_link(&place).ok();
-    let jars = fs::read_dir(place.join("libs")).into_iter().flatten().flatten();
-    let version = jars.into_iter().find_map(|jar| kafka_jar(jar.file_name().to_str()?).map(str::to_owned));
+    let version = release_in(&place);
     if let Some(wanted) = &request.release {
         let present = chosen(machine).map(|chosen| chosen.kafka).or(version.clone()).unwrap_or_default();
         let ran_kafka_4 = machine.root.at(offsets_file(machine.config)).exists();
@@ -139,6 +138,12 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     let ignored = request.release.as_deref().filter(|_| is_directory && !is_in_home);
     let ignored = ignored.map(|wanted| switch_to(machine, wanted, link.as_deref()));
     [unpack].into_iter().chain(linked).chain(ignored).collect()
+}
+
+/// The version of the Kafka that is unpacked in `home`.
+pub(super) fn release_in(home: &Path) -> Option<String> {
+    let mut jars = fs::read_dir(home.join("libs")).into_iter().flatten().flatten();
+    jars.find_map(|jar| kafka_jar(jar.file_name().to_str()?).map(str::to_owned))
 }
 
 /// Unpacks into a temporary directory next to the target. The owners and modes in the archive are ignored. Without
