@@ -24,6 +24,8 @@ const LONG: &str = "cluster::long::";
 
 /// A release between the oldest and the newest one with ZooKeeper, from which one upgrade starts.
 const KAFKA_3_7: &str = "3.7.2";
+/// The oldest line of releases that is supported with KRaft.
+const KAFKA_3_6: &str = "3.6.2";
 
 /// The options of `cargo xtask test`.
 #[derive(Debug, Args)]
@@ -156,13 +158,14 @@ fn on_kafka(task: &Task, filter: &[&str]) -> Result<Command> {
 }
 
 /// Downloads what the tests on real JVMs need, and returns the environment variables that tell them the paths.
-fn fetch_all(task: &Task) -> Result<[(&'static str, PathBuf); 7]> {
+fn fetch_all(task: &Task) -> Result<[(&'static str, PathBuf); 8]> {
     let kafka_home = fetch::fetch(task)?.kafka_home;
     let programs = [RPMBUILD, DPKG_DEB, LINTIAN, ANSIBLE, ANSIBLE_LINT, GROFF, JOURNALCTL];
     fetch::programs(task, &programs, "the tests need them")?;
     Ok([
         ("KAFKA_NODE_TEST_KAFKA_HOME", kafka_home),
         ("KAFKA_NODE_TEST_KAFKA_3_HOME", fetch::release(task, KAFKA_3)?.kafka_home),
+        ("KAFKA_NODE_TEST_KAFKA_3_6_HOME", fetch::release(task, KAFKA_3_6)?.kafka_home),
         ("KAFKA_NODE_TEST_KAFKA_3_7_HOME", fetch::release(task, KAFKA_3_7)?.kafka_home),
         ("KAFKA_NODE_TEST_KAFKA_4_HOME", fetch::release(task, KAFKA_4)?.kafka_home),
         ("KAFKA_NODE_TEST_JAVA_11", fetch::java(task, 11)?),

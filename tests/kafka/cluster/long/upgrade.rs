@@ -1,10 +1,13 @@
 //! Kafka 2.6.0 is upgraded to 3.9.1, one node after the other. Old and new brokers replicate from each other, because
-//! the new ones keep using the protocol of the cluster until all nodes run the new release.
+//! the new ones keep using the protocol of the cluster until all nodes run the new release. A node with
+//! KRaft goes from the oldest supported release to the newest.
 
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::time::{Duration, Instant};
 
+use kafka_node::client::kafka::broker::BrokerClient;
+use kafka_node::client::kafka::requests::NewTopic;
 use nix::sys::signal::Signal;
 
 use crate::cluster::bed::{Bed, pause, pid_of, signal};
@@ -130,6 +133,68 @@ fn an_upgrade_leads_from_a_release_in_between_and_back_to_it() {
         assert!(ended && broker(&bed, 1).contains(runs), "{said}\n{}", bed.story(1));
     }
     assert!(say(&bed, 1, &["verify"]).0, "{}", bed.story(1));
+    stop_all_cleanly(&mut bed, &[1]);
+    assert_nothing_left(&bed);
+}
+
+/// The node is combined, and has two log directories, which Kafka 3.6 does not register with its controller.
+#[test]
+fn a_node_with_kraft_goes_from_3_6_to_4_with_its_records() {
+    const LIMIT: Duration = Duration::from_secs(20);
+    let mut bed = Bed::new("127.0.93", 1, JAVA_17, "[reboot]\nsettle = \"0s\"\n[controller]\ncombined = true\n");
+    let beside = |name: &str| bed.config().with_file_name(name);
+    let [old, between, new] = [("3.6.2", "3_6"), ("3.9.1", "3"), ("4.4.0", "4")].map(|(version, variable)| {
+        let home = provided(&format!("KAFKA_NODE_TEST_KAFKA_{variable}_HOME"));
+        symlink(&home, beside(&format!("kafka-{version}"))).expect("a release");
+        home
+    });
+    symlink(&old, beside("kafka")).expect("a link");
+    fs::create_dir(beside("conf.d")).expect("a directory for drop-ins");
+    // With this property, the check of the new release must not find the data of the running one.
+    let text = format!(
+        "cluster.id = \"MkU3OEVBNTcwNTJENDM2Qg\"\n[kafka]\nhome = {:?}\nheap = \"384m\"\nproperties.\"metadata.log.dir\" = {:?}\n",
+        beside("kafka"),
+        bed.node_dir(1).join("kafka-b")
+    );
+    fs::write(beside("conf.d/kraft.toml"), text).expect("a drop-in");
+    bed.start(1);
+    assert!(broker(&bed, 1).contains(&old));
+
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let client = || BrokerClient::new("127.0.93.1:9092".into());
+    let topic = NewTopic { name: "kept", partitions: 1, replicas: 1, configs: &[] };
+    runtime.block_on(client().create_topic(&topic, LIMIT)).expect("a topic");
+    let mut written = Vec::new();
+    // Adds a record, reads all of them, and returns the cluster's metadata.version.
+    let mut write_and_read = |value: &str| {
+        let record = (Vec::new(), value.as_bytes().to_vec());
+        let begin = Instant::now();
+        while let Err(error) = runtime.block_on(client().end_offset("kept", 0, LIMIT)) {
+            assert!(begin.elapsed() < START, "{error}");
+            pause();
+        }
+        runtime.block_on(client().produce("kept", 0, std::slice::from_ref(&record), LIMIT)).expect("written");
+        written.push(record);
+        let read = runtime.block_on(client().fetch("kept", 0, 0, Duration::ZERO, LIMIT)).expect("read");
+        assert_eq!(read.records.into_iter().map(|(_, record)| record).collect::<Vec<_>>(), written);
+        runtime.block_on(client().features(LIMIT)).expect("the features")["metadata.version"]
+    };
+    assert_eq!(write_and_read("3.6"), 14);
+
+    let upgrade = |options: &[&str], home: &str| {
+        let starts = || bed.log_text(1).matches("Kafka Server started").count();
+        let before = starts();
+        let (ended, said) = say(&bed, 1, &[&["upgrade", "--yes"], options].concat());
+        assert!(ended && broker(&bed, 1).contains(home), "{said}\n{}", bed.story(1));
+        assert!(!said.contains("could not check"), "{said}");
+        assert_eq!((starts() - before, bed.processes().len()), (1, 1), "one JVM, one restart\n{}", bed.story(1));
+    };
+    upgrade(&["--to", "3.9.1", "--soak", "0"], &between);
+    assert_eq!(write_and_read("3.9"), 21);
+    let (started, said) = say(&bed, 1, &["upgrade", "--yes", "--back"]);
+    assert!(!started && said.contains("the feature levels were raised"), "{said}");
+    upgrade(&["--to", "4.4.0", "--soak", "0"], &new);
+    assert_eq!(write_and_read("4.4"), 33);
     stop_all_cleanly(&mut bed, &[1]);
     assert_nothing_left(&bed);
 }
