@@ -207,3 +207,16 @@ display! {
     SessionId, "0x{:x}", 0;
     RunId, "{:x}", 0;
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_id_is_written_as_kafka_does() {
+        assert_eq!(DirectoryId::parse("MkU3OEVBNTcwNTJENDM2Qg"), Some(DirectoryId(*b"2E78EA57052D436B")));
+        assert_eq!(DirectoryId([0xff; 16]).to_string(), "_____________________w");
+        assert_eq!((DirectoryId::parse(""), DirectoryId::parse("MkU3")), (None, None));
+        assert!((0..=255).all(|byte| !DirectoryId::from_random([byte; 16]).to_string().starts_with('-')));
+    }
+}

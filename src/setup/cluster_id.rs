@@ -9,11 +9,11 @@ use std::fs;
 use std::io::ErrorKind::{NotADirectory, NotFound};
 use std::path::{Path, PathBuf};
 
-use crate::cluster::documents::identity::nonce;
 use crate::config::{Config, ConfigError, Source, lacks_cluster_id, load, load_as, load_with_id, with_cluster_id};
+use crate::jvm::files::random;
 use crate::machine::host::HostRoot;
 use crate::machine::last_broker::chosen_file;
-use crate::model::{Role, Version};
+use crate::model::{DirectoryId, Role, Version};
 use crate::plan::{properties, separate_metadata_dir};
 
 use super::release::release_in;
@@ -57,7 +57,9 @@ pub fn offer_id(
     if as_written.is_none() && !lacks_cluster_id(&source) {
         return Ok(None);
     }
-    let random = random_id().map_err(|error| ConfigError::new(&format!("cannot create a cluster id: {error}")))?;
+    let bits = random().map_err(|error| ConfigError::new(&format!("cannot create a cluster id: {error}")))?;
+    // Kafka makes the ids of clusters and of directories in the same way.
+    let random = DirectoryId::from_random(bits).to_string();
     let config = match load_with_id(&source, &random) {
         // It names ZooKeeper servers.
         Err(_) if as_written.is_some() => return Ok(None),
@@ -135,33 +137,4 @@ fn id_in_data(config: &Config, root: &HostRoot) -> Result<Option<(String, PathBu
         }
     }
     Ok(found)
-}
-
-/// An id like those of Kafka's `Uuid.randomUuid`: a random UUID in Base64 for URLs. It does not begin with a dash,
-/// which a command line would read as an option.
-fn random_id() -> Result<String, String> {
-    loop {
-        let bits = u128::from_str_radix(&nonce()?.replace('-', ""), 16).map_err(|error| error.to_string())?;
-        let id = base64(bits);
-        if !id.starts_with('-') {
-            return Ok(id);
-        }
-    }
-}
-
-fn base64(bits: u128) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    (0..22).map(|digit| char::from(DIGITS[(bits << (6 * digit) >> 122) as usize])).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_id_is_encoded_as_kafka_does() {
-        assert_eq!(base64(1), "AAAAAAAAAAAAAAAAAAAAAQ", "the id of Kafka's metadata topic");
-        assert_eq!(base64(u128::from_be_bytes(*b"2E78EA57052D436B")), "MkU3OEVBNTcwNTJENDM2Qg");
-        assert_eq!(base64(u128::MAX), "_____________________w");
-    }
 }
