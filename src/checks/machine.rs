@@ -228,12 +228,18 @@ fn limits(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, found: &mut
 pub(super) fn versions(plan: &Plan, found: &mut Findings) {
     let install = &plan.facts.kafka;
     let Some(kafka) = &install.kafka else { return };
+    let has_several_directories = plan.config.this_node().roles.kafka && plan.config.kafka.log_dirs.len() > 1;
     // The ZooKeeper version that each Kafka release contains.
     let (major, minor) = match Version::of(kafka).line() {
-        Some((3, 9) | (4, _)) if plan.config.uses_controllers() => return,
-        Some(_) if plan.config.uses_controllers() => {
+        // Brokers tell the controllers about their directories only since 3.7 (KIP-858).
+        Some((3, 6)) if plan.config.uses_controllers() && has_several_directories => {
             let text =
-                format!("kafka-node was not tested with Kafka {kafka} in KRaft mode, only with Kafka 3.9 and 4.x");
+                format!("with KRaft, Kafka {kafka} does not move the leaders away if one of several log_dirs fails");
+            return found.add(Warn, "kafka-several-directories", text, "upgrade Kafka: kafka-node upgrade --to 3.9.1");
+        }
+        Some((3, 6..=9) | (4, _)) if plan.config.uses_controllers() => return,
+        Some(_) if plan.config.uses_controllers() => {
+            let text = format!("kafka-node was not tested with Kafka {kafka} in KRaft mode, only with 3.6 to 4.x");
             return found.add(
                 Warn,
                 "kafka-untried",

@@ -32,6 +32,7 @@ const ELSEWHERE: &[&str] = &[
     "secret-mode",
     "secret-unreadable",
     "tmp-noexec",
+    "kafka-several-directories",
     "kafka-untried",
     "zookeeper-line",
 ];

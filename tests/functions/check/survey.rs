@@ -339,6 +339,21 @@ fn jars_of_two_releases_and_unknown_releases_are_told() {
 }
 
 #[test]
+fn kraft_is_supported_from_kafka_3_6_on() {
+    let judged = |kafka: &str, log_dirs: &str| {
+        let text = format!("cluster.id = 'a'\nkafka.log_dirs = [{log_dirs}]\n[[node]]\nname = 'a'\nid = 1\n");
+        let config = kafka_node::config::read(&[("a.toml".to_owned(), text)], Some("a"), &[]).expect("valid");
+        let mut facts = facts("17.0.15");
+        facts.kafka.kafka = Some(kafka.into());
+        let codes = judge_survey(&make(config, facts), &good()).into_iter().map(|finding| finding.code);
+        codes.filter(|code| code.starts_with("kafka-")).collect::<Vec<_>>()
+    };
+    assert_eq!(judged("3.5.2", "'/a'"), ["kafka-untried"]);
+    assert_eq!(judged("3.6.2", "'/a', '/b'"), ["kafka-several-directories"]);
+    assert!(judged("3.6.2", "'/a'").is_empty() && judged("3.7.2", "'/a', '/b'").is_empty());
+}
+
+#[test]
 fn the_heaviest_comes_first_and_one_mount_is_told_once() {
     let findings = judged(|_, s| {
         for index in 0..2 {
