@@ -30,6 +30,7 @@ use crate::machine::node_lock::TAKEOVER_RECORD;
 use crate::machine::proc::{NODE_TAG, is_running};
 use crate::machine::programs::{Programs, SystemPrograms};
 use crate::model::Role;
+use crate::setup::own_program;
 use crate::takeover::command::{Jvm, ServiceManager};
 use crate::takeover::import::{self, VOTERS, effective, metadata_log};
 use crate::takeover::running::jvms;
@@ -175,7 +176,10 @@ fn running_pid(jvm: &Jvm) -> Result<Option<i32>, String> {
 
 impl Executor for Machine {
     fn run(&mut self, command: &[String]) -> Result<(), String> {
-        let command: Vec<&str> = command.iter().map(String::as_str).collect();
+        // Without a package, this program is not among those of the system.
+        let own = own_program().display().to_string();
+        let mut command: Vec<&str> = command.iter().map(String::as_str).collect();
+        command.iter_mut().take(1).filter(|name| **name == "kafka-node").for_each(|name| *name = &own);
         let mut answer = SystemPrograms(PROGRAM).run(&command)?;
         if answer.code.is_none() {
             // Ctrl-C in the terminal also kills systemctl, but systemd continues the job. So run systemctl again to
