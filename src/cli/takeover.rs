@@ -179,6 +179,15 @@ fn can_start(config: &Config, running: &[OldService], user: &str) -> bool {
         }
         findings.extend(jvm_option_findings(plan));
     }
+    // Root has read them. A failure of runuser itself has a message, and proves nothing.
+    let is_closed = |path: &&str| {
+        let tested = SystemPrograms(CLUSTER_TIMEOUT).run(&["runuser", "-u", user, "--", "test", "-r", path]);
+        tested.is_ok_and(|answer| answer.code == Some(1) && answer.err.is_empty())
+    };
+    findings.extend(config.origin.paths().filter(|path| path.starts_with('/')).filter(is_closed).map(|path| {
+        let remedy = format!("chgrp kafka {path} && chmod g+r {path}; the same for its directory, with g+rx");
+        Finding::new(Weight::Refuse, "configuration", format!("user {user} cannot read {path}"), remedy)
+    }));
     let is_own_port = |finding: &Finding| {
         let Some(WaitReason::PortHeld { holder, .. }) = &finding.wait else { return false };
         running.iter().any(|service| holder.starts_with(&format!("pid {} ", service.jvm.pid)))

@@ -58,6 +58,11 @@ impl Origin {
         Origin { migration, ..self.clone() }
     }
 
+    /// The path of each file.
+    pub fn paths(&self) -> impl Iterator<Item = &str> {
+        self.files.iter().map(|(path, _)| path.as_str())
+    }
+
     /// Where these texts came from: the files that a reload or restart reads, whatever they contain by then.
     pub fn source(&self) -> Source {
         let path = self.files.first().map(|(name, _)| name.into()).unwrap_or_default();

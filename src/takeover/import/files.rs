@@ -19,6 +19,8 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use nix::unistd::Group;
+
 use crate::checks::identity_file;
 use crate::config::full_then_short;
 use crate::machine::atomic_write::{Durability, write_whole};
@@ -415,7 +417,8 @@ fn text(path: &Path) -> io::Result<FileContent> {
 }
 
 /// Writes the configuration atomically, with mode 0640. An existing file is replaced only with `force`, and keeps its
-/// owner and group. A new file gets the group of its directory.
+/// owner and group. A new file gets the group of its directory. The group `kafka` replaces that of root, because the
+/// service must read the file.
 ///
 /// # Errors
 /// The reason why the file was not written.
@@ -430,6 +433,8 @@ pub fn write(path: &Path, text: &str, force: bool) -> Result<(), String> {
         Ok(meta) => (Some(meta.uid()), Some(meta.gid())),
         Err(_) => (None, fs::metadata(directory).ok().map(|meta| meta.gid())),
     };
+    let of_service = || Some(Group::from_name("kafka").ok()??.gid.as_raw());
+    let gid = if gid == Some(0) { of_service().or(gid) } else { gid };
     write_whole(&path, text.as_bytes(), 0o640, Durability::PowerCut).map_err(|error| match error.kind() {
         ErrorKind::PermissionDenied => "permission denied".to_owned(),
         ErrorKind::NotFound => "no such directory".to_owned(),

@@ -185,6 +185,7 @@ impl ClusterLayout {
         import(bed)?;
         let kept = |node: Node<'_>| node.shell(&self.line(node, KEPT));
         let mut load = bed.clients_at(self.port, self.first, PLAIN, || brokers_in_sync(bed))?;
+        refuses_unreadable_configuration(bed.node(1))?;
         let before: Vec<String> = bed.nodes().map(kept).collect::<Result<_>>()?;
         let voters = || match self.quorum {
             Quorum::Combined => bed.wait("the description of the quorum", || bed.node(1).quorum()).map(|it| it.voters),
@@ -396,6 +397,14 @@ fn import(bed: &Bed<'_>) -> Result<()> {
          printf '[reboot]\\nsettle = \"5s\"\\n' >/etc/kafka-node/conf.d/bed.toml"
     );
     bed.nodes().try_for_each(|node| node.shell(&line).map(|_| ()))
+}
+
+/// The takeover must not stop a service if kafka-node could not read its configuration afterwards.
+fn refuses_unreadable_configuration(node: Node<'_>) -> Result<()> {
+    node.shell(&format!("chmod g-r {CONFIGURATION}"))?;
+    let said = node.run_refused(&["kafka-node", "takeover", "--yes"])?;
+    ensure!(said.contains("user kafka cannot read") && said.contains("nothing was changed"), "{said}");
+    node.shell(&format!("chmod g+r {CONFIGURATION}")).map(|_| ())
 }
 
 /// Waits until every broker reports that all brokers are registered and all replicas are in sync, whether kafka-node
