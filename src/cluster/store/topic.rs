@@ -25,7 +25,7 @@ use crate::client::zookeeper::znode::{LOCK, ROLL, UPGRADE, WATCHDOG};
 use crate::cluster::documents::identity::{self, NodeIdentity, OnlineNode, TopicFields, age};
 use crate::cluster::documents::json;
 use crate::config::Config;
-use crate::machine::deadline::Deadline;
+use crate::machine::deadline::{Deadline, poll};
 use crate::model::{BrokerId, NodeName, PartitionSeen, Presence, Role};
 
 use super::claims::{Claimed, Claims, Entry};
@@ -181,8 +181,19 @@ impl Topic {
         (!token.text.is_empty() && age(now, token.at) < TOKEN_LASTS).then_some(token.text)
     }
 
+    /// Before the first takeover the topic does not exist. If this call creates it, it waits for the leaders.
     pub(crate) async fn registered(&self, limit: Duration) -> Result<Registered, StoreError> {
-        let leaders = self.find(Deadline::after(limit)).await?;
+        let deadline = Deadline::after(limit);
+        match self.try_registered(deadline).await {
+            Err(StoreError::Conflict) => {
+                poll(deadline, RETRY_PAUSE, async || self.try_registered(deadline).await).await
+            }
+            answer => answer,
+        }
+    }
+
+    async fn try_registered(&self, deadline: Deadline) -> Result<Registered, StoreError> {
+        let leaders = self.find(deadline).await?;
         let claims = Claims::fold(&leaders.log(DOCUMENTS)?.read(0, -1).await?);
         let [lock, cluster_stop] = [LOCK, CLUSTER_STOP].map(|path| Document::from(claims.current(path)));
         let online = match self.online_nodes(&leaders).await {
