@@ -19,6 +19,9 @@ use super::{
 /// it.
 pub const ARGV_LIMIT: usize = 4096;
 
+/// The system property that names the configuration of log4j2.
+const LOG4J2_OPTION: &str = "log4j2.configurationFile";
+
 /// The property with which a controller takes part in a migration from ZooKeeper.
 pub const MIGRATION_KEY: &str = "zookeeper.metadata.migration.enable";
 
@@ -114,7 +117,7 @@ fn service(
     {
         // log4j2 recognizes the format of the file by the end of its name.
         let path = runtime_dir.join(format!("{role}-log4j2.properties"));
-        ("log4j2.configurationFile", RenderedFile { path, text: log4j::log4j2(role, log_dir).render(HEAD) })
+        (LOG4J2_OPTION, RenderedFile { path, text: log4j::log4j2(role, log_dir).render(HEAD) })
     } else {
         let text = log4j::properties(role, log_dir).render(HEAD);
         ("log4j.configuration", RenderedFile { path: runtime_dir.join(format!("{role}-log4j.properties")), text })
@@ -160,6 +163,10 @@ fn service(
     let inputs = JvmInputs { role, java: &facts.java, heap, operator_heap, directory: &directory, operator };
     let class_path = class_path(role, config, facts);
     let mut args = java_flags::options(&inputs);
+    if option == LOG4J2_OPTION && config.log4j(role).is_some() {
+        let why = "otherwise log4j2 stops logging at SIGTERM, and a clean stop cannot be recognized";
+        args.push(reasoned("-Dlog4j.shutdownHookEnabled=false", why));
+    }
     args.extend([
         logging,
         reasoned("-cp", &class_path.why),

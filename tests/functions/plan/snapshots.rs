@@ -93,3 +93,15 @@ fn logging_as_the_operator_wants_it() {
     config.log.files = true;
     check("logging", config, facts("11.0.24"));
 }
+
+#[test]
+fn the_operators_log4j2_keeps_logging_during_a_stop() {
+    for (kafka, is_log4j2) in [("3.9.1", false), ("4.4.0", true)] {
+        let text = "[controller]\ncombined = true\n[cluster]\nid = 'MkU3OEVBNTcwNTJENDM2Qg'\n[kafka]\nlog4j = '/etc/kafka/log4j2.yaml'\n\
+                    [[node]]\nname = 'a'\nid = 1\nroles = ['controller', 'kafka']\n";
+        let mut facts = facts("17.0.15");
+        facts.kafka = KafkaInstall { kafka: Some(kafka.into()), ..KafkaInstall::default() };
+        let plan = describe(&make(read("a", text), facts));
+        assert_eq!(plan.contains("-Dlog4j.shutdownHookEnabled=false"), is_log4j2, "{plan}");
+    }
+}
