@@ -59,7 +59,7 @@ async fn answer(config: &Config, request: Request) -> Reply {
         Request::Elect => elect_preferred(config, limit).await.map(Reply::Elected),
         Request::ReadCluster => Ok(Reply::Cluster(cluster_status::json(config, &store, limit).await)),
         Request::Release => Ok(Reply::Release(recall::from_cluster(config, limit).await)),
-        Request::UpgradeWork => execute::work(config).await.map(Reply::UpgradeWork),
+        Request::UpgradeWork { due } => execute::work(config, due.as_ref()).await.map(Reply::UpgradeWork),
     };
     store.close().await;
     reply.unwrap_or_else(Reply::Failed)

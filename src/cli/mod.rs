@@ -413,7 +413,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Roll(args) => with_running(&line.source, |config| roll::roll(&config, &args)),
         Command::Upgrade(args) => with_running(&line.source, |config| upgrade::upgrade(&config, &line.source, &args)),
         Command::UpgradeWork => {
-            with_running(&line.source, |config| child::for_earlier_release(&config, Request::UpgradeWork))
+            with_running(&line.source, |config| child::for_earlier_release(&config, Request::UpgradeWork { due: None }))
         }
         Command::Stop(args) => with_running(&line.source, |config| stop::stop(&config, &args)),
         Command::Share { request } => with_running(&line.source, |config| child::share(&config, &request)),

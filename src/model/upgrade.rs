@@ -139,6 +139,12 @@ impl UpgradeTask {
     pub fn only_watches(&self) -> bool {
         self.id.ends_with(UpgradeTask::WATCH)
     }
+
+    /// Whether this task may begin now that the time of `due` has come. They differ if another node has done `due`
+    /// meanwhile, and then a time to wait, such as the soak time, has only just begun.
+    pub fn may_begin(&self, due: &UpgradeTask) -> bool {
+        self.after_seconds == 0 || self == due
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
 use crate::machine::{background, programs};
-use crate::model::{Denial, FailoverOutcome, Release, SafetyOutcome};
+use crate::model::{Denial, FailoverOutcome, Release, SafetyOutcome, UpgradeTask};
 
 use super::share::{SharedReply, SharedRequest};
 
@@ -44,8 +44,9 @@ pub enum Request {
     Elect,
     /// Read the cluster for the web page.
     ReadCluster,
-    /// Do this node's next task in an upgrade of Kafka.
-    UpgradeWork,
+    /// Do this node's next task in an upgrade of Kafka. `due` is the task whose time has come; a supervisor of an
+    /// earlier release does not name it.
+    UpgradeWork { due: Option<UpgradeTask> },
     /// Read which release the last upgrade has chosen for this node.
     Release,
 }
@@ -88,7 +89,7 @@ impl Request {
             Request::Release => Duration::from_secs(12),
             Request::ReadCluster => Duration::from_secs(20),
             // The class data archives of both JVMs take a minute on a busy node.
-            Request::UpgradeWork => Duration::from_secs(900),
+            Request::UpgradeWork { .. } => Duration::from_secs(900),
         }
     }
 }
@@ -165,8 +166,8 @@ impl Child {
         }
     }
 
-    pub(super) fn upgrade_work(&self) -> Result<Vec<String>, String> {
-        match self.ask(Request::UpgradeWork) {
+    pub(super) fn upgrade_work(&self, due: UpgradeTask) -> Result<Vec<String>, String> {
+        match self.ask(Request::UpgradeWork { due: Some(due) }) {
             Reply::UpgradeWork(lines) => Ok(lines),
             other => Err(other.failure()),
         }

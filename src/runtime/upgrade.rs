@@ -61,19 +61,19 @@ impl UpgradeFollower {
             Some((same, since)) if *same == task => *since,
             Some(_) | None => Instant::now(),
         };
-        let work = task.work;
         let is_due = since.elapsed() >= Duration::from_secs(task.after_seconds);
-        known.task = Some((task, since));
+        known.task = Some((task.clone(), since));
         if known.is_working || !is_due {
             return;
         }
         // Not a thread of the runtime: the supervisor would wait for it when it exits.
         let follower = Arc::clone(self);
-        known.is_working = thread::Builder::new().name("upgrade".to_owned()).spawn(move || follower.work(work)).is_ok();
+        known.is_working = thread::Builder::new().name("upgrade".to_owned()).spawn(move || follower.work(task)).is_ok();
     }
 
-    fn work(&self, work: UpgradeWork) {
-        let result = self.child.upgrade_work().map_err(|error| error.trim().replace('\n', "; "));
+    fn work(&self, task: UpgradeTask) {
+        let work = task.work;
+        let result = self.child.upgrade_work(task).map_err(|error| error.trim().replace('\n', "; "));
         let mut known = self.known();
         known.is_working = false;
         known.task.take_if(|(task, _)| task.only_watches()); // its pause begins again

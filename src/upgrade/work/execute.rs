@@ -14,7 +14,7 @@ use crate::cluster::safety::verdict::order;
 use crate::cluster::store::{CLUSTER_TIMEOUT, Procedure, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Config;
 use crate::machine::last_broker::in_phase;
-use crate::model::{NodeName, UpgradeWork};
+use crate::model::{NodeName, UpgradeTask, UpgradeWork};
 use crate::upgrade::kraft::{copies, inventory, proofs};
 use crate::upgrade::settings::apply;
 use crate::upgrade::stages::document::UpgradeDoc;
@@ -56,14 +56,15 @@ impl From<StoreError> for TaskError {
 }
 
 /// Does this node's next work. Returns what happened as lines for the journal, or why the work must be repeated.
-pub async fn work(config: &Config) -> Result<Vec<String>, String> {
+/// `due` is the task for which the supervisor has waited.
+pub async fn work(config: &Config, due: Option<&UpgradeTask>) -> Result<Vec<String>, String> {
     // An earlier task may have chosen another phase for this node, which its supervisor enters only at its restart.
     let planned =
         config.origin.in_phase(None).config().and_then(in_phase).map_err(|error| error.one_line().to_owned())?;
     let config = planned.as_running(&config.origin.running);
     let store = Store::of(&config);
     let mut worker = Worker { config: &config, planned: &planned, store: &store, order: Vec::new(), lines: Vec::new() };
-    let done = worker.next().await;
+    let done = worker.next(due).await;
     store.close().await;
     match done {
         Ok(()) | Err(TaskError::Ended) => Ok(worker.lines),
@@ -83,11 +84,12 @@ struct Worker<'a> {
 }
 
 impl Worker<'_> {
-    async fn next(&mut self) -> Result<(), TaskError> {
+    async fn next(&mut self, due: Option<&UpgradeTask>) -> Result<(), TaskError> {
         let (store, node) = (self.store, self.config.this_node().name.clone());
         let (doc, roll) =
             tokio::try_join!(store.read::<UpgradeDoc>(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT))?;
-        let kind = doc.seen_by(&node, roll.as_ref()).and_then(|seen| seen.task).map(|task| task.work);
+        let task = doc.seen_by(&node, roll.as_ref()).and_then(|seen| seen.task);
+        let kind = task.filter(|task| due.is_none_or(|due| task.may_begin(due))).map(|task| task.work);
         match (kind, doc.check, doc.upgrade) {
             (Some(UpgradeWork::Check), Some(check), _) => {
                 let answer = answer(self.config, self.planned, &check).await?;

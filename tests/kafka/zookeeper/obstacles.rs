@@ -2,7 +2,7 @@
 
 use kafka_node::cluster::safety::snapshot::read_snapshot;
 use kafka_node::config::{self, Config};
-use kafka_node::model::{MigrationPhase, Release};
+use kafka_node::model::{MigrationPhase, Release, UpgradeTask, UpgradeWork};
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use kafka_node::upgrade::stages::stage::target;
 use kafka_node::upgrade::work::execute;
@@ -61,8 +61,29 @@ async fn the_error_of_a_task_is_stored_for_the_status() {
     upgrade.nodes.iter_mut().for_each(|node| node.prepared = true);
     let doc = UpgradeDoc { check: None, upgrade: Some(upgrade) };
     store.edit(LIMIT, |_: &UpgradeDoc| Ok(doc.clone())).await.expect("stored");
-    let error = execute::work(&with_zookeeper("a", &room)).await.expect_err("no broker runs");
+    let error = execute::work(&with_zookeeper("a", &room), None).await.expect_err("no broker runs");
     let upgrade = store.read::<UpgradeDoc>(LIMIT).await.expect("the document").upgrade.expect("the upgrade");
     let obstacle = upgrade.obstacle.unwrap_or_else(|| panic!("not stored: {error}"));
     assert!(obstacle.node == "a" && obstacle.reason.contains("cannot be read completely"), "{obstacle:?}");
+}
+
+#[tokio::test]
+async fn a_node_that_comes_too_late_to_complete_a_step_does_not_skip_the_soak_time() {
+    const DAY: u64 = 86_400;
+    let room = Room::new("soak").await;
+    let runs = Release { kafka: "2.6.0".to_owned(), protocol: Some("2.6".to_owned()), migration: None };
+    let store = room.store();
+    let nodes = ["a", "b"].map(|node| (node.to_owned(), runs.clone())).into();
+    let planned = Upgrade::plan(target("3.9.1", &[runs]), nodes, false, DAY);
+    let mut upgrade = Upgrade { id: "u1".to_owned(), done: 1, ..planned };
+    upgrade.nodes.iter_mut().for_each(|node| node.prepared = true);
+    assert!(upgrade.soaks(None), "{upgrade:?}");
+    let doc = UpgradeDoc { check: None, upgrade: Some(upgrade) };
+    store.edit(LIMIT, |_: &UpgradeDoc| Ok(doc.clone())).await.expect("stored");
+    let config = with_zookeeper("a", &room);
+    let late = UpgradeTask { work: UpgradeWork::Complete, id: "u1.1".to_owned(), after_seconds: 0 };
+    assert_eq!(execute::work(&config, Some(&late)).await, Ok(Vec::new()));
+    let soaked = UpgradeTask { work: UpgradeWork::Begin, id: "u1.2".to_owned(), after_seconds: DAY };
+    let error = execute::work(&config, Some(&soaked)).await.expect_err("no broker runs");
+    assert!(error.starts_with("cannot start the step"), "{error}");
 }
