@@ -15,11 +15,13 @@ const HISTORY: &str = include_str!("../../src/report/history.rs");
 /// The codes of `check` without a hyphen. In its source they look like any other word.
 const ONE_WORD: [&str; 5] = ["configuration", "heaps", "java", "processes", "swappiness"];
 
-/// Strings in the source of `check` that look like codes, but are names of files, programs or settings.
-const NO_CODES: [&str; 13] = [
+/// Strings in the source of `check` that look like codes, but name files, commands, settings or states.
+const NO_CODES: [&str; 15] = [
     "dhcpv6-client",
     "firewall-cmd",
     "fuse-overlayfs",
+    "in-sync",
+    "is-active",
     "kafka-node",
     "leader-epoch-checkpoint",
     "notify-reload",
