@@ -7,5 +7,5 @@ pub mod execute;
 pub mod features;
 pub mod next_release;
 pub mod planning;
-pub(crate) mod recall;
+pub mod recall;
 pub mod tasks;

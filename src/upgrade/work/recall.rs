@@ -9,6 +9,8 @@
 use std::io;
 use std::time::Duration;
 
+use tokio::time::sleep;
+
 use crate::client::kafka::bootstrap::connect_to_any;
 use crate::cluster::store::Store;
 use crate::config::Config;
@@ -19,6 +21,9 @@ use crate::model::{MigrationPhase, Release, Role, Version};
 use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::choose::{copy_to_data, read_from_data, save};
+
+/// Between two tries to read the upgrade.
+const PAUSE: Duration = Duration::from_millis(250);
 
 /// Writes the file `release` before a start if it is missing, and returns the release if it did. `ask_cluster` returns
 /// the result of [`from_cluster`]. Blocks.
@@ -55,7 +60,7 @@ fn adopted(found: Release, in_home: &str) -> Option<Release> {
 pub async fn from_cluster(config: &Config, limit: Duration) -> Option<Release> {
     // During and after a migration the documents may be in either place, whatever the configuration says.
     let mut places = vec![config.clone()];
-    let deadline = Deadline::after(limit / 3);
+    let (deadline, last_try) = (Deadline::after(limit / 3), Deadline::after(limit * 2 / 3));
     if config.uses_zookeeper()
         && let Ok(mut broker) = connect_to_any(config, deadline, |_| true).await
         && broker.features(deadline.left()).await.is_ok_and(|features| features.contains_key("metadata.version"))
@@ -63,15 +68,21 @@ pub async fn from_cluster(config: &Config, limit: Duration) -> Option<Release> {
     {
         places.extend(config.origin.in_phase(Some((MigrationPhase::Done, id))).config());
     }
-    for place in &places {
-        let store = Store::of(place);
-        let read = tokio::try_join!(store.read::<UpgradeDoc>(limit / 3), store.read_roll(limit / 3));
-        store.close().await;
-        if let Ok((doc, roll)) = read {
-            return doc.upgrade?.release_of(&config.this_node().name, roll.as_ref());
+    loop {
+        for place in &places {
+            let store = Store::of(place);
+            let read = tokio::try_join!(store.read::<UpgradeDoc>(limit / 3), store.read_roll(limit / 3));
+            store.close().await;
+            if let Ok((doc, roll)) = read {
+                return doc.upgrade?.release_of(&config.this_node().name, roll.as_ref());
+            }
         }
+        // ZooKeeper refuses sessions during an election, and the stop of this node may have caused one.
+        if !config.uses_zookeeper() || last_try.is_over() {
+            return None;
+        }
+        sleep(PAUSE).await;
     }
-    None
 }
 
 #[cfg(test)]

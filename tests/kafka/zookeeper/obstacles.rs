@@ -1,16 +1,18 @@
 //! What holds up an upgrade must reach the operator: a dual write that stands still, and a task that fails.
 
 use kafka_node::cluster::safety::snapshot::read_snapshot;
+use kafka_node::cluster::store::Store;
 use kafka_node::config::{self, Config};
 use kafka_node::model::{MigrationPhase, Release, UpgradeTask, UpgradeWork};
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use kafka_node::upgrade::stages::stage::target;
-use kafka_node::upgrade::work::execute;
+use kafka_node::upgrade::work::{execute, recall};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use zookeeper_client::{Acls, CreateMode};
 
-use super::ensemble::{LIMIT, Room};
+use super::ensemble::{LIMIT, Room, until};
+use super::proxy::Proxy;
 
 /// Controller 2 leads in epoch 1, and has decided everything before offset 19.
 const LEADER: &[u8] = include_bytes!("../../processes/probes/quorum-leader-4.4.0.bin");
@@ -86,4 +88,25 @@ async fn a_node_that_comes_too_late_to_complete_a_step_does_not_skip_the_soak_ti
     let soaked = UpgradeTask { work: UpgradeWork::Begin, id: "u1.2".to_owned(), after_seconds: DAY };
     let error = execute::work(&config, Some(&soaked)).await.expect_err("no broker runs");
     assert!(error.starts_with("cannot start the step"), "{error}");
+}
+
+#[tokio::test]
+async fn a_node_learns_its_release_although_zookeeper_has_an_election() {
+    let room = Room::new("recall").await;
+    let runs = Release { kafka: "3.9.1".to_owned(), ..Release::default() };
+    let upgrade = Upgrade::plan(runs.clone(), vec![("a".to_owned(), runs.clone())], false, 0);
+    let doc = UpgradeDoc { check: None, upgrade: Some(Upgrade { id: "u1".to_owned(), ..upgrade }) };
+    room.store().edit(LIMIT, |_: &UpgradeDoc| Ok(doc.clone())).await.expect("stored");
+    let proxy = Proxy::new(room.server).await;
+    let config = read("a", &format!("zookeeper.connect = '{}{}'", proxy.address, room.chroot));
+    proxy.set_open(false);
+    Store::of(&config).read::<UpgradeDoc>(LIMIT).await.expect_err("no session");
+    // The first try is two more reads.
+    let after_first_try = proxy.refused() * 3;
+    let election = async {
+        until("a second try", || async { proxy.refused() > after_first_try }).await;
+        proxy.set_open(true);
+    };
+    let (release, ()) = tokio::join!(recall::from_cluster(&config, LIMIT), election);
+    assert_eq!(release, Some(runs));
 }
