@@ -62,7 +62,8 @@ pub async fn await_written(config: &Config, limit: Duration) -> Result<(), Strin
             "the active controller has not written its last changes to ZooKeeper; if this continues for a minute, run on {node}: systemctl restart kafka-node"
         ))
     };
-    let written = poll(deadline, PAUSE, look).await;
+    // The last read needs time too: its timeout would take the place of the reason.
+    let written = poll(Deadline::after(deadline.left() * 3 / 4), PAUSE, look).await;
     session.close().await;
     written
 }
