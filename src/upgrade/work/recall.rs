@@ -9,12 +9,10 @@
 use std::io;
 use std::time::Duration;
 
-use tokio::time::sleep;
-
 use crate::client::kafka::bootstrap::connect_to_any;
 use crate::cluster::store::Store;
 use crate::config::Config;
-use crate::machine::deadline::Deadline;
+use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::{HostRoot, facts, releases};
 use crate::machine::last_broker::{chosen_file, chosen_release, last_run};
 use crate::model::{MigrationPhase, Release, Role, Version};
@@ -68,21 +66,20 @@ pub async fn from_cluster(config: &Config, limit: Duration) -> Option<Release> {
     {
         places.extend(config.origin.in_phase(Some((MigrationPhase::Done, id))).config());
     }
-    loop {
+    let read = async || {
         for place in &places {
             let store = Store::of(place);
             let read = tokio::try_join!(store.read::<UpgradeDoc>(limit / 3), store.read_roll(limit / 3));
             store.close().await;
-            if let Ok((doc, roll)) = read {
-                return doc.upgrade?.release_of(&config.this_node().name, roll.as_ref());
+            if let Ok(documents) = read {
+                return Ok(documents);
             }
         }
-        // ZooKeeper refuses sessions during an election, and the stop of this node may have caused one.
-        if !config.uses_zookeeper() || last_try.is_over() {
-            return None;
-        }
-        sleep(PAUSE).await;
-    }
+        Err(())
+    };
+    // ZooKeeper refuses sessions during an election, and the stop of this node may have caused one.
+    let (doc, roll) = if config.uses_zookeeper() { poll(last_try, PAUSE, read).await } else { read().await }.ok()?;
+    doc.upgrade?.release_of(&config.this_node().name, roll.as_ref())
 }
 
 #[cfg(test)]
