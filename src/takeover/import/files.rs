@@ -22,6 +22,7 @@ use std::time::Duration;
 use nix::unistd::Group;
 
 use crate::checks::identity_file;
+use crate::checks::preflight::METADATA_LOG;
 use crate::config::full_then_short;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::proc::NODE_TAG;
@@ -288,7 +289,7 @@ impl Reader<'_> {
         let metadata =
             properties.get("metadata.log.dir").map(String::as_str).or(dirs.first().copied()).filter(|_| is_kraft);
         dirs.extend(metadata.filter(|dir| !dirs.contains(dir)));
-        let log = metadata.map(|dir| self.below(dir).join(metadata_log::DIRECTORY)).filter(|log| log.is_dir());
+        let log = metadata.map(|dir| self.below(dir).join(METADATA_LOG)).filter(|log| log.is_dir());
         let quorum_state = log.as_ref().and_then(|log| self.read_optional(&log.join("quorum-state")));
         let voters =
             log.and_then(|log| metadata_log::voters(&log).map_err(|error| self.add_error(&log, &error)).ok()?);

@@ -13,8 +13,6 @@ use kafka_protocol::messages::VotersRecord;
 use kafka_protocol::protocol::Decodable;
 use kafka_protocol::records::RecordBatchDecoder;
 
-/// The directory of the log, in `metadata.log.dir` or the first log directory.
-pub(in crate::takeover) const DIRECTORY: &str = "__cluster_metadata-0";
 /// The key of a control record with voters: version 0, type 6 (`ControlRecordType.KRAFT_VOTERS`).
 const VOTERS: [u8; 4] = [0, 0, 0, 6];
 /// The flag of a control batch, in the low byte of its attributes.

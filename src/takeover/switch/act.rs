@@ -21,6 +21,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, geteuid};
 
+use crate::checks::preflight::METADATA_LOG;
 use crate::checks::{METADATA_LOG_DIR, data_directories, data_log_dir};
 use crate::config::{Config, QuorumKind};
 use crate::machine::atomic_write::{Durability, write_whole};
@@ -142,7 +143,7 @@ fn check_kraft(config: &Config, root: &HostRoot, jvm: &Jvm, properties: &import:
             config.controller.data_dir.display()
         ));
     }
-    let logged = metadata_log::voters(&root.at(metadata.join(metadata_log::DIRECTORY))).ok().flatten();
+    let logged = metadata_log::voters(&root.at(metadata.join(METADATA_LOG))).ok().flatten();
     let mut voters: BTreeSet<i32> = logged.iter().flat_map(|log| &log.voters).map(|voter| voter.voter_id.0).collect();
     if logged.is_some() && voters.is_empty() != (config.controller.quorum == QuorumKind::Static) {
         let kind = if voters.is_empty() { "static" } else { "dynamic" };
