@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::config::{Config, QuorumKind};
+use crate::config::Config;
 use crate::model::{NodeName, Role, WaitReason};
 
 use super::{Finding, Weight};
@@ -121,7 +121,7 @@ pub fn empty_member(config: &Config, role: Role, names: &[NodeName], voters: &[V
     let (silent, not_serving) = (others(true), others(false));
     let is_old = voters.iter().any(|voter| matches!(voter, Voter::Running | Voter::Emptied));
     let missing = silent.iter().map(NodeName::to_string).collect::<Vec<_>>().join(", ");
-    let is_dynamic = role == Role::Controller && config.controller.quorum == QuorumKind::Dynamic;
+    let is_dynamic = config.is_dynamic(role);
     let touch = format!("touch {}", config.paths.runtime_dir.join(START_EMPTY).display());
     if is_old && !silent.is_empty() {
         let text = format!(

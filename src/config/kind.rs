@@ -5,6 +5,7 @@
 use crate::model::{MigrationPhase, Role};
 
 use super::valid::Config;
+use super::valid::QuorumKind;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum ClusterKind {
@@ -35,6 +36,11 @@ impl Config {
     /// Whether the brokers use KRaft controllers.
     pub fn uses_controllers(&self) -> bool {
         self.quorum() == Role::Controller
+    }
+
+    /// Whether the members with this role are configured as a dynamic quorum.
+    pub fn is_dynamic(&self, role: Role) -> bool {
+        role == Role::Controller && self.controller.quorum == QuorumKind::Dynamic
     }
 
     /// The id of the cluster, if its brokers use controllers.

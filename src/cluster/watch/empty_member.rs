@@ -30,7 +30,7 @@ use crate::client::connection::dial;
 use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::quorum::{self, Controller};
 use crate::client::zookeeper::srvr;
-use crate::config::{Config, Node, QuorumKind};
+use crate::config::{Config, Node};
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
 use crate::machine::last_broker::has_data;
@@ -72,7 +72,7 @@ impl EmptyMember {
     fn decide(&mut self, plan: &Plan, role: Role, format: &Format) -> Result<Option<Finding>, String> {
         let (config, Some(mut own)) = (plan.config_of(role), own_state(plan, role)) else { return Ok(None) };
         let consent = config.paths.runtime_dir.join(START_EMPTY);
-        let directory = is_dynamic(config, role).then(|| (format.directory)(plan)).transpose()?;
+        let directory = config.is_dynamic(role).then(|| (format.directory)(plan)).transpose()?;
         match directory {
             // Its vote would not count, so all that an operator can allow is a new cluster.
             Some(_) if consent.exists() => own = Voter::New,
@@ -116,10 +116,6 @@ pub(crate) struct Format {
 /// The state of a voter, and the id of its directory if it waits for a dynamic quorum.
 type Member = (Voter, Option<DirectoryId>);
 
-fn is_dynamic(config: &Config, role: Role) -> bool {
-    role == Role::Controller && config.controller.quorum == QuorumKind::Dynamic
-}
-
 /// The finding of `kafka-node check` if the member `role` would wait. Blocks.
 pub(crate) fn finding(plan: &Plan, role: Role) -> Option<Finding> {
     let Survey { start, finding, .. } = survey(plan.config_of(role), role, (own_state(plan, role)?, None));
@@ -135,14 +131,14 @@ fn own_state(plan: &Plan, role: Role) -> Option<Voter> {
         Role::Controller => phase.is_none_or(|phase| phase >= MigrationPhase::Brokers),
         Role::Kafka => false,
     };
-    let is_alone = voters(config, role).count() < 2 && !is_dynamic(config, role);
+    let is_alone = voters(config, role).count() < 2 && !config.is_dynamic(role);
     if !keeps_metadata || !config.this_node().votes || is_alone || !is_member_empty(config, role) {
         return None;
     }
     let has_run = config.paths.state_dir.join(role.as_str()).join(VOTERS).exists();
     // While a combined node waits for a dynamic quorum, its log directory is formatted already.
     let (has_data, config): (fn(&Config) -> bool, _) =
-        (if is_dynamic(config, role) { has_partitions } else { has_data }, config.clone());
+        (if config.is_dynamic(role) { has_partitions } else { has_data }, config.clone());
     // A disk of the broker may hang.
     let has_run = has_run || spawn(move || has_data(&config)).wait(Deadline::after(LIMIT)).unwrap_or(true);
     Some(if has_run { Voter::Emptied } else { Voter::New })
@@ -175,7 +171,7 @@ fn survey(config: &Config, role: Role, own: Member) -> Survey {
         let addresses: Vec<String> = others.map(|node| address(&moved, role, node)).collect();
         let mut members = others_states(&moved, role, &addresses).await;
         members.insert(index.min(members.len()), own);
-        let has_quorum = is_dynamic(&moved, role) && members.iter().any(|(state, _)| *state == Voter::InQuorum);
+        let has_quorum = moved.is_dynamic(role) && members.iter().any(|(state, _)| *state == Voter::InQuorum);
         let mut controllers = Controller::all(&moved);
         controllers.retain(|controller| has_quorum && controller.id != moved.this_node().controller);
         let is_static = quorum::describe(&controllers).await.is_ok_and(|(_, quorum)| !quorum.is_dynamic());
@@ -189,8 +185,7 @@ fn survey(config: &Config, role: Role, own: Member) -> Survey {
         return Survey { start: EmptyStart::Wait, finding: static_quorum(), members };
     }
     let states: Vec<Voter> = members.iter().map(|(state, _)| *state).collect();
-    let start =
-        if is_dynamic(config, role) { empty_dynamic_start(&states, index) } else { empty_start(&states, index) };
+    let start = if config.is_dynamic(role) { empty_dynamic_start(&states, index) } else { empty_start(&states, index) };
     Survey { start, finding: empty_member(config, role, &names, &states), members }
 }
 
