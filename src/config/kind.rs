@@ -4,8 +4,7 @@
 
 use crate::model::{MigrationPhase, Role};
 
-use super::valid::Config;
-use super::valid::QuorumKind;
+use super::valid::{Config, QuorumKind};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum ClusterKind {

@@ -172,9 +172,8 @@ fn survey(config: &Config, role: Role, own: Member) -> Survey {
         let mut members = others_states(&moved, role, &addresses).await;
         members.insert(index.min(members.len()), own);
         let has_quorum = moved.is_dynamic(role) && members.iter().any(|(state, _)| *state == Voter::InQuorum);
-        let mut controllers = Controller::all(&moved);
-        controllers.retain(|controller| has_quorum && controller.id != moved.this_node().controller);
-        let is_static = quorum::describe(&controllers).await.is_ok_and(|(_, quorum)| !quorum.is_dynamic());
+        let is_static = has_quorum
+            && quorum::describe(&other_controllers(&moved)).await.is_ok_and(|(_, quorum)| !quorum.is_dynamic());
         (members, is_static)
     };
     let Some((members, is_static)) = block_on(Deadline::after(LIMIT * 6), ask) else {
@@ -193,6 +192,12 @@ fn address(config: &Config, role: Role, node: &Node) -> String {
     format!("{}:{}", node.address, port(config, role))
 }
 
+fn other_controllers(config: &Config) -> Vec<Controller> {
+    let mut others = Controller::all(config);
+    others.retain(|controller| controller.id != config.this_node().controller);
+    others
+}
+
 /// Lets the other waiting `members` start: they could not tell this member from an old one once its JVM runs.
 fn announce_new_cluster(config: &Config, role: Role, members: &[Member]) {
     let waiting = voters(config, role).zip(members).filter(|(node, (state, _))| {
@@ -206,9 +211,7 @@ fn announce_new_cluster(config: &Config, role: Role, members: &[Member]) {
 /// The state of each other voter. `addresses` are those of their listeners.
 async fn others_states(config: &Config, role: Role, addresses: &[String]) -> Vec<Member> {
     let answers = if role == Role::Controller {
-        let mut others = Controller::all(config);
-        others.retain(|controller| controller.id != config.this_node().controller);
-        quorum::answers(&quorum::probe_all(&others, LIMIT).await)
+        quorum::answers(&quorum::probe_all(&other_controllers(config), LIMIT).await)
     } else {
         let connector = Connector::for_zookeeper(config);
         let requests = config.other_voters().map(|server| {
