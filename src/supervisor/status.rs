@@ -20,7 +20,10 @@ impl Supervisor {
         let is_configured =
             |service: &&Service| policy.roles.has(service.role()) || policy.other_member == Some(service.role());
         let services = self.jvms.iter().filter(is_configured);
-        let views = |service: &Service| service.controller_view(&service.view()).into_iter().chain([service.view()]);
+        let views = |service: &Service| {
+            let view = service.view();
+            service.controller_view(&view).into_iter().chain([view])
+        };
         let services: Vec<ServiceView> = services.flat_map(views).collect();
         NodeView {
             state: self.state,
