@@ -244,7 +244,7 @@ impl<'a> Import<'a> {
             Some(("covered", _)) if planned == "nothing" && [VOTERS, BOOTSTRAP].contains(&key) => {
                 (NoteKind::LeftOut, "not needed for this kind of quorum ([controller] quorum)".to_owned())
             }
-            // The planned line would have the ids that stand in for the unknown ones.
+            // Do not show the planned voters: import makes up the ids that it does not know.
             Some(("covered", to)) if key == VOTERS && value.is_empty() => (NoteKind::LeftOut, to.to_owned()),
             Some(("covered", _)) => (NoteKind::LeftOut, format!("kafka-node writes {planned}")),
             Some(("unwise", why)) => {
