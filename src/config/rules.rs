@@ -146,6 +146,7 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
             my_id: MyId(my_id.unwrap_or(0)),
             controller,
             votes: roles.member() && !node.observer,
+            leaves: node.leaves,
             broker: BrokerId(broker),
             listeners: Vec::new(),
             properties: Vec::new(),

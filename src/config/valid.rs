@@ -77,6 +77,8 @@ pub(super) struct NodeTable {
     pub controller_id: Option<i32>,
     #[serde(default)]
     pub observer: bool,
+    #[serde(default)]
+    pub leaves: bool,
     /// Empty means: a quorum member and a broker.
     #[serde(default, deserialize_with = "notation::roles")]
     pub roles: Vec<Role>,
@@ -160,6 +162,8 @@ pub struct Node {
     pub controller: i32,
     /// The node has a quorum member with a vote, so not an observer.
     pub votes: bool,
+    /// `leaves`: `kafka-node apply` removes the node from the cluster, or has done so.
+    pub leaves: bool,
     /// `broker_id`, else `id`.
     pub broker: BrokerId,
     /// The listeners of its broker; empty without a broker.

@@ -1,3 +1,4 @@
 //! Who belongs to the cluster.
 
+pub mod placement;
 pub mod voters;

@@ -55,7 +55,7 @@ pub struct Presence {
     pub facts: Option<Box<NodeFacts>>,
 }
 
-/// What a node publishes only for people. No decision depends on it.
+/// What a node publishes for people, and for the commands that they run. No supervisor decides by it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeFacts {
@@ -63,6 +63,19 @@ pub struct NodeFacts {
     pub kafka_release: Option<String>,
     /// Of the data directory whose disk is fullest.
     pub disk_free_percent: Option<u8>,
+    /// The broker's log directories. Brokers before Kafka 3.3 do not tell their free space.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub log_dirs: Vec<DiskFacts>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DiskFacts {
+    pub path: String,
+    /// The size of its file system.
+    pub bytes: u64,
+    /// Rounded down. With bytes, each measurement would cost a write.
+    pub free_percent: u8,
 }
 
 impl Presence {

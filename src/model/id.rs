@@ -34,7 +34,7 @@ impl fmt::Display for NodeName {
 pub struct MyId(pub u8);
 
 /// Kafka's `broker.id`: 0 or more.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BrokerId(pub i32);
 
 /// Kafka's `directory.id`. In a dynamic quorum a voter is the pair of a node id and the id of the directory with its

@@ -23,6 +23,7 @@ macro_rules! words {
     )*};
 }
 
+mod change;
 pub(crate) mod clock;
 mod cluster_state;
 mod denial;
@@ -42,9 +43,10 @@ mod version;
 mod watchdog;
 mod wording;
 
+pub use change::{ChangeSeen, MoveProgress};
 pub(crate) use cluster_state::LOCK_FOR_POWER_OFF;
 pub use cluster_state::{
-    ClusterStop, DownKind, LockSeen, MarkOutcome, NodeFacts, Presence, RollTask, RollVerb, SafetyOutcome,
+    ClusterStop, DiskFacts, DownKind, LockSeen, MarkOutcome, NodeFacts, Presence, RollTask, RollVerb, SafetyOutcome,
     SharedOutcome, SharedState, StepResult, SystemOutcome, Witness,
 };
 pub(crate) use denial::{CLUSTER_STOP, MOST_NAMED};

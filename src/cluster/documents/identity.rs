@@ -345,7 +345,11 @@ mod tests {
     #[test]
     fn new_facts_do_not_reset_the_age_of_a_state_in_the_topic() {
         let presence = |healthy, free| {
-            let facts = NodeFacts { kafka_release: Some("4.4.0".to_owned()), disk_free_percent: Some(free) };
+            let facts = NodeFacts {
+                kafka_release: Some("4.4.0".to_owned()),
+                disk_free_percent: Some(free),
+                ..NodeFacts::default()
+            };
             Presence { healthy, facts: Some(Box::new(facts)), ..Presence::default() }
         };
         let since = |record: &str| json::parse::<TopicFields>(record.as_bytes(), "it").expect("a record").since;

@@ -90,7 +90,11 @@ async fn facts_are_written_when_they_change_and_do_not_touch_the_presence() {
     const FACTS: &str = "/kafka-node/nodes/.facts-kafkanode1";
     let room = Room::new("presence-facts").await;
     let (session, next) = (room.store(), room.store());
-    let facts = |free| NodeFacts { kafka_release: Some("3.9.1".to_owned()), disk_free_percent: Some(free) };
+    let facts = |free| NodeFacts {
+        kafka_release: Some("3.9.1".to_owned()),
+        disk_free_percent: Some(free),
+        ..NodeFacts::default()
+    };
     let with = |free| Presence { facts: Some(Box::new(facts(free))), ..well() };
     let seen = async || -> Vec<NodeFacts> {
         let online = next.presences(LIMIT).await.expect("the presences");

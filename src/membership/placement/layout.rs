@@ -1,0 +1,84 @@
+//! What the planner knows of a cluster, what it has to reach, and what it returns.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::BrokerId;
+
+/// Where the replicas of a cluster are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Layout {
+    /// The brokers of the configuration.
+    pub brokers: BTreeMap<BrokerId, Broker>,
+    /// Sorted by topic and index.
+    pub partitions: Vec<Partition>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Broker {
+    pub is_up: bool,
+    /// `None` also for a broker that is down.
+    pub rack: Option<String>,
+    /// The log directories that are online; empty for a broker that is down.
+    pub directories: Vec<Directory>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Directory {
+    pub path: String,
+    /// `None` if neither the broker nor its node tells.
+    pub space: Option<Space>,
+    /// Indexes into [`Layout::partitions`].
+    pub partitions: Vec<usize>,
+}
+
+/// The bytes of a file system.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Space {
+    pub total: u64,
+    pub free: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Partition {
+    pub topic: String,
+    pub index: i32,
+    /// The size of its largest replica.
+    pub bytes: u64,
+    /// The first one is the preferred leader.
+    pub replicas: Vec<BrokerId>,
+    pub in_sync: Vec<BrokerId>,
+    pub leader: Option<BrokerId>,
+}
+
+/// What the moves have to reach. It is stored in place of the moves, which follow from it and the layout.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Goal {
+    /// New brokers, which get their share of the bytes and of the preferred leaders.
+    pub fill: Vec<BrokerId>,
+    /// Brokers that leave, running or not.
+    pub drain: Vec<BrokerId>,
+    /// Log directories that are removed from brokers that stay.
+    pub directories: Vec<(BrokerId, String)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Placement {
+    /// In the order in which to make them. At most one for each partition and kind, and broker of a directory.
+    pub moves: Vec<Move>,
+    /// The bytes that the moves copy.
+    pub bytes: u64,
+    /// The replicas that must move but cannot, one sentence for each cause. It names some of the partitions.
+    pub unplaced: Vec<String>,
+}
+
+/// `partition` is an index into [`Layout::partitions`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Move {
+    /// The partition gets these replicas. If only their order changes, nothing is copied.
+    Replicas { partition: usize, to: Vec<BrokerId> },
+    /// The replica on `broker` moves to another of its log directories.
+    Directory { partition: usize, broker: BrokerId, to: String },
+}
