@@ -12,12 +12,13 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use crate::cluster::documents::roll::RollDoc;
+use crate::cluster::documents::workflow::Order;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, Store, StoreError};
 use crate::config::Config;
 use crate::model::systemd_span;
 use crate::upgrade::stages::document::Upgrade;
-use crate::upgrade::stages::order::{Order, Standing};
+use crate::upgrade::stages::order::Standing;
 use crate::upgrade::stages::refusal::Refusal;
 use crate::upgrade::work::command::{Begun, Command, CommandError, Operator, read};
 use crate::upgrade::work::planning::Request;

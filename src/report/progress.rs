@@ -7,12 +7,15 @@
 pub mod events;
 pub mod table;
 
+use std::cmp::Ordering;
+use std::fmt::Display;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::documents::identity::OnlineNode;
 use crate::cluster::documents::roll::{self, RollDoc, RollState, StepState};
+use crate::cluster::documents::workflow::Workflow;
 use crate::model::{RollVerb, Span, since_1970};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,6 +122,52 @@ impl WorkProgress {
             ..Step::default()
         };
         WorkProgress { because: roll.because.clone(), steps: vec![step], ..work }
+    }
+
+    /// Work in stages, without a title. `usual` is the state and detail of the next stage, unless that has a rolling
+    /// restart or an obstacle.
+    pub fn of_workflow<S: Display>(
+        work: &Workflow<S>,
+        usual: (State, String),
+        roll: Option<&RollDoc>,
+        online: Option<&[OnlineNode]>,
+        now: &str,
+    ) -> WorkProgress {
+        let state = work.current_state(roll);
+        let end = match state {
+            RollState::Done => &work.at,
+            RollState::Aborted { .. } => "",
+            RollState::Running | RollState::Paused { .. } | RollState::Stopped { .. } => now,
+        };
+        let nodes = work.own_roll(roll).map(|roll| nodes(roll, online, now)).unwrap_or_default();
+        let (current, detail) = match (state, &work.obstacle) {
+            (RollState::Stopped { node, reason }, _) if nodes.iter().all(|node| node.state != State::Failed) => {
+                (State::Failed, format!("{node}: {reason}"))
+            }
+            _ if *state != RollState::Running || work.roll_in_progress(roll).is_some() => {
+                (State::of(state), String::new())
+            }
+            (_, Some(obstacle)) => (State::Waiting, format!("{} reports: {}", obstacle.node, obstacle.reason)),
+            (_, None) => usual,
+        };
+        let begin_of = |index: usize| match index.checked_sub(1) {
+            None => work.since.as_str(),
+            Some(_) if index == work.done => &work.at,
+            Some(before) => work.completed.get(before).map_or("", String::as_str),
+        };
+        let step = |(index, stage): (usize, &S)| {
+            let (step, took) =
+                (Step { name: stage.to_string(), ..Step::default() }, |end| seconds(begin_of(index), end));
+            match index.cmp(&work.done) {
+                Ordering::Less => Step { state: State::Done, seconds: took(begin_of(index + 1)), ..step },
+                Ordering::Equal => {
+                    Step { state: current, detail: detail.clone(), seconds: took(end), nodes: nodes.clone(), ..step }
+                }
+                Ordering::Greater => step,
+            }
+        };
+        let steps = work.stages.iter().enumerate().map(step).collect();
+        WorkProgress { steps, ..WorkProgress::new(String::new(), &work.by, state, seconds(&work.since, end)) }
     }
 
     /// The name of the step at `index`, with its number if there are several.

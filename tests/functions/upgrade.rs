@@ -4,11 +4,11 @@
 mod releases;
 
 use kafka_node::cluster::documents::roll::RollState;
+use kafka_node::cluster::documents::workflow::Order;
 use kafka_node::cluster::store::Procedure;
 use kafka_node::model::{MigrationPhase, NodeName, Release, StepResult, UpgradeWork};
 use kafka_node::plan::inter_broker::{BrokerProtocol, InterBroker};
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
-use kafka_node::upgrade::stages::order::Order;
 use kafka_node::upgrade::stages::refusal::Refusal;
 use kafka_node::upgrade::stages::release_check::CheckAnswer;
 use kafka_node::upgrade::stages::stage::{MigrationPath, Stage, oldest_return, target};
@@ -64,7 +64,7 @@ fn each_stage_has_its_tasks_and_its_proof() {
 
 #[test]
 fn a_start_is_refused_if_the_stored_upgrade_has_changed_since_the_plan() {
-    let (last, back) = (Upgrade { id: "a".into(), ..migration() }, Upgrade { id: "b".into(), ..way_back() });
+    let (last, back) = (migration().started("a", "", ""), way_back().started("b", "", ""));
     let doc = |upgrade: &Upgrade| UpgradeDoc { check: None, upgrade: Some(upgrade.clone()) };
     assert_eq!(start(&doc(&last), Some(&last), &back), Ok(doc(&back)));
     assert_eq!(start(&doc(&back), Some(&last), &back), Ok(doc(&back)), "the reply was lost");
@@ -168,7 +168,7 @@ fn a_node_finds_its_release_in_the_documents_at_every_point_of_an_upgrade() {
     assert_eq!(kafka(&upgrade, "n1", Some(&roll)).as_deref(), Some("2.6.0"));
     assert_eq!(kafka(&upgrade, "n1", Some(&begun)).as_deref(), Some("3.9.1"));
     assert_eq!(kafka(&upgrade, "new", None), None);
-    assert_eq!(kafka(&Upgrade { state: RollState::Done, ..upgrade }, "new", None).as_deref(), Some("4.4.0"));
+    assert_eq!(kafka(&upgrade.in_state(RollState::Done), "new", None).as_deref(), Some("4.4.0"));
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn the_metadata_version_decides_between_releases_with_kraft() {
             ..Known::default()
         };
         match plan(&Request { to: (!is_back).then(|| to.to_owned()), ..Request::default() }, &known) {
-            Ok(planned) => Ok(planned.upgrade.stages),
+            Ok(planned) => Ok(planned.upgrade.flow.stages),
             Err(Unplanned::Refused(refusal)) => Err(refusal.to_string()),
             Err(Unplanned::Needs(need)) => panic!("needs {need:?}"),
         }

@@ -158,6 +158,10 @@ fn settings_are_checked_and_carried_over_before_the_first_broker_of_kafka_4() {
 
     let path = MigrationPath { kafka: "4.4.0", bridge: "3.9.1", cluster: "id", fast: true };
     let fast = Upgrade::migrate(path, nodes("2.6.0"), 0);
-    let last = |done| Upgrade { done, ..fast.clone() }.step().before.pop();
+    let last = |done| {
+        let mut upgrade = fast.clone();
+        upgrade.done = done;
+        upgrade.step().before.pop()
+    };
     assert_eq!([last(3), last(6)], [Some(carry(true)), Some(carry(false))], "steps 4 and 7");
 }

@@ -14,9 +14,9 @@ mod invariants;
 use std::collections::{BTreeMap, VecDeque};
 
 use kafka_node::cluster::documents::roll::{RollDoc, RollState};
+use kafka_node::cluster::documents::workflow::Order;
 use kafka_node::model::{MigrationPhase, NodeName, Release, Rng};
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
-use kafka_node::upgrade::stages::order::Order;
 use kafka_node::upgrade::stages::release_check::CheckAnswer;
 use kafka_node::upgrade::stages::stage::Stage;
 use kafka_node::upgrade::stages::step::{Change, Proof, Task};
@@ -183,7 +183,7 @@ impl World {
         if known.last.as_ref().is_some_and(|last| last.roll_in_progress(self.roll.as_ref()).is_some()) {
             self.order(Order::Abort);
         }
-        let upgrade = Upgrade { id: format!("u{}", self.upgrades + 1), ..upgrade };
+        let upgrade = upgrade.started(&format!("u{}", self.upgrades + 1), "", "");
         let Ok(doc) = start(&self.doc, known.last.as_ref(), &upgrade) else { return };
         self.story.push(format!("start {:?}", upgrade.stages));
         self.doc = doc;

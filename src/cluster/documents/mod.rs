@@ -6,3 +6,4 @@ pub mod identity;
 pub(crate) mod json;
 pub mod lock;
 pub mod roll;
+pub mod workflow;

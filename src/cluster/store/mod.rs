@@ -34,6 +34,7 @@ use thiserror::Error;
 
 use crate::client::zookeeper::session::{StepError, ZooKeeperError, ZooKeeperSession};
 use crate::client::zookeeper::znode::{LOCK, ROLL, UPGRADE};
+use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::config::Config;
 use crate::model::{
     BrokerId, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeName, Presence, RollTask, SharedOutcome, SharedState,
@@ -328,6 +329,21 @@ impl Store {
         change: impl Fn(&RollDoc) -> Result<RollDoc, String>,
     ) -> Result<RollDoc, StoreError> {
         self.with_roll(limit, |doc| change(doc.ok_or("there is no rolling restart")?)).await
+    }
+
+    /// Passes an operator's order on to the rolling restart of `work`, if there is one by now. Each request has the
+    /// time `limit`.
+    pub async fn order_roll<S>(
+        &self,
+        order: Order,
+        work: &Workflow<S>,
+        by: &str,
+        limit: Duration,
+    ) -> Result<(), StoreError> {
+        if work.roll_in_progress(self.read_roll(limit).await?.as_ref()).is_some() {
+            self.change_roll(limit, |roll| Ok(order.change_roll(work, roll, by))).await?;
+        }
+        Ok(())
     }
 
     /// `edit` returns the new document, or the reason why nothing may be written.

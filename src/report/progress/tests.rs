@@ -4,8 +4,9 @@ use super::events::Events;
 use super::table::{Size, last, redraw};
 use super::*;
 use crate::cluster::documents::identity::parse;
+use crate::cluster::documents::workflow::Obstacle;
 use crate::model::{NodeName, Release, StepResult};
-use crate::upgrade::stages::document::{Obstacle, Upgrade};
+use crate::upgrade::stages::document::Upgrade;
 use crate::upgrade::stages::stage::MigrationPath;
 
 const USUAL: Size = Size { columns: 80, rows: 24 };
@@ -38,7 +39,7 @@ fn upgrade() -> Upgrade {
     let runs = Release { kafka: "2.6.0".to_owned(), protocol: Some("2.5".to_owned()), migration: None };
     let path = MigrationPath { kafka: "4.4.0", bridge: "3.9.1", cluster: "MkU3OEVBNTcwNTJENDM2Qg", fast: false };
     let planned = Upgrade::migrate(path, (1..=3).map(|number| (node(number).to_string(), runs.clone())).collect(), 0);
-    let planned = Upgrade { by: "root on kafkanode1".to_owned(), since: at(0), ..planned };
+    let planned = planned.started("", "root on kafkanode1", &at(0));
     let mut upgrade = [70, 118, 140].iter().fold(planned, |upgrade, second| upgrade.complete(None, &at(*second)));
     upgrade.nodes.iter_mut().for_each(|node| node.prepared = true);
     upgrade
@@ -217,7 +218,9 @@ fn a_log_has_an_error_at_once_only_if_it_has_nothing_else() {
 
 #[test]
 fn the_times_of_stages_that_an_earlier_release_has_completed_are_unknown() {
-    let upgrade = Upgrade { completed: Vec::new(), ..upgrade() }.complete(None, &at(200)).complete(None, &at(230));
+    let mut upgrade = upgrade();
+    upgrade.completed.clear();
+    let upgrade = upgrade.complete(None, &at(200)).complete(None, &at(230));
     let times: Vec<_> = upgrade.progress(None, None, &at(235)).steps.iter().map(|step| step.seconds).collect();
     assert_eq!(times, [None, None, None, None, Some(30), Some(5), None, None]);
 }

@@ -5,6 +5,7 @@
 //! - Each node is restarted at most once in a stage, and only if the stage changes something on it.
 //! - The step without a way back to ZooKeeper begins only after an operator has agreed to it.
 
+use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::client::zookeeper::znode::UPGRADE;
 use crate::cluster::documents::json::{self, ParseError, check_length, check_name};
 use crate::cluster::documents::roll::{RollDoc, RollState, StepState, with_age};
+use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::cluster::store::Procedure;
 use crate::model::{
     Migration, MigrationPhase, NodeName, Release, RollVerb, Span, UpgradeSeen, UpgradeTask, UpgradeWork, Version,
@@ -40,11 +42,8 @@ pub struct UpgradeDoc {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upgrade {
-    pub id: String,
-    /// The person who started the upgrade, and on which machine.
-    pub by: String,
-    /// The start time, as RFC 3339 in UTC. Only shown to people, like all times in this document.
-    pub since: String,
+    #[serde(flatten)]
+    pub flow: Workflow<Stage>,
     /// What the nodes ran before.
     pub from: Release,
     pub to: Release,
@@ -56,33 +55,25 @@ pub struct Upgrade {
     /// The move of the shared documents to the topic has begun, so there is no way back to ZooKeeper.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaves_zookeeper: bool,
-    /// Stopped only if a stage could not be completed; the rolling restart of a stage has a state of its own.
-    pub state: RollState,
-    pub stages: Vec<Stage>,
-    /// How many stages are complete.
-    pub done: usize,
-    /// When the last stage was complete.
-    pub at: String,
-    /// When each stage was complete. kafka-node 0.2.0 drops this list when it writes the document.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub completed: Vec<String>,
     pub nodes: Vec<NodeProgress>,
-    /// Why the next stage does not advance.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub obstacle: Option<Obstacle>,
     /// Another controller has become the active one for the next stage, and has written all metadata to ZooKeeper
     /// again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rewritten: bool,
 }
 
-/// The error of a task that a node repeats.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Obstacle {
-    pub node: String,
-    pub reason: String,
-    /// When the task first failed.
-    pub since: String,
+impl Deref for Upgrade {
+    type Target = Workflow<Stage>;
+
+    fn deref(&self) -> &Workflow<Stage> {
+        &self.flow
+    }
+}
+
+impl DerefMut for Upgrade {
+    fn deref_mut(&mut self) -> &mut Workflow<Stage> {
+        &mut self.flow
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,7 +113,7 @@ impl Procedure for UpgradeDoc {
     fn abortable_roll(&self) -> Option<String> {
         // While the controllers stop there is no rolling restart, and an abort would leave the cluster without a
         // controller.
-        self.upgrade.as_ref().filter(|it| !it.is_over(None) && !it.is_stopping_controllers()).map(Upgrade::roll_id)
+        self.upgrade.as_ref().filter(|it| !it.is_over(None) && !it.is_stopping_controllers()).map(|it| it.roll_id())
     }
 
     fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<UpgradeSeen> {
@@ -178,6 +169,12 @@ impl Upgrade {
         Some(Upgrade::new(stage::withdrawal(&releases(&nodes), &to)?, to, nodes, soak_seconds))
     }
 
+    /// The planned upgrade, as the person `by` has started it.
+    pub fn started(mut self, id: &str, by: &str, at: &str) -> Upgrade {
+        self.start(id, by, at);
+        self
+    }
+
     fn new(stages: Vec<Stage>, to: Release, nodes: Vec<(String, Release)>, soak_seconds: u64) -> Upgrade {
         // A broker that is ahead of its quorum members would return to their release.
         let runs = nodes.iter().map(|(_, runs)| Release { kafka: runs.of_quorum_members().to_owned(), ..runs.clone() });
@@ -205,21 +202,14 @@ impl Upgrade {
         };
         let nodes = nodes.into_iter().map(|(node, runs)| NodeProgress { node, runs, prepared: false });
         Upgrade {
-            id: String::new(),
-            by: String::new(),
-            since: String::new(),
+            flow: Workflow::new(stages),
             from,
             to,
             soak_seconds,
             through: false,
             leaves_zookeeper: false,
-            state: if stages.is_empty() { RollState::Done } else { RollState::Running },
-            stages,
-            done: 0,
-            at: String::new(),
-            completed: Vec::new(),
+
             nodes: nodes.collect(),
-            obstacle: None,
             rewritten: false,
         }
     }
@@ -270,7 +260,8 @@ impl Upgrade {
             self.way_back(None)
         );
         if let Some(stage) = raise {
-            let raised = Upgrade { done: self.stages.len(), ..self.clone() };
+            let mut raised = self.clone();
+            raised.done = self.stages.len();
             text += &format!("way back from step {} on: {}\n", stage + 1, raised.way_back(None));
         }
         text
@@ -298,34 +289,6 @@ impl Upgrade {
         let begun = step.filter(|step| step.state != StepState::Waiting).and_then(|step| step.release.as_ref());
         let before = self.nodes.iter().find(|progress| progress.node == node.as_str()).map(|progress| &progress.runs);
         begun.or(before).or((self.state == RollState::Done).then_some(&self.to)).cloned()
-    }
-
-    /// The id of the rolling restart that carries out the next stage.
-    pub fn roll_id(&self) -> String {
-        format!("{}.{}", self.id, self.done + 1)
-    }
-
-    pub(super) fn own_roll<'a>(&self, roll: Option<&'a RollDoc>) -> Option<&'a RollDoc> {
-        roll.filter(|roll| roll.id == self.roll_id())
-    }
-
-    /// The state of the upgrade; while a stage restarts nodes, that of its rolling restart.
-    pub fn current_state<'a>(&'a self, roll: Option<&'a RollDoc>) -> &'a RollState {
-        let own = self.own_roll(roll).map(|roll| &roll.state);
-        own.filter(|state| **state != RollState::Done && self.state == RollState::Running).unwrap_or(&self.state)
-    }
-
-    /// An operator has paused or aborted the upgrade, but its rolling restart runs: the node that began it at that
-    /// moment has crashed.
-    pub fn is_disobeyed(&self, roll: Option<&RollDoc>) -> bool {
-        let is_halted = matches!(self.state, RollState::Paused { .. } | RollState::Aborted { .. });
-        is_halted && self.own_roll(roll).is_some_and(|roll| roll.state == RollState::Running)
-    }
-
-    /// Whether another upgrade may replace this one.
-    pub fn is_over(&self, roll: Option<&RollDoc>) -> bool {
-        let aborted = self.own_roll(roll).is_some_and(|roll| matches!(roll.state, RollState::Aborted { .. }));
-        aborted || matches!(self.state, RollState::Done | RollState::Aborted { .. })
     }
 
     /// Whether this is the way back from a migration.
@@ -468,10 +431,8 @@ impl Upgrade {
         if self.withdraws().is_some_and(|stage| self.missing(stage) > 0) {
             return self.clone();
         }
-        let mut upgrade =
-            Upgrade { done: self.done + 1, at: at.to_owned(), obstacle: None, rewritten: false, ..self.clone() };
-        upgrade.completed.resize(self.done.min(MAX_STAGES), String::new());
-        upgrade.completed.push(at.to_owned());
+        let mut upgrade = Upgrade { rewritten: false, ..self.clone() };
+        upgrade.advance(at);
         for step in self.own_roll(roll).iter().flat_map(|roll| &roll.steps) {
             if let (StepState::Done { .. }, Some(release)) = (&step.state, &step.release) {
                 let own = upgrade.nodes.iter_mut().filter(|progress| progress.node == step.node);
@@ -483,15 +444,12 @@ impl Upgrade {
             let behind = upgrade.nodes.iter_mut().filter(|it| Version::of(&it.runs.kafka) < Version::of(&next.kafka));
             behind.for_each(|progress| progress.prepared = false);
         }
-        if upgrade.done >= upgrade.stages.len() {
-            upgrade.state = RollState::Done;
-        }
         upgrade
     }
 
     /// The next stage does not begin until the upgrade is resumed.
     pub fn pause(&self, by: &str) -> Upgrade {
-        Upgrade { state: RollState::Paused { by: by.to_owned() }, ..self.clone() }
+        self.in_state(Order::Pause.state(by))
     }
 
     /// Continues after a pause. `agrees` means that an operator agrees to the step without a way back, if the upgrade
@@ -500,37 +458,23 @@ impl Upgrade {
         let through = self.through || (agrees && self.waits_for_operator(None));
         // During a pause the active controller may have lost another write.
         let rewritten = self.rewritten && self.state == RollState::Running;
-        Upgrade { state: RollState::Running, through, rewritten, ..self.clone() }
+        Upgrade { through, rewritten, ..self.in_state(RollState::Running) }
     }
 
     /// Ends the upgrade. All nodes keep what they run.
     pub fn abort(&self, by: &str) -> Upgrade {
-        Upgrade { state: RollState::Aborted { by: by.to_owned() }, ..self.clone() }
+        self.in_state(Order::Abort.state(by))
+    }
+
+    pub fn in_state(&self, state: RollState) -> Upgrade {
+        Upgrade { flow: Workflow { state, ..self.flow.clone() }, ..self.clone() }
     }
 
     /// The upgrade as lines of text: a summary, each stage, and the way back. `now` is RFC 3339 in UTC and is used to
     /// show ages.
     pub fn lines(&self, roll: Option<&RollDoc>, now: &str) -> Vec<String> {
-        let (own, state) = (self.own_roll(roll), self.current_state(roll));
-        let head = format!("upgrade from {} to {}", self.from, self.to);
-        let mut lines = vec![format!("{head}, started by {} at {}: {state}", self.by, with_age(&self.since, now))];
-        lines.extend(self.stages.iter().enumerate().map(|(number, stage)| {
-            let progress = match own {
-                _ if number < self.done => "done".to_owned(),
-                _ if number > self.done => "not started".to_owned(),
-                Some(roll) => format!("{} of {} done", roll.done(), roll.steps.len()),
-                None if self.is_over(roll) => "not started".to_owned(),
-                None => self
-                    .wait(number, now)
-                    .unwrap_or_else(|| if self.obstacle.is_some() { "waiting" } else { "begins now" }.to_owned()),
-            };
-            format!("{}. {stage}: {progress}", number + 1)
-        }));
-        // While nodes restart, no node has a task that could fail.
-        let is_current = *state == RollState::Running && self.roll_in_progress(roll).is_none();
-        lines.extend(self.obstacle.iter().filter(|_| is_current).map(|Obstacle { node, reason, since }| {
-            format!("waiting since {}, as {node} reports: {reason}", with_age(since, now))
-        }));
+        let title = format!("upgrade from {} to {}", self.from, self.to);
+        let mut lines = self.stage_lines(&title, self.wait(self.done, now), roll, now);
         lines.push(format!("way back: {}", self.way_back(roll)));
         lines
     }

@@ -2,19 +2,10 @@
 
 use crate::cluster::documents::identity::OnlineNode;
 use crate::cluster::documents::roll::{RollDoc, RollState, Step, StepState};
+use crate::cluster::documents::workflow::Order;
 
 use super::document::{Upgrade, UpgradeDoc};
 use super::refusal::Refusal;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
-    Pause,
-    /// `agrees`: the operator agrees to the step without a way back, if the upgrade waits for that.
-    Resume {
-        agrees: bool,
-    },
-    Abort,
-}
 
 impl Order {
     /// The upgrade that the order applies to. Afterwards the caller changes the upgrade first, and then its rolling
@@ -24,7 +15,7 @@ impl Order {
         if current.is_stopping_controllers() && !matches!(self, Order::Resume { .. }) {
             return Err(Refusal::StoppingControllers);
         }
-        current.roll_in_progress(roll).map(|roll| self.on_roll(roll, by)).transpose().map_err(Refusal::Roll)?;
+        self.check_roll(current, roll, by).map_err(Refusal::Roll)?;
         Ok(current)
     }
 
@@ -37,22 +28,6 @@ impl Order {
             Order::Abort => stored.abort(by),
         };
         Ok(UpgradeDoc { upgrade: Some(upgrade), ..doc.clone() })
-    }
-
-    /// The rolling restart after the order. The node that has begun it may have made the same change already.
-    pub fn change_roll(self, current: &Upgrade, roll: &RollDoc, by: &str) -> RollDoc {
-        current
-            .roll_in_progress(Some(roll))
-            .and_then(|roll| self.on_roll(roll, by).ok())
-            .unwrap_or_else(|| roll.clone())
-    }
-
-    fn on_roll(self, roll: &RollDoc, by: &str) -> Result<RollDoc, String> {
-        match self {
-            Order::Pause => roll.pause(by),
-            Order::Resume { .. } => roll.resume(),
-            Order::Abort => roll.abort(by),
-        }
     }
 }
 
@@ -73,7 +48,7 @@ pub enum Standing {
 
 impl Upgrade {
     pub fn standing(&self, roll: Option<&RollDoc>) -> Standing {
-        let roll_state = roll.filter(|roll| roll.id == self.roll_id()).map(|roll| &roll.state);
+        let roll_state = self.own_roll(roll).map(|roll| &roll.state);
         match (&self.state, roll_state) {
             (RollState::Done, _) => Standing::Done,
             _ if self.is_over(roll) => Standing::Aborted,
@@ -82,11 +57,6 @@ impl Upgrade {
             _ if self.soaks(roll) => Standing::Soaks,
             _ => Standing::Continues,
         }
-    }
-
-    /// `roll`, if it carries out the next stage and is not over.
-    pub fn roll_in_progress<'a>(&self, roll: Option<&'a RollDoc>) -> Option<&'a RollDoc> {
-        roll.filter(|roll| roll.id == self.roll_id() && !roll.is_over())
     }
 }
 

@@ -9,6 +9,7 @@ use thiserror::Error;
 
 use crate::cluster::documents::identity::{new_id, wall_clock};
 use crate::cluster::documents::roll::{RollDoc, RollState};
+use crate::cluster::documents::workflow::Order;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Config;
 use crate::machine::deadline::{Deadline, poll};
@@ -16,8 +17,8 @@ use crate::machine::host::bridge_version;
 use crate::model::Version;
 use crate::upgrade::kraft::proofs;
 use crate::upgrade::settings::apply;
-use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
-use crate::upgrade::stages::order::{Order, stopping_node};
+use crate::upgrade::stages::document::UpgradeDoc;
+use crate::upgrade::stages::order::stopping_node;
 use crate::upgrade::stages::refusal::Refusal;
 use crate::upgrade::stages::release_check::{CheckAnswer, ReleaseCheck};
 
@@ -90,14 +91,7 @@ impl<O: Operator> Command<'_, O> {
         let current = order.check(&doc, roll.as_ref(), by)?;
         let change = |doc: &UpgradeDoc| order.change_upgrade(current, doc, by).map_err(|refusal| refusal.to_string());
         store.edit(REQUEST_TIMEOUT, change).await.map_err(failed)?;
-        // A node may have begun the rolling restart since the first read.
-        if current.roll_in_progress(store.read_roll(REQUEST_TIMEOUT).await.map_err(failed)?.as_ref()).is_some() {
-            store
-                .change_roll(REQUEST_TIMEOUT, |roll| Ok(order.change_roll(current, roll, by)))
-                .await
-                .map_err(failed)?;
-        }
-        Ok(())
+        store.order_roll(order, current, by, REQUEST_TIMEOUT).await.map_err(failed)
     }
 
     async fn begin_or_return(&self, request: &Request, is_dry_run: bool) -> Result<Begun, CommandError> {
@@ -160,7 +154,7 @@ impl<O: Operator> Command<'_, O> {
         if !self.operator.agrees() {
             return Err(CommandError::Declined);
         }
-        let upgrade = Upgrade { id: new_id(), by: self.by.clone(), since: wall_clock(), at: wall_clock(), ..upgrade };
+        let upgrade = upgrade.started(&new_id(), &self.by, &wall_clock());
         let (last, roll) = (known.last.as_ref(), self.store.read_roll(REQUEST_TIMEOUT).await.map_err(unavailable)?);
         if last.is_some_and(|last| last.roll_in_progress(roll.as_ref()).is_some()) {
             self.order(Order::Abort).await?;

@@ -6,11 +6,8 @@
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::model::{NodeName, Release, UpgradeWork};
 use crate::plan::inter_broker::BrokerProtocol;
-use crate::upgrade::stages::document::{Obstacle, Upgrade, UpgradeDoc};
+use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use crate::upgrade::stages::step::{Change, Proof, Task};
-
-/// How much of an error is stored.
-const REASON_CHARS: usize = 450;
 
 /// The work of one node on one stage, decided from the documents as the node has read them.
 #[derive(Clone, Debug)]
@@ -84,26 +81,15 @@ impl Work {
 
     /// The document after the upgrade has `stopped`.
     pub fn stop(&self, doc: &UpgradeDoc, stopped: &RollState) -> UpgradeDoc {
-        self.change(doc, |upgrade| Upgrade { state: stopped.clone(), ..upgrade.clone() })
+        self.change(doc, |upgrade| upgrade.in_state(stopped.clone()))
     }
 
-    /// The document after this work has ended with `error`, or without one. The first node that has reported an error
-    /// keeps the word, so that nodes do not take turns.
+    /// The document after this work has ended with `error`, or without one.
     pub fn report(&self, doc: &UpgradeDoc, error: Option<&str>, at: &str) -> UpgradeDoc {
         self.change(doc, |upgrade| {
-            let (node, before) = (self.node.to_string(), upgrade.obstacle.as_ref());
-            let is_own = before.is_none_or(|before| before.node == node);
-            let since = before.map_or(at, |before| &before.since).to_owned();
-            // What the store would cut off or replace would look like a change each time.
-            let reason = error.map(|error| error.replace(char::is_control, " ").chars().take(REASON_CHARS).collect());
-            // Every node can begin and complete a stage, so the success of one ends the error of another.
-            let is_for_all = error.is_none() && matches!(self.kind, UpgradeWork::Begin | UpgradeWork::Complete);
-            let obstacle = if is_own || is_for_all {
-                reason.map(|reason| Obstacle { node, reason, since })
-            } else {
-                before.cloned()
-            };
-            Upgrade { obstacle, ..upgrade.clone() }
+            let mut upgrade = upgrade.clone();
+            upgrade.report(&self.node, error, matches!(self.kind, UpgradeWork::Begin | UpgradeWork::Complete), at);
+            upgrade
         })
     }
 
@@ -122,12 +108,7 @@ impl Work {
 
     /// The rolling restart, in the state that an operator has given to the upgrade in `doc`.
     pub fn follow_operator(&self, doc: &UpgradeDoc, roll: &RollDoc) -> Result<RollDoc, String> {
-        match self.stored(doc).map(|upgrade| &upgrade.state) {
-            _ if roll.id != self.upgrade.roll_id() || roll.state != RollState::Running => Ok(roll.clone()),
-            Some(RollState::Running) => Ok(roll.clone()),
-            Some(RollState::Paused { by }) => roll.pause(by),
-            Some(_) | None => roll.abort(&self.upgrade.by),
-        }
+        self.upgrade.follow_operator(self.stored(doc).map(|upgrade| &upgrade.state), roll)
     }
 
     /// Compares what the brokers report with what they should run after the stage. Returns the state in which the

@@ -59,7 +59,7 @@ async fn the_error_of_a_task_is_stored_for_the_status() {
     let room = Room::new("obstacle").await;
     let (store, runs) = (room.store(), Release { kafka: "2.6.0".to_owned(), ..Release::default() });
     let nodes = ["a", "b"].map(|node| (node.to_owned(), runs.clone())).into();
-    let mut upgrade = Upgrade { id: "u1".to_owned(), ..Upgrade::plan(target("3.9.1", &[runs]), nodes, false, 0) };
+    let mut upgrade = Upgrade::plan(target("3.9.1", &[runs]), nodes, false, 0).started("u1", "", "");
     upgrade.nodes.iter_mut().for_each(|node| node.prepared = true);
     let doc = UpgradeDoc { check: None, upgrade: Some(upgrade) };
     store.edit(LIMIT, |_: &UpgradeDoc| Ok(doc.clone())).await.expect("stored");
@@ -77,7 +77,8 @@ async fn a_node_that_comes_too_late_to_complete_a_step_does_not_skip_the_soak_ti
     let store = room.store();
     let nodes = ["a", "b"].map(|node| (node.to_owned(), runs.clone())).into();
     let planned = Upgrade::plan(target("3.9.1", &[runs]), nodes, false, DAY);
-    let mut upgrade = Upgrade { id: "u1".to_owned(), done: 1, ..planned };
+    let mut upgrade = planned.started("u1", "", "");
+    upgrade.done = 1;
     upgrade.nodes.iter_mut().for_each(|node| node.prepared = true);
     assert!(upgrade.soaks(None), "{upgrade:?}");
     let doc = UpgradeDoc { check: None, upgrade: Some(upgrade) };
@@ -95,7 +96,7 @@ async fn a_node_learns_its_release_although_zookeeper_has_an_election() {
     let room = Room::new("recall").await;
     let runs = Release { kafka: "3.9.1".to_owned(), ..Release::default() };
     let upgrade = Upgrade::plan(runs.clone(), vec![("a".to_owned(), runs.clone())], false, 0);
-    let doc = UpgradeDoc { check: None, upgrade: Some(Upgrade { id: "u1".to_owned(), ..upgrade }) };
+    let doc = UpgradeDoc { check: None, upgrade: Some(upgrade.started("u1", "", "")) };
     room.store().edit(LIMIT, |_: &UpgradeDoc| Ok(doc.clone())).await.expect("stored");
     let proxy = Proxy::new(room.server).await;
     let config = read("a", &format!("zookeeper.connect = '{}{}'", proxy.address, room.chroot));

@@ -151,7 +151,7 @@ async fn an_upgrade_does_not_continue_without_the_progress_of_its_stage() {
     let room = Room::new("reset-upgrade").await;
     let store = room.store();
     let planned = Upgrade::plan(release("3.9.1"), vec![("kafkanode1".to_owned(), release("2.6.0"))], false, 0);
-    let upgrade = Upgrade { id: "u1".to_owned(), ..planned };
+    let upgrade = planned.started("u1", "", "");
     let start = |_: &UpgradeDoc| Ok(UpgradeDoc { check: None, upgrade: Some(upgrade.clone()) });
     store.edit::<UpgradeDoc>(LIMIT, start).await.expect("an upgrade");
     assert!(seen(&store, &identity(1)).await.upgrade.is_some());

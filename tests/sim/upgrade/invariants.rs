@@ -29,7 +29,7 @@ impl World {
         }
         let seen = self.doc.seen_by(&self.nodes[0].name, self.roll.as_ref()).expect("it is in progress");
         let nodes = self.nodes.iter().map(|node| (node.name.to_string(), node.runs.clone())).collect();
-        let stages = Upgrade::plan(upgrade.from.clone(), nodes, false, 0).stages;
+        let stages = Upgrade::plan(upgrade.from.clone(), nodes, false, 0).flow.stages;
         if seen.reversible && stages.iter().any(|it| matches!(it, Stage::Protocol(_))) && !self.is_older(upgrade) {
             return Err(format!("the way back is said to be supported, but needs {stages:?}"));
         }
