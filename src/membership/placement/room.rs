@@ -1,0 +1,84 @@
+//! How many more bytes the log directories of a broker can take. Space that a move frees is not counted, because Kafka
+//! deletes the old replica later.
+
+use std::cmp::Reverse;
+
+use super::layout::{Broker, Directory, Layout};
+use crate::model::MIB;
+
+/// The part of a file system that stays free, in percent.
+pub const KEEP_FREE: u64 = 15;
+
+/// Two readings of the free space of one busy file system differ by less than this.
+const SAME_FREE: u64 = 32 * MIB;
+
+#[derive(Clone)]
+pub struct Room<'a> {
+    places: Vec<Place<'a>>,
+    /// The bytes that may still be written. Directories on one file system use the entry of the first one.
+    left: Vec<u64>,
+}
+
+#[derive(Clone)]
+struct Place<'a> {
+    path: &'a str,
+    is_removed: bool,
+    partitions: usize,
+    /// An index into [`Room::left`].
+    disk: usize,
+}
+
+impl<'a> Room<'a> {
+    pub fn new(layout: &Layout, broker: &'a Broker, is_removed: impl Fn(&str) -> bool) -> Self {
+        let all = &broker.directories;
+        let bytes = |it: &Directory| it.partitions.iter().map(|&at| layout.partitions[at].bytes).sum();
+        let held: Vec<u64> = all.iter().map(bytes).collect();
+        // Kafka does not name file systems. Equal figures mean one file system, unless it uses too little to have the
+        // replicas of both directories. Empty disks of one model have equal figures too, so they count as separate
+        // until the first moves show the difference.
+        let is_shared = |a: usize, b: usize| {
+            all[a].space.zip(all[b].space).is_some_and(|(one, other)| {
+                let (both, used) = (held[a] + held[b], one.total.saturating_sub(one.free));
+                let is_equal = one.total == other.total && one.free.abs_diff(other.free) < SAME_FREE;
+                is_equal && both > SAME_FREE && used > both / 4 * 3
+            })
+        };
+        let mut room = Room { places: Vec::new(), left: Vec::new() };
+        for (at, Directory { path, space, partitions }) in all.iter().enumerate() {
+            let disk = (0..at).find(|&other| is_shared(at, other)).map_or(at, |other| room.places[other].disk);
+            room.places.push(Place { path, is_removed: is_removed(path), partitions: partitions.len(), disk });
+            room.left.push(space.map_or(u64::MAX, |it| it.free.saturating_sub(it.total / 100 * KEEP_FREE)));
+        }
+        room
+    }
+
+    /// Whether a new replica fits. A broker that does not list its directories has unknown space, which counts as room.
+    pub fn fits(&self, bytes: u64) -> bool {
+        let fits = |at: usize| self.left[self.places[at].disk] >= bytes;
+        self.places.is_empty() || self.next(false).is_some_and(fits) && self.next(true).is_some_and(fits)
+    }
+
+    pub fn add(&mut self, bytes: u64) {
+        let (first, last) = (self.next(true), self.next(false));
+        for at in first.into_iter().chain(last.filter(|_| last != first)) {
+            let place = &mut self.places[at];
+            place.partitions += 1;
+            self.left[place.disk] = self.left[place.disk].saturating_sub(bytes);
+        }
+    }
+
+    /// Takes room for a replica of a removed directory, in the directory that has the most.
+    pub fn relocate(&mut self, bytes: u64) -> Option<&'a str> {
+        let kept = self.places.iter().filter(|place| !place.is_removed);
+        let place = kept.min_by_key(|place| Reverse(self.left[place.disk]))?;
+        self.left[place.disk] = self.left[place.disk].checked_sub(bytes)?;
+        Some(place.path)
+    }
+
+    /// Kafka creates a replica in the directory with the fewest partitions, however full it is, and even if it is being
+    /// removed. Of several such directories, assume the fullest.
+    fn next(&self, with_removed: bool) -> Option<usize> {
+        let places = self.places.iter().enumerate().filter(|(_, place)| with_removed || !place.is_removed);
+        places.min_by_key(|(_, place)| (place.partitions, self.left[place.disk])).map(|(at, _)| at)
+    }
+}
