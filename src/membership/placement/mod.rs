@@ -10,6 +10,8 @@ mod fill;
 mod layout;
 mod room;
 
+use std::collections::BTreeSet;
+
 use draft::Draft;
 pub use layout::{Broker, Directory, Goal, Layout, Move, Partition, Placement, Space};
 
@@ -19,26 +21,34 @@ pub fn plan(layout: &Layout, goal: &Goal) -> Placement {
     let mut unplaced = drain::Unplaced::new();
     // What must move gets the room first.
     let inside = drain::directories(&mut draft, goal, &mut unplaced);
+    let mut rooms: Vec<_> = draft.brokers.iter().map(|broker| broker.room.clone()).collect();
     drain::brokers(&mut draft, &mut unplaced);
+    let drained = draft.clone();
     fill::replicas(&mut draft);
     fill::leaders(&mut draft);
 
     let mut placement = Placement { unplaced: drain::sentences(layout, &unplaced), ..Placement::default() };
-    let ids = |partition: usize| draft.replicas[partition].iter().map(|&at| draft.brokers[at].id).collect::<Vec<_>>();
-    let mut reordered = Vec::new();
+    let (mut reordered, mut left) = (Vec::new(), BTreeSet::new());
     for &partition in draft.largest_first.iter().filter(|&&partition| draft.is_changed[partition]) {
-        let (before, to) = (&layout.partitions[partition], ids(partition));
-        let copies = to.iter().filter(|id| !before.replicas.contains(id)).count() as u64;
+        let before = &layout.partitions[partition];
+        let is_added = |at: &&usize| !before.replicas.contains(&draft.brokers[**at].id);
+        // The order of the moves decides which directory gets a replica, and a fill plans in another order. A later
+        // plan tries again what does not fit in this one.
+        let lists = [&draft, &drained].into_iter().filter(|it| it.is_changed[partition]);
+        let fits = |list: &&Vec<usize>| list.iter().filter(is_added).all(|&at| rooms[at].fits(before.bytes));
+        let Some(list) = lists.map(|it| &it.replicas[partition]).find(fits) else { continue };
+        list.iter().filter(is_added).for_each(|&at| rooms[at].add(before.bytes));
+        let copies = list.iter().filter(is_added).count() as u64;
+        let to: Vec<_> = list.iter().map(|&at| draft.brokers[at].id).collect();
+        left.extend(before.replicas.iter().filter(|id| !to.contains(id)).map(|&id| (partition, id)));
         placement.bytes += copies * before.bytes;
         if copies > 0 { &mut placement.moves } else { &mut reordered }.push(Move::Replicas { partition, to });
     }
     placement.moves.append(&mut reordered);
     // These come last, because Kafka may create a new replica in a directory that is being removed.
-    for (partition, broker, to) in inside {
-        if ids(partition).contains(&broker) {
-            placement.bytes += layout.partitions[partition].bytes;
-            placement.moves.push(Move::Directory { partition, broker, to });
-        }
+    for (partition, broker, to) in inside.into_iter().filter(|it| !left.contains(&(it.0, it.1))) {
+        placement.bytes += layout.partitions[partition].bytes;
+        placement.moves.push(Move::Directory { partition, broker, to });
     }
     placement
 }
