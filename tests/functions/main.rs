@@ -15,6 +15,7 @@ mod hsperf;
 mod import;
 mod links;
 mod pages;
+mod placement;
 mod plan;
 mod recorded;
 mod safety;

@@ -30,6 +30,7 @@ const FOLDERS: &[&str] = &[
     "upgrade/kraft",
     "upgrade/settings",
     "upgrade/work",
+    "membership/placement",
     "membership/voters",
     "setup",
     "takeover",
