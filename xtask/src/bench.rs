@@ -3,6 +3,7 @@
 
 mod faults;
 mod logs;
+mod placement;
 pub mod roll;
 mod startup;
 pub mod stock;
@@ -64,6 +65,8 @@ pub enum Figure {
     /// The path of a JVM's log line to the journal: CPU per line, a flood, and a real journald compared with other
     /// senders
     Logs(logs::Options),
+    /// The plan for a new or leaving broker: its time, and the bytes copied compared with kafka-reassign-partitions
+    Placement(placement::Options),
     /// The size of the release binary
     Size,
     /// Simulated events per second
@@ -80,6 +83,7 @@ pub fn run(task: &Task, figure: &Figure) -> Result<()> {
         Figure::Stress(options) => stress::run(task, options),
         Figure::Roll(options) => roll::run(task, options),
         Figure::Logs(options) => logs::run(task, options),
+        Figure::Placement(options) => placement::run(task, options),
         Figure::Size => {
             task.print(format!("size: {}", cargo::size(&cargo::kafka_node(task, "release")?)?));
             Ok(())
