@@ -32,6 +32,7 @@ const FOLDERS: &[&str] = &[
     "upgrade/work",
     "membership/placement",
     "membership/voters",
+    "membership/moves",
     "setup",
     "takeover",
     "runtime",

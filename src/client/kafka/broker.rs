@@ -96,6 +96,7 @@ impl KafkaError {
 pub struct BrokerClient {
     address: String,
     connector: Connector,
+    pub(super) target: Target,
     connection: Option<Connection>,
     correlation: i32,
 }
@@ -110,7 +111,7 @@ struct Connection {
 impl Connector {
     /// A client for the broker at `address` (`host:port`).
     pub fn client(&self, address: String) -> BrokerClient {
-        BrokerClient { address, connector: self.clone(), connection: None, correlation: 0 }
+        BrokerClient { address, connector: self.clone(), target: Target::Any, connection: None, correlation: 0 }
     }
 }
 
@@ -190,7 +191,7 @@ impl BrokerClient {
         if let Some(connection) = self.connection.take() {
             return Ok(connection);
         }
-        let mut link = self.connector.connect(&self.address, Target::Any).await?;
+        let mut link = self.connector.connect(&self.address, self.target).await?;
         let (key, _, version) = API_VERSIONS;
         let request = ApiVersionsRequest::default();
         let answer: ApiVersionsResponse = self.round_trip(&mut link, key, version, &request).await?;

@@ -18,7 +18,7 @@ pub enum Codec {
 const LARGEST: u16 = 65_000;
 /// The reversed polynomials of gzip's checksum and of a record batch's.
 const IEEE: u32 = 0xedb8_8320;
-pub(super) const CASTAGNOLI: u32 = 0x82f6_3b78;
+pub(crate) const CASTAGNOLI: u32 = 0x82f6_3b78;
 
 impl Codec {
     pub const ALL: [Codec; 4] = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
@@ -76,7 +76,7 @@ impl fmt::Display for Codec {
     }
 }
 
-pub(super) fn crc(polynomial: u32, data: &[u8]) -> u32 {
+pub(crate) fn crc(polynomial: u32, data: &[u8]) -> u32 {
     let shift = |crc: u32, _| (crc >> 1) ^ (polynomial * (crc & 1));
     !data.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift))
 }

@@ -19,6 +19,8 @@ use crate::client::connection::wire::{Failure, exchange};
 use crate::config::{Config, Node};
 use crate::model::Role;
 
+use super::broker::BrokerClient;
+
 /// A reply has about 30 bytes per controller or broker.
 const REPLY_CAP: i32 = 64 * 1024;
 /// After this time a request without a reply closes its connection. The controller's machine may have failed.
@@ -77,6 +79,13 @@ impl Controller {
             LAST.set(Some((config.clone(), all.clone())));
         }
         all
+    }
+
+    /// A client for the requests that controllers share with brokers. Only for short-lived processes.
+    pub(crate) fn client(&self) -> BrokerClient {
+        let mut client = self.connector.client(self.address.clone());
+        client.target = self.target;
+        client
     }
 
     /// The name of kafka-node's user in `super.users`, once a connection was opened.

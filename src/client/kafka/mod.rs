@@ -13,6 +13,7 @@ pub mod hidden;
 pub(crate) mod inter_broker;
 pub mod prober;
 pub mod quorum;
+pub mod replicas;
 pub mod requests;
 pub mod rights;
 pub mod settings;

@@ -8,7 +8,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -34,6 +34,7 @@ use crate::model::{BrokerId, PartitionSeen};
 
 use super::broker::{Api, BrokerClient, KafkaError, KafkaErrorKind};
 use super::compression::{CASTAGNOLI, Codec, crc};
+use super::replicas::PartitionId;
 use super::settings::{Alteration, Resource};
 
 /// Since v4, a Metadata request can forbid the broker to create the topics it names.
@@ -74,6 +75,8 @@ const LATEST: i64 = -1;
 pub struct ClusterMetadata {
     /// The live brokers and their addresses (`host:port`).
     pub brokers: BTreeMap<BrokerId, String>,
+    /// The racks of those live brokers that have one.
+    pub racks: BTreeMap<BrokerId, String>,
     pub controller: Option<BrokerId>,
     /// The id of the cluster, if a broker has reported it.
     pub id: Option<String>,
@@ -102,7 +105,8 @@ pub struct NewTopic<'a> {
 /// kafka-node cannot read compressed records.
 pub const UNCOMPRESSED: (&str, &str) = ("compression.type", "uncompressed");
 
-pub type Reassigning = BTreeMap<String, BTreeSet<i32>>;
+/// The replicas that each partition will have after its reassignment.
+pub type Reassigning = BTreeMap<PartitionId, Vec<BrokerId>>;
 
 /// Key and value. An empty value is written as null, which deletes the key from a compacted topic.
 pub type KeyValue = (Vec<u8>, Vec<u8>);
@@ -139,9 +143,11 @@ impl BrokerClient {
             false => format!("{}:{port}", host.as_str()),
         };
         let brokers = answer.brokers.iter().map(|b| (BrokerId(b.node_id.0), address(&b.host, b.port))).collect();
+        let racks = answer.brokers.iter().filter_map(|b| Some((BrokerId(b.node_id.0), b.rack.as_ref()?.to_string())));
         let controller = some_broker(answer.controller_id.0);
         let id = answer.cluster_id.as_ref().map(|id| id.as_str().to_owned());
-        let mut cluster = ClusterMetadata { brokers, controller, id, ..ClusterMetadata::default() };
+        let mut cluster =
+            ClusterMetadata { brokers, racks: racks.collect(), controller, id, ..ClusterMetadata::default() };
         for topic in answer.topics {
             let name = topic.name.as_ref().map(|name| name.as_str().to_owned()).unwrap_or_default();
             match self.check_code(METADATA, topic.error_code, None) {
@@ -272,11 +278,12 @@ impl BrokerClient {
         let request = request.with_timeout_ms(millis(limit)).with_topics(None);
         let answer: api::ListPartitionReassignmentsResponse = self.call(REASSIGNMENTS, limit, &request).await?;
         self.check_code(REASSIGNMENTS, answer.error_code, answer.error_message.as_ref())?;
-        let topics = answer.topics.iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|partition| partition.partition_index);
-            (topic.name.as_str().to_owned(), partitions.collect())
+        let each = answer.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+        let targets = each.map(|(topic, it)| {
+            let target = it.replicas.iter().filter(|id| !it.removing_replicas.contains(id));
+            ((topic.name.as_str().to_owned(), it.partition_index), target.map(|id| BrokerId(id.0)).collect())
         });
-        Ok(topics.collect())
+        Ok(targets.collect())
     }
 
     /// Elects the preferred replicas of these partitions as leaders; only the controller can do this. Returns how many
@@ -427,11 +434,11 @@ fn some_broker(id: i32) -> Option<BrokerId> {
     (id >= 0).then_some(BrokerId(id))
 }
 
-fn topic_name(topic: &str) -> TopicName {
+pub(super) fn topic_name(topic: &str) -> TopicName {
     TopicName(StrBytes::from_string(topic.to_owned()))
 }
 
-fn millis(duration: Duration) -> i32 {
+pub(super) fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 

@@ -10,6 +10,7 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{self as api, ApiKey};
 use kafka_protocol::protocol::StrBytes;
+use serde::{Deserialize, Serialize};
 
 use crate::model::BrokerId;
 
@@ -27,7 +28,8 @@ const DESCRIBE_CLUSTER: Api = (ApiKey::DescribeCluster, 2, 2);
 pub type Settings = BTreeMap<String, String>;
 
 /// What has settings.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Resource {
     Topic(String),
     /// Only this broker accepts a request about its settings.

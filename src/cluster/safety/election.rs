@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::bootstrap::connect;
 use crate::client::kafka::broker::BrokerClient;
+use crate::client::kafka::requests::ClusterMetadata;
 use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
@@ -55,6 +56,22 @@ pub async fn elect_preferred(config: &Config, limit: Duration) -> Result<usize, 
         Some((cluster.brokers.get(&own).filter(|_| it.is_displaced(own))?, (topic, it.index)))
     });
     let displaced: Vec<_> = displaced.collect();
+    let (moved, refused) = elect(connector, &cluster, &displaced, deadline).await;
+    if moved > 0 {
+        return Ok(moved);
+    }
+    let hidden_reason = hidden_topics(connector, &cluster, config.this_node().broker, deadline).await;
+    refused.or(hidden_reason).map_or(Ok(0), |error| Err(format!("no preferred leader could be elected: {error}")))
+}
+
+/// Elects the preferred leaders of the `displaced` partitions, a few at a time, as far as `deadline` allows. Each has
+/// the address of that leader. Returns how many got a new leader, and the first error.
+pub(crate) async fn elect(
+    connector: &Connector,
+    cluster: &ClusterMetadata,
+    displaced: &[(&String, (&str, i32))],
+    deadline: Deadline,
+) -> (usize, Option<String>) {
     let (mut moved, mut refused) = (0, None);
     for batch in displaced.chunks(ELECTED_AT_ONCE) {
         let partitions: Vec<_> = batch.iter().map(|(_, partition)| *partition).collect();
@@ -70,11 +87,7 @@ pub async fn elect_preferred(config: &Config, limit: Duration) -> Result<usize, 
             break;
         }
     }
-    if moved > 0 {
-        return Ok(moved);
-    }
-    let hidden_reason = hidden_topics(connector, &cluster, config.this_node().broker, deadline).await;
-    refused.or(hidden_reason).map_or(Ok(0), |error| Err(format!("no preferred leader could be elected: {error}")))
+    (moved, refused)
 }
 
 /// Waits until these brokers lead these partitions, or until [`NEW_LEADER_LIMIT`] has passed.

@@ -290,9 +290,7 @@ async fn read_topics(
                 Err(error) => Err(error),
             },
         };
-        if let Some(moving) = reassigning.get(&name) {
-            topic.partitions.iter_mut().for_each(|partition| partition.reassigning = moving.contains(&partition.index));
-        }
+        topic.partitions.iter_mut().for_each(|it| it.reassigning = reassigning.contains_key(&(name.clone(), it.index)));
         // If min.insync.replicas could not be read, assume 1; the reason is reported below.
         let min_insync = min_insync.unwrap_or_else(|error| {
             no_min_insync.add(name.clone(), &error);

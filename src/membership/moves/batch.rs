@@ -1,0 +1,148 @@
+//! Which moves of a plan form the next batch, and how far each of them is.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::membership::placement::{Move, Partition};
+use crate::model::BrokerId;
+
+use super::{Observed, PartitionId};
+
+/// The batch is stored in a document that all nodes read.
+const MOST_MOVES: usize = 50;
+/// A pause waits for the end of the batch, and free space is checked only between batches.
+const BATCH_SECONDS: u64 = 300;
+
+/// A move of the batch, with what is needed to cancel it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Transfer {
+    Replicas { of: PartitionId, from: Vec<BrokerId>, to: Vec<BrokerId> },
+    Directory { of: PartitionId, broker: BrokerId, from: String, to: String },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Pending,
+    Running,
+    /// The broker of a directory is down, or the metadata does not show yet how a reassignment has ended.
+    Unknown,
+    Complete,
+    /// The topic was deleted, the move was cancelled, or another program has changed the replicas.
+    Obsolete,
+}
+
+impl Transfer {
+    /// `None` for a move that would change the replication factor, or whose replica does not exist yet.
+    fn of(planned: &Move, observed: &Observed) -> Option<Transfer> {
+        let (Move::Replicas { partition: position, .. } | Move::Directory { partition: position, .. }) = planned;
+        let partition = observed.layout.partitions.get(*position)?;
+        let (of, from) = ((partition.topic.clone(), partition.index), partition.replicas.clone());
+        match planned {
+            Move::Replicas { to, .. } => (to.len() == from.len() && set(to).len() == to.len())
+                .then(|| Transfer::Replicas { of, from, to: to.clone() }),
+            Move::Directory { broker, to, .. } => {
+                let from = observed.directory(*position, *broker)?.clone();
+                Some(Transfer::Directory { of, broker: *broker, from, to: to.clone() })
+            }
+        }
+    }
+
+    pub fn id(&self) -> &PartitionId {
+        let (Transfer::Replicas { of, .. } | Transfer::Directory { of, .. }) = self;
+        of
+    }
+
+    pub(super) fn partition<'a>(&self, observed: &'a Observed) -> Option<&'a Partition> {
+        observed.layout.partitions.get(observed.position(self.id())?)
+    }
+
+    /// The brokers that write a new copy.
+    pub(super) fn receivers(&self) -> Vec<BrokerId> {
+        match self {
+            Transfer::Replicas { from, to, .. } => to.iter().copied().filter(|it| !from.contains(it)).collect(),
+            Transfer::Directory { broker, .. } => vec![*broker],
+        }
+    }
+
+    /// The brokers that have the partition afterwards, as far as this move decides that.
+    pub(super) fn targets(&self) -> &[BrokerId] {
+        match self {
+            Transfer::Replicas { to, .. } => to,
+            Transfer::Directory { broker, .. } => std::slice::from_ref(broker),
+        }
+    }
+
+    pub(super) fn phase(&self, observed: &Observed) -> Phase {
+        match self {
+            Transfer::Replicas { of, from, to } => match (observed.reassignments.get(of), self.partition(observed)) {
+                (Some(target), _) if set(target) == set(to) => Phase::Running,
+                (Some(_), _) | (None, None) => Phase::Obsolete,
+                (None, Some(it)) if it.replicas == *to => Phase::Complete,
+                (None, Some(it)) if it.replicas == *from => Phase::Pending,
+                // A plan that counted both the old and the new replicas would raise the replication factor. If all of
+                // them are in sync, an operator has done that.
+                (None, Some(it))
+                    if it.replicas.len() > from.len()
+                        && set(&it.replicas) == &set(from) | &set(to)
+                        && it.in_sync.len() < it.replicas.len() =>
+                {
+                    Phase::Unknown
+                }
+                (None, Some(_)) => Phase::Obsolete,
+            },
+            Transfer::Directory { of, broker, from, to } => {
+                let Some(position) = observed.position(of) else { return Phase::Obsolete };
+                match (observed.future_logs.get(&(of.clone(), *broker)), observed.directory(position, *broker)) {
+                    _ if !observed.is_up(*broker) => Phase::Unknown,
+                    (Some((future, _)), _) if future == to => Phase::Running,
+                    (None, Some(path)) if path == to => Phase::Complete,
+                    (None, Some(path)) if path == from => Phase::Pending,
+                    (Some(_) | None, _) => Phase::Obsolete,
+                }
+            }
+        }
+    }
+
+    /// The bytes that a move which has not ended must still copy.
+    pub(super) fn bytes_left(&self, observed: &Observed) -> u64 {
+        let bytes = self.partition(observed).map_or(0, |partition| partition.bytes);
+        let copied = |broker| match self {
+            Transfer::Replicas { of, .. } => observed.sizes.get(&(of.clone(), broker)).copied(),
+            Transfer::Directory { of, .. } => observed.future_logs.get(&(of.clone(), broker)).map(|(_, bytes)| *bytes),
+        };
+        self.receivers().into_iter().map(|broker| bytes.saturating_sub(copied(broker).unwrap_or(0))).sum()
+    }
+}
+
+/// The first of `moves` that are `possible`: at least one, and no more than each broker can send and receive in
+/// [`BATCH_SECONDS`].
+pub(super) fn choose(
+    moves: &[Move],
+    observed: &Observed,
+    throttle: u64,
+    possible: impl Fn(&Transfer) -> bool,
+) -> Vec<Transfer> {
+    let (mut batch, mut sent, mut received) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+    for transfer in moves.iter().filter_map(|it| Transfer::of(it, observed)).filter(possible).take(MOST_MOVES) {
+        let (leader, bytes) = transfer.partition(observed).map_or((None, 0), |it| (it.leader, it.bytes));
+        let mut most = 0;
+        for receiver in transfer.receivers() {
+            let sender = if matches!(transfer, Transfer::Replicas { .. }) { leader } else { Some(receiver) };
+            for load in [sent.entry(sender).or_insert(0), received.entry(receiver).or_insert(0)] {
+                *load += bytes;
+                most = most.max(*load);
+            }
+        }
+        if most > throttle.saturating_mul(BATCH_SECONDS) && !batch.is_empty() {
+            break;
+        }
+        batch.push(transfer);
+    }
+    batch
+}
+
+pub(super) fn set(brokers: &[BrokerId]) -> BTreeSet<BrokerId> {
+    brokers.iter().copied().collect()
+}

@@ -1,0 +1,185 @@
+//! Performs the effects of a round, and removes a broker that has been drained.
+//!
+//! Effects: changes settings, replicas and leaders through brokers, controllers and ZooKeeper; the clock.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use crate::client::kafka::broker::BrokerClient;
+use crate::client::kafka::quorum::{self, Controller};
+use crate::client::kafka::requests::Reason;
+use crate::client::kafka::settings::{Alteration, Resource};
+use crate::client::zookeeper::session::ZooKeeperError;
+use crate::client::zookeeper::znode;
+use crate::cluster::safety::election::elect;
+use crate::cluster::safety::snapshot::ask_controller;
+use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store};
+use crate::config::Config;
+use crate::machine::deadline::Deadline;
+use crate::membership::placement::Goal;
+use crate::model::{BrokerId, Moment};
+
+use super::observe::{Cluster, ConfigZnode, read};
+use super::{Decision, Effect, Key, Meter, Mode, Moving, Round, decide};
+
+/// The time limit for reading all topics. ZooKeeper has a znode for each partition.
+const WHOLE_CLUSTER: Duration = Duration::from_secs(40);
+
+/// What one process remembers between rounds.
+#[derive(Debug, Default)]
+pub struct Mover {
+    origin: Option<Instant>,
+    meter: Meter,
+}
+
+impl Mover {
+    /// Does one round. `save` is called before every effect that must be undone later, and its error ends the round.
+    #[expect(clippy::too_many_arguments, reason = "the goal, the throttle and the mode may differ in each round")]
+    pub async fn advance(
+        &mut self,
+        config: &Config,
+        store: &Store,
+        goal: &Goal,
+        throttle: u64,
+        mode: Mode,
+        moving: &mut Moving,
+        save: impl AsyncFn(&Moving) -> Result<(), String>,
+    ) -> Result<Round, String> {
+        loop {
+            let (had_batch, deadline) = (moving.has_batch(), Deadline::after(WHOLE_CLUSTER));
+            let saved = moving.saved.iter().filter_map(|it| match &it.on {
+                Resource::Topic(name) => Some(name.as_str()),
+                Resource::Broker(_) | Resource::Cluster => None,
+            });
+            let topics: BTreeSet<&str> = moving.batch.iter().map(|it| it.id().0.as_str()).chain(saved).collect();
+            let only = (had_batch || mode != Mode::Run).then(|| Vec::from_iter(topics.iter().copied()));
+            let (mut cluster, observed) = read(config, store, only.as_deref(), deadline).await?;
+            let values = cluster.values(store, &observed, &topics, deadline).await?;
+            let Decision { effects, moving: next, round } = decide(&observed, &values, goal, throttle, mode, moving);
+            for effect in effects {
+                cluster.perform(config, store, effect, moving, &save).await?;
+            }
+            *moving = next;
+            let now = Moment::from_origin(self.origin.get_or_insert_with(Instant::now).elapsed());
+            self.meter.measure(now, throttle, &round, moving);
+            // A batch that was just chosen has nothing to wait for.
+            if had_batch || !moving.has_batch() {
+                return Ok(round);
+            }
+        }
+    }
+}
+
+/// Unregisters a broker that is down and has no replica, and removes its cordon and kafka-node's throttles, which a
+/// later broker with this id would inherit. May be repeated.
+pub async fn forget_broker(
+    config: &Config,
+    store: &Store,
+    broker: BrokerId,
+    moving: &mut Moving,
+) -> Result<(), String> {
+    let (cluster, observed) = read(config, store, None, Deadline::after(WHOLE_CLUSTER)).await?;
+    if cluster.metadata.brokers.contains_key(&broker) {
+        return Err(format!("broker {} is still running", broker.0));
+    }
+    if let Some(it) = observed.layout.partitions.iter().find(|it| it.replicas.contains(&broker)) {
+        return Err(format!("broker {} still has a replica of {}-{}", broker.0, it.topic, it.index));
+    }
+    let resource = Resource::Broker(broker);
+    let saved = moving.saved.iter().filter(|it| it.on == resource).map(|it| (it.key.name(), it.theirs()));
+    let values = saved.chain(observed.can_cordon.then_some((Key::Cordon.name(), None))).collect();
+    // First, because the controller changes only the settings of a registered broker.
+    alter_stopped(config, store, Alteration { resource: resource.clone(), values }).await?;
+    if config.uses_controllers() {
+        let unregistered = active_controller(config).await?.unregister(broker, REQUEST_TIMEOUT).await;
+        unregistered.map_err(|error| error.to_string())?;
+    }
+    moving.saved.retain(|it| it.on != resource);
+    Ok(())
+}
+
+impl Cluster {
+    async fn perform(
+        &mut self,
+        config: &Config,
+        store: &Store,
+        effect: Effect,
+        moving: &mut Moving,
+        save: &impl AsyncFn(&Moving) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let deadline = Deadline::after(CLUSTER_TIMEOUT);
+        match effect {
+            Effect::Save(state) => save(&state).await.map(|()| *moving = state),
+            Effect::Alter(alteration) => self.alter(config, store, alteration).await,
+            Effect::Cordon(alteration) => {
+                if let Err(error) = self.alter(config, store, alteration).await {
+                    tracing::debug!(error, "cannot cordon log directories");
+                }
+                Ok(())
+            }
+            Effect::Reassign(targets) => {
+                let reassign = async |client: &mut BrokerClient, limit| client.reassign(&targets, limit).await;
+                ask_controller(self.client.connector(), self.metadata.controller_address(), deadline, reassign).await
+            }
+            Effect::MoveLog { of, broker, to } => {
+                let mut client = self.broker(broker).ok_or_else(|| format!("broker {} is down", broker.0))?;
+                client.move_log(&of, &to, deadline.left()).await.map_err(|error| error.to_string())
+            }
+            Effect::Elect(partitions) => {
+                let each = partitions.iter().filter_map(|((topic, index), leader)| {
+                    Some((self.metadata.brokers.get(leader)?, (topic.as_str(), *index)))
+                });
+                match elect(self.client.connector(), &self.metadata, &each.collect::<Vec<_>>(), deadline).await {
+                    (0, Some(error)) => Err(format!("no preferred leader could be elected: {error}")),
+                    _ => Ok(()),
+                }
+            }
+        }
+    }
+
+    async fn alter(&mut self, config: &Config, store: &Store, alteration: Alteration) -> Result<(), String> {
+        let altered = match alteration.resource {
+            Resource::Broker(broker) => match self.broker(broker) {
+                Some(mut client) => client.alter(&[alteration], REQUEST_TIMEOUT).await,
+                None => return alter_stopped(config, store, alteration).await,
+            },
+            Resource::Topic(_) | Resource::Cluster => self.client.alter(&[alteration], REQUEST_TIMEOUT).await,
+        };
+        altered.map_err(|error| error.to_string())
+    }
+
+    fn broker(&self, id: BrokerId) -> Option<BrokerClient> {
+        Some(self.client.connector().client(self.metadata.brokers.get(&id)?.clone()))
+    }
+}
+
+/// Changes the settings of a broker that is down. It reads them at its next start.
+async fn alter_stopped(config: &Config, store: &Store, alteration: Alteration) -> Result<(), String> {
+    if alteration.values.is_empty() {
+        return Ok(());
+    }
+    let Store::ZooKeeper(session) = store else {
+        return match active_controller(config).await?.alter(&[alteration], REQUEST_TIMEOUT).await {
+            Err(error) if !error.is(Reason::BrokerIdNotRegistered) => Err(error.to_string()),
+            Ok(()) | Err(_) => Ok(()),
+        };
+    };
+    let (path, values) = (&ConfigZnode::path(&alteration.resource), &alteration.values);
+    let written = session.ask(REQUEST_TIMEOUT, |client| async move {
+        let znode = znode::read(&client, path).await?;
+        let Some(stat) = znode.stat else { return Ok(()) };
+        let mut content = ConfigZnode::parse(path, &znode.data)?;
+        content.config.retain(|key, _| !values.contains_key(key.as_str()));
+        content.config.extend(values.iter().filter_map(|(key, value)| Some(((*key).to_owned(), value.clone()?))));
+        let text = serde_json::to_vec(&content).map_err(|error| ZooKeeperError::Failed(error.to_string()))?;
+        client.set_data(path, &text, Some(stat.version)).await?;
+        Ok(())
+    });
+    written.await.map_err(|error: ZooKeeperError| format!("{path} in ZooKeeper: {error}"))
+}
+
+async fn active_controller(config: &Config) -> Result<BrokerClient, String> {
+    Ok(quorum::leading(&Controller::all(config), REQUEST_TIMEOUT).await?.client())
+}

@@ -1,0 +1,220 @@
+//! Reads where the replicas are, which of them are moving, and the settings that the moves change.
+//!
+//! Whatever cannot be read is an error, because a plan for a part of the cluster would leave replicas behind.
+//!
+//! Effects: sends requests to brokers and controllers, and reads ZooKeeper; the clock for time limits.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::client::connection::parallel::in_parallel;
+use crate::client::kafka::bootstrap::connect;
+use crate::client::kafka::broker::{BrokerClient, KafkaError};
+use crate::client::kafka::replicas::LogDir;
+use crate::client::kafka::requests::{ClusterMetadata, Reason};
+use crate::client::kafka::settings::{Resource, Settings};
+use crate::client::zookeeper::session::ZooKeeperError;
+use crate::client::zookeeper::znode::read_all;
+use crate::cluster::safety::snapshot::{ask_controller, correct_isrs, hidden_topics};
+use crate::cluster::store::Store;
+use crate::config::Config;
+use crate::machine::deadline::Deadline;
+use crate::membership::placement::{Broker, Directory, Partition, Space};
+use crate::model::{BrokerId, Role};
+
+use super::{Key, Observed, Values};
+
+/// The `metadata.version` 4.3-IV0.
+const CORDONS_SINCE: i16 = 30;
+
+/// Reads the whole cluster, within `limit`.
+pub async fn observe(config: &Config, store: &Store, limit: Duration) -> Result<Observed, String> {
+    Ok(read(config, store, None, Deadline::after(limit)).await?.1)
+}
+
+/// A connection to one broker, and the addresses of the others.
+pub(super) struct Cluster {
+    pub client: BrokerClient,
+    pub metadata: ClusterMetadata,
+}
+
+/// Reads the cluster, with only these topics if there is a list.
+pub(super) async fn read(
+    config: &Config,
+    store: &Store,
+    topics: Option<&[&str]>,
+    deadline: Deadline,
+) -> Result<(Cluster, Observed), String> {
+    if config.this_node().loopback_listener().is_some() {
+        return Err("kafka-node can log in only to the broker of its own node, so it cannot move replicas; give it a login for a listener that all nodes can reach".to_owned());
+    }
+    let mut client = connect(config, deadline).await?;
+    let (connector, text) = (client.connector().clone(), |error: KafkaError| error.to_string());
+    let controller = client.metadata(Some(&[]), deadline.left()).await.map_err(text)?.controller_address();
+    let list = async |client: &mut BrokerClient, limit| client.reassigning(limit).await;
+    // Listed before and after the metadata, which has the old and the new replicas of a reassignment that ends or
+    // begins meanwhile.
+    let mut reassignments = ask_controller(&connector, controller.clone(), deadline, list).await?;
+    let mut metadata = client.metadata(topics, deadline.left()).await.map_err(text)?;
+    reassignments.extend(ask_controller(&connector, controller, deadline, list).await?);
+    if let Some((topic, error)) = metadata.refused.iter().find(|(_, it)| !it.is(Reason::UnknownTopicOrPartition)) {
+        return Err(format!("the metadata of the topic {topic} could not be read: {error}"));
+    }
+    // No broker has this id, so that of this node is asked too.
+    if topics.is_none()
+        && let Some(reason) = hidden_topics(&connector, &metadata, BrokerId(-1), deadline).await
+    {
+        return Err(reason);
+    }
+    let each = metadata.topics.iter_mut().map(|(name, topic)| (name.as_str(), &mut topic.partitions));
+    correct_isrs(store, each.flat_map(|(name, list)| list.iter_mut().map(move |it| (name, it))), deadline).await?;
+    let features = if config.uses_controllers() { client.features(deadline.left()).await } else { Ok(BTreeMap::new()) };
+    let can_cordon = features.map_err(text)?.get("metadata.version").is_some_and(|level| *level >= CORDONS_SINCE);
+
+    let mut observed = Observed { reassignments, can_cordon, ..Observed::default() };
+    for (name, topic) in std::mem::take(&mut metadata.topics) {
+        observed.layout.partitions.extend(topic.partitions.into_iter().map(|it| Partition {
+            topic: name.clone(),
+            index: it.index,
+            bytes: 0,
+            replicas: it.replicas,
+            in_sync: it.in_sync,
+            leader: it.leader,
+        }));
+    }
+    observed.layout.brokers = config.nodes_with(Role::Kafka).map(|node| (node.broker, Broker::default())).collect();
+    let cluster = Cluster { client, metadata };
+    let log_dirs = |_, mut client: BrokerClient| async move { client.log_dirs(deadline.left()).await };
+    for (id, directories) in cluster.ask_each(&observed, log_dirs).await? {
+        let directories = directories.into_iter().map(|directory| add_logs(&mut observed, id, directory)).collect();
+        let rack = cluster.metadata.racks.get(&id).cloned();
+        observed.layout.brokers.insert(id, Broker { is_up: true, rack, directories });
+    }
+    let mut directories = observed.layout.brokers.values().flat_map(|broker| &broker.directories);
+    if topics.is_none() && directories.any(|directory| directory.space.is_none()) {
+        add_space(config, store, &mut observed, deadline).await?;
+    }
+    Ok((cluster, observed))
+}
+
+fn add_logs(observed: &mut Observed, broker: BrokerId, directory: LogDir) -> Directory {
+    let mut partitions = Vec::new();
+    for log in directory.logs {
+        // A broker may still have the log of a deleted topic, or of a replica that has moved away.
+        let position = observed.position(&log.partition);
+        let Some(position) = position.filter(|it| observed.layout.partitions[*it].replicas.contains(&broker)) else {
+            continue;
+        };
+        if log.is_future {
+            observed.future_logs.insert((log.partition, broker), (directory.path.clone(), log.bytes));
+            continue;
+        }
+        let partition = &mut observed.layout.partitions[position];
+        partition.bytes = partition.bytes.max(log.bytes);
+        partitions.push(position);
+        if observed.reassignments.contains_key(&log.partition) {
+            observed.sizes.insert((log.partition, broker), log.bytes);
+        }
+    }
+    partitions.sort_unstable();
+    Directory { path: directory.path, space: directory.space.map(|(total, free)| Space { total, free }), partitions }
+}
+
+/// Adds the space that the supervisors publish, for brokers that do not tell it.
+async fn add_space(config: &Config, store: &Store, observed: &mut Observed, deadline: Deadline) -> Result<(), String> {
+    let presences = store.presences(deadline.left()).await;
+    for online in presences.map_err(|error| format!("the free disk space is unknown: {error}"))?.into_iter().flatten() {
+        let node = config.nodes_with(Role::Kafka).find(|node| node.name == online.node);
+        let Some(broker) = node.and_then(|node| observed.layout.brokers.get_mut(&node.broker)) else { continue };
+        for directory in broker.directories.iter_mut().filter(|directory| directory.space.is_none()) {
+            let disk = online.facts.log_dirs.iter().find(|disk| Path::new(&disk.path) == Path::new(&directory.path));
+            directory.space =
+                disk.map(|it| Space { total: it.bytes, free: it.bytes / 100 * u64::from(it.free_percent) });
+        }
+    }
+    Ok(())
+}
+
+/// The znode with the dynamic settings of a topic or broker.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct ConfigZnode {
+    version: i32,
+    pub config: Settings,
+}
+
+impl ConfigZnode {
+    pub fn path(of: &Resource) -> String {
+        match of {
+            Resource::Topic(name) => format!("/config/topics/{name}"),
+            Resource::Broker(id) => format!("/config/brokers/{}", id.0),
+            Resource::Cluster => "/config/brokers/<default>".to_owned(),
+        }
+    }
+
+    pub fn parse(path: &str, data: &[u8]) -> Result<ConfigZnode, ZooKeeperError> {
+        let parsed = if data.is_empty() { Ok(ConfigZnode::default()) } else { serde_json::from_slice(data) };
+        parsed.map_err(|_| ZooKeeperError::Failed(format!("{path} is invalid")))
+    }
+}
+
+impl Cluster {
+    /// The dynamic settings of the brokers that are up, and of these topics.
+    pub async fn values(
+        &self,
+        store: &Store,
+        observed: &Observed,
+        topics: &BTreeSet<&str>,
+        deadline: Deadline,
+    ) -> Result<Values, String> {
+        let topics: Vec<Resource> = topics.iter().map(|name| Resource::Topic((*name).to_owned())).collect();
+        // Kafka 2.6 hides the values of the rates, as if they were passwords.
+        if let Store::ZooKeeper(session) = store {
+            let up = observed.layout.brokers.keys().filter(|broker| observed.is_up(**broker));
+            let resources: Vec<Resource> = up.map(|broker| Resource::Broker(*broker)).chain(topics).collect();
+            let paths = &resources.iter().map(ConfigZnode::path).collect::<Vec<_>>();
+            let read = session.ask(deadline.left(), |client| async move {
+                client.sync("/config").await?;
+                let each = paths.iter().zip(read_all(&client, paths).await?);
+                each.map(|(path, znode)| Ok(ConfigZnode::parse(path, &znode.data)?.config)).collect()
+            });
+            let read: Result<Vec<Settings>, ZooKeeperError> = read.await;
+            let settings = read.map_err(|error| format!("the settings in ZooKeeper are unknown: {error}"))?;
+            return Ok(resources.into_iter().zip(settings).collect());
+        }
+        let describe = |id, mut client: BrokerClient| {
+            let resources = [&[Resource::Broker(id)], &topics[..]].concat();
+            async move {
+                let levels = client.settings(&resources, &Key::ALL.map(Key::name), deadline.left()).await?;
+                Ok(resources.into_iter().zip(levels).collect::<Vec<_>>())
+            }
+        };
+        let (mut values, mut disputed) = (Values::new(), Vec::new());
+        for (resource, levels) in self.ask_each(observed, describe).await?.into_iter().flat_map(|(_, answer)| answer) {
+            let settings = if matches!(resource, Resource::Topic(_)) { levels.topic } else { levels.broker };
+            // Each broker answers from its own copy, and an old value of kafka-node must not pass for the operator's.
+            if *values.entry(resource.clone()).or_insert_with(|| settings.clone()) != settings {
+                disputed.push(resource);
+            }
+        }
+        values.retain(|resource, _| !disputed.contains(resource));
+        Ok(values)
+    }
+
+    /// Asks all brokers of the configuration that are up, at the same time.
+    async fn ask_each<T: Send + 'static, F: Future<Output = Result<T, KafkaError>> + Send + 'static>(
+        &self,
+        observed: &Observed,
+        ask: impl Fn(BrokerId, BrokerClient) -> F,
+    ) -> Result<Vec<(BrokerId, T)>, String> {
+        let brokers = || self.metadata.brokers.iter().filter(|(id, _)| observed.layout.brokers.contains_key(id));
+        let requests = brokers().map(|(id, address)| ask(*id, self.client.connector().client(address.clone())));
+        let each = brokers().zip(in_parallel(requests).await).map(|((id, address), answer)| {
+            let answer = answer.ok_or_else(|| format!("the request to {address} failed"))?;
+            Ok((*id, answer.map_err(|error| error.to_string())?))
+        });
+        each.collect()
+    }
+}
