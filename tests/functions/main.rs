@@ -14,6 +14,7 @@ mod handover;
 mod hsperf;
 mod import;
 mod links;
+mod moves;
 mod pages;
 mod placement;
 mod plan;

@@ -9,6 +9,7 @@ mod builder;
 mod cluster;
 mod hsperf;
 mod jaas;
+mod moves;
 mod names;
 mod quorum;
 mod secured;

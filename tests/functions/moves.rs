@@ -1,0 +1,347 @@
+//! The decisions of `membership::moves`, against a model of a cluster.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kafka_node::client::kafka::settings::Resource;
+use kafka_node::membership::moves::{Effect, Key, Meter, Mode, Moving, Observed, Round, Transfer, Values, decide};
+use kafka_node::membership::placement::{Broker, Directory, Goal, Partition};
+use kafka_node::model::{BrokerId, Moment, MoveProgress};
+
+const MIB: u64 = 1024 * 1024;
+
+#[derive(Clone, Debug)]
+struct World {
+    cluster: Observed,
+    values: Values,
+    /// The replicas that each partition had before its reassignment.
+    old: BTreeMap<usize, Vec<BrokerId>>,
+    goal: Goal,
+    throttle: u64,
+    moving: Moving,
+    stored: String,
+    saves: usize,
+    /// The process crashes after this many more effects.
+    crash_after: Option<usize>,
+}
+
+fn ids(ids: &[i32]) -> Vec<BrokerId> {
+    ids.iter().copied().map(BrokerId).collect()
+}
+
+fn broker(id: i32) -> Resource {
+    Resource::Broker(BrokerId(id))
+}
+
+fn topic() -> Resource {
+    Resource::Topic("t".to_owned())
+}
+
+fn render(moving: &Moving) -> String {
+    let text = serde_json::to_string(moving).expect("JSON");
+    assert!(text.split('"').all(|piece| piece.len() <= 500), "a shared document would truncate a text of {text}");
+    text
+}
+
+impl World {
+    /// Broker 4 leaves, and is the preferred leader of all partitions. The operator has set throttles.
+    fn new(partitions: i32, bytes: u64) -> World {
+        let mut cluster = Observed { can_cordon: true, ..Observed::default() };
+        let directories = vec![Directory { path: "/a".to_owned(), ..Directory::default() }];
+        cluster.layout.brokers.extend(
+            ids(&[1, 2, 3, 4])
+                .into_iter()
+                .map(|id| (id, Broker { is_up: true, rack: None, directories: directories.clone() })),
+        );
+        cluster.layout.partitions.extend((0..partitions).map(|index| {
+            let replicas = ids(&[4, 1 + index % 3]);
+            Partition {
+                topic: "t".to_owned(),
+                index,
+                bytes,
+                in_sync: replicas.clone(),
+                replicas,
+                leader: Some(BrokerId(4)),
+            }
+        }));
+        let values = (1..=4).map(broker).chain([topic()]).map(|it| (it, BTreeMap::new())).collect();
+        let (goal, moving) = (Goal { drain: ids(&[4]), ..Goal::default() }, Moving::default());
+        let stored = render(&moving);
+        let mut world = World {
+            cluster,
+            values,
+            old: BTreeMap::new(),
+            goal,
+            throttle: MIB,
+            moving,
+            stored,
+            saves: 0,
+            crash_after: None,
+        };
+        world.set(broker(1), Key::LeaderRate, "777");
+        world.set(topic(), Key::Leaders, &Vec::from_iter((100..300).map(|index| format!("{index}:1"))).join(", "));
+        world
+    }
+
+    fn set(&mut self, on: Resource, key: Key, value: &str) {
+        self.values.entry(on).or_default().insert(key.name().to_owned(), value.to_owned());
+    }
+
+    fn get(&self, on: &Resource, key: Key) -> Option<&str> {
+        self.values[on].get(key.name()).map(String::as_str)
+    }
+
+    fn set_up(&mut self, id: i32, is_up: bool) {
+        self.cluster.layout.brokers.get_mut(&BrokerId(id)).expect("a broker").is_up = is_up;
+    }
+
+    fn replicas(&self) -> Vec<Vec<BrokerId>> {
+        self.cluster.layout.partitions.iter().map(|it| it.replicas.clone()).collect()
+    }
+
+    fn round(&mut self, mode: Mode) -> Round {
+        let mut values = self.values.clone();
+        values.retain(|on, _| !matches!(on, Resource::Broker(id) if !self.cluster.layout.brokers[id].is_up));
+        let decision = decide(&self.cluster, &values, &self.goal, self.throttle, mode, &self.moving);
+        for effect in decision.effects {
+            self.perform(effect);
+            self.crash_after = self.crash_after.and_then(|left| left.checked_sub(1));
+            if self.crash_after == Some(0) {
+                self.moving = serde_json::from_str(&self.stored).expect("a document");
+                return Round::Continues;
+            }
+        }
+        self.moving = decision.moving;
+        decision.round
+    }
+
+    fn perform(&mut self, effect: Effect) {
+        match effect {
+            Effect::Save(moving) => (self.stored, self.saves) = (render(&moving), self.saves + 1),
+            Effect::Alter(alteration) | Effect::Cordon(alteration) => {
+                let settings = self.values.entry(alteration.resource).or_default();
+                for (key, value) in alteration.values {
+                    settings.remove(key);
+                    settings.extend(value.map(|value| (key.to_owned(), value)));
+                }
+            }
+            Effect::Reassign(targets) => targets.into_iter().for_each(|((_, index), to)| self.reassign(index, to)),
+            Effect::Elect(partitions) => {
+                for ((_, index), leader) in partitions {
+                    self.cluster.layout.partitions[index as usize].leader = Some(leader);
+                }
+            }
+            Effect::MoveLog { .. } => panic!("each broker has one directory"),
+        }
+    }
+
+    fn reassign(&mut self, index: i32, to: Option<Vec<BrokerId>>) {
+        let (id, at) = (("t".to_owned(), index), index as usize);
+        let from = self.cluster.layout.partitions[at].replicas.clone();
+        let Some(to) = to else {
+            self.cluster.reassignments.remove(&id);
+            let old = self.old.remove(&at).expect("a reassignment of kafka-node");
+            return self.cluster.layout.partitions[at].replicas.retain(|it| old.contains(it));
+        };
+        assert_eq!(to.len(), 2, "the replication factor");
+        assert!(to.iter().all(|it| self.get(&Resource::Broker(*it), Key::Cordon).is_none()), "cordoned: {to:?}");
+        for new in to.iter().filter(|it| !from.contains(it)) {
+            let list = self.get(&topic(), Key::Followers).expect("a list");
+            assert!(list.split(',').any(|it| it == format!("{index}:{}", new.0)), "{list}");
+            assert_eq!(self.get(&Resource::Broker(*new), Key::FollowerRate), Some(&*self.throttle.to_string()));
+            self.cluster.reassignments.insert(id.clone(), to.clone());
+            self.old.insert(at, from.clone());
+        }
+        let removed = from.into_iter().filter(|it| !to.contains(it));
+        self.cluster.layout.partitions[at].replicas = to.iter().copied().chain(removed).collect();
+    }
+
+    /// Completes all reassignments. The last replica leads if the leader was removed.
+    fn copy(&mut self) {
+        for ((_, index), to) in std::mem::take(&mut self.cluster.reassignments) {
+            let it = &mut self.cluster.layout.partitions[index as usize];
+            it.leader = it.leader.filter(|leader| to.contains(leader)).or(to.last().copied());
+            (it.replicas, it.in_sync) = (to.clone(), to);
+        }
+        self.old.clear();
+    }
+
+    fn start(&mut self) {
+        for _ in 0..20 {
+            if self.cluster.is_reassigning() {
+                return;
+            }
+            assert_eq!(self.round(Mode::Run), Round::Continues);
+        }
+        panic!("no move starts: {:?}", self.moving);
+    }
+
+    /// The result once it no longer changes. An abort does not wait for any copy.
+    fn settle(&mut self, mode: Mode) -> Round {
+        let mut round = Round::Continues;
+        for _ in 0..100 {
+            round = self.round(mode);
+            if round == Round::Done {
+                break;
+            }
+            if mode != Mode::Abort {
+                self.copy();
+            }
+        }
+        round
+    }
+}
+
+#[test]
+fn a_drain_survives_a_crash_after_any_effect() {
+    let mut expected = World::new(120, MIB);
+    expected.set(broker(4), Key::Cordon, "*");
+    for crash_after in (0..30).map(Some) {
+        let mut world = World { crash_after, ..World::new(120, MIB) };
+        assert_eq!(world.settle(Mode::Run), Round::Done, "{crash_after:?}");
+        assert_eq!(world.values, expected.values, "{crash_after:?}");
+        for it in &world.cluster.layout.partitions {
+            assert!(!it.replicas.contains(&BrokerId(4)) && it.leader == Some(it.replicas[0]), "{it:?}");
+        }
+        assert!(world.saves <= 4, "{} writes for three batches", world.saves);
+        assert!(world.stored.len() < 6000, "{}", world.stored);
+        assert_eq!(Vec::from_iter(world.moving.saved.iter().map(|it| it.key)), [Key::Cordon]);
+    }
+}
+
+#[test]
+fn an_abort_restores_replicas_and_settings_after_a_crash_at_any_point() {
+    let before = World::new(6, MIB);
+    for (rounds, crash_after) in (0..5).flat_map(|rounds| (0..20).map(move |effects| (rounds, Some(effects)))) {
+        let mut world = World { crash_after, ..before.clone() };
+        (0..rounds).for_each(|_| assert_eq!(world.round(Mode::Run), Round::Continues));
+        // Kafka puts the target first, whatever the planner has chosen.
+        world.old.keys().for_each(|at| world.cluster.layout.partitions[*at].replicas.sort());
+        assert_eq!(world.settle(Mode::Abort), Round::Done, "{rounds} {crash_after:?}");
+        assert_eq!((world.replicas(), &world.values), (before.replicas(), &before.values), "{rounds} {crash_after:?}");
+        assert!(world.moving.is_clean() && !world.cluster.is_reassigning());
+    }
+}
+
+#[test]
+fn an_abort_keeps_the_only_replica_that_is_in_sync() {
+    let mut world = World::new(1, MIB);
+    world.start();
+    let partition = &mut world.cluster.layout.partitions[0];
+    partition.in_sync = partition.replicas.iter().copied().filter(|it| !world.old[&0].contains(it)).collect();
+    assert!(matches!(world.settle(Mode::Abort), Round::Waits(why) if why.contains("t-0 would lose records")));
+    assert!(world.cluster.is_reassigning());
+}
+
+#[test]
+fn a_pause_lets_the_batch_end_and_starts_no_other() {
+    let mut world = World::new(120, MIB);
+    world.start();
+    assert_eq!(world.settle(Mode::Pause), Round::Done);
+    assert_eq!(world.replicas().iter().filter(|it| it.contains(&BrokerId(4))).count(), 70);
+    assert_eq!(world.moving.progress.as_ref().map(|it| (it.partitions_left, it.bytes_left)), Some((70, 70 * MIB)));
+    assert_eq!(world.values[&topic()], World::new(1, 0).values[&topic()]);
+}
+
+#[test]
+fn a_batch_takes_five_minutes_or_has_one_move() {
+    for (bytes, moves) in [(MIB, 50), (100 * MIB, 3), (1000 * MIB, 1)] {
+        let mut world = World::new(60, bytes);
+        world.start();
+        assert_eq!(world.cluster.reassignments.len(), moves);
+    }
+}
+
+#[test]
+fn the_operators_latest_value_is_restored_and_no_rate_of_kafka_node() {
+    let mut world = World::new(6, MIB);
+    world.start();
+    world.set(broker(2), Key::LeaderRate, "888");
+    for throttle in [5, 6, 7, 8] {
+        // The process crashes after it has stored the new rate, and then after it has set it on one broker.
+        (world.throttle, world.crash_after) = (throttle, Some(2));
+        (0..3).for_each(|_| assert_eq!(world.round(Mode::Run), Round::Continues));
+        assert_eq!(world.get(&broker(2), Key::LeaderRate), Some(&*throttle.to_string()));
+    }
+    assert_eq!(world.settle(Mode::Run), Round::Done);
+    assert_eq!([1, 2, 3].map(|id| world.get(&broker(id), Key::LeaderRate)), [Some("777"), Some("888"), None]);
+}
+
+#[test]
+fn a_reassignment_of_another_program_is_awaited_and_never_cancelled() {
+    for rounds in 0..3 {
+        let mut world = World::new(6, MIB);
+        (0..rounds).for_each(|_| assert_eq!(world.round(Mode::Run), Round::Continues));
+        world.cluster.reassignments.insert(("t".to_owned(), 2), ids(&[1, 2, 3]));
+        let last = (0..4).map(|_| world.round(Mode::Run)).collect::<Vec<_>>().pop();
+        assert_eq!(last, Some(Round::Waits("another program is moving t-2".to_owned())));
+        assert_eq!(world.settle(Mode::Abort), Round::Done);
+        assert_eq!(world.cluster.reassignments.len(), 1);
+    }
+}
+
+#[test]
+fn old_metadata_after_a_move_makes_no_new_plan() {
+    let mut world = World::new(6, MIB);
+    world.start();
+    let (batch, targets) = (world.moving.batch.clone(), std::mem::take(&mut world.cluster.reassignments));
+    (0..5).for_each(|_| assert_eq!(world.round(Mode::Run), Round::Continues));
+    assert_eq!(world.moving.batch, batch);
+    world.cluster.reassignments = targets;
+    assert_eq!(world.settle(Mode::Run), Round::Done);
+}
+
+#[test]
+fn a_broker_that_stays_is_awaited_but_not_one_that_leaves() {
+    let (mut world, before) = (World::new(6, MIB), World::new(6, MIB));
+    world.set_up(2, false);
+    assert_eq!(world.settle(Mode::Run), Round::Waits("broker 2 is down".to_owned()));
+    assert_eq!(world.replicas(), before.replicas());
+    world.set_up(2, true);
+    world.start();
+    [2, 4].into_iter().for_each(|id| world.set_up(id, false));
+    assert_eq!(world.round(Mode::Run), Round::Waits("broker 2 is down".to_owned()));
+    let waits = Round::Waits("broker 2 is down, so its settings cannot be restored yet".to_owned());
+    assert_eq!(world.settle(Mode::Abort), waits);
+    world.set_up(2, true);
+    assert_eq!(world.settle(Mode::Abort), Round::Done);
+    assert_eq!(world.values, before.values);
+}
+
+#[test]
+fn the_moves_of_a_deleted_topic_end() {
+    let mut world = World::new(6, MIB);
+    world.start();
+    world.cluster.reassignments.clear();
+    world.cluster.layout.partitions.clear();
+    world.values.insert(topic(), BTreeMap::new());
+    assert_eq!(world.settle(Mode::Run), Round::Done);
+    assert_eq!(world.values[&topic()], BTreeMap::new());
+}
+
+#[test]
+fn replicas_without_a_place_are_a_reason_to_wait_without_a_throttle() {
+    let mut world = World::new(2, MIB);
+    world.cluster.layout.partitions[1].replicas = ids(&[1, 2, 3, 4]);
+    assert!(matches!(world.settle(Mode::Run), Round::Waits(why) if why.contains("t-1")));
+    assert!(!world.replicas()[0].contains(&BrokerId(4)));
+    assert_eq!(Vec::from_iter(world.moving.saved.iter().map(|it| it.key)), [Key::Cordon]);
+}
+
+#[test]
+fn the_progress_has_the_rate_or_the_throttle_that_would_finish() {
+    let after = |seconds: u64, left: &dyn Fn(u64) -> u64| {
+        let batch = vec![Transfer::Replicas { of: ("t".to_owned(), 0), from: ids(&[1]), to: ids(&[2]) }];
+        let (mut meter, mut moving) = (Meter::default(), Moving { batch, ..Moving::default() });
+        for second in (0..=seconds).step_by(2) {
+            moving.progress = Some(MoveProgress { bytes_left: left(second) * MIB, ..MoveProgress::default() });
+            meter.measure(Moment::from_origin(Duration::from_secs(second)), 5 * MIB, &Round::Continues, &mut moving);
+        }
+        moving.progress.map(|it| (it.rate, it.seconds_left, it.needed_throttle)).expect("the progress")
+    };
+    assert_eq!(after(2, &|second| 1000 - 4 * second), (None, None, None));
+    assert_eq!(after(100, &|second| 1000 - 4 * second), (Some(4 * MIB), Some(150), None));
+    assert_eq!(after(20, &|second| 1000 + 3 * second), (Some(0), None, None));
+    assert_eq!(after(30, &|second| 1000 + 3 * second), (Some(0), None, Some(16 * MIB)));
+    assert_eq!(after(60, &|_| 1000), (Some(0), None, None), "no producer writes");
+}
