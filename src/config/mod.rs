@@ -20,6 +20,7 @@ mod invisible;
 mod kind;
 mod loader;
 mod loopback;
+mod members;
 mod migration;
 mod node_keys;
 mod notation;
@@ -94,7 +95,7 @@ pub fn read<T: AsRef<[u8]>>(
     node: Option<&str>,
     host_names: &[String],
 ) -> Result<Config, ConfigError> {
-    read_as(files, node, host_names, None)
+    read_as(files, node, host_names, &|_| {})
 }
 
 /// As [`read`], but as if the cluster had already migrated from ZooKeeper to KRaft with the id `cluster`.
@@ -104,14 +105,14 @@ pub fn read_without_zookeeper<T: AsRef<[u8]>>(
     host_names: &[String],
     cluster: &str,
 ) -> Result<Config, ConfigError> {
-    read_as(files, node, host_names, Some(cluster))
+    read_as(files, node, host_names, &|tables| migration::without_zookeeper(tables, cluster))
 }
 
 fn read_as<T: AsRef<[u8]>>(
     files: &[(String, T)],
     node: Option<&str>,
     host_names: &[String],
-    cluster: Option<&str>,
+    edit: &dyn Fn(&mut valid::Tables),
 ) -> Result<Config, ConfigError> {
     let defaults = defaults::defaults();
     let defaults = File::parse("the defaults", &defaults)?;
@@ -127,9 +128,7 @@ fn read_as<T: AsRef<[u8]>>(
     }
     let merged = |all: &Files<'_>| {
         let mut tables = file::tables(std::iter::once(&defaults).chain(&all.0))?;
-        if let Some(cluster) = cluster {
-            migration::without_zookeeper(&mut tables, cluster);
-        }
+        edit(&mut tables);
         Ok::<_, ConfigError>(tables)
     };
     let mut tables = merged(&all)?;

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::model::MigrationPhase;
 
 use super::secret_files::{self, Content};
-use super::{Config, ConfigError, Running, Source, read_as};
+use super::valid::Tables;
+use super::{Config, ConfigError, Running, Source, members, migration, read_as};
 
 /// The texts of a configuration. It contains secrets, so `Debug` shows nothing of it.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -21,6 +22,9 @@ pub struct Origin {
     pub(super) secrets: BTreeMap<String, Content>,
     /// The node's phase in the migration to KRaft, and the id of the cluster.
     pub(super) migration: Option<(MigrationPhase, String)>,
+    /// The nodes whose ZooKeeper servers are members at present, if the files do not say that.
+    #[serde(default)]
+    pub(super) members: Option<Vec<String>>,
     pub running: Running,
 }
 
@@ -45,9 +49,18 @@ impl Origin {
 
     /// The configuration that these texts describe.
     pub fn config(&self) -> Result<Config, ConfigError> {
-        let config = self.read(None)?;
+        let mut config = self.read(&|_| {})?;
+        if let Some(members) = self.members.as_ref().filter(|_| config.uses_zookeeper() && !config.ensemble.is_external)
+        {
+            config = Config { warnings: config.warnings, ..self.read(&|tables| members::add_roles(tables, members))? };
+            config.keep_members(members);
+        }
         let config = match &self.migration {
-            Some((phase, cluster)) => Config::in_migration(*phase, config, self.read(Some(cluster))?),
+            Some((phase, cluster)) => Config::in_migration(
+                *phase,
+                config,
+                self.read(&|tables| migration::without_zookeeper(tables, cluster))?,
+            ),
             None => config,
         };
         Ok(Config { origin: self.clone(), ..config })
@@ -69,8 +82,8 @@ impl Origin {
         Source { path, node: Some(self.node.clone()), host_names: Vec::new() }
     }
 
-    fn read(&self, cluster: Option<&str>) -> Result<Config, ConfigError> {
-        let mut config = read_as(&self.files, Some(&self.node), &[], cluster)?;
+    fn read(&self, edit: &dyn Fn(&mut Tables)) -> Result<Config, ConfigError> {
+        let mut config = read_as(&self.files, Some(&self.node), &[], edit)?;
         let unread = |name: &str| (name.into(), Err("it was not read with the configuration".to_owned()));
         secret_files::fill(&mut config, |name| self.secrets.get(name).cloned().unwrap_or_else(|| unread(name)));
         Ok(config)

@@ -171,6 +171,7 @@ impl Config {
         let (node, port) = (self.this_node(), self.zookeeper_network_port());
         let host = if self.zookeeper_tls_port().is_some() { node.address.clone() } else { self.own_zookeeper_host() };
         let own = Server { name: node.name.clone(), at: Endpoint { host, port }, votes: node.votes };
+        let is_outside = self.is_outside_ensemble();
         let servers = &mut self.ensemble.servers;
         if self.ensemble.is_external {
             return;
@@ -180,6 +181,7 @@ impl Config {
         }
         match servers.iter_mut().find(|server| server.name == own.name) {
             Some(server) => *server = own,
+            None if is_outside => {}
             None => servers.push(own),
         }
     }
