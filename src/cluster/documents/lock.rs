@@ -2,8 +2,8 @@
 //! and the rules for acquiring and releasing it.
 //!
 //! The rules are those of Fedora CoreOS's FleetLock protocol: acquiring the lock twice has the same effect as acquiring
-//! it once, and a reboot does not release it. The holder releases it when it is healthy again. For a machine that will
-//! not return, a person can release it.
+//! it once, and a reboot does not release it. The holder releases it when it is healthy again. A machine that replaces
+//! a dead one inherits its lock. For a node that will not return, a person can release it.
 //!
 //! `store` stores the document, with a compare-and-swap that makes concurrent changes safe.
 
@@ -119,6 +119,16 @@ impl LockDoc {
         let (released, holders): (Vec<Holder>, Vec<Holder>) =
             self.holders.iter().cloned().partition(|holder| holder.is(machine, node.as_str()));
         Some((LockDoc { slots: self.slots, holders }, released.into_iter().next()?))
+    }
+
+    /// Returns the document in which `machine` holds the lock that `node` has acquired on another machine; `None` if
+    /// there is no such entry. Only one machine can be a healthy node, so the caller must be healthy.
+    pub fn inherit(&self, machine: &str, node: &NodeName) -> Option<LockDoc> {
+        let mut doc = self.clone();
+        let earlier =
+            doc.holders.iter_mut().find(|holder| holder.is(None, node.as_str()) && holder.machine != machine)?;
+        machine.clone_into(&mut earlier.machine);
+        Some(doc)
     }
 
     pub fn seen(&self, machine: &str, node: &NodeName) -> LockSeen {
@@ -277,6 +287,8 @@ mod tests {
         assert_eq!(doc.release(Some("machine1"), &two), None);
         assert_eq!(doc.release(None, &one), released);
         assert_eq!(doc.release(None, &two), None);
+        assert_eq!((doc.inherit("machine1", &one), doc.inherit("machine2", &two)), (None, None));
+        assert_eq!(doc.inherit("machine2", &one).map(|doc| doc.seen("machine2", &one)), Some(LockSeen::Ours));
     }
 
     #[test]

@@ -36,6 +36,7 @@ use crate::client::zookeeper::session::{StepError, ZooKeeperError, ZooKeeperSess
 use crate::client::zookeeper::znode::{LOCK, ROLL, UPGRADE};
 use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::config::Config;
+use crate::machine::deadline::Deadline;
 use crate::model::{
     BrokerId, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeName, Presence, RollTask, SharedOutcome, SharedState,
     StepResult, TOKEN_WITHHELD, TokenOutcome, UpgradeSeen,
@@ -428,7 +429,14 @@ impl Store {
         presence: &Presence,
         limit: Duration,
     ) -> SharedOutcome {
-        let state = self.announce(me, presence, limit).await.map(|documents| shared_state::<P>(me, documents));
+        let (deadline, documents) = (Deadline::after(limit), self.announce(me, presence, limit).await);
+        let inherit = |lock: &LockDoc| lock.inherit(&me.machine, &me.node).map(|lock| lock.render());
+        let lock = documents.as_ref().ok().and_then(|documents| LockDoc::parse(&documents.lock.text).ok());
+        if presence.healthy && lock.is_some_and(|lock| inherit(&lock).is_some()) {
+            // The next exchange finds the lock as this node's own, or tries again.
+            let _ = self.change_parsed(deadline.left(), LOCK, LockDoc::parse, |lock| Ok((inherit(lock), ()))).await;
+        }
+        let state = documents.map(|documents| shared_state::<P>(me, documents));
         state.map_or_else(|error| SharedOutcome::Unread(error.to_string()), SharedOutcome::Seen)
     }
 
