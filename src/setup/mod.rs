@@ -84,6 +84,7 @@ impl<'a> Machine<'a> {
         for (path, max_mode, why) in self.directories() {
             steps.extend(self.directory(path, max_mode, why, owner));
         }
+        steps.extend(self.config.kafka.log_dirs.iter().filter_map(|path| self.lost_and_found(path)));
         let forbidden = survey::forbidden(self.root, self.config, self.programs);
         steps.extend(forbidden.into_iter().map(|finding| {
             let what = format!("paths that the unit blocks ({})", finding.code);
@@ -168,6 +169,18 @@ impl<'a> Machine<'a> {
         };
         let foreign_files = meta.and_then(|meta| self.foreign_files(path, meta.dev(), owner.map(|(uid, _)| uid)));
         [step].into_iter().chain(foreign_files).collect()
+    }
+
+    /// Removes the empty `lost+found` of a new file system from a log directory. fsck creates it again if it needs it.
+    fn lost_and_found(&self, log_dir: &Path) -> Option<SetupStep> {
+        let path = log_dir.join("lost+found");
+        let (shown, place) = (path.display().to_string(), self.root.at(&path));
+        let is_empty = !place.is_symlink() && fs::read_dir(&place).ok()?.next().is_none();
+        (is_empty && self.config.this_node().roles.kafka).then(|| {
+            let why = "Kafka does not start if a log directory contains a directory that is no partition";
+            SetupStep::new(format!("no {shown}"), why, State::Change, "it exists, and is empty".to_owned())
+                .actions(vec![Action::run(&["rmdir", &shown])])
+        })
     }
 
     /// Finds the files in a directory, at any depth, that belong to other users. Their owner changes only with

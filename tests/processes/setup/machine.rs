@@ -176,7 +176,7 @@ impl Programs for Fakes {
             }
             ["firewall-cmd", rest @ ..] => self.firewall(rest),
             ["systemctl", "--version"] => said(0, "systemd 252 (252.38)\n"),
-            ["install" | "chown" | "rm" | "mkdir" | "tar" | "chmod" | "ln" | "sed" | "sha512sum", ..] => {
+            ["install" | "chown" | "rm" | "rmdir" | "mkdir" | "tar" | "chmod" | "ln" | "sed" | "sha512sum", ..] => {
                 self.really(words)
             }
             _ => panic!("nobody expected {words:?}"),

@@ -221,6 +221,8 @@ fn content_of_others_is_told_and_given_away_only_where_that_is_asked_for() {
     let words = "3 files belong to other users, e.g. /data/kafka/a-0; to change their owner to kafka, stop the";
     assert!(content.state == State::Left && content.words.starts_with(words), "{content:?}");
     assert_eq!(fs::metadata(&data).expect("there").uid(), uid, "the directory itself");
+    assert!(!data.join("lost+found").exists(), "it was empty");
+    fs::create_dir_all(data.join("lost+found/#12")).expect("made");
     assert_eq!(fs::metadata(data.join("a-0")).expect("there").uid(), 0, "and not what is in it");
 
     let request = Request { chown: true, ..Request::default() };
