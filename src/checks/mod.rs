@@ -53,7 +53,7 @@ pub(crate) use unit::{service_user, unit_lines};
 pub use used_paths::UsedPath;
 pub(crate) use voters::{
     EmptyStart, MOVED_CONTROLLER, START_EMPTY, TOO_MANY_VOTERS, VOTERS, Voter, empty_dynamic_start, empty_member,
-    empty_start, is_safe_change, static_quorum, unformatted, voters,
+    empty_start, is_safe_change, outnumbered, static_quorum, unformatted, voters,
 };
 
 use unit::UnitSettings;

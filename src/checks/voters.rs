@@ -97,6 +97,20 @@ pub fn static_quorum() -> Finding {
     member_waits(Role::Controller, STATIC_CODE, text.to_owned(), "set [controller] quorum = \"static\"".to_owned())
 }
 
+/// The finding for a ZooKeeper server without data if there is a quorum, although fewer than half of the `voters` run.
+/// They are then the whole of a smaller ensemble, and the others are new.
+pub fn outnumbered(voters: &[Voter]) -> Option<Finding> {
+    let running = voters.iter().filter(|voter| matches!(voter, Voter::InQuorum | Voter::Running)).count();
+    (voters.contains(&Voter::InQuorum) && running * 2 < voters.len()).then(|| {
+        let text = format!(
+            "zookeeper has no data, and only {running} of {} servers run: the others could form a second, empty ensemble",
+            voters.len()
+        );
+        let remedy = "to add servers, run kafka-node apply; otherwise check that this node reaches the other servers";
+        member_waits(Role::ZooKeeper, EMPTY_CODE, text, remedy.to_owned())
+    })
+}
+
 /// The finding for a controller whose directory cannot be formatted.
 pub fn unformatted(error: String) -> Finding {
     member_waits(
@@ -192,6 +206,13 @@ mod tests {
         for (voters, own, expected) in cases {
             assert_eq!(empty_start(voters, own), expected, "{own} of {voters:?}");
         }
+    }
+
+    #[test]
+    fn new_servers_wait_if_they_are_a_majority() {
+        let waits = |old, new| outnumbered(&[vec![Voter::InQuorum; old], vec![Voter::Silent; new]].concat()).is_some();
+        assert!(waits(1, 2) && waits(2, 3) && waits(3, 4));
+        assert!(!waits(0, 3) && !waits(1, 1) && !waits(2, 1) && !waits(3, 2));
     }
 
     #[test]

@@ -22,8 +22,8 @@ use tokio::time::timeout;
 
 use crate::checks::preflight::{first, has_partitions, is_member_empty, resolve};
 use crate::checks::{
-    EmptyStart, Finding, START_EMPTY, VOTERS, Voter, empty_dynamic_start, empty_member, empty_start, static_quorum,
-    unformatted,
+    EmptyStart, Finding, START_EMPTY, VOTERS, Voter, empty_dynamic_start, empty_member, empty_start, outnumbered,
+    static_quorum, unformatted,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial;
@@ -184,6 +184,9 @@ fn survey(config: &Config, role: Role, own: Member) -> Survey {
         return Survey { start: EmptyStart::Wait, finding: static_quorum(), members };
     }
     let states: Vec<Voter> = members.iter().map(|(state, _)| *state).collect();
+    if let Some(finding) = outnumbered(&states).filter(|_| role == Role::ZooKeeper) {
+        return Survey { start: EmptyStart::Wait, finding, members };
+    }
     let start = if config.is_dynamic(role) { empty_dynamic_start(&states, index) } else { empty_start(&states, index) };
     Survey { start, finding: empty_member(config, role, &names, &states), members }
 }
