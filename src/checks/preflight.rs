@@ -66,7 +66,7 @@ pub fn changed_voters(config: &Config, role: Role) -> Option<PathBuf> {
     // The voters of a dynamic quorum do not follow the configuration.
     let is_dynamic =
         config.controller.quorum == QuorumKind::Dynamic && static_voters(&config.controller.data_dir).is_none();
-    let is_member = config.this_node().roles.has(role) && !is_dynamic;
+    let is_member = config.this_node().roles.has(role) && !is_dynamic && !config.is_outside_ensemble();
     (is_member && !is_safe_change(&before, &voters(config, role))).then_some(record)
 }
 

@@ -30,11 +30,9 @@ impl Config {
     }
 
     /// Fails if this configuration adds a voter to servers of a ZooKeeper `version` that can refuse all writes as soon
-    /// as the new server leads (ZOOKEEPER-3829, fixed in 3.5.9 and 3.6.2).
+    /// as the new server leads (ZOOKEEPER-3829).
     pub fn check_added_server(&self, running: &Running, version: &str) -> Result<(), String> {
-        let is_below = |fixed: &str| Version::of(version) < Version::of(fixed);
-        let has_bug = is_below("3.5.9") || !is_below("3.6.0") && is_below("3.6.2");
-        let Some(server) = running.jvm(Role::ZooKeeper).filter(|_| has_bug) else { return Ok(()) };
+        let Some(server) = running.jvm(Role::ZooKeeper).filter(|_| keeps_stale_members(version)) else { return Ok(()) };
         let is_known = |node: &&Node| {
             let key = format!("server.{}", node.my_id);
             node.name == self.this_node().name || server.properties.iter().any(|(known, _)| *known == key)
@@ -42,11 +40,17 @@ impl Config {
         self.nodes_with(Role::ZooKeeper).find(|node| node.votes && !is_known(node)).map_or(Ok(()), |node| {
             Err(format!(
                 "a rolling restart cannot add the ZooKeeper server of {}, because ZooKeeper {version} could then refuse \
-                 all writes (ZOOKEEPER-3829): {ALL_AT_ONCE}",
+                 all writes (ZOOKEEPER-3829): run kafka-node apply instead",
                 node.name
             ))
         })
     }
+}
+
+/// Whether this version of ZooKeeper has ZOOKEEPER-3829: an earlier list of members survives a rolling restart.
+pub fn keeps_stale_members(version: &str) -> bool {
+    let is_below = |fixed: &str| Version::of(version) < Version::of(fixed);
+    is_below("3.5.9") || !is_below("3.6.0") && is_below("3.6.2")
 }
 
 impl Node {

@@ -25,12 +25,19 @@ const RENDERED_MODE: u32 = 0o600;
 /// Records and `myid` contain no secrets, so the group can read them.
 pub(crate) const PLAIN_MODE: u32 = 0o640;
 const DIRECTORY_MODE: u32 = 0o750;
+/// The file beside its properties in which a ZooKeeper server with ZOOKEEPER-3829 lists the members that it has got
+/// from its leader. No server reads it.
+pub(crate) const LAST_SEEN_MEMBERS: &str = "zookeeper.properties.dynamic.next";
 
 pub(super) fn prepare(spec: &ServiceSpec) -> Result<(), SpawnFailure> {
     make_directory(&spec.directory)?;
     for file in &spec.files {
         if let Some(parent) = file.path.parent() {
             make_directory(parent)?;
+        }
+        if file.path.ends_with("zookeeper.properties") {
+            // The list of an earlier run would look like that of the next one.
+            let _ = fs::remove_file(file.path.with_file_name(LAST_SEEN_MEMBERS));
         }
         write_whole(&file.path, text_for_start(file)?.as_bytes(), RENDERED_MODE, Durability::Process)
             .map_err(|error| failure(&file.path, &error))?;

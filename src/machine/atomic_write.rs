@@ -63,6 +63,14 @@ pub fn create_whole(path: &Path, text: &[u8], mode: u32) -> io::Result<()> {
     }
 }
 
+/// Removes a file if it exists, so that it does not return after a power cut.
+pub fn remove_whole(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| sync_directory(path)),
+    }
+}
+
 /// Replaces `path` by the temporary file that `write` creates.
 fn replace(path: &Path, durability: Durability, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
     let temporary = temporary_path(path)?;

@@ -14,7 +14,7 @@ use crate::model::{Migration, MigrationPhase, Release};
 use crate::plan::inter_broker::{KEY, LastRun};
 use crate::plan::properties::parse;
 
-use super::kafka_jar;
+use super::{chosen_members, kafka_jar};
 
 /// The file that records what this node's broker last ran with.
 pub fn memory(config: &Config) -> PathBuf {
@@ -65,13 +65,15 @@ pub fn read_release(text: &[u8]) -> Option<Release> {
     Some(Release { kafka: value("kafka").filter(|version| !version.is_empty())?, protocol: value(KEY), migration })
 }
 
-/// Loads the configuration of this node as it is in its phase of the migration from ZooKeeper to KRaft.
+/// Loads the configuration of this node as it is in its phase of the migration from ZooKeeper to KRaft, and with the
+/// present members of ZooKeeper's ensemble.
 pub fn load_in_phase(source: &Source) -> Result<Config, ConfigError> {
     in_phase(config::load(source)?)
 }
 
 /// Puts `config`, which is in no phase yet, into the phase that an upgrade has chosen for this node.
 pub fn in_phase(config: Config) -> Result<Config, ConfigError> {
+    let config = chosen_members::apply(config);
     let migration = chosen_release(&config).and_then(|release| release.migration);
     if migration.as_ref().is_some_and(|migration| migration.phase < MigrationPhase::Done) && config.uses_controllers() {
         return Err(ConfigError::new(

@@ -7,12 +7,13 @@
 pub(crate) mod atomic_write;
 pub(crate) mod background;
 pub(crate) mod cgroup;
+pub(crate) mod chosen_members;
 pub(crate) mod deadline;
 pub(crate) mod disks;
 pub mod host;
 pub mod java;
 pub mod jvm_options;
-pub(crate) mod last_broker;
+pub mod last_broker;
 pub mod mounts;
 pub(crate) mod node_lock;
 pub mod proc;

@@ -1,5 +1,6 @@
 //! Who belongs to the cluster.
 
+pub mod ensemble;
 pub mod moves;
 pub mod placement;
 pub mod voters;

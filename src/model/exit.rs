@@ -267,6 +267,8 @@ pub enum SignalReason {
     NeverHadQuorum,
     #[error("the next step of the migration from ZooKeeper needs a restart of the controller")]
     Migration,
+    #[error("all ZooKeeper servers restart together, because kafka-node apply adds or removes one")]
+    Members,
     /// A reason for SIGTERM or SIGKILL.
     #[error("{0}")]
     Health(HangKind),
@@ -293,6 +295,7 @@ impl SignalReason {
             SignalReason::SecondRequest => "second-request",
             SignalReason::NeverHadQuorum => "never-had-quorum",
             SignalReason::Migration => "migration",
+            SignalReason::Members => "members",
             SignalReason::Health(kind) => kind.code(),
             SignalReason::GraceOver => "grace-over",
             SignalReason::StopTookTooLong => "stop-took-too-long",

@@ -2,9 +2,9 @@
 //! commands such as `status` and `stop` are the clients. A client sends one line of JSON and receives one line.
 //!
 //! A request is `{"version":1,"verb":"status"}` (`version` is optional), `{"verb":"stop","now":false}`,
-//! `{"verb":"reboot"}` or `{"verb":"watchdog","switch":"node-on"}`. The answer contains `version` and either `status`,
-//! `"stopping":true`, `reboot`, `watchdog` or `error`. The supervisor does not rely on the file's mode alone: the
-//! kernel tells it the user and group of the client.
+//! `{"verb":"reboot"}`, `{"verb":"restart-zookeeper"}` or `{"verb":"watchdog","switch":"node-on"}`. The answer contains
+//! `version` and either `status`, `"stopping":true`, `reboot`, `watchdog` or `error`. The supervisor does not rely on
+//! the file's mode alone: the kernel tells it the user and group of the client.
 //!
 //! Effects: the socket and its connections; the functions of the client block, up to a time limit.
 
@@ -61,6 +61,8 @@ pub enum ControlRequest {
     Stop { now: bool, uid: u32, answer: oneshot::Sender<()> },
     /// Whether the machine may reboot now. If so, the node holds the cluster's maintenance lock for the reboot.
     Reboot(oneshot::Sender<SafetyOutcome>),
+    /// Restart only the ZooKeeper server, without a safety check.
+    RestartZooKeeper(oneshot::Sender<()>),
     /// Change a switch of the watchdog. The answer follows when the change is stored, or after [`TALK_LIMIT`].
     Watchdog(SwitchChange, oneshot::Sender<WatchdogReport>),
 }
@@ -71,7 +73,7 @@ struct Request {
     /// The protocol version of the client.
     #[serde(default = "version")]
     version: u32,
-    /// `status`, `stop`, `reboot` or `watchdog`.
+    /// `status`, `stop`, `reboot`, `restart-zookeeper` or `watchdog`.
     verb: String,
     /// With `stop`: skip the safety check and all waits.
     #[serde(default)]
@@ -246,6 +248,11 @@ async fn answer(line: &[u8], uid: u32, requests: &mpsc::Sender<ControlRequest>) 
             may_stop(uid)?;
             Ok(Reply::Reboot(send_to_loop(requests, REBOOT_LIMIT, ControlRequest::Reboot).await?))
         }
+        "restart-zookeeper" => {
+            may(uid, "restart ZooKeeper")?;
+            send_to_loop(requests, TALK_LIMIT, ControlRequest::RestartZooKeeper).await?;
+            Ok(Reply::Stopping(true))
+        }
         "watchdog" => {
             may(uid, "switch the watchdog")?;
             let change = request.switch.ok_or("the request has no \"switch\"")?;
@@ -331,6 +338,12 @@ pub fn status(runtime_dir: &Path) -> Result<StatusReport, ControlError> {
 /// waits. When this function returns, the stop has begun but is not complete.
 pub fn stop(runtime_dir: &Path, now: bool) -> Result<(), ControlError> {
     let request = Request { now, ..Request::new("stop") };
+    ask(runtime_dir, request, STEP_LIMIT, |reply| matches!(reply, Reply::Stopping(true)).then_some(()))
+}
+
+/// Requests that the supervisor restarts its ZooKeeper server. When this function returns, the stop has begun.
+pub fn restart_zookeeper(runtime_dir: &Path) -> Result<(), ControlError> {
+    let request = Request::new("restart-zookeeper");
     ask(runtime_dir, request, STEP_LIMIT, |reply| matches!(reply, Reply::Stopping(true)).then_some(()))
 }
 
@@ -421,6 +434,7 @@ mod tests {
             tokio::spawn(async move {
                 while let Some(asked) = asked.recv().await {
                     match asked {
+                        ControlRequest::RestartZooKeeper(answer) => drop(answer),
                         ControlRequest::Status(sender) | ControlRequest::Metrics(sender) => drop(sender),
                         ControlRequest::Watchdog(_, answer) => drop(answer),
                         ControlRequest::Reboot(answer) => drop(answer.send(SafetyOutcome::Allowed(Vec::new()))),

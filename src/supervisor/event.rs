@@ -84,6 +84,8 @@ pub enum Event {
     /// A user requests a reboot of the machine, if the cluster can do without this node now: answered by
     /// [`Action::AnswerReboot`].
     Reboot,
+    /// The ZooKeeper server must restart at once, together with the others, because the members change.
+    RestartZooKeeper,
     /// The node must stop. A second request skips all waits.
     Stop { cause: StopCause },
 }

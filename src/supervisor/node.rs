@@ -221,6 +221,7 @@ impl Supervisor {
             }
             Event::Recalled { spent } => self.watchdog.recall(now, &spent, &self.out.policy),
             Event::Reboot => self.handle_reboot(now),
+            Event::RestartZooKeeper => self.restart_zookeeper(now),
             Event::Stop { cause } => self.handle_stop(now, cause),
         }
         self.advance(now);

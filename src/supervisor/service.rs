@@ -138,6 +138,8 @@ pub(super) struct Service {
     pub(super) clean: bool,
     /// The configuration no longer has this service, so its present run is the last.
     pub(super) is_removed: bool,
+    /// The next start follows a requested stop, so it has no backoff, and does not count in `starts`.
+    pub(super) restarts_on_request: bool,
     backoff: Backoff,
 }
 
@@ -181,6 +183,7 @@ impl Service {
             last_exit: None,
             clean: true,
             is_removed: false,
+            restarts_on_request: false,
             backoff: Backoff::default(),
         };
         if !out.policy.roles.has(role) && out.policy.other_member != Some(role) {
@@ -282,7 +285,7 @@ impl Service {
     pub(super) fn spawn(&mut self, now: Moment, previous_session: Option<SessionId>, out: &mut Context) {
         let (role, run) = (self.role(), out.next_run);
         out.next_run = run.next();
-        self.starts = self.starts.saturating_add(1);
+        self.starts = self.starts.saturating_add(u32::from(!std::mem::take(&mut self.restarts_on_request)));
         let new_run = Run {
             id: run,
             pid: None,
@@ -344,7 +347,10 @@ impl Service {
         let lived = now.since(ended.born);
         self.last_exit = Some((now, cause.clone()));
         let served = ended.served.map_or(Duration::ZERO, |since| now.since(since));
-        let pause = (wanted && !self.is_removed).then(|| self.backoff.after(served, &cause, &mut out.rng));
+        let pause = (wanted && !self.is_removed).then(|| match self.restarts_on_request {
+            true => Duration::ZERO,
+            false => self.backoff.after(served, &cause, &mut out.rng),
+        });
         out.say(Notice::Exited { role, run, cause: cause.clone(), lived, again_in: pause, last_lines });
         self.clean &= wanted || cause == ExitCause::Stopped;
         if self.is_removed {

@@ -232,6 +232,15 @@ impl Supervisor {
         }
     }
 
+    /// Restarts the running ZooKeeper server, unless the node stops. The broker keeps running.
+    pub(super) fn restart_zookeeper(&mut self, now: Moment) {
+        let (grace, server) = (self.out.policy.zookeeper_grace(), &mut self.jvms[Role::ZooKeeper]);
+        if self.leaving.stop().is_none() && server.live().is_some() {
+            server.restarts_on_request = true;
+            server.terminate(now, SignalReason::Members, grace, &mut self.out);
+        }
+    }
+
     /// A quorum member can take a SIGTERM at any time, even during its startup.
     fn stop_member(&mut self, now: Moment) {
         self.jvms.member_mut().give_up_start(now);

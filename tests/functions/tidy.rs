@@ -33,6 +33,7 @@ const FOLDERS: &[&str] = &[
     "membership/placement",
     "membership/voters",
     "membership/moves",
+    "membership",
     "setup",
     "takeover",
     "runtime",

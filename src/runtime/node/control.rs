@@ -32,6 +32,10 @@ impl Node {
                 }
                 let _ = answer.send(());
             }
+            ControlRequest::RestartZooKeeper(answer) => {
+                self.handle_event(Event::RestartZooKeeper);
+                let _ = answer.send(());
+            }
             ControlRequest::Watchdog(change, answer) => {
                 let exhausted = self.supervisor.view(self.reporter.clock.now()).watchdog.exhausted;
                 self.watchdog.change(change, &exhausted, answer);

@@ -22,7 +22,7 @@ static ONE_SINGLE_NODE: Mutex<()> = Mutex::new(());
 /// The interval of polling loops.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// A cluster with up to three nodes.
+/// A cluster with a few nodes.
 pub struct Bed {
     dir: tempfile::TempDir,
     running: Vec<Option<Child>>,

@@ -2,6 +2,7 @@
 //! upgrades and the migration.
 
 mod combined;
+mod ensemble;
 mod faults;
 mod loopback;
 mod migration;

@@ -1,0 +1,216 @@
+//! A node's part in a change of ZooKeeper's ensemble by one server: it stores the next members, restarts its server
+//! together with the others where a rolling restart cannot work, and proves the result.
+//!
+//! A server with ZOOKEEPER-3829 has a second list of members, which it gets from its leader and hands to its followers
+//! when it leads. A write needs a majority of both lists, and a leader that is not in the second list commits nothing.
+//! Only a leader that has never followed since its start replaces that list (`Leader.lead` and
+//! `Leader.startZkServer` of 3.5.8), so a stale list survives every rolling restart.
+//!
+//! Effects: reads, writes and removes files in `state_dir` and `runtime_dir`; sends `srvr` to ZooKeeper servers, and
+//! requests to this node's supervisor.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use crate::checks::VOTERS;
+use crate::client::connection::connector::Connector;
+use crate::client::connection::parallel::in_parallel;
+use crate::client::zookeeper::srvr;
+use crate::config::{Config, keeps_stale_members};
+use crate::jvm::files::{LAST_SEEN_MEMBERS, PLAIN_MODE};
+use crate::jvm::started;
+use crate::machine::atomic_write::{Durability, remove_whole, write_whole};
+use crate::machine::background::block_on;
+use crate::machine::chosen_members::{self, ChosenMembers};
+use crate::machine::deadline::{Deadline, poll, poll_forever};
+use crate::model::{NodeName, QuorumAnswer, QuorumRole, Role};
+use crate::plan::properties::parse;
+use crate::report::ask;
+
+/// The time limit for all nodes to become ready, and again for the servers to return.
+const LIMIT: Duration = Duration::from_secs(60);
+/// Much shorter than the start of a JVM: all old servers must be down before the first new one looks for a leader.
+const PAUSE: Duration = Duration::from_millis(50);
+const SRVR_LIMIT: Duration = Duration::from_secs(2);
+/// If a server has a stale list after so many restarts, the node of its leader does not take part.
+const MOST_RESTARTS: u32 = 4;
+
+/// Why this node's server does not work with the present members.
+#[derive(Debug, thiserror::Error)]
+enum Unproven {
+    #[error("the ZooKeeper server of this node does not serve; run kafka-node why on the node")]
+    NotServing,
+    #[error("the ZooKeeper server of this node was started with other members")]
+    OtherMembers,
+    #[error("the ZooKeeper server of this node has got the earlier members from its leader (ZOOKEEPER-3829)")]
+    Stale {
+        /// It leads, and the stale list lacks it.
+        refuses_writes: bool,
+    },
+}
+
+/// Makes `members` the nodes with a ZooKeeper server in every configuration that this node loads from `files`.
+pub fn choose_members(files: &Config, members: &[NodeName]) -> Result<(), String> {
+    let files = files.with_members(None);
+    let (before, after) = (chosen_members::apply(files.clone()), files.with_members(Some(members)));
+    if !after.ensemble.servers.iter().any(|server| server.votes) {
+        return Err("the list of ZooKeeper servers has no voter of this node's configuration".to_owned());
+    }
+    let failed = |path: &Path, error: io::Error| format!("cannot change {}: {error}", path.display());
+    // No member counts the vote of a server outside the ensemble, so any list may follow the one of its last start.
+    let voters = files.paths.state_dir.join(Role::ZooKeeper.as_str()).join(VOTERS);
+    if (before.is_outside_ensemble() || after.is_outside_ensemble()) && voters.exists() {
+        write_whole(&voters, b"", PLAIN_MODE, Durability::PowerCut).map_err(|error| failed(&voters, error))?;
+    }
+    let path = chosen_members::file(&files);
+    let changed = match after.ensemble == files.ensemble {
+        true => remove_whole(&path),
+        false => serde_json::to_vec(&ChosenMembers::new(&files, members))
+            .map_err(io::Error::from)
+            .and_then(|text| write_whole(&path, &text, PLAIN_MODE, Durability::PowerCut)),
+    };
+    changed.map_err(|error| failed(&path, error))
+}
+
+/// Whether a rolling restart cannot add or remove a server. `voters` is their number before or after the change,
+/// whichever is less: two voters have no quorum during the restart of one.
+pub fn restarts_together(zookeeper_version: &str, voters: usize) -> bool {
+    voters <= 2 || keeps_stale_members(zookeeper_version)
+}
+
+/// Restarts this node's server at the same time as the other `servers`, and returns when [`has_members`] holds. Does
+/// nothing if it holds already for a member. `all_are_ready` is `None` while the shared document cannot be read.
+pub async fn restart_together(
+    config: &Config,
+    servers: &[NodeName],
+    all_are_ready: impl AsyncFn() -> Option<bool>,
+) -> Result<(), String> {
+    let planned = config.origin.config().map_err(|error| error.one_line().to_owned())?;
+    if is_member(&planned) && prove(&planned).await.is_ok() {
+        return Ok(());
+    }
+    let begin = async {
+        tokio::select! {
+            () = poll_forever(PAUSE, async || all_are_ready().await?.then_some(())) => {}
+            () = another_goes_down(config, servers) => {}
+        }
+    };
+    let late = |_| format!("not all nodes were ready to restart their ZooKeeper server within {} s", LIMIT.as_secs());
+    timeout(LIMIT, begin).await.map_err(late)?;
+    let (deadline, mut restarts) = (Deadline::after(LIMIT), 1);
+    restart(&planned).await?;
+    if !is_member(&planned) {
+        return Ok(());
+    }
+    loop {
+        let Err(problem) = prove(&planned).await else { return Ok(()) };
+        // Each server with a stale list goes down as soon as it has one, so the list dies out.
+        let restarts_again = match problem {
+            Unproven::Stale { refuses_writes } => refuses_writes || restarts < MOST_RESTARTS,
+            Unproven::NotServing | Unproven::OtherMembers => false,
+        };
+        if restarts_again {
+            restarts += 1;
+            restart(&planned).await?;
+        }
+        if deadline.is_over() {
+            return Err(problem.to_string());
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Fails unless this node's server serves with the present members, and knows no others. A node that is no member has
+/// nothing to prove. Blocks.
+pub fn has_members(config: &Config) -> Result<(), String> {
+    let planned = config.origin.config().map_err(|error| error.one_line().to_owned())?;
+    if !is_member(&planned) {
+        return Ok(());
+    }
+    let proof = block_on(Deadline::after(SRVR_LIMIT * 2), async move || prove(&planned).await);
+    proof.unwrap_or(Err(Unproven::NotServing)).map_err(|problem| problem.to_string())
+}
+
+fn is_member(planned: &Config) -> bool {
+    planned.uses_zookeeper() && planned.ensemble.servers.iter().any(|server| server.name == planned.this_node().name)
+}
+
+async fn prove(planned: &Config) -> Result<(), Unproven> {
+    let running = started::running(planned);
+    let server = running.jvm(Role::ZooKeeper).ok_or(Unproven::NotServing)?;
+    let members = planned.nodes_with(Role::ZooKeeper).filter(|node| node.votes);
+    let members: BTreeSet<String> = members.map(|node| node.my_id.to_string()).collect();
+    let own = planned.this_node().my_id.to_string();
+    let mut started_with = voters(&server.properties);
+    if started_with.is_empty() {
+        started_with.insert(own.clone()); // a standalone server
+    }
+    if started_with != members {
+        return Err(Unproven::OtherMembers);
+    }
+    // A server writes the file before it serves, so the file must be read after the reply.
+    let config = planned.as_running(&running);
+    let address = config.ensemble.servers.iter().find(|server| server.name == config.this_node().name);
+    let address = address.ok_or(Unproven::NotServing)?.at.to_string();
+    let (answer, _) = srvr::survey(&Connector::for_zookeeper(&config), &address, SRVR_LIMIT).await;
+    let last_seen = fs::read(planned.paths.runtime_dir.join(LAST_SEEN_MEMBERS)).ok().map(|text| voters(&parse(&text)));
+    match (last_seen.filter(|seen| *seen != members), answer) {
+        (Some(seen), answer) => Err(Unproven::Stale {
+            refuses_writes: answer == QuorumAnswer::Serving(QuorumRole::Leader) && !seen.contains(&own),
+        }),
+        (None, QuorumAnswer::Serving(_)) => Ok(()),
+        (None, _) => Err(Unproven::NotServing),
+    }
+}
+
+/// The ids in the lines `server.N` that have a vote.
+fn voters(properties: &[(String, String)]) -> BTreeSet<String> {
+    let voting = properties.iter().filter(|(_, line)| !line.contains(":observer"));
+    voting.filter_map(|(key, _)| Some(key.strip_prefix("server.")?.to_owned())).collect()
+}
+
+/// Returns when one of the other `servers` has responded and then refuses connections. Its node has seen that all are
+/// ready, which this node may no longer be able to read.
+async fn another_goes_down(config: &Config, servers: &[NodeName]) {
+    let others = config.ensemble.servers.iter().filter(|it| servers.contains(&it.name));
+    let others: Vec<String> =
+        others.filter(|it| it.name != config.this_node().name).map(|it| it.at.to_string()).collect();
+    let (connector, mut has_responded) = (Connector::for_zookeeper(config), vec![false; others.len()]);
+    loop {
+        let requests = others.iter().map(|address| {
+            let (address, connector) = (address.clone(), connector.clone());
+            async move { srvr::survey(&connector, &address, SRVR_LIMIT).await.0 }
+        });
+        for (answer, has_responded) in in_parallel(requests).await.into_iter().zip(&mut has_responded) {
+            match answer {
+                Some(QuorumAnswer::Refused) if *has_responded => return,
+                Some(QuorumAnswer::Serving(_) | QuorumAnswer::NotServing) => *has_responded = true,
+                Some(_) | None => {}
+            }
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Lets the supervisor restart its server, and waits until the old process is gone and the files of the next are
+/// written.
+async fn restart(config: &Config) -> Result<(), String> {
+    let directory = &config.paths.runtime_dir;
+    let pid = || ask::status(directory).map(|report| report.services.zookeeper.and_then(|server| server.pid));
+    let Some(old) = pid().map_err(|error| error.to_string())? else { return Ok(()) };
+    ask::restart_zookeeper(directory).map_err(|error| error.to_string())?;
+    let is_replaced = async || match pid() {
+        // A server whose role is gone does not start again.
+        Ok(new) if new != Some(old) && (new.is_some() || !is_member(config)) => Ok(()),
+        Ok(_) => Err("the ZooKeeper server of this node has not restarted; run kafka-node why on the node".to_owned()),
+        Err(error) => Err(error.to_string()),
+    };
+    poll(Deadline::after(LIMIT), PAUSE, is_replaced).await
+}
