@@ -29,6 +29,7 @@ use super::watchdog::ignores_switch;
 use super::{Exit, SourceArgs, reload_running};
 
 const UNREAD: &str = "cannot read a part of the cluster's state";
+const HAS_LEFT: &str = "has left: its [[node]] can be deleted";
 
 /// The results of all queries.
 struct ClusterStatus<'a> {
@@ -140,6 +141,7 @@ impl ClusterStatus<'_> {
     fn obstacle_of(&self, node: &Node) -> Option<String> {
         let member = self.member(node).filter(|member| !matches!(member, MemberState::Serving { .. }));
         Some(match self.presence(node) {
+            None if self.view.left.contains(&node.name) => return None,
             None if self.online_nodes.is_err() => "its state cannot be read".to_owned(),
             None => "kafka-node is down or unreachable".to_owned(),
             Some(online) if !online.seen.healthy => format!("not healthy: {}", online.seen.status),
@@ -255,6 +257,9 @@ impl ClusterStatus<'_> {
     }
 
     fn row(&self, node: &Node) -> Row {
+        if self.view.left.contains(&node.name) {
+            return [node.name.as_str(), "-", "-", "-", "-", "-", "-", "-", HAS_LEFT, "-"].map(str::to_owned).to_vec();
+        }
         let member = self.member(node).map_or("-", state).to_owned();
         let broker = match (node.roles.has(Role::Kafka), self.registered(node)) {
             (false, _) => "-".to_owned(),
@@ -346,6 +351,7 @@ impl ClusterStatus<'_> {
         json!({
             "name": node.name.as_str(),
             "id": node.id,
+            "left": self.view.left.contains(&node.name),
             "http": peers::address(self.config, node),
             "zookeeper": zookeeper,
             "registered": self.registered(node),

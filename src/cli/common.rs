@@ -33,7 +33,8 @@ pub enum Exit {
     No = 1,
     /// Invalid command line.
     Usage = 2,
-    /// Only for `run`: stopped by `kafka-node stop`. The unit does not restart it (RestartPreventExitStatus=).
+    /// Only for `run`: stopped by `kafka-node stop`, or the node has left. The unit does not restart it
+    /// (RestartPreventExitStatus=).
     StayDown = 3,
     /// EX_UNAVAILABLE: no response from the supervisor or ZooKeeper.
     Unavailable = 69,

@@ -111,7 +111,8 @@ pub(super) fn roll(config: &Config, args: &RollArgs) -> Exit {
 
 async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs) -> Exit {
     let (view, online) = tokio::join!(read_snapshot(config, SAFETY_LIMIT), store.presences(REQUEST_TIMEOUT));
-    let names: Vec<NodeName> = config.nodes.iter().map(|node| node.name.clone()).collect();
+    let names: Vec<NodeName> =
+        config.nodes.iter().map(|node| node.name.clone()).filter(|name| !view.left.contains(name)).collect();
     let order = order(&view, &names);
     let places = order.iter().enumerate().map(|(at, (node, why))| format!("{:>2}. {node}: {why}\n", at + 1));
     print(&format!(

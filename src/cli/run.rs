@@ -14,6 +14,7 @@ use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
 use crate::machine::reboot::wall;
 use crate::machine::{NodeLock, StartError, host, jvm_options, last_broker};
+use crate::membership::left;
 use crate::model::{Priority, RollVerb, WaitReason};
 use crate::plan::{self, Plan};
 use crate::runtime::child::release_by_cluster;
@@ -55,6 +56,11 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     let mut config = load(source)?;
     config.require_secrets().map_err(|error| fail(Exit::BadConfig, &error))?;
     let lock = NodeLock::create(&config).map_err(|error| fail_to_start(&error))?;
+    // JVMs that still run need a supervisor that stops them.
+    if left::stays_down(&config).map_err(|error| fail(Exit::BadConfig, &error))? && !has_running_jvm(&config) {
+        print_remark(Priority::Warning, left::HAS_LEFT);
+        return Err(Exit::StayDown);
+    }
     // The JVMs of the previous supervisor must not wait for the cluster to be adopted.
     let ask_cluster = || (!has_running_jvm(&config)).then(|| release_by_cluster(&config)).flatten();
     match recall(&config, ask_cluster) {

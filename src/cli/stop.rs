@@ -14,6 +14,7 @@ use clap::Args;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::documents::identity::OnlineNode;
 use crate::cluster::safety::permission::check_safety;
+use crate::cluster::safety::snapshot::without_left;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Gate;
@@ -145,7 +146,7 @@ fn cluster(config: &Config, args: &StopArgs) -> Exit {
     }
     with_store(config, async |store| match args.withdraw {
         true => withdraw(config, store).await,
-        false => request_cluster_stop(config, store, because, args.yes).await,
+        false => request_cluster_stop(&without_left(config).await, store, because, args.yes).await,
     })
 }
 

@@ -312,10 +312,12 @@ impl Config {
         self.nodes_with(Role::Controller).map(voter).collect::<Vec<_>>().join(",")
     }
 
-    /// `controller.quorum.bootstrap.servers`: every controller; the same on all nodes.
+    /// `controller.quorum.bootstrap.servers`: every controller that stays. A node that leaves lists all, so that no
+    /// mark causes a restart there.
     pub fn bootstrap_controllers(&self) -> String {
         let server = |node: &Node| format!("{}:{}", node.address, self.controller.port);
-        self.nodes_with(Role::Controller).map(server).collect::<Vec<_>>().join(",")
+        let listed = self.nodes_with(Role::Controller).filter(|node| !node.leaves || self.this_node().leaves);
+        listed.map(server).collect::<Vec<_>>().join(",")
     }
 
     /// The value of `server.N` for a ZooKeeper server of the `[[node]]`s.

@@ -54,6 +54,15 @@ impl Config {
         self.uses_zookeeper() && self.origin.members.as_deref().is_some_and(is_outside)
     }
 
+    /// This configuration as if the `[[node]]`s of these other nodes were deleted.
+    pub fn without_nodes(&self, names: &[NodeName]) -> Config {
+        let mut config = self.clone();
+        config.this = self.nodes.iter().take(self.this).filter(|node| !names.contains(&node.name)).count();
+        config.nodes.retain(|node| !names.contains(&node.name) || node.name == self.this_node().name);
+        config.ensemble.servers.retain(|server| !names.contains(&server.name));
+        config
+    }
+
     /// Removes the servers that are not among `members`.
     pub(super) fn keep_members(&mut self, members: &[String]) {
         let nodes = &self.nodes;

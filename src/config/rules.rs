@@ -170,7 +170,20 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
             "expected one for each machine of the cluster, with keys such as name = \"kafkanode1\" and id = 1";
         return Err(ConfigError::new(&format!("no [[node]] in {}, {example}", read.join(", "))));
     }
+    check_leaving(files, &nodes)?;
     Ok(nodes)
+}
+
+fn check_leaving(files: &Files<'_>, nodes: &[Node]) -> Checked {
+    let refuse_all = |who: &str, is_one: fn(&Node) -> bool| match nodes.iter().rposition(is_one) {
+        Some(last) if nodes.iter().all(|node| node.leaves || !is_one(node)) => {
+            let what = format!("all {who} leave the cluster: remove leaves from a [[node]], or add a node that stays");
+            Err(files.refuse(&[&["node", &last.to_string(), "leaves"]], &what))
+        }
+        Some(_) | None => Ok(()),
+    };
+    refuse_all("brokers", |node| node.roles.kafka)?;
+    refuse_all("quorum members (ZooKeeper servers or controllers)", |node| node.votes)
 }
 
 /// The roles of a node, if its keys agree; else the key that is wrong, and why. `is_external` means an external
@@ -445,7 +458,7 @@ fn directories(files: &Files<'_>, config: &mut Config) -> Checked {
 fn add_warnings(files: &Files<'_>, config: &mut Config) {
     let uses_zookeeper = config.uses_zookeeper();
     let mut warn = |paths: &[&[&str]], text: String| config.warnings.push(files.warning(paths, text));
-    let members = config.nodes.iter().filter(|node| node.votes).count();
+    let members = config.nodes.iter().filter(|node| node.votes && !node.leaves).count();
     if members == 1 {
         let text = "the quorum has only one member (ZooKeeper server or controller): the cluster does not work while that member is down; use three members to survive the loss of one";
         warn(&[], text.to_owned());
@@ -467,7 +480,7 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
             warn(&[&["kafka", "properties", "advertised.listeners"], &["kafka", "advertised"]], text);
         }
     }
-    match config.nodes.iter().filter(|node| node.roles.has(Role::Kafka)).count() {
+    match config.nodes.iter().filter(|node| node.roles.has(Role::Kafka) && !node.leaves).count() {
         0 if uses_zookeeper => {
             warn(&[], "no node has the role \"kafka\": this cluster has ZooKeeper servers but no broker; unless this is intended, add the role to a [[node]]".to_owned());
         }

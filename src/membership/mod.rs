@@ -1,6 +1,7 @@
 //! Who belongs to the cluster.
 
 pub mod ensemble;
+pub mod left;
 pub mod moves;
 pub mod placement;
 pub mod voters;

@@ -56,6 +56,8 @@ pub struct ClusterReport {
 #[serde(default)]
 pub struct NodeSeen {
     pub name: String,
+    /// It has left the cluster.
+    pub left: bool,
     /// The state of its ZooKeeper server; `None` if it has none.
     pub zookeeper: Option<String>,
     /// The state of its KRaft controller. With ZooKeeper: whether its broker is the active controller.

@@ -8,7 +8,7 @@
 //! - Only a machine that has responded to this supervisor can be silent: a firewall that drops packets is no death.
 //! - A machine is dead only if its kernel is silent and its supervisor leaves a challenge unanswered.
 //! - No machine is published while another one with a presence is missing: the network is the likelier cause.
-//! - A machine is fenced once until it responds again, and published at most [`super::Policy::budget`] times a period.
+//! - A machine is fenced once until it responds again, and published at most [`Policy::budget`] times a period.
 //! - A round has at most [`MACHINES_A_ROUND`] probes, and lasts at least [`MACHINE_LIMIT`]. Challenges are
 //!   [`CHALLENGE_INTERVAL`] apart. Neither depends on the size of the cluster or on errors.
 
@@ -24,7 +24,7 @@ use super::node::Supervisor;
 use super::outage::Outage;
 use super::policy::{
     ANSWER_LIMIT, ANSWER_LIMIT_REMOTE, CHALLENGE_INTERVAL, KRAFT_MACHINE_INTERVAL, LATE_TOLERANCE, MACHINE_INTERVAL,
-    MACHINE_LIMIT, MACHINES_A_ROUND, WITNESS_INTERVAL, WITNESS_SPACING,
+    MACHINE_LIMIT, MACHINES_A_ROUND, Policy, WITNESS_INTERVAL, WITNESS_SPACING,
 };
 use super::poll_timer::{PollTimer, earliest, next_aligned};
 
@@ -142,6 +142,11 @@ impl OtherMachine {
     }
 }
 
+/// Whether `node` leaves the cluster, and its supervisor is down.
+fn is_gone(policy: &Policy, witnesses: &[Witness], node: &NodeName) -> bool {
+    policy.leaving.contains(node) && witnesses.iter().all(|witness| witness.node != *node)
+}
+
 impl Supervisor {
     /// Sends the probes and challenges that are due, and decides which machine this node publishes as dead.
     pub(super) fn watch_machines(&mut self, now: Moment) {
@@ -205,7 +210,8 @@ impl Supervisor {
         };
         let others = &self.out.policy.others;
         let agree = witnesses.iter().filter(|it| others.contains(&it.node) && it.silent.contains(node)).count();
-        let configured = others.len() + 1;
+        let is_gone = |other: &&NodeName| **other != *node && is_gone(&self.out.policy, witnesses, other);
+        let configured = others.len() + 1 - others.iter().filter(is_gone).count();
         if (agree + 1) * 2 <= configured || std::mem::replace(&mut outage.confirmed, true) {
             return;
         }
@@ -216,6 +222,15 @@ impl Supervisor {
         } else if let Some(session) = published.filter(|session| *outage.session.get_or_insert(*session) == *session) {
             self.fencing.add(now, FencedBroker::Unreachable(node.clone()), session);
         }
+    }
+
+    /// Whether each machine responds, as far as that is known. A node that leaves may be switched off once it is down.
+    pub(super) fn reachable_machines(&self) -> Vec<(NodeName, bool)> {
+        let mut machines = self.machines.reachable();
+        if let Some(shared) = &self.cluster.shared {
+            machines.retain(|(node, responds)| *responds || !is_gone(&self.out.policy, &shared.witnesses, node));
+        }
+        machines
     }
 
     fn machine_interval(&self) -> Duration {

@@ -53,6 +53,8 @@ pub struct Policy {
     pub settle: Duration,
     /// Every other node, in the configuration's order.
     pub others: Vec<NodeName>,
+    /// The nodes with `leaves`.
+    pub leaving: Vec<NodeName>,
     /// The id of the first run; later runs count up from it.
     pub first_run: RunId,
 }
@@ -273,6 +275,7 @@ impl Policy {
             power_off_limit: config.stop.power_off_limit,
             settle: config.reboot.settle,
             others: config.nodes.iter().map(|node| node.name.clone()).filter(|name| *name != this.name).collect(),
+            leaving: config.nodes.iter().filter(|node| node.leaves).map(|node| node.name.clone()).collect(),
             first_run,
         }
     }

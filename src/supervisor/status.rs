@@ -33,7 +33,7 @@ impl Supervisor {
             services,
             waiting_for,
             partitions: self.jvms.broker().live().and_then(LiveRun::partitions),
-            machines: self.machines.reachable(),
+            machines: self.reachable_machines(),
             watchdog: self.watchdog.view(now, policy),
         }
     }

@@ -9,6 +9,7 @@ mod any_bytes;
 mod cases;
 mod from_disk;
 mod loopback;
+mod members;
 mod pages;
 mod rejects;
 mod released;

@@ -5,6 +5,7 @@
 //! who is waiting for a reboot.
 
 mod documents;
+mod left;
 mod orders;
 mod properties;
 mod rolls;

@@ -72,6 +72,7 @@ impl Driver {
             power_off_limit: Duration::from_secs(20),
             settle: Duration::from_secs(60),
             others: if roles.controller { vec![NodeName::new("kafkanode2")] } else { Vec::new() },
+            leaving: Vec::new(),
             first_run: RunId(1),
         };
         let supervisor = Supervisor::new(policy, past, Moment::ZERO, Rng::new(7));

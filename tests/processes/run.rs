@@ -5,6 +5,7 @@
 
 mod data_loss;
 mod findings;
+mod left;
 mod watchdog;
 
 use std::io::{BufRead, BufReader, Read, Write};

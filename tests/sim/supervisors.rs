@@ -78,6 +78,7 @@ impl World {
             settle: to_duration(self.schedule.settle),
             // With ZooKeeper this list only serves to watch the other machines.
             others: others.filter(|_| self.is_kraft() || self.is_maintenance()).map(name).collect(),
+            leaving: Vec::new(),
             first_run: RunId(u64::from(self.nodes[node].instance) << 32),
         }
     }

@@ -17,6 +17,7 @@ use crate::client::connection::connector::Connector;
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::quorum::{self, Controller, ControllerOutcome};
 use crate::client::zookeeper::session::ZooKeeperSession;
+use crate::cluster::safety::snapshot::without_left;
 use crate::config::{Config, Node};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::processes::running;
@@ -105,6 +106,7 @@ pub(super) fn verify(config: &Config, args: &VerifyArgs) -> Exit {
         })
     };
     block_on(async {
+        let config = &without_left(config).await;
         let mut verifier = Verifier {
             config,
             json: args.json,

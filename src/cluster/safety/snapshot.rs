@@ -29,7 +29,7 @@ use crate::client::kafka::requests::{ClusterMetadata, DESCRIBE_CONFIGS, Reason, 
 use crate::client::zookeeper::srvr;
 use crate::cluster::store::stop_order::cluster_stop;
 use crate::cluster::store::topic::TOPIC;
-use crate::cluster::store::{CLUSTER_STOP, Registered, Store, StoreError, powered_off};
+use crate::cluster::store::{CLUSTER_STOP, CLUSTER_TIMEOUT, Registered, Store, StoreError, powered_off};
 use crate::config::{Config, Node};
 use crate::machine::deadline::Deadline;
 use crate::model::{
@@ -98,7 +98,16 @@ pub async fn read_snapshot(config: &Config, limit: Duration) -> ClusterSnapshot 
             view.brokers = brokers(config, |_| true);
         }
     }
+    view.set_aside(&config.nodes.iter().filter(|node| node.leaves).map(|node| node.name.clone()).collect::<Vec<_>>());
     view
+}
+
+/// `config` without the nodes that have left the cluster. Reads the cluster only if a node has `leaves`.
+pub async fn without_left(config: &Config) -> Config {
+    match config.nodes.iter().any(|node| node.leaves) {
+        true => config.without_nodes(&read_snapshot(config, CLUSTER_TIMEOUT).await.left),
+        false => config.clone(),
+    }
 }
 
 /// Runs the failover check for this node's broker, within `limit`. It asks neither the active controller of a ZooKeeper
@@ -207,15 +216,17 @@ async fn members_of(config: &Config, limit: Duration) -> Vec<MemberSeen> {
 /// serving. A dynamic quorum may have voters that the configuration lacks; they count for its majority too.
 async fn controllers(config: &Config, limit: Duration) -> Vec<MemberSeen> {
     let outcomes = quorum::probe_all(&Controller::all(config), limit).await;
-    let names = config.nodes_with(Role::Controller).map(|node| node.name.clone());
-    let voters = quorum::active(&outcomes).into_iter().flat_map(|quorum| &quorum.voters);
+    let active = quorum::active(&outcomes);
+    let may_vote = |node: &Node| active.is_none_or(|quorum| quorum.voters.iter().any(|it| it.id == node.controller));
+    let names = config.nodes_with(Role::Controller).map(|node| (node.name.clone(), !node.leaves || may_vote(node)));
+    let voters = active.into_iter().flat_map(|quorum| &quorum.voters);
     let unknown = voters.filter(|voter| outcomes.iter().all(|(id, _)| *id != voter.id)).map(|voter| {
         let answer =
             if voter.is_fresh() { QuorumAnswer::Serving(QuorumRole::Follower) } else { QuorumAnswer::TimedOut };
-        (NodeName::new(format!("controller {}", voter.id)), answer)
+        ((NodeName::new(format!("controller {}", voter.id)), true), answer)
     });
     let each = names.zip(quorum::answers(&outcomes)).chain(unknown);
-    each.map(|(node, answer)| MemberSeen { node, votes: true, state: state(&answer, None) }).collect()
+    each.map(|((node, votes), answer)| MemberSeen { node, votes, state: state(&answer, None) }).collect()
 }
 
 fn state(outcome: &QuorumAnswer, zxid: Option<u64>) -> MemberState {

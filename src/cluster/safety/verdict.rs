@@ -37,6 +37,8 @@ pub struct ClusterSnapshot {
     /// All other nodes of the configuration, in the order of the configuration, with the state that their supervisors
     /// publish.
     pub nodes: Vec<NodeSeen>,
+    /// The nodes that have left the cluster. The lists above omit them.
+    pub left: Vec<NodeName>,
     /// The current order to stop all nodes, as text.
     pub cluster_stop: Option<String>,
     /// Damaged shared documents on which the safety of a stop does not depend, one text for each.
@@ -44,6 +46,25 @@ pub struct ClusterSnapshot {
     /// What could not be read, one text for each item. If there is any, it is not safe to stop a node, whatever the
     /// rest of the view says.
     pub unread: Vec<String>,
+}
+
+impl ClusterSnapshot {
+    /// Moves each of the `leaving` nodes to `left` if it is down, and has no replica and no vote.
+    pub fn set_aside(&mut self, leaving: &[NodeName]) {
+        let partitions = || self.topics.iter().flat_map(|topic| &topic.partitions);
+        let is_used =
+            |it: &BrokerSeen| it.registered || partitions().any(|partition| partition.replicas.contains(&it.broker));
+        let has_left = |node: &&NodeName| {
+            self.unread.is_empty()
+                && self.nodes.iter().any(|it| it.node == **node && it.presence.is_none())
+                && !self.brokers.iter().any(|it| it.node == **node && is_used(it))
+                && !self.members.iter().any(|it| it.node == **node && it.votes)
+        };
+        self.left = leaving.iter().filter(has_left).cloned().collect();
+        self.nodes.retain(|it| !self.left.contains(&it.node));
+        self.brokers.retain(|it| !self.left.contains(&it.node));
+        self.members.retain(|it| !self.left.contains(&it.node));
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +85,7 @@ pub struct TopicSeen {
 pub struct MemberSeen {
     /// The node of this member; `host:port` if kafka-node does not manage the ensemble.
     pub node: NodeName,
-    /// The member is not an observer in the configuration.
+    /// The member is not an observer in the configuration, nor a leaving controller whose vote was removed.
     pub votes: bool,
     pub state: MemberState,
 }

@@ -81,7 +81,7 @@ impl<'a> Overview<'a> {
         };
         let read = read.map_err(|text| SafetyMessage { code: "view-unread".to_owned(), text });
         let cluster = cluster.unwrap_or_else(|| Arc::new(without_read(local)));
-        let rows = cluster.nodes.iter().map(|node| Row::new(node, local, &cluster)).collect();
+        let rows = cluster.nodes.iter().filter(|node| !node.left).map(|node| Row::new(node, local, &cluster)).collect();
         Overview { local, cluster, rows, read }
     }
 

@@ -50,6 +50,7 @@ pub fn healthy(nodes: usize) -> Written {
         nodes: (1..=nodes)
             .map(|n| NodeSeen { node: name(n), presence: Some(presence.clone()), powered_off: false })
             .collect(),
+        left: vec![],
         cluster_stop: None,
         damaged: vec![],
         unread: vec![],
