@@ -4,4 +4,5 @@ pub mod ensemble;
 pub mod left;
 pub mod moves;
 pub mod placement;
+pub mod report;
 pub mod voters;
