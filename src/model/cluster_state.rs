@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{NodeName, SafetyMessage, SessionId, UpgradeSeen, WatchdogOff};
+use super::{NodeName, Role, SafetyMessage, SessionId, UpgradeSeen, WatchdogOff};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -143,7 +143,13 @@ pub enum RollTask {
     /// Nothing to do: there is no rolling restart, it is paused, another node is next, or this node is done.
     Rest,
     /// This node may begin its step: its own restart, reboot or reload.
-    Begin { id: String, verb: RollVerb },
+    Begin {
+        id: String,
+        verb: RollVerb,
+        /// The roles whose JVMs a restart stops; empty for all JVMs.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        services: Vec<Role>,
+    },
     /// This node has begun its step, and must report when it is healthy again. `this_boot` and `this_life` tell whether
     /// the current boot and the current supervisor began the step.
     Finish {
@@ -156,6 +162,8 @@ pub enum RollTask {
         /// `None` if that is unknown.
         #[serde(default)]
         new_runs_from: Option<u64>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        services: Vec<Role>,
     },
 }
 

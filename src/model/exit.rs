@@ -267,6 +267,8 @@ pub enum SignalReason {
     NeverHadQuorum,
     #[error("the next step of the migration from ZooKeeper needs a restart of the controller")]
     Migration,
+    #[error("a rolling restart restarts only this service; the node's other JVM keeps running")]
+    Roll,
     #[error("all ZooKeeper servers restart together, because kafka-node apply adds or removes one")]
     Members,
     /// A reason for SIGTERM or SIGKILL.
@@ -295,6 +297,7 @@ impl SignalReason {
             SignalReason::SecondRequest => "second-request",
             SignalReason::NeverHadQuorum => "never-had-quorum",
             SignalReason::Migration => "migration",
+            SignalReason::Roll => "roll-restart",
             SignalReason::Members => "members",
             SignalReason::Health(kind) => kind.code(),
             SignalReason::GraceOver => "grace-over",

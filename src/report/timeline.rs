@@ -354,6 +354,7 @@ start of kafkanode1: 4.0 s from 2026-01-01T00:00:20.000Z
             node: node.to_owned(),
             state: StepState::Done { began: time(began), at: time(at) },
             release: None,
+            services: Vec::new(),
         };
         roll.steps = vec![done("a", 0, 10), done("b", 15, 25)];
         roll.state = RollState::Done;

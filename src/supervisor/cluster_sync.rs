@@ -13,7 +13,8 @@
 use std::time::Duration;
 
 use crate::model::{
-    LockSeen, Moment, Notice, Presence, ReadinessLevel, Role, RollTask, RunId, SharedOutcome, SharedState, StopCause,
+    LockSeen, Moment, Notice, Presence, ReadinessLevel, Role, Roles, RollTask, RunId, SharedOutcome, SharedState,
+    StopCause,
 };
 
 use super::down_request::{DownRequest, Purpose};
@@ -52,13 +53,12 @@ pub(super) struct ClusterSync {
     elected: bool,
     /// The supervisor has logged that this node holds the lock.
     pub(super) lock_announced: bool,
-    /// The oldest run that this supervisor adopted: a restart that was begun after that run started has not happened.
-    pub(super) adopted: Option<RunId>,
+    /// The runs that this supervisor adopted: a restart that was begun after one of them started has not happened.
+    pub(super) adopted: Vec<(Roles, RunId)>,
 }
 
 impl ClusterSync {
-    /// `adopted`: the oldest run that this supervisor adopted.
-    pub(super) fn new(now: Moment, adopted: Option<RunId>) -> ClusterSync {
+    pub(super) fn new(now: Moment, adopted: Vec<(Roles, RunId)>) -> ClusterSync {
         ClusterSync { exchange: PollTimer::due(now), adopted, ..ClusterSync::default() }
     }
 
@@ -138,7 +138,7 @@ impl Supervisor {
 
     /// Whether the node can still follow an order to stop all nodes: it is not stopping, or only to restart in place.
     fn can_follow_order(&self) -> bool {
-        self.leaving.stop().is_none_or(|stop| stop.after == After::Restart)
+        self.leaving.stop().is_none_or(|stop| matches!(stop.after, After::Restart(_)))
     }
 
     /// Handles the shared documents, as just read.
@@ -295,7 +295,7 @@ mod tests {
     #[test]
     fn without_a_settle_time_a_node_must_still_be_healthy() {
         let now = Moment::default();
-        let mut cluster = ClusterSync::new(now, None);
+        let mut cluster = ClusterSync::new(now, Vec::new());
         assert!(!cluster.has_settled(now, Duration::ZERO));
         cluster.healthy_since = Some(now);
         assert!(cluster.has_settled(now, Duration::ZERO));

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use crate::config::Gate;
 use crate::model::{
-    CLUSTER_STOP, Denial, DownKind, LOCK_FOR_POWER_OFF, LockSeen, Moment, Notice, RollVerb, SafetyMessage,
+    CLUSTER_STOP, Denial, DownKind, LOCK_FOR_POWER_OFF, LockSeen, Moment, Notice, Role, RollVerb, SafetyMessage,
     SafetyOutcome, SafetyRemark, StepResult, StopCause, TokenOutcome, WaitReason,
 };
 
@@ -67,6 +67,7 @@ pub(super) enum Purpose {
     Step {
         roll: String,
         verb: RollVerb,
+        services: Vec<Role>,
     },
 }
 
@@ -267,22 +268,24 @@ impl Supervisor {
     /// Does what the request is for.
     fn go_down(&mut self, now: Moment) {
         let Some(request) = self.leaving.request() else { return };
-        let (id, verb, stage) = match request.purpose.clone() {
+        let (id, verb, services, stage) = match request.purpose.clone() {
             Purpose::Stop(cause) => {
                 self.begin_stop(now, After::Exit(cause));
                 return self.advance_stop(now); // `advance` may already have called this in the current round
             }
-            Purpose::Reboot => (String::new(), RollVerb::Reboot, Stage::Ordered { since: now }),
-            Purpose::Step { roll, verb } => (roll, verb, Stage::Record(StepResult::Began, PollTimer::due(now))),
+            Purpose::Reboot => (String::new(), RollVerb::Reboot, Vec::new(), Stage::Ordered { since: now }),
+            Purpose::Step { roll, verb, services } => {
+                (roll, verb, services, Stage::Record(StepResult::Began, PollTimer::due(now)))
+            }
         };
-        self.leaving = Leaving::Step(RollStep { id, verb, stage });
+        self.leaving = Leaving::Step(RollStep { id, verb, services, stage });
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Rng, Role, RunId};
+    use crate::model::{Rng, RunId};
     use crate::supervisor::{Event, FoundRun, FoundRuns, Liveness, Policy};
 
     fn at(seconds: u64) -> Moment {
@@ -299,7 +302,7 @@ mod tests {
             runs: vec![FoundRun { role, run, liveness, sessions, served: true, shutdown_announced: false }],
         };
         let mut node = Supervisor::new(Policy::from_config(&config, RunId(2)), &past, at(0), Rng::new(1));
-        let purpose = Purpose::Step { roll: "r".to_owned(), verb: RollVerb::Reboot };
+        let purpose = Purpose::Step { roll: "r".to_owned(), verb: RollVerb::Reboot, services: Vec::new() };
         node.leaving = Leaving::Asking(DownRequest { until, ..DownRequest::new(at(0), purpose) });
         node
     }

@@ -101,7 +101,7 @@ impl Supervisor {
             }
         }
         let cluster =
-            ClusterSync::new(now, jvms.member().run().into_iter().chain(jvms.broker().run()).map(|run| run.id).min());
+            ClusterSync::new(now, jvms.iter().filter_map(|service| Some((service.roles, service.run()?.id))).collect());
         let mut supervisor = Supervisor {
             jvms,
             fencing,
@@ -360,7 +360,8 @@ impl Supervisor {
     /// it.
     fn wanted(&self, role: Role) -> bool {
         self.leaving.stop().is_none_or(|stop| {
-            role != Role::Kafka && !self.jvms.broker().is_down() && !matches!(stop.quorum, Quorum::GivenUp { .. })
+            let is_needed = role != Role::Kafka && !self.jvms.broker().is_down() && !self.keeps(Role::Kafka);
+            self.keeps(role) || (is_needed && !matches!(stop.quorum, Quorum::GivenUp { .. }))
         })
     }
 

@@ -19,8 +19,8 @@
 //! - A step that has happened is not repeated, however often the supervisor is replaced afterwards.
 
 use crate::model::{
-    Denial, MarkOutcome, Moment, Notice, ProcessState, Progress, ReadinessLevel, RollTask, RollVerb, RunId,
-    SafetyOutcome, StepResult,
+    Denial, MarkOutcome, Moment, Notice, ProcessState, Progress, ReadinessLevel, Role, Roles, RollTask, RollVerb,
+    RunId, SafetyOutcome, StepResult,
 };
 
 use super::down_request::{DownRequest, Purpose};
@@ -39,6 +39,8 @@ pub(super) struct RollStep {
     /// The id of the rolling restart; empty for a reboot that a user requested.
     pub(super) id: String,
     pub(super) verb: RollVerb,
+    /// The roles whose JVMs a restart stops; empty for all JVMs.
+    pub(super) services: Vec<Role>,
     pub(super) stage: Stage,
 }
 
@@ -105,21 +107,26 @@ impl Supervisor {
         if shared.cluster_stop.is_some() {
             return;
         }
-        let (id, verb, result) = match shared.roll.clone() {
+        let (id, verb, services, result) = match shared.roll.clone() {
             RollTask::Rest => return,
-            RollTask::Begin { id, verb } => (id, verb, None),
+            RollTask::Begin { id, verb, services } => (id, verb, services, None),
             // This supervisor began the step but is not about to exit: a stop was cancelled, or the record is old.
-            RollTask::Finish { id, verb, this_life: true, .. } => {
+            RollTask::Finish { id, verb, services, this_life: true, .. } => {
                 let reason = format!(
                     "a {verb} was requested, but the node's shutdown was cancelled or never began; check journalctl -u kafka-node on the node"
                 );
-                (id, verb, Some(StepResult::Failed(reason)))
+                (id, verb, services, Some(StepResult::Failed(reason)))
             }
-            RollTask::Finish { id, verb, this_boot, tries, new_runs_from, .. } => {
+            RollTask::Finish { id, verb, services, this_boot, tries, new_runs_from, .. } => {
                 let has_not_happened = match verb {
                     RollVerb::Restart => {
                         let is_old = |run: RunId| new_runs_from.is_none_or(|first| run.0 < first);
-                        this_boot && self.cluster.adopted.is_some_and(is_old)
+                        let must_restart = |roles: Roles| match services.is_empty() {
+                            true => !roles.has(self.jvms.other_quorum()),
+                            false => services.iter().any(|role| roles.has(*role)),
+                        };
+                        this_boot
+                            && self.cluster.adopted.iter().any(|(roles, run)| must_restart(*roles) && is_old(*run))
                     }
                     RollVerb::Reboot => this_boot,
                     RollVerb::Reload => false,
@@ -142,7 +149,7 @@ impl Supervisor {
                 } else {
                     return;
                 };
-                (id, verb, result)
+                (id, verb, services, result)
             }
         };
         let stage = match result {
@@ -152,11 +159,11 @@ impl Supervisor {
                 Stage::Check(PollTimer::due(now))
             }
         };
-        self.leaving = Leaving::Step(RollStep { id, verb, stage });
+        self.leaving = Leaving::Step(RollStep { id, verb, services, stage });
     }
 
     fn advance_step(&mut self, now: Moment) {
-        let Some(RollStep { id, verb, stage }) = self.leaving.step_mut() else { return };
+        let Some(RollStep { id, verb, stage, .. }) = self.leaving.step_mut() else { return };
         match stage {
             Stage::Check(timer) => {
                 if let Some(ask) = timer.ask(now, &mut self.out) {
@@ -191,8 +198,8 @@ impl Supervisor {
     /// Asks the gate from `at` on whether this node may begin its step. If the node asked before, the beginning of the
     /// step could not be recorded, or may not have been, and the gate's permission is outdated.
     fn request_step(&mut self, at: Moment) {
-        let Some(RollStep { id, verb, .. }) = self.leaving.step() else { return };
-        let purpose = Purpose::Step { roll: id.clone(), verb: *verb };
+        let Some(RollStep { id, verb, services, .. }) = self.leaving.step() else { return };
+        let purpose = Purpose::Step { roll: id.clone(), verb: *verb, services: services.clone() };
         self.leaving = Leaving::Asking(DownRequest::new(at, purpose));
     }
 
@@ -210,8 +217,8 @@ impl Supervisor {
 
     /// Handles the answer to a recorded result.
     pub(super) fn handle_step_recorded(&mut self, now: Moment, ask: u64, outcome: MarkOutcome) {
-        let Some(RollStep { id, verb, stage }) = self.leaving.step_mut() else { return };
-        let (id, verb) = (id.clone(), *verb);
+        let Some(RollStep { id, verb, services, stage }) = self.leaving.step_mut() else { return };
+        let (id, verb, services) = (id.clone(), *verb, services.clone());
         let Stage::Record(result, timer) = stage else { return };
         if !timer.is_answer(ask) {
             return;
@@ -224,7 +231,7 @@ impl Supervisor {
             (MarkOutcome::Marked, StepResult::Began) => {
                 *stage = Stage::Ordered { since: now };
                 return match verb {
-                    RollVerb::Restart => self.begin_stop(now, After::Restart),
+                    RollVerb::Restart => self.begin_stop(now, After::Restart(services)),
                     RollVerb::Reload => self.out.act(Action::RestartInPlace),
                     RollVerb::Reboot => self.out.act(Action::Reboot),
                 };

@@ -41,6 +41,9 @@ impl Supervisor {
     fn status_line(&self, services: &[ServiceView], waiting_for: &[Waiting]) -> String {
         let mut parts: Vec<String> = Vec::new();
         if let Some(clean) = self.leaving.stop().and_then(|stop| stop.finished) {
+            if !self.jvms.iter().all(Service::is_down) {
+                return "reloading after the stop of one service".to_owned();
+            }
             return if clean { "stopped cleanly" } else { "stopped, but not cleanly" }.to_owned();
         }
         for service in services.iter().filter(|_| self.state == NodeState::Ready) {
@@ -86,15 +89,14 @@ impl Supervisor {
 
     fn waits(&self, service: &Service, now: Moment) -> Vec<WaitReason> {
         let since = now.since(service.since);
+        let stops = self.leaving.stop().is_some() && !self.keeps(service.role());
         let mut reasons = match &service.state {
             State::Down if service.roles.kafka && self.leaving.stop().is_some() => {
                 return self.fencing.reason(&self.out).into_iter().collect();
             }
             State::Down => return Vec::new(),
             State::Waiting(wait) => wait.reasons(now, &self.out),
-            State::Running(live)
-                if service.roles.kafka && live.level != Level::Ready && self.leaving.stop().is_some() =>
-            {
+            State::Running(live) if service.roles.kafka && live.level != Level::Ready && stops => {
                 vec![WaitReason::StopDeferred { recovering: live.watch.recovering() }]
             }
             State::Running(live) => self.missing(service.role(), live, now).into_iter().collect(),
@@ -111,7 +113,7 @@ impl Supervisor {
             }
         };
         match service.role() {
-            Role::ZooKeeper | Role::Controller if self.leaving.stop().is_some() && reasons.is_empty() => {
+            Role::ZooKeeper | Role::Controller if stops && reasons.is_empty() => {
                 let nodes = self.older_nodes(now);
                 reasons.push(match nodes.is_empty() {
                     true => WaitReason::KafkaFirst { role: service.role() },

@@ -28,12 +28,13 @@ use super::poll_timer::{Poll, PollTimer, earliest};
 use super::service::{Context, Run, Service, State};
 
 /// What follows when both services have stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum After {
     /// The supervisor exits, because a stop was requested for this cause.
     Exit(StopCause),
-    /// The program restarts in place, and starts both services again.
-    Restart,
+    /// The program restarts in place, and starts the services again. If this names roles, only their JVMs stop, and
+    /// the next supervisor adopts the others.
+    Restart(Vec<Role>),
 }
 
 /// A stop in progress.
@@ -130,13 +131,17 @@ impl Supervisor {
         if self.leaving.stop().is_none() {
             return;
         }
-        self.stop_kafka(now);
-        if !self.jvms.broker().is_down() {
-            self.stop_without_quorum(now);
-            return;
+        if !self.keeps(Role::Kafka) {
+            self.stop_kafka(now);
+            if !self.jvms.broker().is_down() {
+                self.stop_without_quorum(now);
+                return;
+            }
         }
-        // Kafka has stopped and does not need them.
-        self.jvms.members_mut().for_each(|member| member.give_up_start(now));
+        // Kafka has stopped and does not need them, or it uses the members of the other nodes.
+        let mut members = vec![self.jvms.quorum(), self.jvms.other_quorum()];
+        members.retain(|role| !self.keeps(*role));
+        members.iter().for_each(|role| self.jvms[*role].give_up_start(now));
         // Without a quorum the session of a dead broker cannot be closed.
         let given_up = self.leaving.stop().is_some_and(|stop| matches!(stop.quorum, Quorum::GivenUp { .. }))
             || ((self.jvms.quorum() == Role::Controller || !self.may_elect()) && !self.quorum(now));
@@ -151,22 +156,35 @@ impl Supervisor {
             }
             return;
         }
-        self.stop_member(now);
-        let grace = self.out.policy.zookeeper_grace();
-        let other = self.jvms.other_quorum();
-        self.jvms[other].terminate(now, SignalReason::Stop, grace, &mut self.out);
-        if !self.jvms.iter().all(Service::is_down) {
+        let (reason, grace) = (self.signal_reason(), self.out.policy.zookeeper_grace());
+        members.iter().for_each(|role| self.jvms[*role].terminate(now, reason, grace, &mut self.out));
+        if !self.jvms.iter().all(|service| service.is_down() || self.keeps(service.role())) {
             return;
         }
         let clean = self.jvms.iter().all(|service| service.clean);
-        self.out.say(Notice::Stopped { clean });
+        if reason == SignalReason::Stop {
+            self.out.say(Notice::Stopped { clean });
+        }
         if let Some(stop) = self.leaving.stop_mut() {
             stop.finished = Some(clean);
             self.out.act(match stop.after {
-                After::Restart => Action::RestartInPlace,
+                After::Restart(_) => Action::RestartInPlace,
                 After::Exit(_) => Action::Finish { clean },
             });
         }
+    }
+
+    /// Whether the stop leaves the JVM with `role` alone. A broker that cannot stop for lack of a quorum needs the port
+    /// of this node's ZooKeeper server, so then everything stops.
+    pub(super) fn keeps(&self, role: Role) -> bool {
+        let Some(Stop { after: After::Restart(only), quorum, .. }) = self.leaving.stop() else { return false };
+        let is_named = only.is_empty() || only.iter().any(|named| self.jvms[role].roles.has(*named));
+        !is_named && !matches!(quorum, Quorum::GivenUp { .. })
+    }
+
+    fn signal_reason(&self) -> SignalReason {
+        let keeps_one = self.jvms.iter().any(|service| !service.is_down() && self.keeps(service.role()));
+        if keeps_one { SignalReason::Roll } else { SignalReason::Stop }
     }
 
     /// Nodes that are stopping too, and whose kafka-node is too old to stop a broker without a quorum. This node's
@@ -198,12 +216,13 @@ impl Supervisor {
     fn stop_kafka(&mut self, now: Moment) {
         let waited = self.leaving.stop().is_some_and(|stop| now >= self.end_of_wait(stop.since));
         let has_no_quorum = self.no_other_serves(now) && !self.may_elect();
+        let usual = self.signal_reason();
         let Some(stop) = self.leaving.stop_mut() else { return };
         self.jvms.broker_mut().give_up_start(now);
         let Some(live) = self.jvms.broker().live() else { return };
         let grace = self.out.policy.grace;
         let reason = if live.served() {
-            SignalReason::Stop
+            usual
         } else if has_no_quorum && live.only_waits_for_quorum() {
             SignalReason::NeverHadQuorum
         } else if stop.no_waits {
@@ -304,7 +323,7 @@ impl Supervisor {
         {
             return Some(since + self.quorum_patience());
         }
-        if service.is_down() {
+        if service.is_down() || self.keeps(Role::Kafka) {
             let fenced_by = self.fencing.pending_since().map(|since| since + FENCE_AT_STOP);
             return earliest([fenced_by, self.stays_until()].map(|at| at.filter(|at| *at > self.last_advance)));
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use kafka_node::config::Gate;
 use kafka_node::model::{
-    DownKind, LockSeen, MarkOutcome, NodeState, Notice, RollVerb, SafetyOutcome, SharedOutcome, SignalReason,
+    DownKind, LockSeen, MarkOutcome, NodeState, Notice, Role, RollVerb, SafetyOutcome, SharedOutcome, SignalReason,
     StepResult, StopCause, SystemOutcome, TokenOutcome, WaitReason,
 };
 use kafka_node::supervisor::{Action, Event, Probe};
@@ -13,7 +13,7 @@ use kafka_node::supervisor::{Action, Event, Probe};
 use crate::clock::Time;
 use crate::ensemble::{MAX_NODES, Mask, nodes_of};
 use crate::invariants::{Broken, hold};
-use crate::world::World;
+use crate::world::{Alive, World};
 
 #[derive(Default)]
 pub struct History {
@@ -100,6 +100,8 @@ pub struct SafetyCheck {
 /// A rolling restart.
 pub struct Roll {
     pub verb: RollVerb,
+    /// The one JVM that each node restarts; `None` for all.
+    pub only: Option<Role>,
     /// The [`World::generation`] of each node at the beginning.
     pub before: Vec<u64>,
     /// How often each node may still begin its step.
@@ -115,9 +117,11 @@ impl History {
 
 impl World {
     /// The number that a step of a rolling restart must change.
-    pub fn generation(&self, node: usize, verb: RollVerb) -> u64 {
+    pub fn generation(&self, node: usize, verb: RollVerb, only: Option<Role>) -> u64 {
         match verb {
-            RollVerb::Restart => self.broker(node).map_or(0, |jvm| jvm.run.0),
+            RollVerb::Restart => {
+                self.jvm(node, self.jvm_with(node, only.unwrap_or(Role::Kafka))).map_or(0, |jvm| jvm.run.0)
+            }
             RollVerb::Reboot => self.nodes[node].machine.boots.into(),
             // While no supervisor runs, the node already has the number of the next one.
             RollVerb::Reload => u64::from(self.nodes[node].instance) - u64::from(self.nodes[node].alive.is_none()),
@@ -196,6 +200,10 @@ impl World {
                 roll.steps_left[node] -= 1;
                 *leaving = Some(roll.verb != RollVerb::Reload);
                 self.counts.roll_steps += 1;
+                if let Some(Alive { observer, .. }) = &mut self.nodes[node].alive {
+                    let other = roll.only.map(|only| if only == Role::Kafka { observer.quorum } else { Role::Kafka });
+                    observer.kept = other.filter(|_| !observer.combined);
+                }
                 hold!(roll_touches_each_node_once(roll, node));
                 hold!(no_node_goes_down_on_an_old_safety_check(permission, now));
             }

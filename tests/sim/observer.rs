@@ -8,7 +8,7 @@ use std::time::Duration;
 use kafka_node::config::Gate;
 use kafka_node::model::{
     BrokerOutcome, ExitCause, ExitStatus, HangKind, Moment, NodeState, Notice, PreflightOutcome, Progress,
-    QuorumAnswer, ReadinessLevel, RegistrationOutcome, Role, Roles, RunId, SignalReason, SystemOutcome,
+    QuorumAnswer, ReadinessLevel, RegistrationOutcome, Role, Roles, RunId, SignalReason, SystemOutcome, WaitReason,
 };
 use kafka_node::supervisor::{Event, FoundRuns, Liveness, Policy, Probe, policy};
 
@@ -101,6 +101,8 @@ pub struct Observer {
     /// The stop itself has begun, and when.
     pub stopping: bool,
     pub stop_at: Time,
+    /// The JVM that keeps running in this node's step of a rolling restart.
+    pub kept: Option<Role>,
     /// A SIGKILL of the supervisor ended a run. It does not count if the run had already ended.
     pub killed_any: bool,
     /// The supervisor stopped ZooKeeper before Kafka, because Kafka had no quorum to stop with.
@@ -233,6 +235,7 @@ impl Observer {
             stops: 0,
             stopping: false,
             stop_at: 0,
+            kept: None,
             killed_any: false,
             quorum_given_up: false,
             unclean_end: false,
@@ -312,7 +315,7 @@ impl Observer {
             self.awaited[kind] = None;
         }
         if matches!(event, Event::Stop { .. }) {
-            self.stops += 1;
+            (self.stops, self.kept) = (self.stops + 1, None);
             if self.stops == 1 && !self.gated {
                 (self.stopping, self.stop_at) = (true, now);
             }
@@ -419,7 +422,8 @@ impl Observer {
     /// During a stop, a ZooKeeper that exits while Kafka is still running is started again, and its exit does not
     /// count.
     pub fn kafka_needs(&self, role: Role) -> bool {
-        role != Role::Kafka && self.run(Role::Kafka).is_some() && !self.quorum_given_up
+        let is_stopped_later = role != Role::Kafka && self.run(Role::Kafka).is_some() && !self.quorum_given_up;
+        self.kept.map_or(is_stopped_later, |kept| kept == role)
     }
 
     /// The broker stops without a quorum, so it no longer needs this node's ZooKeeper.
@@ -531,6 +535,7 @@ impl Observer {
     pub fn note_notice(&mut self, now: Time, notice: &Notice) -> Option<Backoff> {
         match notice {
             Notice::StartsUnread { .. } => self.started_unread = true,
+            Notice::StopBegins { .. } | Notice::Waits { reason: WaitReason::StopWithoutQuorum, .. } => self.kept = None,
             Notice::Terminates { role, run, reason: SignalReason::Health(kind) }
             | Notice::Kills { role, run, reason: SignalReason::Health(kind) } => {
                 if let Some(current) = self.service_mut(*role).current.as_mut().filter(|current| current.run == *run) {

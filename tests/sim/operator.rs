@@ -3,7 +3,7 @@
 
 use kafka_node::cluster::documents::roll::{RollDoc, RollState, StepState};
 use kafka_node::cluster::safety::verdict;
-use kafka_node::model::{RollVerb, SessionId, StopCause};
+use kafka_node::model::{Role, RollVerb, SessionId, StopCause};
 use kafka_node::supervisor::Event;
 
 use crate::clock::{MS, SEC, Time};
@@ -98,9 +98,12 @@ impl World {
         let (id, all) = (format!("roll{}", self.store.zxid), 0..self.nodes.len());
         let names: Vec<_> = all.clone().map(name).collect();
         let order = verdict::order(&self.cluster_view(0), &names).into_iter().map(|(node, _)| node).collect();
-        self.write(Document::Roll, &RollDoc::plan(&id, verb, "root", "", "", order).render());
-        let before = all.map(|node| self.generation(node, verb)).collect();
-        self.history.rolls.insert(id, Roll { verb, before, steps_left: vec![1; names.len()] });
+        let choices = [None, Some(Role::Kafka), Some(self.schedule.quorum)];
+        let only = choices[(self.now / MS % 3) as usize].filter(|_| verb == RollVerb::Restart);
+        let services: Vec<_> = names.iter().map(|name| (name.clone(), only.into_iter().collect())).collect();
+        self.write(Document::Roll, &RollDoc::plan(&id, verb, "root", "", "", order).with_services(&services).render());
+        let before = all.map(|node| self.generation(node, verb, only)).collect();
+        self.history.rolls.insert(id, Roll { verb, only, before, steps_left: vec![1; names.len()] });
     }
 
     fn change_roll(&mut self, change: fn(&RollDoc) -> Result<RollDoc, String>) {

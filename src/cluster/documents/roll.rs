@@ -8,7 +8,7 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::model::{NodeName, Release, RollTask, RollVerb, Span, StepResult, since_1970};
+use crate::model::{NodeName, Release, Role, RollTask, RollVerb, Span, StepResult, since_1970};
 
 use super::json::{self, ParseError, check_length, check_name};
 
@@ -62,6 +62,9 @@ pub struct Step {
     /// What the node runs from this step on; `None` if the roll is not part of an upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<Release>,
+    /// The roles whose JVMs a restart stops; empty for all JVMs. An earlier release of kafka-node restarts all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<Role>,
 }
 
 /// The progress of one node. Times are RFC 3339 in UTC by that node's clock; no other node decides by them.
@@ -126,7 +129,8 @@ impl RollDoc {
         let mut steps: Vec<Step> = Vec::new();
         for node in order {
             if !steps.iter().any(|step| step.node == node.as_str()) {
-                steps.push(Step { node: node.as_str().to_owned(), state: StepState::Waiting, release: None });
+                let node = node.as_str().to_owned();
+                steps.push(Step { node, state: StepState::Waiting, release: None, services: Vec::new() });
             }
         }
         let state = if steps.is_empty() { RollState::Done } else { RollState::Running };
@@ -146,6 +150,15 @@ impl RollDoc {
         for step in &mut self.steps {
             step.release =
                 releases.iter().find(|(node, _)| step.node == node.as_str()).map(|(_, release)| release.clone());
+        }
+        self
+    }
+
+    /// The same restart, in which each of these nodes restarts only the JVMs with these roles.
+    pub fn with_services(mut self, services: &[(NodeName, Vec<Role>)]) -> RollDoc {
+        for step in self.steps.iter_mut().filter(|_| self.verb == RollVerb::Restart) {
+            let of_node = services.iter().find(|(node, _)| step.node == node.as_str());
+            step.services = of_node.map(|(_, roles)| roles.clone()).unwrap_or_default();
         }
         self
     }
@@ -179,9 +192,10 @@ impl RollDoc {
                 this_life: began_boot == boot && began_life == life,
                 tries: *tries,
                 new_runs_from: new_runs_from(began_life, at),
+                services: step.services.clone(),
             },
             StepState::Waiting if self.state == RollState::Running && self.all_done(at) => {
-                RollTask::Begin { id: self.id.clone(), verb: self.verb }
+                RollTask::Begin { id: self.id.clone(), verb: self.verb, services: step.services.clone() }
             }
             StepState::Waiting | StepState::Done { .. } | StepState::Failed { .. } => RollTask::Rest,
         }
@@ -463,6 +477,7 @@ mod tests {
             this_life,
             tries: 1,
             new_runs_from: None,
+            services: Vec::new(),
         };
         assert_eq!(doc.task_of(&node(1), "boot", "life"), finish(true, true));
         assert_eq!(doc.task_of(&node(1), "boot", "next"), finish(true, false));
@@ -644,5 +659,17 @@ mod tests {
         assert_eq!(with_age("2026-01-01T02:00:00Z", now), "2026-01-01T02:00:00Z (5m 3s ago)");
         assert_eq!(with_age("2026-01-01T02:06:00Z", now), "2026-01-01T02:06:00Z");
         assert_eq!(with_age("noon", now), "noon");
+    }
+
+    #[test]
+    fn only_the_step_of_a_restart_names_services() {
+        let services = [(node(1), vec![Role::Kafka])];
+        let doc = RollDoc::parse(plan(2).with_services(&services).render().as_bytes()).expect("a roll");
+        assert_eq!(doc.render().matches("services").count(), 1);
+        assert!(
+            matches!(doc.task_of(&node(1), "b", "l"), RollTask::Begin { services, .. } if services == [Role::Kafka])
+        );
+        let reboot = RollDoc { verb: RollVerb::Reboot, ..plan(2) };
+        assert_eq!(reboot.clone().with_services(&services), reboot);
     }
 }

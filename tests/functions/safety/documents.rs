@@ -61,7 +61,9 @@ pub fn any_roll() -> impl Strategy<Value = RollDoc> {
     (("[a-z0-9-]{1,40}", verb, text(), text(), text()), state, prop::collection::vec(step, 0..6)).prop_map(
         |((id, verb, by, because, since), state, steps)| {
             let numbered = steps.into_iter().enumerate();
-            let steps = numbered.map(|(at, state)| Step { node: format!("n{at}"), state, release: None }).collect();
+            let steps = numbered
+                .map(|(at, state)| Step { node: format!("n{at}"), state, release: None, services: Vec::new() })
+                .collect();
             RollDoc { id, verb, by, because, since, state, steps }
         },
     )

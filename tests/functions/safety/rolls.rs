@@ -67,7 +67,7 @@ proptest! {
             let before = doc.clone();
             let next = match &step {
                 Step::Takes(number) => match doc.task_of(&node(*number), "b", "l") {
-                    RollTask::Begin { id, verb } => {
+                    RollTask::Begin { id, verb, .. } => {
                         prop_assert_eq!((id.as_str(), verb), ("r1", RollVerb::Reboot));
                         let began = doc.record(&node(*number), &id, &StepResult::Began, "b", "l", "");
                         prop_assert!(began.is_ok(), "its turn, and it may not begin: {began:?}");

@@ -1,7 +1,7 @@
 //! The time limits of a stop, of a power-off, and of the return after a step in a rolling restart.
 
 use kafka_node::cluster::documents::roll::RollDoc;
-use kafka_node::model::{Notice, RollVerb, StepResult, SystemOutcome};
+use kafka_node::model::{MarkOutcome, Notice, RollVerb, SafetyOutcome, StepResult, SystemOutcome};
 
 use super::*;
 
@@ -110,6 +110,7 @@ impl Driver {
                 this_boot: true,
                 tries: 1,
                 new_runs_from: None,
+                services: Vec::new(),
             };
             self.reads(roll);
             self.tell(Event::QuorumMember {
@@ -154,15 +155,7 @@ fn a_step_is_repeated_only_if_a_jvm_is_older_than_it() {
         (life, began + 4000, true),
         (began + 4000, began + 4001, false),
     ] {
-        let run = |role, run| {
-            let liveness = Liveness::Alive { pid: 10, age: Duration::from_secs(60) };
-            FoundRun { role, run: RunId(run), liveness, sessions: Vec::new(), served: true, shutdown_announced: false }
-        };
-        let runs = vec![run(Role::ZooKeeper, zookeeper), run(Role::Kafka, kafka)];
-        let mut driver = Driver::after(Roles::BOTH, &FoundRuns { runs });
-        driver
-            .tell(Event::QuorumMember { run: RunId(zookeeper), outcome: QuorumAnswer::Serving(QuorumRole::Follower) });
-        driver.reads(roll.clone());
+        let driver = adopts(zookeeper, kafka, roll.clone());
         let checks = driver.done.iter().any(|action| matches!(action, Action::Announce(Notice::RollTurn { .. })));
         assert_eq!(checks, repeats, "{zookeeper}, {kafka}");
     }
@@ -177,4 +170,102 @@ fn a_stop_does_not_wait_for_a_broker_that_the_controllers_reject() {
     assert!(waits.iter().any(|waiting| waiting.reason.code() == "cluster-id-mismatch"), "{waits:?}");
     driver.stop();
     assert!(driver.ends(Role::Kafka), "{:?}", driver.done);
+}
+
+/// A supervisor that has adopted a ZooKeeper server and a broker with these run ids, and has read its task.
+fn adopts(zookeeper: u64, kafka: u64, task: RollTask) -> Driver {
+    let run = |role, run| {
+        let liveness = Liveness::Alive { pid: 10, age: Duration::from_secs(60) };
+        FoundRun { role, run: RunId(run), liveness, sessions: Vec::new(), served: true, shutdown_announced: false }
+    };
+    let runs = vec![run(Role::ZooKeeper, zookeeper), run(Role::Kafka, kafka)];
+    let mut driver = Driver::after(Roles::BOTH, &FoundRuns { runs });
+    (driver.zookeeper, driver.kafka) = (RunId(zookeeper), RunId(kafka));
+    driver.tell(Event::QuorumMember { run: driver.zookeeper, outcome: QuorumAnswer::Serving(QuorumRole::Follower) });
+    driver.reads(task);
+    driver
+}
+
+/// A node that has passed the checks of a step for these services, and has recorded its beginning.
+fn restarts(services: &[Role]) -> Driver {
+    let task = RollTask::Begin { id: "a".into(), verb: RollVerb::Restart, services: services.to_vec() };
+    let (mut driver, mut next) = (adopts(101, 102, task), 0);
+    for _ in 0..5 {
+        driver.pass(Duration::from_millis(1));
+        let (at, answer) = (driver.done.iter().enumerate().skip(next))
+            .find_map(|(at, action)| {
+                let Action::Probe(probe) = action else { return None };
+                let answer = match *probe {
+                    Probe::Successor { ask, .. } => Event::Successor { ask, outcome: Ok(()) },
+                    Probe::Safety { ask, .. } => Event::Safety { ask, outcome: SafetyOutcome::Allowed(Vec::new()) },
+                    Probe::Lock { ask, .. } => Event::Lock { ask, outcome: TokenOutcome::Held },
+                    Probe::RecordStep { ask, .. } => Event::StepRecorded { ask, outcome: MarkOutcome::Marked },
+                    _ => return None,
+                };
+                Some((at, answer))
+            })
+            .expect("the check of the configuration, the safety check, the lock, the safety check, the record");
+        assert!(!driver.ends(Role::Kafka) && !driver.ends(Role::ZooKeeper));
+        next = at + 1;
+        driver.tell(answer);
+    }
+    driver
+}
+
+impl Driver {
+    fn stops(&mut self, role: Role) {
+        let run = if role == Role::Kafka { self.kafka } else { self.zookeeper };
+        self.tell(Event::Exited { role, run, status: ExitStatus::Code(143), evidence: Evidence::default() });
+    }
+}
+
+#[test]
+fn a_step_with_one_service_stops_only_that_before_the_reload() {
+    for (named, other) in [(Role::Kafka, Role::ZooKeeper), (Role::ZooKeeper, Role::Kafka)] {
+        let mut driver = restarts(&[named]);
+        assert!(driver.ends(named) && !driver.done.contains(&Action::RestartInPlace), "{:?}", driver.done);
+        let waits = driver.supervisor.view(driver.now).waiting_for;
+        assert!(
+            !waits
+                .iter()
+                .any(|it| matches!(it.reason, WaitReason::KafkaFirst { .. } | WaitReason::StopDeferred { .. }))
+        );
+        driver.stops(named);
+        assert!(!driver.ends(other) && driver.done.contains(&Action::RestartInPlace), "{:?}", driver.done);
+    }
+}
+
+#[test]
+fn all_services_stop_if_the_step_names_all_or_the_node_is_stopped_meanwhile() {
+    let mut stopped = restarts(&[Role::Kafka]);
+    stopped.stop();
+    let all = restarts(&[Role::ZooKeeper, Role::Kafka]);
+    for (mut driver, end) in [(stopped, Action::Finish { clean: true }), (all, Action::RestartInPlace)] {
+        assert!(!driver.ends(Role::ZooKeeper));
+        driver.stops(Role::Kafka);
+        assert!(driver.ends(Role::ZooKeeper) && !driver.done.contains(&end));
+        driver.stops(Role::ZooKeeper);
+        assert!(driver.done.contains(&end), "{:?}", driver.done);
+    }
+}
+
+#[test]
+fn a_step_with_one_service_is_repeated_only_if_that_service_is_older_than_it() {
+    for (named, repeats) in [(Role::Kafka, false), (Role::ZooKeeper, true)] {
+        let (id, verb, services) = ("a".into(), RollVerb::Restart, vec![named]);
+        let task = RollTask::Finish {
+            id,
+            verb,
+            services,
+            this_life: false,
+            this_boot: true,
+            tries: 1,
+            new_runs_from: Some(200),
+        };
+        let driver = adopts(101, 201, task);
+        assert_eq!(
+            driver.done.iter().any(|action| matches!(action, Action::Announce(Notice::RollTurn { .. }))),
+            repeats
+        );
+    }
 }

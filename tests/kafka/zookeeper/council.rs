@@ -225,16 +225,26 @@ async fn each_sees_its_turn_of_the_roll() {
     let roll = RollDoc::plan("r1", RollVerb::Reboot, "ops", "", "2026-01-01T00:00:00Z", order);
     one.begin_roll(roll, LIMIT).await.expect("a roll");
     let (id, verb) = ("r1".to_owned(), RollVerb::Reboot);
-    assert_eq!(exchange(&one, &identity(1), &well()).await.roll, RollTask::Begin { id: id.clone(), verb });
+    assert_eq!(
+        exchange(&one, &identity(1), &well()).await.roll,
+        RollTask::Begin { id: id.clone(), verb, services: Vec::new() }
+    );
     assert_eq!(exchange(&two, &identity(2), &well()).await.roll, RollTask::Rest);
     one.mark_roll(&identity(1), "r1", &StepResult::Began, LIMIT).await;
     let booted = NodeIdentity { boot: "boot-2".to_owned(), ..identity(1) };
-    let finish =
-        RollTask::Finish { id: id.clone(), verb, this_boot: false, this_life: false, tries: 1, new_runs_from: None };
+    let finish = RollTask::Finish {
+        id: id.clone(),
+        verb,
+        this_boot: false,
+        this_life: false,
+        tries: 1,
+        new_runs_from: None,
+        services: Vec::new(),
+    };
     assert_eq!(exchange(&one, &booted, &well()).await.roll, finish);
     one.mark_roll(&booted, "r1", &StepResult::Done, LIMIT).await;
     assert_eq!(exchange(&one, &booted, &well()).await.roll, RollTask::Rest);
-    assert_eq!(exchange(&two, &identity(2), &well()).await.roll, RollTask::Begin { id, verb });
+    assert_eq!(exchange(&two, &identity(2), &well()).await.roll, RollTask::Begin { id, verb, services: Vec::new() });
 }
 
 #[tokio::test]

@@ -126,7 +126,7 @@ pub fn the_lock_is_released_only_when_healthy(node: &NodeHistory, settle: Time, 
 // Rolling restarts and cluster stops.
 
 pub fn a_step_recorded_as_done_has_happened(world: &World, node: usize, roll: &Roll) -> Verdict {
-    let changed = roll.before[node] != world.generation(node, roll.verb);
+    let changed = roll.before[node] != world.generation(node, roll.verb, roll.only);
     require(changed, || format!("{} did not {}", name(node), roll.verb))?;
     let this = &world.history.nodes[node];
     let was_healthy = this.was_healthy.is_some_and(|(_, until)| until + MAX_AGE >= world.now);

@@ -127,7 +127,8 @@ pub fn backoff_follows_its_table(role: Role, pause: Backoff) -> Verdict {
 
 /// A signal needs a reason: the node stops, or a health restart.
 fn signalled_for_a_reason(observer: &Observer, role: Role) -> bool {
-    observer.stopping || observer.run(role).is_some_and(|current| current.health.is_some())
+    (observer.stopping && observer.kept != Some(role))
+        || observer.run(role).is_some_and(|current| current.health.is_some())
 }
 
 pub fn supervisor_death_never_stops_a_jvm(observer: &Observer, role: Role, run: RunId) -> Verdict {
@@ -157,7 +158,7 @@ pub fn zookeeper_never_stops_before_kafka(observer: &Observer, role: Role, now: 
     // Without a quorum ZooKeeper may stop first, because kafka-node then answers the broker in its place. That is
     // impossible for a controller.
     let no_quorum = observer.quorum == Role::ZooKeeper && observer.stops_without_quorum(now);
-    require(role == Role::Kafka || kafka.is_none() || health || no_quorum, || {
+    require(role == Role::Kafka || kafka.is_none() || health || no_quorum || observer.kept == Some(Role::Kafka), || {
         format!("Kafka is still there: {kafka:?}")
     })
 }
@@ -399,7 +400,8 @@ pub fn old_runs_are_ignored(before: &NodeView, after: &NodeView, actions: &[Acti
 // The end of a stop.
 
 pub fn finish_only_when_all_down(observer: &Observer) -> Verdict {
-    require(observer.all_down() && observer.stopping, || {
+    let is_down = |role| observer.run(role).is_none() || observer.kept == Some(role);
+    require((observer.all_down() || is_down(observer.quorum) && is_down(Role::Kafka)) && observer.stopping, || {
         format!("stops {}, {:?}, {:?}", observer.stops, observer.run(Role::ZooKeeper), observer.run(Role::Kafka))
     })
 }
