@@ -23,7 +23,7 @@ use crate::config::{Config, QuorumKind};
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{HostRoot, uptime};
-use crate::machine::{Fact, mounts, sockets};
+use crate::machine::{Fact, metadata_log, mounts, sockets};
 use crate::model::{Role, Roles};
 use crate::plan::{Plan, properties};
 
@@ -64,8 +64,9 @@ pub fn changed_voters(config: &Config, role: Role) -> Option<PathBuf> {
     let record = config.paths.state_dir.join(role.as_str()).join(VOTERS);
     let before = fs::read_to_string(&record).unwrap_or_default();
     // The voters of a dynamic quorum do not follow the configuration.
-    let is_dynamic =
-        config.controller.quorum == QuorumKind::Dynamic && static_voters(&config.controller.data_dir).is_none();
+    let directory = &config.controller.data_dir;
+    let is_dynamic = config.controller.quorum == QuorumKind::Dynamic
+        && (static_voters(directory).is_none() || has_become_dynamic(directory));
     let is_member = config.this_node().roles.has(role) && !is_dynamic && !config.is_outside_ensemble();
     (is_member && !is_safe_change(&before, &voters(config, role))).then_some(record)
 }
@@ -76,6 +77,12 @@ fn static_voters(directory: &Path) -> Option<(PathBuf, Vec<i64>)> {
     let state: serde_json::Value = serde_json::from_slice(&content(&path).ok()??).ok()?;
     let ids: Vec<i64> = state["currentVoters"].as_array()?.iter().filter_map(|it| it["voterId"].as_i64()).collect();
     (!ids.is_empty()).then_some((path, ids))
+}
+
+/// Whether the metadata log in `directory` has the voters. Kafka keeps those of [`static_voters`] until it next changes
+/// its state in an election.
+fn has_become_dynamic(directory: &Path) -> bool {
+    metadata_log::voters(&directory.join(METADATA_LOG)).is_ok_and(|found| found.is_some_and(|it| !it.voters.is_empty()))
 }
 
 /// The file that shows that this node's controller had another JVM than the configuration gives it. It would then vote
@@ -291,7 +298,7 @@ fn kraft_defects(
     };
     // In a dynamic quorum a new directory has no vote.
     let lost = (is_lost && !is_dynamic && changed.is_none() && copy.exists()).then_some(copy);
-    let fixed = voters.filter(|_| is_dynamic).map(|(file, _)| file);
+    let fixed = voters.filter(|_| is_dynamic && !has_become_dynamic(path)).map(|(file, _)| file);
     let all = [(Defect::ChangedJvms, changed), (Defect::LostMetadata, lost), (Defect::StaticQuorum, fixed)];
     all.into_iter().filter_map(|(defect, file)| Some((defect, vec![file?]))).collect()
 }

@@ -13,6 +13,7 @@ pub(crate) mod disks;
 pub mod host;
 pub mod java;
 pub mod jvm_options;
+pub(crate) mod metadata_log;
 pub mod last_broker;
 pub mod mounts;
 pub(crate) mod node_lock;

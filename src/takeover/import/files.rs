@@ -25,6 +25,7 @@ use crate::checks::identity_file;
 use crate::checks::preflight::METADATA_LOG;
 use crate::config::full_then_short;
 use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::metadata_log;
 use crate::machine::proc::NODE_TAG;
 use crate::machine::processes::boot_time;
 use crate::model::Role;
@@ -37,7 +38,7 @@ use super::controller::split_listeners;
 use super::installed::{Installed, Unclear, installed, own_settings};
 use super::jvms::{is_stock, log4j};
 use super::unit::{self, Starts};
-use super::{Effective, FileContent, Found, Service, Warning, metadata_log};
+use super::{Effective, FileContent, Found, Service, Warning};
 
 /// The maximum size of a file that import reads, in bytes.
 const MAX_SIZE: u64 = 1 << 20;

@@ -15,7 +15,6 @@ mod installed;
 mod join;
 mod jvms;
 mod lines;
-pub(super) mod metadata_log;
 mod nodes;
 mod scripts;
 mod shell;

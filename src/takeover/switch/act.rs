@@ -27,13 +27,14 @@ use crate::config::{Config, QuorumKind};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::HostRoot;
+use crate::machine::metadata_log;
 use crate::machine::node_lock::TAKEOVER_RECORD;
 use crate::machine::proc::{NODE_TAG, is_running};
 use crate::machine::programs::{Programs, SystemPrograms};
 use crate::model::Role;
 use crate::setup::own_program;
 use crate::takeover::command::{Jvm, ServiceManager};
-use crate::takeover::import::{self, VOTERS, effective, metadata_log};
+use crate::takeover::import::{self, VOTERS, effective};
 use crate::takeover::running::jvms;
 
 use super::{Executor, OldService, UNIT};

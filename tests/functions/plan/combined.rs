@@ -150,9 +150,10 @@ fn kafka_node_connects_to_the_combined_jvm_that_runs() {
 
 /// The codes of the findings before a start of node a's broker, and the properties with which it would start. `files`
 /// are written below the directory that has its `data` and its `state`.
-fn start(more: &str, files: &[(&str, &str)]) -> (Vec<&'static str>, BTreeMap<String, String>) {
+fn start(more: &str, files: &[(&str, impl AsRef<[u8]>)]) -> (Vec<&'static str>, BTreeMap<String, String>) {
     let root = tempfile::tempdir().expect("a directory");
-    for (path, text) in [&[("data/.keep", "")], files].concat() {
+    fs::create_dir(root.path().join("data")).expect("made");
+    for (path, text) in files {
         let path = root.path().join(path);
         fs::create_dir_all(path.parent().expect("a directory")).and_then(|()| fs::write(&path, text)).expect("written");
     }
@@ -190,4 +191,9 @@ fn the_data_decides_whether_a_configuration_may_start() {
     let (codes, file) = start(DYNAMIC, &[meta, (STATE, voted)]);
     assert_eq!((&codes[..], file.get("controller.quorum.bootstrap.servers")), (&["quorum-static"][..], None));
     assert_eq!(file["controller.quorum.voters"], "0@a:9093,2@b:9093,1003@c:9093");
+    // The quorum has become dynamic since its last election.
+    let log = ("data/__cluster_metadata-0/0-0.checkpoint", &include_bytes!("../import/voters-of-3.9.1.checkpoint")[..]);
+    let before = [meta, (STATE, voted), ("state/controller/voters", "0\n")].map(|(path, text)| (path, text.as_bytes()));
+    let (codes, file) = start(DYNAMIC, &[&before[..], &[log]].concat());
+    assert!(codes.is_empty() && file.contains_key("controller.quorum.bootstrap.servers"), "{codes:?}");
 }

@@ -21,7 +21,7 @@ const CONTROL: u8 = 0x20;
 const AFTER_LENGTH: u32 = 11;
 
 /// The latest voters in the log below `directory`; no voters if the quorum is static. `None` if there is no log.
-pub(in crate::takeover) fn voters(directory: &Path) -> io::Result<Option<VotersRecord>> {
+pub fn voters(directory: &Path) -> io::Result<Option<VotersRecord>> {
     let mut files: Vec<PathBuf> = fs::read_dir(directory)?.flatten().map(|entry| entry.path()).collect();
     files.retain(|path| path.is_file() && path.extension().is_some_and(|kind| kind == "log" || kind == "checkpoint"));
     // The names begin with an offset. The segments have no gaps, so a snapshot counts only if no segment has voters.
