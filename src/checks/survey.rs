@@ -307,7 +307,8 @@ fn segments(config: &Config) -> Fact<u64> {
     Ok(count)
 }
 
-fn peer_ports(config: &Config, node: &Node) -> Vec<PeerPort> {
+/// The ports of `node` to which other nodes connect.
+pub(crate) fn peer_ports(config: &Config, node: &Node) -> Vec<PeerPort> {
     let zookeeper = &config.zookeeper;
     let mut ports = Vec::new();
     if node.roles.zookeeper {

@@ -224,7 +224,7 @@ fn certificate_finding(certificate: &ListenerCertificate, now: i64) -> Option<Fi
             format!("replace the key store file; kafka-node makes the {service} load the new file within a minute")
         }
         StoreSource::DynamicSecret => "renew the certificate with kafka-configs.sh".to_owned(),
-        StoreSource::ForZooKeeper => "replace the key store file, then run kafka-node roll restart".to_owned(),
+        StoreSource::ForZooKeeper => "replace the key store file, then run kafka-node apply".to_owned(),
     };
     match (certificate.code(), problem.as_ref().filter(|it| !it.is_limit()), days) {
         (Some(code), Some(problem), _) => {

@@ -230,6 +230,8 @@ impl ClusterStatus<'_> {
             Ok(None) => {}
             Err(error) => text.push_str(&format!("upgrade: cannot be read: {error}\n")),
         }
+        let pending = self.config.nodes.iter().filter_map(|node| Some((node, self.presence(node)?.facts.pending()?)));
+        text.extend(pending.map(|(node, what)| format!("pending: {} {what} (kafka-node apply)\n", node.name)));
         if let Some(order) = &self.view.cluster_stop {
             text.push_str(&format!("all nodes are stopping: {order}\n"));
         }
@@ -360,6 +362,8 @@ impl ClusterStatus<'_> {
             "out_of_sync": self.partitions_of(node).1,
             "kafka_release": self.presence(node).map(|online| &online.facts.kafka_release),
             "disk_free_percent": self.presence(node).map(|online| online.facts.disk_free_percent),
+            "needs_restart": self.presence(node).map_or(&[][..], |online| &online.facts.needs_restart),
+            "needs_reload": self.presence(node).is_some_and(|online| online.facts.needs_reload),
             "presence": self.presence(node).map(|online| json!({
                 "well": online.seen.healthy,
                 "words": online.seen.status,

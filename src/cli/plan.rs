@@ -1,11 +1,10 @@
 //! `kafka-node plan`: prints what would run, with reasons. `--diff` compares the configuration file with the running
 //! JVMs.
 //!
-//! Effects: reads `/proc`, and the files that were rendered for the JVMs, which only their owner can read.
+//! Effects: reads the environment of the supervisor.
 
 use std::fmt::Write;
 use std::fs;
-use std::io::ErrorKind;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -13,13 +12,12 @@ use serde_json::{Value, json};
 use crate::checks::judge_release;
 use crate::config::Config;
 use crate::jvm::archive::Archive;
+use crate::jvm::pending::{Comparison, compare};
 use crate::machine::host::{self, HostRoot};
-use crate::machine::last_broker::open_jar;
-use crate::machine::processes::{command_line, may_be_truncated, running};
 use crate::model::Role;
-use crate::plan::diff::{Difference, Started, differences};
+use crate::plan::diff::Difference;
 use crate::plan::dynamic::UpdateMode;
-use crate::plan::{self, Plan, ServiceSpec, inter_broker};
+use crate::plan::{self, Plan};
 use crate::report::ask;
 
 use super::Exit;
@@ -70,7 +68,7 @@ fn archives(plan: &Plan) -> String {
 
 fn diff(config: Config, json: bool) -> Exit {
     let mut stopped: Vec<Role> = config.this_node().jvms().collect();
-    let (found, running_roles) = match compare(config) {
+    let Comparison { differences: found, running: running_roles, .. } = match comparison(config) {
         Ok(found) => found,
         Err(error) => {
             return fail(
@@ -110,9 +108,9 @@ fn difference_json(Difference { role, what, from, to, mode }: &Difference) -> Va
 
 /// One line for `status`; `None` if a restart would change nothing, or if this user cannot compare.
 pub(super) fn restart_needed(config: &Config) -> Option<String> {
-    let (found, _) = compare(config.clone()).ok().filter(|(found, _)| !found.is_empty())?;
-    let mut roles: Vec<&str> = found.iter().map(|it| it.role.as_str()).collect();
-    roles.dedup();
+    let comparison = comparison(config.clone()).ok().filter(|it| !it.differences.is_empty())?;
+    let roles: Vec<&str> = comparison.restarts().into_iter().map(Role::as_str).collect();
+    let found = comparison.differences;
     let dynamic_count = found.iter().filter(|it| it.mode != UpdateMode::Restart).count();
     let count = if found.len() == 1 { "1 change".to_owned() } else { format!("{} changes", found.len()) };
     let dynamic = match dynamic_count {
@@ -122,32 +120,14 @@ pub(super) fn restart_needed(config: &Config) -> Option<String> {
     };
     Some(format!(
         "the configuration has changed since the start: {count} for {}{dynamic}; to see them: kafka-node plan --diff; \
-         to apply them on all nodes: kafka-node roll restart",
+         to apply them on all nodes: kafka-node apply",
         roles.join(" and ")
     ))
 }
 
-/// Returns the differences, and the services that run.
-fn compare(config: Config) -> Result<(Vec<Difference>, Vec<Role>), String> {
+fn comparison(config: Config) -> Result<Comparison, String> {
     config.require_secrets()?;
-    let plan = supervisor_plan(config)?;
-    let (mut found, mut running_roles) = (Vec::new(), Vec::new());
-    for spec in &plan.services {
-        if let Some(started) = started(spec)? {
-            found.extend(differences(spec, &started));
-            running_roles.push(spec.role());
-        }
-    }
-    for removed in crate::jvm::started::running(&plan.config).jvms.iter().filter(|jvm| plan.service(jvm.role).is_none())
-    {
-        let (what, from) = ("role".to_owned(), Some(removed.role.to_string()));
-        found.push(Difference { role: removed.role, what, from, to: None, mode: UpdateMode::Restart });
-    }
-    // An upgrade writes the protocol even if it is the default of the release. Without that line the broker uses the
-    // same one.
-    let planned = inter_broker::planned(&plan).map(|run| run.protocol.to_string());
-    found.retain(|it| !(it.what == inter_broker::KEY && it.to.is_none() && it.from == planned));
-    Ok((found, running_roles))
+    compare(&supervisor_plan(config)?)
 }
 
 /// The plan that the running kafka-node would make from this configuration.
@@ -169,51 +149,13 @@ fn supervisor_environment(config: &Config) -> Vec<(String, String)> {
     variables.filter_map(|it| it.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()))).collect()
 }
 
-/// The arguments and files with which the service was started; `None` if it does not run. kafka-node writes the files
-/// only before a start, so they are what the JVM has read.
-fn started(spec: &ServiceSpec) -> Result<Option<Started>, String> {
-    let properties = Path::new(spec.properties_path().unwrap_or_default());
-    let found = running(Path::new("/proc"), spec.main_class, properties);
-    let Some(pid) = found.last() else { return Ok(None) };
-    let cmdline =
-        command_line(Path::new(&format!("/proc/{pid}"))).map_err(|error| format!("/proc/{pid}/cmdline: {error}"))?;
-    let cut = may_be_truncated(&cmdline) && cmdline.last() != Some(&0);
-    let argv = cmdline.strip_suffix(&[0]).unwrap_or(&cmdline).split(|byte| *byte == 0);
-    let argv = argv.map(|word| as_opened(&String::from_utf8_lossy(word), *pid)).collect();
-    let mut files = Vec::new();
-    for file in &spec.files {
-        files.push(match fs::read(&file.path) {
-            Ok(text) => Some(text),
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                return Err(format!("this user cannot read {}; use sudo", file.path.display()));
-            }
-            Err(error) => return Err(format!("{}: {error}", file.path.display())),
-        });
-    }
-    Ok(Some(Started { argv, cut, files }))
-}
-
-/// Resolves the `[kafka] home` link in a class path; kafka-node 0.1 wrote class paths with that link. The link may have
-/// changed since the start, so this uses the directory of the jars that the JVM has open.
-fn as_opened(argument: &str, pid: i32) -> String {
-    let resolved = |entry: &str| {
-        let directory = Path::new(entry.strip_suffix("/*")?);
-        let real = fs::canonicalize(directory).ok().filter(|_| directory.parent().is_some_and(Path::is_symlink))?;
-        let open = open_jar(pid).and_then(|jar| Some(jar.parent()?.to_owned()));
-        Some(format!("{}/*", open.unwrap_or(real).display()))
-    };
-    let entries = argument.split(':').map(|entry| resolved(entry).unwrap_or_else(|| entry.to_owned()));
-    entries.collect::<Vec<_>>().join(":")
-}
-
 /// Groups the differences by what is needed to apply them.
 fn describe(found: &[Difference]) -> String {
     let mut text = String::new();
     let groups = [
         (
             UpdateMode::Restart,
-            "apply these with a restart: kafka-node roll restart, or for this node only: systemctl restart kafka-node",
+            "apply these with a restart: kafka-node apply, or for this node only: systemctl restart kafka-node",
         ),
         (
             UpdateMode::ClusterWide,

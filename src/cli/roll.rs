@@ -13,6 +13,7 @@ use crate::cluster::safety::verdict::order;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
+use crate::jvm::restart_check::check_restart;
 use crate::machine::host::{HostRoot, facts};
 use crate::model::{NodeName, RollVerb, Span};
 use crate::report::progress::WorkProgress;
@@ -23,7 +24,6 @@ use super::Exit;
 use super::common::{confirm, fail, is_interactive, now, print, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
 use super::reset::{ResetArgs, reset};
-use super::run::check_restart;
 
 /// Arguments of `kafka-node roll`.
 #[derive(Clone, Debug, Args)]

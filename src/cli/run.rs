@@ -5,15 +5,14 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::checks::{Finding, MOVED_CONTROLLER, TOO_MANY_VOTERS, Weight, judge_services, preflight, waits_for_fix};
-use crate::cluster::watch::logins::check_logins;
-use crate::cluster::watch::{next_start, removed_directories};
+use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, preflight, waits_for_fix};
 use crate::config::Config;
-use crate::jvm::{RunFile, alive, started};
+use crate::jvm::restart_check::{check_credentials, check_jvms, check_restart, check_state_dir};
+use crate::jvm::{RunFile, alive};
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
 use crate::machine::reboot::wall;
-use crate::machine::{NodeLock, StartError, host, jvm_options, last_broker};
+use crate::machine::{NodeLock, StartError, host, installed, jvm_options, last_broker};
 use crate::membership::left;
 use crate::model::{Priority, RollVerb, WaitReason};
 use crate::plan::{self, Plan};
@@ -142,7 +141,7 @@ fn has_running_jvm(config: &Config) -> bool {
 fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> SuccessorCheck {
     let source = source.clone();
     Arc::new(move |before| {
-        runtime::successor_runs()?;
+        installed::successor_runs()?;
         let config = last_broker::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string())?;
         config.require_secrets()?;
         let facts = host::facts(&config, &host::HostRoot::machine());
@@ -150,39 +149,15 @@ fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> Successor
             check_restart(&config, facts.as_ref().ok())?;
         }
         if before != Before::Reload {
-            next_start::check_key_stores(&config)?;
-            check_logins(&config)?;
+            check_credentials(&config)?;
         }
         if preflight::changed_voters(&config, config.quorum()).is_some() {
             return Err(TOO_MANY_VOTERS.to_owned());
         }
         check_jvms(&config)?;
         facts.map_err(|error| error.to_string())?;
-        // The next supervisor would not find the running JVMs, and they hang when no process reads their output.
-        let in_use = state_dir.clone().map_or_else(|| tagged_state_dirs(&source.tag()), |own| vec![own]);
-        if !in_use.is_empty() && !in_use.contains(&config.paths.state_dir) {
-            return Err(
-                "[paths] state_dir has changed: stop this node, move the old directory to the new path, and start the node".to_owned()
-            );
-        }
-        Ok(())
+        check_state_dir(&config, &state_dir.clone().map_or_else(|| tagged_state_dirs(&source.tag()), |own| vec![own]))
     })
-}
-
-/// Fails if `config` divides the roles between the JVMs in another way than the data or the running JVMs do.
-fn check_jvms(config: &Config) -> Result<(), String> {
-    preflight::changed_jvms(config).map_or(Ok(()), |_| Err(MOVED_CONTROLLER.to_owned()))?;
-    config.check_jvms(&started::running(config))
-}
-
-/// Fails with the reason if a rolling restart must not apply `config`, which is that of the files, to this node.
-pub(super) fn check_restart(config: &Config, facts: Option<&plan::HostFacts>) -> Result<(), String> {
-    let running = started::running(config);
-    config.check_rolling(&running)?;
-    let zookeeper = facts.and_then(|facts| facts.kafka.zookeeper.as_deref());
-    zookeeper.map_or(Ok(()), |version| config.check_added_server(&running, version))?;
-    let lost = removed_directories::finding(config, started::last_log_dirs(config));
-    lost.map_or(Ok(()), |finding| Err(format!("{}: {}; {}", finding.code, finding.text, finding.remedy)))
 }
 
 /// `check --reload`, which systemd runs before a reload. Systemd only reports "Job failed", so the reason is also sent

@@ -78,8 +78,8 @@ const HEAD: &str = "\
 The configuration is the same on every node: `/etc/kafka-node/kafka-node.toml`, then `conf.d/*.toml` in the order of
 their names. A later file overrides single keys and properties, but whole lists, including that of the `[[node]]`s.
 
-To change a key, edit the file and copy it to every node. `kafka-node roll reload` applies kafka-node's own settings,
-except `state_dir`. `kafka-node roll restart` applies those of the JVMs, and `kafka-node plan --diff` shows them first.
+To change a key, edit the file and copy it to every node. `kafka-node apply` then reloads kafka-node's own settings,
+except `state_dir`, and restarts the JVMs whose settings differ. `kafka-node plan --diff` shows those first.
 Some changes [need more steps](maintenance.md#changing-ports-listeners-and-roles).
 
 ```toml

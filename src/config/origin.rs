@@ -76,6 +76,14 @@ impl Origin {
         self.files.iter().map(|(path, _)| path.as_str())
     }
 
+    /// Whether `other` has the same settings and secrets. Comments and layout do not count.
+    pub fn has_same_content(&self, other: &Origin) -> bool {
+        let tables = |origin: &Origin| -> Vec<Option<toml::Table>> {
+            origin.files.iter().map(|(name, text)| super::written(name, text.as_bytes()).ok()).collect()
+        };
+        self.secrets == other.secrets && (self.files == other.files || tables(self) == tables(other))
+    }
+
     /// Where these texts came from: the files that a reload or restart reads, whatever they contain by then.
     pub fn source(&self) -> Source {
         let path = self.files.first().map(|(name, _)| name.into()).unwrap_or_default();

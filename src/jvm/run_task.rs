@@ -25,6 +25,7 @@ use crate::supervisor::Event;
 
 use super::archive::Archive;
 use super::exit_evidence::Baseline;
+use super::inputs::Inputs;
 use super::reader::{Reader, Stage, Watches};
 use super::run_file::{RunWriter, unwritten};
 use super::{RunProcess, RunRecord, Stream, adopt, inter_broker, started};
@@ -144,6 +145,7 @@ impl RunTask {
             if role == Role::Kafka {
                 log_unsaved_protocol(&journal, inter_broker::remember(&plan, &spec));
             }
+            spec.files.push(Inputs::read(&plan, &spec).record(&plan, role, run));
             spec.args.splice(..0, Archive::of(&plan, &spec).map(|archive| archive.option()));
             if role == Role::Kafka {
                 spec.args.splice(..0, tmpdir_option(&plan.config));

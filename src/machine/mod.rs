@@ -11,6 +11,7 @@ pub(crate) mod chosen_members;
 pub(crate) mod deadline;
 pub(crate) mod disks;
 pub mod host;
+pub(crate) mod installed;
 pub mod java;
 pub mod jvm_options;
 pub(crate) mod metadata_log;

@@ -66,6 +66,23 @@ pub struct NodeFacts {
     /// The broker's log directories. Brokers before Kafka 3.3 do not tell their free space.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub log_dirs: Vec<DiskFacts>,
+    /// The JVMs that a restart would change or stop.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub needs_restart: Vec<Role>,
+    /// The configuration files or their secrets have changed since the supervisor loaded them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_reload: bool,
+}
+
+impl NodeFacts {
+    /// What `kafka-node apply` would do on this node, in words.
+    pub fn pending(&self) -> Option<String> {
+        let roles: Vec<&str> = self.needs_restart.iter().map(|role| role.as_str()).collect();
+        match roles.is_empty() {
+            false => Some(format!("needs a restart of {}", roles.join(" and "))),
+            true => self.needs_reload.then(|| "needs a reload".to_owned()),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

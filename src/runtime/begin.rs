@@ -13,7 +13,6 @@ use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -23,6 +22,7 @@ use tokio::runtime::Runtime;
 
 use crate::logs::entries::Journal;
 use crate::logs::log;
+use crate::machine::installed::program;
 use crate::machine::node_lock::{NodeLock, StartError};
 use crate::machine::programs::{self, journald_since};
 use crate::model::Priority;
@@ -120,31 +120,6 @@ pub fn exec_successor() -> io::Error {
     match program() {
         Ok(program) => Command::new(program).args(std::env::args_os().skip(1)).exec(),
         Err(error) => error,
-    }
-}
-
-/// Checks whether the program that is now installed at this program's path can run.
-///
-/// # Errors
-/// The reason why it cannot run, as text.
-pub fn successor_runs() -> Result<(), String> {
-    let program =
-        program().map_err(|error| format!("cannot find the kafka-node binary through /proc/self/exe: {error}"))?;
-    let ran = Command::new(&program).arg("--version").output();
-    let output = ran.map_err(|error| format!("cannot run {}: {error}", program.display()))?;
-    if output.status.success() {
-        return Ok(());
-    }
-    Err(format!("{} --version exited with {}", program.display(), output.status))
-}
-
-/// Path of this program. If a package update has replaced the file, the kernel appends " (deleted)" to the path.
-pub(super) fn program() -> io::Result<PathBuf> {
-    const REPLACED: &str = " (deleted)";
-    let path = std::env::current_exe()?;
-    match path.to_str().and_then(|path| path.strip_suffix(REPLACED)) {
-        Some(installed) if !path.exists() => Ok(PathBuf::from(installed)),
-        Some(_) | None => Ok(path),
     }
 }
 

@@ -1,29 +1,44 @@
-//! Measures what this node publishes for people on other nodes: the release of Kafka that runs, and the free disk
-//! space. `node` adds it to the presence.
+//! Measures what this node publishes for people on other nodes: the release of Kafka that runs, the free disk space,
+//! and pending restarts. `node` adds it to the presence.
 //!
-//! Effects: reads `/proc` and the sizes of file systems, on a thread that may block; the clock.
+//! Effects: reads `/proc`, the sizes of file systems and the configuration, on a thread that may block; the clock.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::path::PathBuf;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use crate::checks::data_directories;
+use crate::config::Config;
+use crate::jvm::pending::{Comparison, compare};
 use crate::logs::lock;
 use crate::machine::deadline::Deadline;
-use crate::machine::last_broker::release_of;
-use crate::model::NodeFacts;
-use crate::report::figures::disk;
+use crate::machine::host::{self, HostRoot};
+use crate::machine::last_broker::{chosen_file, load_in_phase, release_of};
+use crate::model::{DiskFacts, NodeFacts};
+use crate::plan::{Plan, make};
+use crate::report::figures::{DiskFigures, disk};
 
-/// Time between two measurements of the disks. With ZooKeeper a change of the result costs a write.
-const DISK_INTERVAL: Duration = Duration::from_secs(60);
+/// Time between two looks at the disks and the files. With ZooKeeper a change of the result costs a write.
+const INTERVAL: Duration = Duration::from_secs(60);
+
+/// The pid of each role, in the order of [`Role::ALL`].
+pub(super) type Pids = [Option<i32>; 3];
+/// Files, each with its inode and the time of its last change if it exists.
+type Stamps = Vec<(PathBuf, Option<(u64, i64, i64)>)>;
 
 #[derive(Debug, Default)]
 pub(super) struct Facts {
     /// The last result, and the JVM whose release it names.
     measured: Arc<Mutex<(NodeFacts, Option<i32>)>>,
-    disks_due: Option<Deadline>,
+    /// The JVMs and the files of the last comparison. It is repeated only if one of them has changed.
+    compared: Option<Pids>,
+    stamps: Arc<Mutex<Stamps>>,
+    due: Option<Deadline>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -35,29 +50,86 @@ impl Facts {
     }
 
     /// Starts to measure what is unknown or old, unless the last measurement hangs.
-    pub(super) fn refresh(&mut self, jvm: Option<i32>, directories: impl FnOnce() -> Vec<PathBuf>) {
+    pub(super) fn refresh(&mut self, jvm: Option<i32>, pids: Pids, plan: &Arc<Plan>) {
         let new_jvm = jvm.filter(|_| self.current(jvm).kafka_release.is_none());
-        let are_disks_due = self.disks_due.is_none_or(Deadline::is_over);
-        if (new_jvm.is_none() && !are_disks_due) || self.thread.as_ref().is_some_and(|thread| !thread.is_finished()) {
+        let (is_due, are_new) = (self.due.is_none_or(Deadline::is_over), self.compared != Some(pids));
+        if (new_jvm.is_none() && !is_due && !are_new) || self.thread.as_ref().is_some_and(|it| !it.is_finished()) {
             return;
         }
-        if are_disks_due {
-            self.disks_due = Some(Deadline::after(DISK_INTERVAL));
+        if is_due {
+            self.due = Some(Deadline::after(INTERVAL));
         }
-        let (measured, directories) = (Arc::clone(&self.measured), directories());
+        self.compared = Some(pids);
+        let (measured, stamps, plan) = (Arc::clone(&self.measured), Arc::clone(&self.stamps), Arc::clone(plan));
         let measure = move || {
             if let Some(release) = new_jvm.and_then(release_of) {
                 let mut measured = lock(&measured);
                 (measured.0.kafka_release, measured.1) = (Some(release), new_jvm);
             }
-            if are_disks_due {
-                let free = directories.iter().filter_map(|path| disk(path)).map(|disk| disk.free_percent()).min();
-                lock(&measured).0.disk_free_percent = free;
+            let mut stamps = lock(&stamps);
+            if are_new || (is_due && stamps.iter().any(|(path, before)| stamp(path) != *before)) {
+                let (needs_reload, found) = pending(&plan.config, &mut stamps);
+                let facts = &mut lock(&measured).0;
+                (facts.needs_reload, facts.needs_restart) = (needs_reload, found.restarts());
+            }
+            if is_due {
+                let disks: Vec<_> = own_directories(&plan).iter().filter_map(|path| disk(path)).collect();
+                let is_log_dir = |it: &&DiskFigures| plan.config.kafka.log_dirs.contains(&PathBuf::from(&it.path));
+                let facts = &mut lock(&measured).0;
+                facts.disk_free_percent = disks.iter().map(DiskFigures::free_percent).min();
+                facts.log_dirs = disks.iter().filter(is_log_dir).map(disk_facts).collect();
             }
         };
         // Not a thread of the runtime: the supervisor would wait for it when it exits.
         self.thread = thread::Builder::new().name("facts".to_owned()).spawn(measure).ok();
     }
+}
+
+/// The data directories of all roles of this node.
+pub(super) fn own_directories(Plan { config, .. }: &Plan) -> Vec<PathBuf> {
+    config.this_node().roles.iter().flat_map(|role| data_directories(config, role)).map(|(_, path)| path).collect()
+}
+
+fn disk_facts(disk: &DiskFigures) -> DiskFacts {
+    let percent = u128::from(disk.free) * 100 / u128::from(disk.size.max(1));
+    DiskFacts { path: disk.path.clone(), bytes: disk.size, free_percent: u8::try_from(percent).unwrap_or(100) }
+}
+
+/// Whether the files differ from the supervisor's configuration `loaded`, and how they differ from the JVMs. `stamps`
+/// becomes the files on which that depends.
+fn pending(loaded: &Config, stamps: &mut Stamps) -> (bool, Comparison) {
+    let source = loaded.origin.source();
+    let mut paths = vec![source.path.with_file_name("conf.d"), chosen_file(loaded), "/usr/lib/jvm".into()];
+    // A file that changes during the comparison keeps its earlier stamp, so that the next look notices the change.
+    let known = paths.iter().chain(stamps.iter().map(|(path, _)| path));
+    let before: Stamps = known.map(|path| (path.clone(), stamp(path))).collect();
+    let config = load_in_phase(&source).ok();
+    let needs_reload = !config.as_ref().is_some_and(|config| config.origin.has_same_content(&loaded.origin));
+    for config in config.iter().chain([loaded]) {
+        paths.extend(config.origin.paths().map(PathBuf::from).chain([config.kafka.home.clone()]));
+        paths.extend(config.secrets.files.iter().map(|file| file.path.clone()));
+    }
+    if config.is_none() {
+        // The invalid file may be a drop-in that no configuration names.
+        let drop_ins = fs::read_dir(source.path.with_file_name("conf.d")).into_iter().flatten().flatten();
+        paths.extend(drop_ins.map(|file| file.path()));
+    }
+    let found = config.filter(|config| config.require_secrets().is_ok()).and_then(|config| {
+        let facts = host::facts(&config, &HostRoot::machine()).ok()?;
+        compare(&make(config, facts)).ok()
+    });
+    let mut found = found.unwrap_or_default();
+    paths.append(&mut found.paths);
+    paths.sort();
+    paths.dedup();
+    // A file without an earlier stamp counts as changed at the next look.
+    let earlier = |path: &PathBuf| before.iter().find(|(known, _)| known == path).and_then(|(_, stamp)| *stamp);
+    *stamps = paths.iter().map(|path| (path.clone(), earlier(path))).collect();
+    (needs_reload, found)
+}
+
+fn stamp(path: &Path) -> Option<(u64, i64, i64)> {
+    fs::metadata(path).ok().map(|meta| (meta.ino(), meta.ctime(), meta.ctime_nsec()))
 }
 
 #[cfg(test)]
@@ -66,23 +138,41 @@ mod tests {
     use std::process::{Command, Stdio};
 
     use super::*;
+    use crate::config::{Source, load};
+    use crate::plan::{Java, KafkaInstall};
 
     #[test]
-    fn the_release_is_that_of_the_running_jvm_and_the_disks_are_measured_rarely() {
+    fn the_release_is_that_of_the_running_jvm_and_disks_and_files_are_examined_rarely() {
         let directory = tempfile::tempdir().expect("a directory");
+        let (path, at) = (directory.path().join("kafka-node.toml"), directory.path().display());
+        let text =
+            format!("node = [{{ name = 'a', id = 1 }}]\nkafka = {{ home = '{at}/none', log_dirs = ['{at}'] }}\n");
+        fs::write(&path, &text).expect("written");
+        let config =
+            load(&Source { path: path.clone(), node: Some("a".into()), host_names: Vec::new() }).expect("valid");
+        let java = Java { home: "/none".into(), version: "17".into(), major: 17, found: String::new() };
+        let host = host::facts_with(&HostRoot::machine(), java, KafkaInstall::default()).expect("facts");
+        let plan = Arc::new(make(config, host));
         let jar = File::create(directory.path().join("kafka_2.13-3.9.1.jar")).expect("a jar");
         let mut child = Command::new("cat").stdin(Stdio::piped()).stdout(jar).spawn().expect("cat");
         let (jvm, mut facts) = (i32::try_from(child.id()).ok(), Facts::default());
-        let mut refresh = |jvm, directory: PathBuf| {
-            facts.refresh(jvm, || vec![directory]);
+        let refresh = |facts: &mut Facts, jvm| {
+            facts.refresh(jvm, [None, None, jvm], &plan);
             facts.thread.take().map(|thread| thread.join().map(|()| facts.current(jvm)).expect("no panic"))
         };
-        let down = refresh(None, directory.path().to_owned()).expect("a measurement");
-        let running = refresh(jvm, "/no/such".into());
-        let again = refresh(jvm, "/no/such".into());
+        let down = refresh(&mut facts, None).expect("a measurement");
+        let (running, again) = (refresh(&mut facts, jvm), refresh(&mut facts, jvm));
         child.wait().expect("it exits when its input is closed");
         assert!(down.kafka_release.is_none() && down.disk_free_percent.is_some(), "{down:?}");
+        assert!(down.log_dirs.len() == 1 && down.log_dirs[0].bytes > 0 && !down.needs_reload, "{down:?}");
         assert_eq!(running, Some(NodeFacts { kafka_release: Some("3.9.1".to_owned()), ..down.clone() }));
         assert_eq!((again, facts.current(Some(1)), facts.current(None)), (None, down.clone(), down));
+        for (more, needs_reload) in [("# a comment", false), ("stop.grace = '1m'", true), ("?", true), ("", false)] {
+            // A new inode, because two writes may have the same time.
+            let new = path.with_extension("new");
+            fs::write(&new, format!("{text}{more}")).and_then(|()| fs::rename(&new, &path)).expect("written");
+            facts.due = None;
+            assert_eq!(refresh(&mut facts, jvm).map(|it| it.needs_reload), Some(needs_reload), "{more}");
+        }
     }
 }

@@ -24,7 +24,7 @@ mod turns;
 mod upgrade;
 mod watchdog;
 
-pub(crate) use begin::{exec_successor, run, successor_runs};
+pub(crate) use begin::{exec_successor, run};
 pub use node::{Before, NodeEnd, SuccessorCheck};
 pub(crate) use orphans::keep_orphans_running;
 pub use orphans::{Obstacle, OrphansEnd};

@@ -18,7 +18,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep_until;
 
-use crate::checks::data_directories;
 use crate::config::Gate;
 use crate::jvm::children::{Children, find_runs};
 use crate::jvm::{Order, remove_stale_pipes, started};
@@ -39,7 +38,7 @@ use crate::supervisor::{Action, Event, NodeView, Probe, SAFETY_LIMIT, Supervisor
 use super::adoption::{adopt, controller_is_of_earlier_phase};
 use super::begin;
 use super::damaged::DamagedDocuments;
-use super::facts::Facts;
+use super::facts::{Facts, own_directories};
 use super::probes::Probes;
 use super::reporter::Reporter;
 use super::signal::SignalRequest;
@@ -280,7 +279,7 @@ impl Node {
     }
 
     fn refresh_facts(&mut self) {
-        self.facts.refresh(self.main_jvm(), || own_directories(&self.plan));
+        self.facts.refresh(self.main_jvm(), Role::ALL.map(|role| self.children.pid(role)), &self.plan);
     }
 
     /// The process of the broker, or of the quorum member on a node without a broker.
@@ -503,9 +502,4 @@ async fn until(due: Option<Instant>) {
 
 fn since_epoch() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
-}
-
-/// The data directories of all roles of this node.
-fn own_directories(Plan { config, .. }: &Plan) -> Vec<PathBuf> {
-    config.this_node().roles.iter().flat_map(|role| data_directories(config, role)).map(|(_, path)| path).collect()
 }

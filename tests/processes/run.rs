@@ -6,6 +6,7 @@
 mod data_loss;
 mod findings;
 mod left;
+mod pending;
 mod watchdog;
 
 use std::io::{BufRead, BufReader, Read, Write};

@@ -1,0 +1,100 @@
+//! Finds pending restarts: compares the running JVMs with a plan. `plan --diff`, `status`, the facts of the presence
+//! and `apply` use it.
+//!
+//! Effects: reads `/proc`, and the files that were rendered for the JVMs, which only their owner can read.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use crate::machine::last_broker::open_jar;
+use crate::machine::processes::{command_line, may_be_truncated, running};
+use crate::model::Role;
+use crate::plan::diff::{Difference, Started, differences};
+use crate::plan::dynamic::UpdateMode;
+use crate::plan::{Plan, ServiceSpec, inter_broker};
+
+use super::inputs::Inputs;
+use super::{RunFile, alive};
+
+#[derive(Debug, Default)]
+pub struct Comparison {
+    /// Those of one JVM follow each other.
+    pub differences: Vec<Difference>,
+    /// The services of the plan that run.
+    pub running: Vec<Role>,
+    /// The files besides the configuration on which the result depends.
+    pub paths: Vec<PathBuf>,
+}
+
+impl Comparison {
+    /// The JVMs that a restart would change or stop.
+    pub fn restarts(&self) -> Vec<Role> {
+        Role::ALL.into_iter().filter(|role| self.differences.iter().any(|it| it.role == *role)).collect()
+    }
+}
+
+/// What a restart with `plan` would change. Its configuration must have all secrets. Blocks.
+pub fn compare(plan: &Plan) -> Result<Comparison, String> {
+    let (state_dir, mut found) = (&plan.config.paths.state_dir, Comparison::default());
+    let runs = RunFile::read(state_dir).unwrap_or_default().runs;
+    for spec in &plan.services {
+        let Some(started) = started(spec)? else { continue };
+        let (role, now) = (spec.role(), Inputs::read(plan, spec));
+        found.differences.extend(differences(spec, &started));
+        let run = runs.iter().rfind(|record| record.role == role && alive(state_dir, record));
+        let before = run.and_then(|record| Inputs::recorded(plan, role, record.run));
+        found.differences.extend(before.map(|before| before.differences(&now, role)).unwrap_or_default());
+        found.paths.extend(now.paths);
+        found.running.push(role);
+    }
+    for removed in super::started::running(&plan.config).jvms.iter().filter(|jvm| plan.service(jvm.role).is_none()) {
+        let (what, from) = ("role".to_owned(), Some(removed.role.to_string()));
+        found.differences.push(Difference { role: removed.role, what, from, to: None, mode: UpdateMode::Restart });
+    }
+    // An upgrade writes the protocol even if it is the default of the release. Without that line the broker uses the
+    // same one.
+    let planned = inter_broker::planned(plan).map(|run| run.protocol.to_string());
+    found.differences.retain(|it| !(it.what == inter_broker::KEY && it.to.is_none() && it.from == planned));
+    Ok(found)
+}
+
+/// The arguments and files with which the service was started; `None` if it does not run. kafka-node writes the files
+/// only before a start, so they are what the JVM has read.
+fn started(spec: &ServiceSpec) -> Result<Option<Started>, String> {
+    let properties = Path::new(spec.properties_path().unwrap_or_default());
+    let found = running(Path::new("/proc"), spec.main_class, properties);
+    let Some(pid) = found.last() else { return Ok(None) };
+    let cmdline =
+        command_line(Path::new(&format!("/proc/{pid}"))).map_err(|error| format!("/proc/{pid}/cmdline: {error}"))?;
+    let cut = may_be_truncated(&cmdline) && cmdline.last() != Some(&0);
+    let argv = cmdline.strip_suffix(&[0]).unwrap_or(&cmdline).split(|byte| *byte == 0);
+    let argv = argv.map(|word| as_opened(&String::from_utf8_lossy(word), *pid)).collect();
+    let mut files = Vec::new();
+    for file in &spec.files {
+        files.push(match fs::read(&file.path) {
+            Ok(text) => Some(text),
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                return Err(format!("this user cannot read {}; use sudo", file.path.display()));
+            }
+            Err(error) => return Err(format!("{}: {error}", file.path.display())),
+        });
+    }
+    Ok(Some(Started { argv, cut, files }))
+}
+
+/// Resolves the `[kafka] home` link in a class path; kafka-node 0.1 wrote class paths with that link. The link may have
+/// changed since the start, so this uses the directory of the jars that the JVM has open.
+fn as_opened(argument: &str, pid: i32) -> String {
+    let resolved = |entry: &str| {
+        let directory = Path::new(entry.strip_suffix("/*")?);
+        let real = fs::canonicalize(directory).ok().filter(|_| directory.parent().is_some_and(Path::is_symlink))?;
+        let open = open_jar(pid).and_then(|jar| Some(jar.parent()?.to_owned()));
+        Some(format!("{}/*", open.unwrap_or(real).display()))
+    };
+    let entries = argument.split(':').map(|entry| resolved(entry).unwrap_or_else(|| entry.to_owned()));
+    entries.collect::<Vec<_>>().join(":")
+}

@@ -1,0 +1,44 @@
+//! Whether a running node may be reloaded or restarted with the configuration of the files. The supervisor asks before
+//! each of the two, `roll` and `apply` before they begin. Every function blocks, and fails with the reason.
+
+use std::path::PathBuf;
+
+use crate::checks::{MOVED_CONTROLLER, preflight};
+use crate::cluster::watch::logins::check_logins;
+use crate::cluster::watch::{next_start, removed_directories};
+use crate::config::Config;
+use crate::plan::HostFacts;
+
+use super::started;
+
+/// Fails if `config` divides the roles between the JVMs in another way than the data or the running JVMs do.
+pub fn check_jvms(config: &Config) -> Result<(), String> {
+    preflight::changed_jvms(config).map_or(Ok(()), |_| Err(MOVED_CONTROLLER.to_owned()))?;
+    config.check_jvms(&started::running(config))
+}
+
+/// Fails if `config` has another `state_dir` than those `in_use`. The next supervisor would not find the running JVMs,
+/// and they hang when no process reads their output.
+pub fn check_state_dir(config: &Config, in_use: &[PathBuf]) -> Result<(), String> {
+    if in_use.is_empty() || in_use.contains(&config.paths.state_dir) {
+        return Ok(());
+    }
+    Err("[paths] state_dir has changed: stop this node, move the old directory to the new path, and start the node"
+        .to_owned())
+}
+
+/// Fails if a JVM could not use the stores or logins that are on disk now.
+pub fn check_credentials(config: &Config) -> Result<(), String> {
+    next_start::check_key_stores(config)?;
+    check_logins(config)
+}
+
+/// Fails if a rolling restart must not apply `config` to this node.
+pub fn check_restart(config: &Config, facts: Option<&HostFacts>) -> Result<(), String> {
+    let running = started::running(config);
+    config.check_rolling(&running)?;
+    let zookeeper = facts.and_then(|facts| facts.kafka.zookeeper.as_deref());
+    zookeeper.map_or(Ok(()), |version| config.check_added_server(&running, version))?;
+    let lost = removed_directories::finding(config, started::last_log_dirs(config));
+    lost.map_or(Ok(()), |finding| Err(format!("{}: {}; {}", finding.code, finding.text, finding.remedy)))
+}
