@@ -15,6 +15,7 @@ use crate::cluster::safety::verdict::outcome_from_json;
 use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::processes::set_own_name;
+use crate::membership::apply;
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::fulfil;
 use crate::upgrade::work::{execute, recall};
@@ -58,6 +59,7 @@ async fn answer(config: &Config, request: Request) -> Reply {
         }
         Request::Elect => elect_preferred(config, limit).await.map(Reply::Elected),
         Request::ReadCluster => Ok(Reply::Cluster(cluster_status::json(config, &store, limit).await)),
+        Request::ApplyWork { due } => apply::execute::work(config, &store, &due).await.map(Reply::ApplyWork),
         Request::Release => Ok(Reply::Release(recall::from_cluster(config, limit).await)),
         Request::UpgradeWork { due } => execute::work(config, due.as_ref()).await.map(Reply::UpgradeWork),
     };

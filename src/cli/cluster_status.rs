@@ -15,6 +15,7 @@ use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::{ClusterSnapshot, MemberState, SafetyPolicy, judge};
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::{Config, Node};
+use crate::membership::apply::document::{ApplyDoc, Change};
 use crate::model::{Denial, NodeName, PartitionSeen, Role, SafetyMessage, SafetyRemark, Span, WatchdogOff};
 use crate::report::peers;
 use crate::report::progress::WorkProgress;
@@ -39,6 +40,7 @@ struct ClusterStatus<'a> {
     lock: Result<LockDoc, StoreError>,
     roll: Result<Option<RollDoc>, StoreError>,
     upgrade: Result<UpgradeDoc, StoreError>,
+    apply: Result<ApplyDoc, StoreError>,
     watchdog: Result<Option<WatchdogOff>, StoreError>,
     under_replicated: usize,
     /// Partitions without a leader.
@@ -86,12 +88,13 @@ pub(super) async fn json(config: &Config, store: &Store, limit: Duration) -> Str
 
 async fn read<'a>(config: &'a Config, store: &Store, with_reports: bool, limit: Duration) -> ClusterStatus<'a> {
     let reports = async { if with_reports { peers::reports(config).await } else { Vec::new() } };
-    let (view, online_nodes, lock, roll, upgrade, watchdog, reports) = tokio::join!(
+    let (view, online_nodes, lock, roll, upgrade, apply, watchdog, reports) = tokio::join!(
         read_snapshot(config, limit),
         store.presences(REQUEST_TIMEOUT),
         store.read_lock(REQUEST_TIMEOUT),
         store.read_roll(REQUEST_TIMEOUT),
         store.read::<UpgradeDoc>(REQUEST_TIMEOUT),
+        store.read::<ApplyDoc>(REQUEST_TIMEOUT),
         store.read_watchdog(REQUEST_TIMEOUT),
         reports
     );
@@ -106,6 +109,7 @@ async fn read<'a>(config: &'a Config, store: &Store, with_reports: bool, limit: 
         lock,
         roll,
         upgrade,
+        apply,
         under_replicated,
         offline_partitions,
         view,
@@ -230,6 +234,9 @@ impl ClusterStatus<'_> {
             Ok(None) => {}
             Err(error) => text.push_str(&format!("upgrade: cannot be read: {error}\n")),
         }
+        let roll = self.roll.as_ref().ok().and_then(Option::as_ref);
+        text.extend(self.change(roll).map(|change| format!("{}\n", change.lines(roll, &now()).join("\n  "))));
+        text.extend(self.apply.as_ref().err().map(|error| format!("apply: cannot be read: {error}\n")));
         let pending = self.config.nodes.iter().filter_map(|node| Some((node, self.presence(node)?.facts.pending()?)));
         text.extend(pending.map(|(node, what)| format!("pending: {} {what} (kafka-node apply)\n", node.name)));
         if let Some(order) = &self.view.cluster_stop {
@@ -256,6 +263,11 @@ impl ClusterStatus<'_> {
         let roll = self.roll.as_ref().ok().and_then(Option::as_ref);
         let upgrade = self.upgrade.as_ref()?.upgrade.as_ref().filter(|upgrade| !upgrade.is_over(roll));
         Ok(upgrade.map(|upgrade| upgrade.lines(roll, &now())))
+    }
+
+    /// The change of `apply` that is in progress.
+    fn change(&self, roll: Option<&RollDoc>) -> Option<&Change> {
+        self.apply.as_ref().ok()?.change.as_ref().filter(|change| change.is_active(roll))
     }
 
     fn row(&self, node: &Node) -> Row {
@@ -319,14 +331,21 @@ impl ClusterStatus<'_> {
         })
     }
 
-    /// The upgrade and the rolling restart that are not over. One that is a step of the upgrade is not listed again.
+    /// The long work that is not over. A rolling restart that is a step of other work is not listed again.
     fn progress(&self) -> Vec<WorkProgress> {
         let online: Option<Vec<_>> = self.online_nodes.as_ref().ok().map(|all| all.iter().flatten().cloned().collect());
         let (roll, now) = (self.roll.as_ref().ok().and_then(Option::as_ref), now());
         let upgrade = self.upgrade.as_ref().ok().and_then(|doc| doc.upgrade.as_ref()).filter(|it| !it.is_over(roll));
-        let other = roll.filter(|roll| !roll.is_over() && upgrade.is_none_or(|upgrade| upgrade.roll_id() != roll.id));
+        let change = self.change(roll);
+        let owners = [upgrade.map(|it| it.roll_id()), change.map(|it| it.flow.roll_id())];
+        let other = roll.filter(|roll| !roll.is_over() && !owners.contains(&Some(roll.id.clone())));
+        let change = change.map(|change| change.progress(roll, online.as_deref(), &now));
         let upgrade = upgrade.map(|upgrade| upgrade.progress(roll, online.as_deref(), &now));
-        upgrade.into_iter().chain(other.map(|roll| WorkProgress::of_roll(roll, online.as_deref(), &now))).collect()
+        upgrade
+            .into_iter()
+            .chain(change)
+            .chain(other.map(|roll| WorkProgress::of_roll(roll, online.as_deref(), &now)))
+            .collect()
     }
 
     /// Why the cluster is not healthy. The safety check needs a node to stop, so it gets a placeholder without a broker

@@ -8,6 +8,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+mod apply;
 mod can_reboot;
 pub mod check;
 mod check_secrets;
@@ -286,6 +287,20 @@ Exit codes:
   69  status: the cluster does not respond
   75  interrupted; the rolling restart continues")]
     Roll(roll::RollArgs),
+    /// Make the cluster follow its configuration: settings, brokers and quorum members
+    ///
+    /// Works on any node, after you have copied the same files to all nodes. Every node compares them with what runs;
+    /// then the command prints the steps with their reasons and asks for confirmation. It reloads, restarts only the
+    /// JVMs that differ, gives new brokers their share, changes the quorum, and removes nodes with leaves = true.
+    /// Ctrl-C only ends the display.
+    #[command(after_help = "\
+Exit codes:
+  0   done, or nothing to do; with --detach or status also: in progress
+  1   refused, or the change stopped or was aborted
+  2   no terminal to ask for confirmation, and no --yes
+  69  the cluster does not respond
+  75  interrupted; the change continues")]
+    Apply(apply::ApplyArgs),
     /// Upgrade Kafka on all nodes, or return to the previous release
     ///
     /// Works on any node. Every node checks whether it can run the new release; then the command prints all steps and
@@ -411,6 +426,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Reboot(args) => with_running(&line.source, |config| reboot::reboot(&config, &args)),
         Command::Lock(args) => with_running(&line.source, |config| lock::lock(&config, args)),
         Command::Roll(args) => with_running(&line.source, |config| roll::roll(&config, &args)),
+        Command::Apply(args) => with_running(&line.source, |config| apply::apply(&config, &args)),
         Command::Upgrade(args) => with_running(&line.source, |config| upgrade::upgrade(&config, &line.source, &args)),
         Command::UpgradeWork => {
             with_running(&line.source, |config| child::for_earlier_release(&config, Request::UpgradeWork { due: None }))

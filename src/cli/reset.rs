@@ -1,4 +1,4 @@
-//! `kafka-node lock reset`, `roll reset` and `upgrade reset`: replace a shared document that is damaged.
+//! `kafka-node lock reset`, `roll reset`, `upgrade reset` and `apply reset`: replace a shared document that is damaged.
 //!
 //! Effects: writes to ZooKeeper or the topic, and to the journal.
 
@@ -7,6 +7,7 @@ use clap::Args;
 use crate::cluster::store::repair::{Replaced, Resettable};
 use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::config::Config;
+use crate::membership::apply::document::ApplyDoc;
 use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::Exit;
@@ -26,7 +27,11 @@ pub(super) async fn reset(config: &Config, store: &Store, which: Resettable, arg
         return fail(Exit::Usage, "nothing was changed: a reset needs a reason: --because TEXT");
     }
     let by = user_and_node(config);
-    match store.reset::<UpgradeDoc>(which, &by, because, REQUEST_TIMEOUT).await {
+    let replaced = match which {
+        Resettable::Apply => store.reset::<ApplyDoc>(which, &by, because, REQUEST_TIMEOUT).await,
+        _ => store.reset::<UpgradeDoc>(which, &by, because, REQUEST_TIMEOUT).await,
+    };
+    match replaced {
         Ok(replaced) => report(which, &format!("{by}, because: {because}"), &replaced),
         Err(error) => fail(Exit::No, &error.describe(&format!("{which} was reset"))),
     }
@@ -45,6 +50,9 @@ pub(super) fn report(which: Resettable, by: &str, replaced: &Replaced) -> Exit {
         Resettable::Roll => "no rolling restart is in progress; if one was, start it again",
         Resettable::Upgrade => {
             "every node keeps its release, and upgrade --back no longer knows the previous one; to continue an upgrade: kafka-node upgrade --to VERSION"
+        }
+        Resettable::Apply => {
+            "throttles of its moves may be left: see kafka-configs.sh --describe; to continue: kafka-node apply"
         }
         Resettable::ClusterStop => "there is no request to stop all nodes",
     };

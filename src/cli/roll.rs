@@ -279,7 +279,7 @@ async fn look(store: &Store, id: Option<&str>, screen: &mut Screen) -> Option<En
 }
 
 /// The progress of all nodes, and the state of the current one.
-pub(super) fn lines(roll: &RollDoc, online: &[OnlineNode]) -> Vec<String> {
+fn lines(roll: &RollDoc, online: &[OnlineNode]) -> Vec<String> {
     let mut lines = roll.lines(&now());
     let next = roll.steps.iter().find(|step| !matches!(step.state, StepState::Done { .. }) && !roll.is_over());
     lines.extend(next.map(|step| {
@@ -290,6 +290,12 @@ pub(super) fn lines(roll: &RollDoc, online: &[OnlineNode]) -> Vec<String> {
         format!("state of {} (for {}): {status}", step.node, Span(running.seen.lasting))
     }));
     lines
+}
+
+/// The nodes of the rolling restart that carries out a stage, below the lines of the stages.
+pub(super) async fn stage_lines(store: &Store, roll: Option<&RollDoc>) -> Vec<String> {
+    let Some(roll) = roll else { return Vec::new() };
+    lines(roll, &online(store).await.unwrap_or_default()).into_iter().skip(2).map(|line| format!("  {line}")).collect()
 }
 
 #[cfg(test)]

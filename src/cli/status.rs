@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use serde_json::json;
 
+use crate::model::ChangeSeen;
 use crate::model::clock::from_rfc3339;
 use crate::model::{BrokerReadiness, Role, Span, systemd_span};
 use crate::report::ask::{self, ControlError};
@@ -156,6 +157,10 @@ fn as_text(report: &StatusReport, now: SystemTime, colours: Colours) -> String {
     }
     for [path, free, size] in report.figures.disks.iter().map(disk) {
         let _ = writeln!(text, "{path}: {free} free of {size}");
+    }
+    if let Some(ChangeSeen { stages, done, status, moves, .. }) = &report.figures.change {
+        let moves: String = moves.iter().map(|moves| format!("; {moves}")).collect();
+        let _ = writeln!(text, "apply, {done} of {stages} steps done; {status}{moves}");
     }
     // The reasons below show a switch that is off, and an exhausted budget.
     if let Some(error) = &report.watchdog.unsaved {

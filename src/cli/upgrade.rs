@@ -26,7 +26,7 @@ use crate::upgrade::work::planning::Request;
 use super::common::{confirm, fail, interrupted, now, print, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
 use super::reset::{ResetArgs, reset};
-use super::roll::{StatusArgs, lines};
+use super::roll::{StatusArgs, stage_lines};
 use super::setup::{SetupArgs, setup, version};
 use super::{Exit, SourceArgs, load_running};
 
@@ -124,6 +124,13 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             },
             None if args.to.is_none() && !args.back => return status(store, args.json).await,
             None => {
+                if let Some(reason) = super::apply::in_progress(store).await {
+                    return fail(Exit::No, &format!("cannot upgrade: {reason}"));
+                }
+                if let Some(node) = config.nodes.iter().find(|node| node.leaves) {
+                    let help = "run kafka-node apply, then delete its [[node]]";
+                    return fail(Exit::No, &format!("cannot upgrade while {} leaves: {help}", node.name));
+                }
                 let request = Request {
                     to: args.to.clone(),
                     soak_seconds: args.soak.as_secs(),
@@ -226,12 +233,7 @@ async fn status(store: &Store, json: bool) -> Exit {
 
 /// The upgrade, and the rolling restart of its present stage.
 async fn text(store: &Store, upgrade: &Upgrade, roll: Option<&RollDoc>) -> Vec<String> {
-    let mut text = upgrade.lines(roll, &now());
-    if let Some(roll) = upgrade.roll_in_progress(roll) {
-        let online = online(store).await.unwrap_or_default();
-        text.extend(lines(roll, &online).into_iter().skip(2).map(|line| format!("  {line}")));
-    }
-    text
+    [upgrade.lines(roll, &now()), stage_lines(store, upgrade.roll_in_progress(roll)).await].concat()
 }
 
 /// Shows the progress until the end or an interruption; with `until_soak` only until the soak time begins. `None` if a

@@ -81,7 +81,8 @@ impl Origin {
         let tables = |origin: &Origin| -> Vec<Option<toml::Table>> {
             origin.files.iter().map(|(name, text)| super::written(name, text.as_bytes()).ok()).collect()
         };
-        self.secrets == other.secrets && (self.files == other.files || tables(self) == tables(other))
+        (&self.secrets, &self.members) == (&other.secrets, &other.members)
+            && (self.files == other.files || tables(self) == tables(other))
     }
 
     /// Where these texts came from: the files that a reload or restart reads, whatever they contain by then.

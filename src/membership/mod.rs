@@ -1,5 +1,6 @@
 //! Who belongs to the cluster.
 
+pub mod apply;
 pub mod ensemble;
 pub mod left;
 pub mod moves;

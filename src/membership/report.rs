@@ -28,7 +28,7 @@ use crate::plan::make;
 
 /// The time limit for a port of another node, and for a program of the system. It allows for one lost packet.
 const LIMIT: Duration = Duration::from_secs(3);
-/// The answers of all nodes share one document, so each restart has few reasons of at most this many characters.
+/// The answers of all nodes share one document, so each restart has few reasons of at most this many bytes.
 const REASONS: usize = 3;
 const REASON_LENGTH: usize = 120;
 
@@ -41,8 +41,8 @@ pub struct NodeReport {
     pub fingerprint: String,
     /// The supervisor's configuration or its secrets are not those of the files.
     pub needs_reload: bool,
-    /// The names of the nodes in the supervisor's configuration.
-    pub known_nodes: Vec<String>,
+    /// The nodes of the files that the supervisor's configuration lacks.
+    pub new_nodes: Vec<String>,
     /// The roles of the JVMs that run. A combined JVM has two.
     pub runs: Vec<Role>,
     /// The release that runs, such as `4.4.0`.
@@ -92,6 +92,8 @@ fn examine_machine(loaded: &Config) -> (NodeReport, Option<Config>) {
     match &config {
         Ok(config) => {
             report.fingerprint.clone_from(&config.fingerprint);
+            let new = config.nodes.iter().filter(|node| loaded.nodes.iter().all(|known| known.name != node.name));
+            report.new_nodes = new.map(|node| node.name.to_string()).collect();
             report.examine_directories(&loaded.as_running(&running), config, &running);
             let checked = report.examine_jvms(loaded, config, &running);
             report.problems.extend(checked.err().into_iter().chain(successor_runs().err()));
@@ -112,7 +114,6 @@ impl NodeReport {
         let runs = |role: &Role| running.jvm(*role).is_some() || (*role == Role::Controller && is_combined);
         NodeReport {
             node: node.name.to_string(),
-            known_nodes: loaded.nodes.iter().map(|node| node.name.to_string()).collect(),
             runs: Role::ALL.into_iter().filter(runs).collect(),
             kafka: release.or(installed.kafka).unwrap_or_default(),
             zookeeper: installed.zookeeper.filter(|_| loaded.uses_zookeeper()).unwrap_or_default(),
@@ -224,7 +225,7 @@ fn reasons<'a>(differences: impl Iterator<Item = &'a Difference>) -> Vec<String>
     let short = |difference: &Difference| {
         let text = difference.to_string();
         let text = text.strip_prefix(OPTION).map_or(text.as_str(), |rest| rest.trim_start_matches([':', ' ']));
-        text.char_indices().nth(REASON_LENGTH).map_or(text.to_owned(), |(end, _)| format!("{} ..", &text[..end]))
+        if text.len() > REASON_LENGTH { format!("{} has changed", difference.what) } else { text.to_owned() }
     };
     let mut reasons: Vec<String> = differences.map(short).collect();
     if reasons.len() > REASONS + 1 {
@@ -249,6 +250,6 @@ mod tests {
         all[0] = difference(OPTION, "-Xmx2g");
         let found = reasons(all.iter());
         assert_eq!((found.len(), found[0].as_str(), found[3].as_str()), (4, "-Xmx1g -> -Xmx2g", "and 3 more"));
-        assert_eq!(found[1].chars().count(), REASON_LENGTH + 3);
+        assert_eq!(found[1], "key has changed");
     }
 }

@@ -1,8 +1,11 @@
 //! A change that `kafka-node apply` has started, from the point of view of one node.
 
+use std::fmt;
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
-use super::UpgradeTask;
+use super::{MIB, Span, UpgradeTask, size};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeSeen {
@@ -28,4 +31,19 @@ pub struct MoveProgress {
     pub seconds_left: Option<u64>,
     /// The throttle that would finish the moves, if producers write faster than the present one copies.
     pub needed_throttle: Option<u64>,
+}
+
+impl fmt::Display for MoveProgress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} left, partitions: {}", size(self.bytes_left), self.partitions_left)?;
+        if let Some(needed) = self.needed_throttle {
+            let needed = needed.div_ceil(MIB);
+            return write!(
+                f,
+                "; producers write faster than the throttle copies; to finish: kafka-node apply resume --throttle {needed}m"
+            );
+        }
+        self.rate.iter().try_for_each(|rate| write!(f, ", {:.1} MB a second", *rate as f64 / MIB as f64))?;
+        self.seconds_left.iter().try_for_each(|left| write!(f, ", about {} more", Span(Duration::from_secs(*left))))
+    }
 }

@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{NodeName, Role, SafetyMessage, SessionId, UpgradeSeen, WatchdogOff};
+use super::{ChangeSeen, NodeName, Role, SafetyMessage, SessionId, UpgradeSeen, WatchdogOff};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -136,6 +136,9 @@ pub struct SharedState {
     /// The upgrade of Kafka that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeSeen>,
+    /// The question or the change of `kafka-node apply` that is in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<Box<ChangeSeen>>,
     /// The documents that cannot be parsed, each as a sentence with the command that repairs it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub damaged: Vec<String>,

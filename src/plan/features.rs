@@ -80,6 +80,11 @@ pub fn too_old_for(cluster: &BTreeMap<String, i16>, version: &str) -> Option<i16
     cluster.get(METADATA).copied().filter(is_too_old)
 }
 
+/// Whether the `metadata.version` of `cluster` has UnregisterController: 4.4-IV2.
+pub fn can_unregister_controllers(cluster: &BTreeMap<String, i16>) -> bool {
+    cluster.get(METADATA).is_some_and(|level| *level >= 33)
+}
+
 /// Checks whether a release can run in a cluster that uses ZooKeeper or controllers.
 ///
 /// # Errors

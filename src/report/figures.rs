@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use crate::jvm::hsperf;
 use crate::machine::progress::Stat;
-use crate::model::{Partitions, SafetyMessage, UpgradeSeen};
+use crate::model::{ChangeSeen, Partitions, SafetyMessage, UpgradeSeen};
 
 /// How long an answer waits for the measurement.
 const MEASURE_LIMIT: Duration = Duration::from_millis(500);
@@ -57,6 +57,9 @@ pub struct Figures {
     /// The upgrade of Kafka that is in progress; null if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeSeen>,
+    /// The change of `kafka-node apply` that is in progress; null if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<ChangeSeen>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -13,6 +13,7 @@ use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet, 
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
+use crate::model::MoveProgress;
 use crate::model::WatchdogOff;
 use crate::model::clock::from_rfc3339;
 
@@ -46,7 +47,7 @@ pub const RESPONSE_TIMES: (&str, &str) =
     ("kafka_node_answer_seconds", "Response time of each service to the health checks of kafka-node");
 
 /// All other metrics, in the order of the text.
-pub static METRICS: [Metric; 46] = [
+pub static METRICS: [Metric; 50] = [
     gauge(
         "kafka_node_info",
         "Always 1; labels: node, kafka-node's version, the configuration's fingerprint",
@@ -144,6 +145,19 @@ pub static METRICS: [Metric; 46] = [
     gauge("kafka_node_upgrade_soak_remaining_seconds", "Remaining soak time of the upgrade on this node", |report| {
         let left = report.figures.upgrade.iter().map(|it| it.task.as_ref().map_or(0, |task| task.after_seconds));
         left.map(|seconds| (Labels::new(), seconds as f64)).collect()
+    }),
+    gauge("kafka_node_apply_stages", "Stages of the current change of kafka-node apply", |report| {
+        let counts = report.figures.change.iter().flat_map(|it| [("done", it.done), ("all", it.stages)]);
+        counts.map(|(state, count)| (labels(&[("state", state)]), count as f64)).collect()
+    }),
+    gauge("kafka_node_move_bytes_left", "Bytes that the moves of kafka-node apply still have to copy", |report| {
+        moves(report, |it| Some(it.bytes_left))
+    }),
+    gauge("kafka_node_move_bytes_per_second", "How fast the bytes left to move fall", |report| {
+        moves(report, |it| it.rate)
+    }),
+    gauge("kafka_node_move_seconds_left", "Time that the moves need at that rate", |report| {
+        moves(report, |it| it.seconds_left)
     }),
     gauge("kafka_node_partitions", "Partitions of the cluster, according to this broker", |report| {
         partitions(report, |it| it.all)
@@ -277,6 +291,11 @@ fn processes(report: &StatusReport, read: fn(&ProcessFigures) -> f64) -> Vec<Sam
 
 fn jvms(report: &StatusReport, read: fn(&JvmFigures) -> f64) -> Vec<Sample> {
     report.figures.processes.iter().filter_map(|it| Some((service_label(&it.name), read(it.jvm.as_ref()?)))).collect()
+}
+
+fn moves(report: &StatusReport, read: fn(&MoveProgress) -> Option<u64>) -> Vec<Sample> {
+    let value = report.figures.change.iter().filter_map(|change| read(change.moves.as_ref()?));
+    value.map(|value| (Labels::new(), value as f64)).collect()
 }
 
 #[derive(Debug)]

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
 use crate::machine::{background, programs};
+use crate::membership::apply::execute::Outcome;
 use crate::model::{Denial, FailoverOutcome, Release, SafetyOutcome, UpgradeTask};
 
 use super::share::{SharedReply, SharedRequest};
@@ -47,6 +48,8 @@ pub enum Request {
     /// Do this node's next task in an upgrade of Kafka. `due` is the task whose time has come; a supervisor of an
     /// earlier release does not name it.
     UpgradeWork { due: Option<UpgradeTask> },
+    /// Answer `kafka-node apply`, or do this node's next task in its change.
+    ApplyWork { due: UpgradeTask },
     /// Read which release the last upgrade has chosen for this node.
     Release,
 }
@@ -63,6 +66,7 @@ pub enum Reply {
     Cluster(String),
     /// What was done, as lines for the journal.
     UpgradeWork(Vec<String>),
+    ApplyWork(Outcome),
     Release(Option<Release>),
     Failed(String),
 }
@@ -89,7 +93,7 @@ impl Request {
             Request::Release => Duration::from_secs(12),
             Request::ReadCluster => Duration::from_secs(20),
             // The class data archives of both JVMs take a minute on a busy node.
-            Request::UpgradeWork { .. } => Duration::from_secs(900),
+            Request::UpgradeWork { .. } | Request::ApplyWork { .. } => Duration::from_secs(900),
         }
     }
 }
@@ -169,6 +173,13 @@ impl Child {
     pub(super) fn upgrade_work(&self, due: UpgradeTask) -> Result<Vec<String>, String> {
         match self.ask(Request::UpgradeWork { due: Some(due) }) {
             Reply::UpgradeWork(lines) => Ok(lines),
+            other => Err(other.failure()),
+        }
+    }
+
+    pub(super) fn apply_work(&self, due: UpgradeTask) -> Result<Outcome, String> {
+        match self.ask(Request::ApplyWork { due }) {
+            Reply::ApplyWork(outcome) => Ok(outcome),
             other => Err(other.failure()),
         }
     }

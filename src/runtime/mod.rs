@@ -11,6 +11,7 @@ mod damaged;
 mod directories;
 mod disks;
 mod facts;
+mod follower;
 mod node;
 mod notices;
 mod orphans;
@@ -21,7 +22,6 @@ mod share;
 mod signal;
 pub mod systemd;
 mod turns;
-mod upgrade;
 mod watchdog;
 
 pub(crate) use begin::{exec_successor, run};

@@ -267,6 +267,7 @@ impl Node {
         report.figures.certificates = self.probes.certificates.figures();
         report.figures.response_times = self.probes.response_times();
         report.figures.upgrade = self.probes.upgrade().filter(|upgrade| upgrade.stages > 0);
+        report.figures.change = self.probes.change.seen().filter(|change| change.stages > 0);
         report.figures.gate = self.gate.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let own_process = i32::try_from(report.node.supervisor_pid).ok().map(|pid| ("kafka-node".to_owned(), pid));
         let jvms = Role::ALL.into_iter().filter_map(|role| Some((role.to_string(), self.children.pid(role)?)));

@@ -38,6 +38,7 @@ use crate::machine::disks::Disks;
 use crate::machine::progress::{self, ProcessCounters};
 use crate::machine::reboot;
 use crate::membership::voters::{directory, replace};
+use crate::model::ChangeSeen;
 use crate::model::PreflightOutcome;
 use crate::model::{
     Denial, EnsembleView, FenceOutcome, MachineAnswer, NodeName, PeerView, Priority, ProcessState, Progress,
@@ -52,9 +53,9 @@ use super::certificates::WatchedCertificates;
 use super::child::Child;
 use super::directories::FailedDirectories;
 use super::disks;
+use super::follower::Follower;
 use super::node::{Before, SuccessorCheck};
 use super::share::SharedDocuments;
-use super::upgrade::UpgradeFollower;
 
 /// Time limit for closing the ZooKeeper session. A server confirms it within milliseconds, but if the last server has
 /// just stopped, no confirmation arrives.
@@ -86,7 +87,8 @@ pub struct Probes {
     identity: Result<Arc<NodeIdentity>, String>,
     child: Child,
     check: SuccessorCheck,
-    upgrade: Arc<UpgradeFollower>,
+    upgrade: Arc<Follower<UpgradeSeen>>,
+    pub change: Arc<Follower<ChangeSeen>>,
     pub(super) journal: Journal,
     connections: Option<BrokerConnections>,
     /// The requests to the current run of each quorum member.
@@ -130,7 +132,8 @@ impl Probes {
             controllers: Controllers::of(config).map(Arc::new),
             new_controllers: config.other_member().and_then(Controllers::of).map(Arc::new),
             check,
-            upgrade: UpgradeFollower::new(child.clone(), journal.clone()),
+            upgrade: Follower::new(child.clone(), journal.clone()),
+            change: Follower::new(child.clone(), journal.clone()),
             child,
             directories: FailedDirectories::new(Arc::clone(&plan), journal.clone()),
             certificates: WatchedCertificates::new(Arc::clone(&plan), journal.clone()),
@@ -368,6 +371,7 @@ impl Probes {
             identity,
             child: self.child.clone(),
             upgrade: Arc::clone(&self.upgrade),
+            change: Arc::clone(&self.change),
             awaited_turn: Arc::clone(&self.awaited_turn),
         }
     }
@@ -396,7 +400,7 @@ impl Probes {
 
     /// The upgrade of Kafka that is in progress, as last read.
     pub fn upgrade(&self) -> Option<UpgradeSeen> {
-        self.upgrade.upgrade()
+        self.upgrade.seen()
     }
 
     /// The response times of this node's services so far.

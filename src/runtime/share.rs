@@ -22,6 +22,9 @@ use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::store::{Store, StoreError};
 use crate::config::Config;
 use crate::machine::last_broker::{chosen_file, chosen_release};
+use crate::membership::apply::document::ApplyDoc;
+use crate::model::ChangeSeen;
+use crate::model::UpgradeSeen;
 use crate::model::{MarkOutcome, Presence, Remedy, SharedOutcome, StepResult, TokenOutcome};
 use crate::plan::Plan;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
@@ -29,8 +32,8 @@ use crate::upgrade::stages::document::UpgradeDoc;
 use crate::upgrade::work::choose::choose;
 
 use super::child::{Child, OTHER_REPLY};
+use super::follower::Follower;
 use super::turns::{FENCINGS, RESTARTS};
-use super::upgrade::UpgradeFollower;
 
 /// The maximum number of attempts to send a notification from a child, and the delay between them.
 const NOTIFY_TRIES: u32 = 10;
@@ -105,7 +108,8 @@ pub(super) struct SharedDocuments {
     /// The identity of this node, or the reason why it is unknown.
     pub identity: Result<Arc<NodeIdentity>, String>,
     pub child: Child,
-    pub upgrade: Arc<UpgradeFollower>,
+    pub upgrade: Arc<Follower<UpgradeSeen>>,
+    pub change: Arc<Follower<ChangeSeen>>,
     /// Set while this node waits for its turn by the clock to fence its broker: until when that turn is expected.
     pub awaited_turn: Arc<Mutex<Option<Instant>>>,
 }
@@ -121,6 +125,7 @@ impl SharedDocuments {
                 };
                 if let SharedOutcome::Seen(shared) = &outcome {
                     self.upgrade.follow(shared.upgrade.clone());
+                    self.change.follow(shared.change.as_deref().cloned());
                     let config = &self.plan.config;
                     if let Some(session) = self.session.as_ref().filter(|_| config.uses_zookeeper()) {
                         session.answer_challenges(&config.this_node().name).await;
@@ -231,7 +236,7 @@ impl SharedRequest {
         let done = |result: Result<(), StoreError>| SharedReply::Done(result.map_err(|error| error.to_string()));
         Ok(match self {
             SharedRequest::Exchange(presence) => {
-                SharedReply::State(store.exchange::<UpgradeDoc>(me?, &presence, limit).await)
+                SharedReply::State(store.exchange::<UpgradeDoc, ApplyDoc>(me?, &presence, limit).await)
             }
             SharedRequest::Lock { reason, roll } => {
                 SharedReply::Taken(store.take_lock(me?, &reason, &roll, limit).await)
@@ -344,6 +349,7 @@ mod tests {
             cluster_stop: None,
             witnesses: Vec::new(),
             upgrade: None,
+            change: None,
             damaged: Vec::new(),
             watchdog_off: None,
         };

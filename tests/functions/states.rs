@@ -454,6 +454,7 @@ impl Driver {
             cluster_stop: None,
             witnesses,
             upgrade: None,
+            change: None,
             damaged: Vec::new(),
             watchdog_off: None,
         };

@@ -72,7 +72,7 @@ impl<'a> Cluster<'a> {
     async fn drive(&mut self, goal: &Goal, rate: u64, mode: Mode, is_reached: impl Fn(&Round, &Observed) -> bool) {
         let mut last = String::new();
         let round = async || {
-            let (config, store, save) = (&self.config, &self.store, async |_: &Moving| Ok(()));
+            let (config, store, save) = (&self.config, &self.store, async |_: &Moving, _| Ok(()));
             let round = Mover::default().advance(config, store, goal, rate, mode, &mut self.moving, save).await;
             let text = format!("{round:?}: {:?} {:?}", self.moving.batch, self.moving.saved);
             if std::mem::replace(&mut last, text) != last {

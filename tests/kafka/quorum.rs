@@ -15,6 +15,7 @@ use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::cluster::store::Store;
 use kafka_node::cluster::store::repair::Resettable;
 use kafka_node::config;
+use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::model::{
     BrokerId, FenceOutcome, LockSeen, NodeName, OffScope, Presence, SharedOutcome, SharedState, TOKEN_WITHHELD,
     TokenOutcome, WatchdogOff,
@@ -156,7 +157,7 @@ async fn exchange(store: &Store, node: &NodeName) -> SharedState {
         version: text("0.1.0"),
         config: text("c"),
     };
-    match store.exchange::<UpgradeDoc>(&me, &Presence::default(), LIMIT).await {
+    match store.exchange::<UpgradeDoc, ApplyDoc>(&me, &Presence::default(), LIMIT).await {
         SharedOutcome::Seen(state) => state,
         SharedOutcome::Unread(reason) => panic!("{reason}"),
     }

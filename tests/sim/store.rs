@@ -220,6 +220,7 @@ impl World {
             cluster_stop,
             witnesses,
             upgrade: None,
+            change: None,
             damaged: Vec::new(),
             watchdog_off: None,
         })

@@ -9,7 +9,7 @@ use clap::error::{ContextKind, ContextValue, Error};
 /// The commands by purpose, in the order of `--help` and of the manual.
 pub const GROUPS: [(&str, &[&str]); 4] = [
     ("Look", &["status", "why", "logs", "history", "timeline", "check", "plan", "verify", "can-reboot"]),
-    ("Maintain", &["roll", "upgrade", "reboot", "stop", "lock", "watchdog"]),
+    ("Maintain", &["apply", "roll", "upgrade", "reboot", "stop", "lock", "watchdog"]),
     ("Install", &["setup", "import", "takeover"]),
     ("Used by systemd", &["run", "sweep", "warm"]),
 ];
@@ -35,6 +35,13 @@ roll pause
 roll resume
 roll abort
 roll reset --because "damaged plan"
+apply --dry-run
+apply --yes --throttle 100m
+apply status --watch
+apply pause
+apply resume --throttle 200m
+apply abort
+apply reset --because "damaged plan"
 upgrade --to 3.9.1 --soak 2h
 upgrade --back
 upgrade status --watch

@@ -31,6 +31,8 @@ pub(in crate::cli) type End = (Exit, String);
 pub(in crate::cli) struct Screen {
     /// `None` on a terminal.
     events: Option<Events>,
+    /// Only errors are printed, because stdout is for JSON.
+    is_silent: bool,
     begun: Instant,
     /// What the table shows: the last progress that was read, and the error of a later read.
     work: Option<WorkProgress>,
@@ -40,7 +42,17 @@ pub(in crate::cli) struct Screen {
 impl Screen {
     pub(in crate::cli) fn new() -> Screen {
         let moves_cursor = stdout().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb");
-        Screen { events: (!moves_cursor).then(Events::default), begun: Instant::now(), work: None, error: None }
+        Screen {
+            events: (!moves_cursor).then(Events::default),
+            is_silent: false,
+            begun: Instant::now(),
+            work: None,
+            error: None,
+        }
+    }
+
+    pub(in crate::cli) fn silent() -> Screen {
+        Screen { events: Some(Events::default()), is_silent: true, ..Screen::new() }
     }
 
     /// Repeats `look` until it has a result. `None` after SIGINT or SIGTERM.
@@ -53,6 +65,7 @@ impl Screen {
 
     pub(in crate::cli) fn show(&mut self, work: WorkProgress) {
         match &mut self.events {
+            _ if self.is_silent => {}
             Some(events) => events.news(&work, self.begun.elapsed()).iter().for_each(|line| log(line)),
             None => write(&table::redraw(Some(&work), None, size())),
         }
@@ -63,8 +76,8 @@ impl Screen {
     pub(in crate::cli) fn show_error(&mut self, error: &StoreError) {
         let error = format!("cannot read the progress, retrying: {error}");
         match self.events.as_mut().map(|events| events.is_news(&error, self.begun.elapsed())) {
-            Some(true) => log(&error),
-            Some(false) => {}
+            Some(true) if !self.is_silent => log(&error),
+            Some(_) => {}
             None => write(&table::redraw(self.work.as_ref(), Some(&error), size())),
         }
         self.error = Some(error);
@@ -91,7 +104,9 @@ impl Screen {
         if exit != Exit::Yes {
             return fail(exit, &text);
         }
-        print(&text);
+        if !self.is_silent {
+            print(&text);
+        }
         exit
     }
 }

@@ -15,6 +15,8 @@ use super::controller::Controller;
 
 const ADD_RAFT_VOTER: (i16, i16) = (80, 0);
 const REMOVE_RAFT_VOTER: (i16, i16) = (81, 0);
+const UNREGISTER_CONTROLLER: (i16, i16) = (94, 0);
+const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
 const CORRELATION: i32 = 1;
 
 /// Asks `leader` to add `voter`, and to give up after `limit`.
@@ -25,6 +27,14 @@ pub async fn add(leader: &Controller, cluster: &str, voter: &Voter, limit: Durat
 
 pub async fn remove(leader: &Controller, cluster: &str, id: i32, directory: DirectoryId) -> Result<(), String> {
     change(leader, REMOVE_RAFT_VOTER, &[&compact_text(cluster), &id.to_be_bytes()[..], &directory.0].concat()).await
+}
+
+/// Lets `leader` forget a controller that has no vote (Kafka 4.4).
+pub async fn unregister(leader: &Controller, id: i32) -> Result<(), String> {
+    match change(leader, UNREGISTER_CONTROLLER, &id.to_be_bytes()).await {
+        Err(error) if error.contains(&error_code(CONTROLLER_ID_NOT_REGISTERED)) => Ok(()),
+        result => result,
+    }
 }
 
 async fn change(leader: &Controller, api: (i16, i16), fields: &[u8]) -> Result<(), String> {

@@ -16,6 +16,7 @@ pub(crate) const ALIVE: &str = "/kafka-node/alive";
 pub(crate) const LOCK: &str = "/kafka-node/lock";
 pub(crate) const ROLL: &str = "/kafka-node/roll";
 pub(crate) const UPGRADE: &str = "/kafka-node/upgrade";
+pub(crate) const APPLY: &str = "/kafka-node/apply";
 pub(crate) const WATCHDOG: &str = "/kafka-node/watchdog";
 
 /// Every client may read and write, as for the znodes that Kafka itself creates without `zookeeper.set.acl`.
@@ -47,7 +48,7 @@ pub(crate) fn created(mode: CreateMode, protects: bool) -> CreateOptions<'static
 /// Protects the znodes that were created before `zookeeper.set.acl`. A znode that another user has protected stays as
 /// it is.
 pub(crate) async fn protect(client: &Client) {
-    for path in [HOME, NODES, ALIVE, LOCK, ROLL, UPGRADE, WATCHDOG] {
+    for path in [HOME, NODES, ALIVE, LOCK, ROLL, UPGRADE, APPLY, WATCHDOG] {
         if let Ok((acls, _)) = client.get_acl(path).await
             && acls.iter().any(|acl| acl.scheme() == "world" && acl.permission() != Permission::READ)
         {

@@ -93,11 +93,14 @@ impl<S> Workflow<S> {
         own.filter(|state| **state != RollState::Done && self.state == RollState::Running).unwrap_or(&self.state)
     }
 
-    /// An operator has paused or aborted the work, but its rolling restart runs: the node that began it at that moment
-    /// has crashed.
+    /// An operator has paused or aborted the work, but not its rolling restart: the node that began it at that moment
+    /// has crashed, or the command has.
     pub fn is_disobeyed(&self, roll: Option<&RollDoc>) -> bool {
-        let is_halted = matches!(self.state, RollState::Paused { .. } | RollState::Aborted { .. });
-        is_halted && self.own_roll(roll).is_some_and(|roll| roll.state == RollState::Running)
+        self.roll_in_progress(roll).is_some_and(|roll| match self.state {
+            RollState::Paused { .. } => roll.state == RollState::Running,
+            RollState::Aborted { .. } => true,
+            RollState::Running | RollState::Stopped { .. } | RollState::Done => false,
+        })
     }
 
     /// Whether other work may replace this.
@@ -110,7 +113,9 @@ impl<S> Workflow<S> {
     /// `None` if the work was replaced.
     pub fn follow_operator(&self, stored: Option<&RollState>, roll: &RollDoc) -> Result<RollDoc, String> {
         match stored {
-            _ if roll.id != self.roll_id() || roll.state != RollState::Running => Ok(roll.clone()),
+            _ if self.roll_in_progress(Some(roll)).is_none() => Ok(roll.clone()),
+            Some(RollState::Aborted { by }) => roll.abort(by),
+            _ if roll.state != RollState::Running => Ok(roll.clone()),
             Some(RollState::Running) => Ok(roll.clone()),
             Some(RollState::Paused { by }) => roll.pause(by),
             Some(_) | None => roll.abort(&self.by),

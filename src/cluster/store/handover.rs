@@ -26,7 +26,7 @@ use std::time::Duration;
 use zookeeper_client::{Client, Error};
 
 use crate::client::zookeeper::session::ZooKeeperSession;
-use crate::client::zookeeper::znode::{HOME, LOCK, ROLL, UPGRADE, WATCHDOG, make, read};
+use crate::client::zookeeper::znode::{APPLY, HOME, LOCK, ROLL, UPGRADE, WATCHDOG, make, read};
 
 use super::{CLUSTER_STOP, Store, StoreError, TOKEN};
 
@@ -63,7 +63,7 @@ impl Store {
         if session.begin_move(limit).await? {
             return Ok(());
         }
-        for path in [LOCK, ROLL, UPGRADE, WATCHDOG] {
+        for path in [LOCK, ROLL, UPGRADE, APPLY, WATCHDOG] {
             let text = session.rewrite(path, limit).await?;
             if !text.is_empty() {
                 let copy = |text: &str| Ok((Some(text.to_owned()), ()));

@@ -33,10 +33,11 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::client::zookeeper::session::{StepError, ZooKeeperError, ZooKeeperSession};
-use crate::client::zookeeper::znode::{LOCK, ROLL, UPGRADE};
+use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE};
 use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
+use crate::model::ChangeSeen;
 use crate::model::{
     BrokerId, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeName, Presence, RollTask, SharedOutcome, SharedState,
     StepResult, TOKEN_WITHHELD, TokenOutcome, UpgradeSeen,
@@ -79,6 +80,7 @@ pub(crate) struct FollowedDocuments {
     pub roll: Document,
     pub cluster_stop: Document,
     pub upgrade: Document,
+    pub apply: Document,
     pub watchdog: Document,
     /// The presences of the other nodes, if this node needs their reports.
     pub others: Vec<(NodeName, Vec<u8>)>,
@@ -189,11 +191,13 @@ impl StepError for StoreError {
 /// more of it than this.
 pub trait Procedure: Clone + Default + PartialEq {
     const PATH: &'static str;
+    /// What a supervisor knows of it.
+    type Seen;
 
     fn parse(bytes: &[u8]) -> Result<Self, ParseError>;
     fn render(&self) -> String;
     /// What `node` has to do and to show; `None` if nothing. `roll` is the last rolling restart.
-    fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<UpgradeSeen>;
+    fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<Self::Seen>;
     /// The id of the rolling restart of the present step, if aborting that restart may end the procedure.
     fn abortable_roll(&self) -> Option<String>;
 }
@@ -365,6 +369,11 @@ impl Store {
         self.change_parsed(limit, P::PATH, P::parse, |doc| Ok((None, doc.clone()))).await
     }
 
+    /// The same, with the last rolling restart.
+    pub async fn read_with_roll<P: Procedure>(&self, limit: Duration) -> Result<(P, Option<RollDoc>), StoreError> {
+        tokio::try_join!(self.read(limit), self.read_roll(limit))
+    }
+
     /// Replaces the document of a procedure by the result of `change`, within `limit`, and returns it. If another node
     /// writes at the same time, `change` is called again with the new document.
     pub async fn edit<P: Procedure>(
@@ -423,7 +432,7 @@ impl Store {
     }
 
     /// Publishes `presence` and reads the shared documents that this node needs, within `limit`.
-    pub async fn exchange<P: Procedure>(
+    pub async fn exchange<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen>>(
         &self,
         me: &NodeIdentity,
         presence: &Presence,
@@ -436,7 +445,7 @@ impl Store {
             // The next exchange finds the lock as this node's own, or tries again.
             let _ = self.change_parsed(deadline.left(), LOCK, LockDoc::parse, |lock| Ok((inherit(lock), ()))).await;
         }
-        let state = documents.map(|documents| shared_state::<P>(me, documents));
+        let state = documents.map(|documents| shared_state::<U, A>(me, documents));
         state.map_or_else(|error| SharedOutcome::Unread(error.to_string()), SharedOutcome::Seen)
     }
 
@@ -516,15 +525,19 @@ impl Store {
 }
 
 /// Parses each document separately, so that a damaged one disables only what depends on it.
-fn shared_state<P: Procedure>(me: &NodeIdentity, documents: FollowedDocuments) -> SharedState {
+fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen>>(
+    me: &NodeIdentity,
+    documents: FollowedDocuments,
+) -> SharedState {
     let lock = LockDoc::parse(&documents.lock.text);
     let roll = RollDoc::parse_optional(&documents.roll.text);
-    let upgrade = P::parse(&documents.upgrade.text);
+    let (upgrade, apply) = (U::parse(&documents.upgrade.text), A::parse(&documents.apply.text));
     let cluster_stop = cluster_stop(&documents.cluster_stop);
     let errors = [
         (LOCK, lock.as_ref().err()),
         (ROLL, roll.as_ref().err()),
         (UPGRADE, upgrade.as_ref().err()),
+        (APPLY, apply.as_ref().err()),
         (CLUSTER_STOP, cluster_stop.as_ref().err()),
     ];
     let damaged =
@@ -532,11 +545,13 @@ fn shared_state<P: Procedure>(me: &NodeIdentity, documents: FollowedDocuments) -
     let damaged = damaged.collect();
     let cluster_stop = cluster_stop.unwrap_or_default();
     let ordered = cluster_stop.is_some();
+    let change = apply.ok().zip(roll.as_ref().ok()).and_then(|(doc, roll)| doc.seen_by(&me.node, roll.as_ref()));
     SharedState {
         // Any node may hold a damaged lock.
         lock: lock.map_or(LockSeen::Theirs, |lock| lock.seen(&me.machine, &me.node)),
         // The next task of an upgrade depends on its rolling restart.
         upgrade: upgrade.ok().zip(roll.as_ref().ok()).and_then(|(doc, roll)| doc.seen_by(&me.node, roll.as_ref())),
+        change: change.map(Box::new),
         roll: roll.unwrap_or_default().map_or(RollTask::Rest, |roll| roll.task_of(&me.node, &me.boot, &me.life)),
         cluster_stop,
         witnesses: documents.others.into_iter().map(|(node, line)| witness(node, &line, ordered)).collect(),

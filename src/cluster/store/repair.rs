@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use serde::de::IgnoredAny;
 
-use crate::client::zookeeper::znode::{LOCK, ROLL, UPGRADE, WATCHDOG};
+use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE, WATCHDOG};
 use crate::cluster::documents::identity::wall_clock;
 use crate::cluster::documents::json::{self, ParseError};
 use crate::cluster::documents::lock::LockDoc;
@@ -30,6 +30,7 @@ pub enum Resettable {
     Lock,
     Roll,
     Upgrade,
+    Apply,
     ClusterStop,
 }
 
@@ -50,6 +51,7 @@ impl Resettable {
             Resettable::Lock => LOCK,
             Resettable::Roll => ROLL,
             Resettable::Upgrade => UPGRADE,
+            Resettable::Apply => APPLY,
             Resettable::ClusterStop => CLUSTER_STOP,
         }
     }
@@ -58,7 +60,7 @@ impl Resettable {
         match self {
             Resettable::Lock => LockDoc::parse(&document.text).err(),
             Resettable::Roll => RollDoc::parse_optional(&document.text).err(),
-            Resettable::Upgrade => P::parse(&document.text).err(),
+            Resettable::Upgrade | Resettable::Apply => P::parse(&document.text).err(),
             Resettable::ClusterStop => cluster_stop(document).err(),
         }
     }
@@ -70,6 +72,7 @@ impl fmt::Display for Resettable {
             Resettable::Lock => "the maintenance lock",
             Resettable::Roll => "the plan of the rolling restart",
             Resettable::Upgrade => "the plan of the upgrade",
+            Resettable::Apply => "the plan of apply",
             Resettable::ClusterStop => "the request to stop all nodes",
         })
     }
@@ -82,6 +85,7 @@ pub(crate) fn remedy(path: &str, damage: &ParseError) -> &'static str {
         LOCK => "; to repair it: kafka-node lock reset --because TEXT",
         ROLL => "; to repair it: kafka-node roll reset --because TEXT",
         UPGRADE => "; to repair it: kafka-node upgrade reset --because TEXT",
+        APPLY => "; to repair it: kafka-node apply reset --because TEXT",
         CLUSTER_STOP => "; to remove it: kafka-node stop --cluster --withdraw",
         WATCHDOG => "; to repair it: kafka-node watchdog on --cluster",
         _ => "",
@@ -105,6 +109,7 @@ impl Store {
             Resettable::Lock => (LockDoc::free().render(), false),
             Resettable::Roll => self.aborted_roll::<P>(by, because, limit).await?,
             Resettable::Upgrade => (self.no_upgrade::<P>(limit).await?, false),
+            Resettable::Apply => (P::default().render(), false),
             Resettable::ClusterStop => (String::new(), false),
         };
         let replace = |current: &Document| match (&current.text, current.number.is_some()) {

@@ -21,7 +21,7 @@ use crate::client::connection::connector::Connector;
 use crate::client::kafka::bootstrap::{connect, connect_to_any};
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::requests::{NewTopic, Reason, UNCOMPRESSED};
-use crate::client::zookeeper::znode::{LOCK, ROLL, UPGRADE, WATCHDOG};
+use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE, WATCHDOG};
 use crate::cluster::documents::identity::{self, NodeIdentity, OnlineNode, TopicFields, age};
 use crate::cluster::documents::json;
 use crate::config::Config;
@@ -161,14 +161,14 @@ impl Topic {
     ) -> Result<FollowedDocuments, StoreError> {
         let leaders = self.find(Deadline::after(limit)).await?;
         let claims = Claims::fold(&leaders.log(DOCUMENTS)?.read(0, -1).await?);
-        let [lock, roll, cluster_stop, upgrade, watchdog] =
-            [LOCK, ROLL, CLUSTER_STOP, UPGRADE, WATCHDOG].map(|path| Document::from(claims.current(path)));
+        let [lock, roll, cluster_stop, upgrade, apply, watchdog] =
+            [LOCK, ROLL, CLUSTER_STOP, UPGRADE, APPLY, WATCHDOG].map(|path| Document::from(claims.current(path)));
         match write_presence(&leaders, me, presence).await {
             // This node must see the order to stop all nodes even if brokers that already stopped for it make the write
             // fail.
             Err(error) if cluster_stop.number.is_none() => Err(error),
             Ok(()) | Err(_) => {
-                Ok(FollowedDocuments { lock, roll, cluster_stop, upgrade, watchdog, others: Vec::new() })
+                Ok(FollowedDocuments { lock, roll, cluster_stop, upgrade, apply, watchdog, others: Vec::new() })
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Stores the shared documents (maintenance lock and others) and the state that each supervisor publishes (its
 //! "presence") as znodes under `/kafka-node`. `store` calls the functions of [`ZooKeeperSession`] in this file.
 //!
-//! - Lock, roll, upgrade and watchdog are persistent znodes, written on the version that was read. Each is first
+//! - Lock, roll, upgrade, apply and watchdog are persistent znodes, written on the version that was read. Each is first
 //!   created empty, so its version 0 never has content. If a person deletes the znode and it is created again,
 //!   ZooKeeper therefore refuses a write that is based on a version from before the deletion.
 //! - The order to stop all nodes is a new znode each time, because the number of an order is the transaction that
@@ -26,7 +26,7 @@ use std::time::Duration;
 use zookeeper_client::{Client, CreateMode, Error, Stat};
 
 use crate::client::zookeeper::session::{IDS, ZooKeeperSession};
-use crate::client::zookeeper::znode::{HOME, LOCK, NODES, ROLL, UPGRADE, WATCHDOG, Znode, created, make, read};
+use crate::client::zookeeper::znode::{APPLY, HOME, LOCK, NODES, ROLL, UPGRADE, WATCHDOG, Znode, created, make, read};
 use crate::cluster::documents::identity::{self, NodeIdentity, OnlineNode, age};
 use crate::cluster::documents::json;
 use crate::model::{BrokerId, NodeName, Presence};
@@ -73,7 +73,7 @@ impl ZooKeeperSession {
         changed.await
     }
 
-    /// As long as nothing changes, this costs one round trip with at most nine requests and no write. The presence
+    /// As long as nothing changes, this costs one round trip with at most ten requests and no write. The presence
     /// exists as long as this session. If this fails, the old presence may still be there.
     pub(crate) async fn announce(
         &self,
@@ -92,13 +92,13 @@ impl ZooKeeperSession {
             let (published, lock) = (read(&client, path), read(&client, LOCK));
             let (roll, upgrade, cluster_stop) =
                 (read(&client, ROLL), read(&client, UPGRADE), read(&client, CLUSTER_STOP));
-            let watchdog = read(&client, WATCHDOG);
+            let (apply, watchdog) = (read(&client, APPLY), read(&client, WATCHDOG));
             let facts = facts.as_ref().map(|(path, line)| (read(&client, path), path, line));
             let moved = has_moved(&client);
             synced.await?;
             let (published, lock, roll, cluster_stop) =
                 (published.await?, lock.await?, roll.await?, cluster_stop.await?);
-            let (upgrade, watchdog) = (upgrade.await?.into(), watchdog.await?.into());
+            let (upgrade, apply, watchdog) = (upgrade.await?.into(), apply.await?.into(), watchdog.await?.into());
             self.check_moved(moved.await)?;
             let is_outdated = |znode: &Znode, line: &str| {
                 owner(znode) != Some(client.session_id().0) || znode.data != line.as_bytes()
@@ -121,6 +121,7 @@ impl ZooKeeperSession {
                 roll: roll.into(),
                 cluster_stop: cluster_stop.into(),
                 upgrade,
+                apply,
                 watchdog,
                 others,
             })

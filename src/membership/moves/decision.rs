@@ -142,7 +142,7 @@ impl Decider<'_> {
     fn follow_batch(&mut self, wanted: &Wanted) {
         let (observed, batch, is_begun) = (self.observed, self.next.batch.clone(), self.next.is_begun);
         // Before the batch is stored, every change of its partitions is that of another program.
-        let phases: Vec<Phase> = batch.iter().map(|transfer| transfer.phase(observed)).collect();
+        let phases: Vec<Phase> = batch.iter().map(|transfer| self.phase(transfer)).collect();
         let in_phase = |wanted: Phase| -> Vec<&Transfer> {
             let each =
                 batch.iter().zip(&phases).filter(|(_, it)| **it == wanted && (is_begun || wanted == Phase::Pending));
@@ -171,6 +171,18 @@ impl Decider<'_> {
         }
         if !is_open && self.actions.is_empty() {
             (self.next.batch, self.next.is_begun) = (Vec::new(), false);
+        }
+    }
+
+    /// A move between the directories of a broker that is down must not block its removal, or an abort.
+    fn phase(&self, transfer: &Transfer) -> Phase {
+        match (transfer, transfer.phase(self.observed)) {
+            (Transfer::Directory { broker, .. }, Phase::Unknown)
+                if self.mode == Mode::Abort || self.goal.drain.contains(broker) =>
+            {
+                Phase::Obsolete
+            }
+            (_, phase) => phase,
         }
     }
 

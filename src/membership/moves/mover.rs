@@ -35,7 +35,8 @@ pub struct Mover {
 }
 
 impl Mover {
-    /// Does one round. `save` is called before every effect that must be undone later, and its error ends the round.
+    /// Does one round. `save` is called before every effect, with whether the state must be stored for it. Its error
+    /// ends the round: another process may have taken over.
     #[expect(clippy::too_many_arguments, reason = "the goal, the throttle and the mode may differ in each round")]
     pub async fn advance(
         &mut self,
@@ -45,7 +46,7 @@ impl Mover {
         throttle: u64,
         mode: Mode,
         moving: &mut Moving,
-        save: impl AsyncFn(&Moving) -> Result<(), String>,
+        save: impl AsyncFn(&Moving, bool) -> Result<(), String>,
     ) -> Result<Round, String> {
         loop {
             let (had_batch, deadline) = (moving.has_batch(), Deadline::after(WHOLE_CLUSTER));
@@ -107,11 +108,14 @@ impl Cluster {
         store: &Store,
         effect: Effect,
         moving: &mut Moving,
-        save: &impl AsyncFn(&Moving) -> Result<(), String>,
+        save: &impl AsyncFn(&Moving, bool) -> Result<(), String>,
     ) -> Result<(), String> {
+        if !matches!(effect, Effect::Save(_)) {
+            save(moving, false).await?;
+        }
         let deadline = Deadline::after(CLUSTER_TIMEOUT);
         match effect {
-            Effect::Save(state) => save(&state).await.map(|()| *moving = state),
+            Effect::Save(state) => save(&state, true).await.map(|()| *moving = state),
             Effect::Alter(alteration) => self.alter(config, store, alteration).await,
             Effect::Cordon(alteration) => {
                 if let Err(error) = self.alter(config, store, alteration).await {

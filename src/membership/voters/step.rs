@@ -1,4 +1,4 @@
-//! Decides the next step by which a controller with a new disk becomes a voter again. Kafka itself checks neither that
+//! Decides the next step by which a controller gains, regains or loses its vote. Kafka itself checks neither that
 //! the remaining voters are alive, nor that the new one has caught up recently.
 
 use crate::client::kafka::quorum::{QuorumSeen, ReplicaSeen};
@@ -28,7 +28,7 @@ pub fn next_step(quorum: &QuorumSeen, id: i32, directory: DirectoryId, has_begun
         Some((None, _)) => Step::Wait("the quorum is static, so its voters cannot change"),
         Some((_, true)) => Step::Wait("another running controller votes with this node id: stop it, or correct the id"),
         None if !has_begun => Step::Wait(
-            "no voter has this node id, so there is none to replace: add the controller with kafka-metadata-quorum.sh add-controller, or remove its role",
+            "no voter has this node id, so there is none to replace: run kafka-node apply, or remove its role",
         ),
         _ if !quorum.observers.iter().filter(is_own).any(ReplicaSeen::is_fresh) => {
             Step::Wait("kafka-node makes it a voter when it has caught up")
@@ -38,6 +38,36 @@ pub fn next_step(quorum: &QuorumSeen, id: i32, directory: DirectoryId, has_begun
         }
         Some((Some(old), false)) => Step::Remove(old),
         None => Step::Add,
+    }
+}
+
+/// The next request for a change of the voters that an operator has ordered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request {
+    Done,
+    /// Nothing may be changed now. Contains the reason.
+    Wait(String),
+    Add(DirectoryId),
+    Remove(DirectoryId),
+}
+
+/// The next request that gives the controller `id` a vote if `adds`, and otherwise removes it. Only a dead voter may go
+/// while another one is down.
+pub fn next_request(quorum: &QuorumSeen, id: i32, adds: bool) -> Request {
+    let voter = quorum.voters.iter().find(|voter| voter.id == id);
+    let (fresh, down): (Vec<_>, Vec<_>) = quorum.voters.iter().filter(|it| it.id != id).partition(|it| it.is_fresh());
+    let observers = quorum.observers.iter().filter(|observer| observer.id == id && observer.is_fresh());
+    let observers: Vec<DirectoryId> = observers.filter_map(|observer| observer.directory).collect();
+    let may_lack_one = voter.is_some_and(|voter| !voter.is_fresh()) && fresh.len() > down.len();
+    match (voter.map(|voter| voter.directory), down.first(), &observers[..]) {
+        _ if voter.is_some() == adds => Request::Done,
+        _ if !quorum.is_dynamic() => Request::Wait("the quorum is static, so its voters cannot change".to_owned()),
+        (_, Some(down), _) if !may_lack_one => Request::Wait(format!("the voter {} is down or lags behind", down.id)),
+        (Some(Some(directory)), ..) if !fresh.is_empty() => Request::Remove(directory),
+        (Some(_), ..) => Request::Wait("no other voter would be left".to_owned()),
+        (None, _, [directory]) => Request::Add(*directory),
+        (None, _, []) => Request::Wait(format!("the controller {id} has not caught up yet")),
+        (None, ..) => Request::Wait(format!("several running controllers have the id {id}")),
     }
 }
 

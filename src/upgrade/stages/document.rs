@@ -87,6 +87,7 @@ pub struct NodeProgress {
 
 impl Procedure for UpgradeDoc {
     const PATH: &str = UPGRADE;
+    type Seen = UpgradeSeen;
 
     /// Parses the document; an empty one has neither a check nor an upgrade.
     fn parse(bytes: &[u8]) -> Result<UpgradeDoc, ParseError> {

@@ -70,7 +70,7 @@ pub struct Command<'a, O> {
 
 /// The upgrade and the last rolling restart.
 pub async fn read(store: &Store) -> Result<(UpgradeDoc, Option<RollDoc>), StoreError> {
-    tokio::try_join!(store.read(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT))
+    store.read_with_roll(REQUEST_TIMEOUT).await
 }
 
 impl<O: Operator> Command<'_, O> {

@@ -94,6 +94,7 @@ impl Driver {
             cluster_stop: None,
             witnesses: Vec::new(),
             upgrade: None,
+            change: None,
             damaged: Vec::new(),
             watchdog_off: None,
         };

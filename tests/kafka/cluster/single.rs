@@ -7,10 +7,7 @@ use std::time::Duration;
 use kafka_node::client::kafka::broker::BrokerClient;
 use kafka_node::client::kafka::requests::NewTopic;
 use kafka_node::client::kafka::settings::{Alteration, Resource};
-use kafka_node::cluster::documents::roll::RollDoc;
-use kafka_node::cluster::store::Store;
-use kafka_node::config::{Source, load};
-use kafka_node::model::{Role, RollVerb};
+use kafka_node::model::Role;
 use nix::sys::signal::Signal;
 
 use super::bed::{Bed, pid_of, signal};
@@ -65,18 +62,8 @@ fn changes_that_would_do_harm_or_nothing_are_named_before_a_restart() {
     assert_nothing_left(&bed);
 }
 
-#[tokio::main(flavor = "current_thread")]
-async fn restart_only(bed: &Bed, role: Role) {
-    let source = Source { path: bed.config(), node: Some("kafkanode1".into()), host_names: Vec::new() };
-    let config = load(&source).expect("a configuration");
-    let (store, node) = (Store::of(&config), config.this_node().name.clone());
-    let roll = RollDoc::plan(role.as_str(), RollVerb::Restart, "test", "", "", vec![node.clone()]);
-    store.begin_roll(roll.with_services(&[(node, vec![role])]), LIMIT).await.expect("a rolling restart");
-    store.close().await;
-}
-
 #[test]
-fn a_step_restarts_only_the_jvm_that_it_names_with_the_new_configuration() {
+fn apply_restarts_only_the_jvm_that_differs() {
     let mut bed = Bed::new("127.0.157", 1, JAVA_17, "[reboot]\nsettle = \"0s\"\n");
     bed.start(1);
     let pids = |bed: &Bed| ["zookeeper", "kafka"].map(|service| pid_of(&bed.until(1, "ready", START, ready), service));
@@ -92,14 +79,19 @@ fn a_step_restarts_only_the_jvm_that_it_names_with_the_new_configuration() {
             signal(bed.status(1)["node"]["supervisor_pid"].as_u64().expect("a pid") as u32, Signal::SIGHUP);
             bed.until_printed(1, "status --cluster", "pending: kafkanode1 needs a restart of kafka (");
         }
-        restart_only(&bed, role);
-        bed.until_printed(1, "roll status", "1 of 1 node done");
+        let (is_planned, json) = say(&bed, 1, &["apply", "--dry-run", "--json"]);
+        assert!(is_planned && json.contains(&format!("\"step\": \"restart {role} on kafkanode1\"")), "{json}");
+        assert_eq!(pids(&bed), before);
+        let (is_done, said) = say(&bed, 1, &["apply", "--yes"]);
+        assert!(is_done && said.contains("the change is done"), "{said}");
         let after = pids(&bed);
         assert_eq!([before[0] != after[0], before[1] != after[1]], [role == Role::ZooKeeper, role == Role::Kafka]);
         let (is_unchanged, said) = say(&bed, 1, &["plan", "--diff"]);
         assert!(is_unchanged && !say(&bed, 1, &["status", "--cluster"]).1.contains("pending"), "{said}");
         before = after;
     }
+    let (is_done, said) = say(&bed, 1, &["apply"]);
+    assert!(is_done && said.contains("nothing to do"), "{said}");
     stop_all_cleanly(&mut bed, &[1]);
     assert_nothing_left(&bed);
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::cluster::documents::roll::RollDoc;
 use kafka_node::cluster::store::Store;
+use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::model::{
     LockSeen, NodeFacts, NodeName, Presence, RollTask, RollVerb, SharedOutcome, SharedState, StepResult, TokenOutcome,
 };
@@ -43,7 +44,7 @@ fn unwell() -> Presence {
 }
 
 async fn exchange(session: &Store, identity: &NodeIdentity, presence: &Presence) -> SharedState {
-    match session.exchange::<UpgradeDoc>(identity, presence, LIMIT).await {
+    match session.exchange::<UpgradeDoc, ApplyDoc>(identity, presence, LIMIT).await {
         SharedOutcome::Seen(council) => council,
         SharedOutcome::Unread(reason) => panic!("unread: {reason}"),
     }
@@ -63,6 +64,7 @@ async fn a_presence_is_written_when_it_changes_and_never_else() {
             cluster_stop: None,
             witnesses: Vec::new(),
             upgrade: None,
+            change: None,
             damaged: Vec::new(),
             watchdog_off: None,
         }
@@ -142,12 +144,12 @@ async fn a_look_without_an_answer_costs_neither_the_session_nor_the_age() {
     let short = Duration::from_millis(200);
     until("the crate has lost the server and looks for another", async || proxy.refused() > 1).await;
     for _ in 0..5 {
-        let unread = session.exchange::<UpgradeDoc>(&identity(1), &well(), short).await;
+        let unread = session.exchange::<UpgradeDoc, ApplyDoc>(&identity(1), &well(), short).await;
         assert!(matches!(unread, SharedOutcome::Unread(_)), "{unread:?}");
     }
     proxy.set_open(true);
     until("it is seen again", async || {
-        matches!(session.exchange::<UpgradeDoc>(&identity(1), &well(), LIMIT).await, SharedOutcome::Seen(_))
+        matches!(session.exchange::<UpgradeDoc, ApplyDoc>(&identity(1), &well(), LIMIT).await, SharedOutcome::Seen(_))
     })
     .await;
     assert_eq!(room.stat(PRESENCE).await, Some(before));
@@ -161,7 +163,7 @@ async fn a_session_that_is_over_is_made_anew() {
     // The server has no earlier sessions, and reports each of them as expired.
     server.forget_all();
     until("it is seen again", async || {
-        matches!(session.exchange::<UpgradeDoc>(&identity(1), &well(), LIMIT).await, SharedOutcome::Seen(_))
+        matches!(session.exchange::<UpgradeDoc, ApplyDoc>(&identity(1), &well(), LIMIT).await, SharedOutcome::Seen(_))
     })
     .await;
     let present = session.presences(LIMIT).await.expect("an answer");

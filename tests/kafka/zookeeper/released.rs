@@ -1,6 +1,7 @@
 //! A node of release 0.1.0 in the same cluster. Its znodes are written here exactly as that release writes them.
 
 use kafka_node::cluster::documents::identity::NodeIdentity;
+use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::model::{LockSeen, NodeName, Presence, SharedOutcome, SharedState, TokenOutcome};
 use kafka_node::upgrade::stages::document::UpgradeDoc;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions};
@@ -16,7 +17,9 @@ const EPHEMERAL: CreateOptions<'static> = CreateMode::Ephemeral.with_acls(Acls::
 
 async fn exchange(room: &Room, me: &NodeIdentity) -> SharedState {
     let (store, presence) = (room.store(), Presence::default());
-    let SharedOutcome::Seen(state) = store.exchange::<UpgradeDoc>(me, &presence, LIMIT).await else { panic!("unread") };
+    let SharedOutcome::Seen(state) = store.exchange::<UpgradeDoc, ApplyDoc>(me, &presence, LIMIT).await else {
+        panic!("unread")
+    };
     store.close().await;
     state
 }

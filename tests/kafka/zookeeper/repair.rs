@@ -6,6 +6,7 @@ use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::cluster::documents::roll::RollDoc;
 use kafka_node::cluster::store::repair::Resettable;
 use kafka_node::cluster::store::{Store, StoreError};
+use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::model::{
     LockSeen, NodeName, Presence, Release, RollTask, RollVerb, SharedOutcome, SharedState, TokenOutcome,
 };
@@ -26,7 +27,7 @@ pub async fn overwrite(room: &Room, path: &str, content: &[u8]) {
 }
 
 pub async fn seen(store: &Store, identity: &NodeIdentity) -> SharedState {
-    match store.exchange::<UpgradeDoc>(identity, &Presence::default(), LIMIT).await {
+    match store.exchange::<UpgradeDoc, ApplyDoc>(identity, &Presence::default(), LIMIT).await {
         SharedOutcome::Seen(shared) => shared,
         SharedOutcome::Unread(reason) => panic!("unread: {reason}"),
     }

@@ -1,6 +1,7 @@
 //! The switch that turns the watchdog off in the whole cluster.
 
 use kafka_node::cluster::documents::identity::NodeIdentity;
+use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::model::{NodeName, OffScope, Presence, TOKEN_WITHHELD, TokenOutcome, WatchdogOff};
 use kafka_node::upgrade::stages::document::UpgradeDoc;
 
@@ -41,7 +42,9 @@ async fn every_node_reads_the_switch_and_none_gets_the_token() {
 
     let own =
         Presence { watchdog_off: Some(WatchdogOff { scope: OffScope::Node, ..off.clone() }), ..Presence::default() };
-    other.exchange::<UpgradeDoc>(&NodeIdentity { version: "0.3.0".to_owned(), ..identity(2) }, &own, LIMIT).await;
+    other
+        .exchange::<UpgradeDoc, ApplyDoc>(&NodeIdentity { version: "0.3.0".to_owned(), ..identity(2) }, &own, LIMIT)
+        .await;
     machine.check("watchdog on --cluster", 0, &["watchdog: on", "still off on kafkanode2"]);
     machine.check("status --cluster", 1, &["watchdog: off on kafkanode2 since"]);
     assert_eq!(token(&room).await, TokenOutcome::Held);

@@ -89,7 +89,6 @@ fn a_node_reports_what_its_files_change_and_what_prevents_that() {
     let unchanged = NodeReport {
         node: "n142".into(),
         fingerprint: loaded.fingerprint.clone(),
-        known_nodes: vec!["n142".into()],
         runs: vec![Role::ZooKeeper],
         kafka: "2.6.0".into(),
         zookeeper: "3.5.8".into(),
@@ -122,5 +121,5 @@ fn a_node_reports_what_its_files_change_and_what_prevents_that() {
     let entry = |id| format!("{{ name = 'n{id}', address = '127.0.34.{id}', id = {id}, roles = ['zookeeper'] }}");
     let found = after(&format!("node = [{}]", [142, 143, 144].map(entry).join(", ")));
     assert!(found.problems.is_empty() && found.blocked_by.is_empty() && found.restarts.len() == 1, "{found:?}");
-    assert_eq!((found.known_nodes, found.servers), (unchanged.known_nodes, unchanged.servers));
+    assert_eq!((found.new_nodes, found.servers), (vec!["n143".into(), "n144".into()], unchanged.servers));
 }

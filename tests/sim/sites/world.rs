@@ -296,6 +296,7 @@ impl World {
             cluster_stop: None,
             witnesses,
             upgrade: None,
+            change: None,
             damaged: Vec::new(),
             watchdog_off: None,
         }

@@ -1,0 +1,251 @@
+//! `kafka-node apply`: its arguments, its question, and the progress of a change on the terminal.
+//! `membership::apply::command` does the work.
+//!
+//! Effects: the shared documents, the clock, signals, the terminal.
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use crate::cluster::documents::roll::RollState;
+use crate::cluster::documents::workflow::Order;
+use crate::cluster::store::repair::Resettable;
+use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store};
+use crate::config::Config;
+use crate::membership::apply::command::{Command, Comparison, IN_PROGRESS};
+use crate::membership::apply::document::{ApplyDoc, Change};
+use crate::membership::apply::planning::{Planned, Request};
+use crate::membership::apply::stage::Stage;
+use crate::model::{MIB, Role, parse_size, size};
+use crate::upgrade::work::command::CommandError;
+
+use super::Exit;
+use super::common::{confirm, fail, now, print, user_and_node, with_store};
+use super::display::progress::{End, Screen, online};
+use super::reset::{ResetArgs, reset};
+use super::roll::{StatusArgs, stage_lines};
+
+const DEFAULT_THROTTLE: u64 = 50 * MIB;
+
+/// Arguments of `kafka-node apply`.
+#[derive(Clone, Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(super) struct ApplyArgs {
+    #[command(subcommand)]
+    verb: Option<ApplyVerb>,
+    /// Check all nodes and print the steps, but change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short = 'y')]
+    yes: bool,
+    /// Do not wait for the end
+    #[arg(long)]
+    detach: bool,
+    /// Print the steps as JSON; needs --yes or --dry-run
+    #[arg(long)]
+    json: bool,
+    /// Bytes a second that each broker may copy for moves [default: 50m]
+    #[arg(long, value_name = "SIZE", value_parser = throttle)]
+    throttle: Option<u64>,
+    /// Move no replicas to new brokers, in later runs too
+    #[arg(long)]
+    leave_empty: bool,
+    /// Give this node's broker its share, also if it is not new
+    #[arg(long, value_name = "NODE")]
+    fill: Vec<String>,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum ApplyVerb {
+    /// Show the last change
+    Status(StatusArgs),
+    /// Pause after the current node or batch of moves
+    Pause,
+    /// Continue after a pause or a failure, or change the throttle
+    Resume {
+        /// Bytes a second that each broker may copy for moves
+        #[arg(long, value_name = "SIZE", value_parser = throttle)]
+        throttle: Option<u64>,
+    },
+    /// End after the current node; cancels the current batch of moves
+    Abort,
+    /// Remove a damaged plan
+    ///
+    /// Throttles of its moves stay in the cluster. Fails if the plan is intact, or if a later kafka-node wrote it.
+    Reset(ResetArgs),
+}
+
+fn throttle(text: &str) -> Result<u64, String> {
+    let bytes = parse_size(text).filter(|bytes| (1 << 10..=1 << 40).contains(bytes));
+    bytes.ok_or_else(|| "expected bytes a second between 1k and 1t, e.g. 50m".to_owned())
+}
+
+pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
+    if args.json && !args.yes && !args.dry_run {
+        return fail(Exit::Usage, "nothing was changed: --json needs --yes or --dry-run");
+    }
+    with_store(config, async |store| {
+        let command = Command { config, store, by: user_and_node(config) };
+        let (order, throttle) = match &args.verb {
+            None => return begin(&command, args).await.unwrap_or_else(|error| failed(&error)),
+            Some(ApplyVerb::Status(args)) if args.watch => return follow(store, None, Screen::new()).await,
+            Some(ApplyVerb::Status(args)) => return status(store, args.json).await,
+            Some(ApplyVerb::Reset(args)) => return reset(config, store, Resettable::Apply, args).await,
+            Some(ApplyVerb::Pause) => (Order::Pause, None),
+            Some(ApplyVerb::Resume { throttle }) => (Order::Resume { agrees: false }, *throttle),
+            Some(ApplyVerb::Abort) => (Order::Abort, None),
+        };
+        if let Err(error) = command.order(order, throttle).await {
+            return failed(&error);
+        }
+        status(store, false).await;
+        Exit::Yes
+    })
+}
+
+/// Why other long work must not begin now.
+pub(super) async fn in_progress(store: &Store) -> Option<&'static str> {
+    let (doc, roll) = store.read_with_roll::<ApplyDoc>(REQUEST_TIMEOUT).await.ok()?;
+    doc.change.filter(|change| !change.flow.is_over(roll.as_ref())).map(|_| IN_PROGRESS)
+}
+
+fn failed(error: &CommandError) -> Exit {
+    fail(if matches!(error, CommandError::Unavailable(_)) { Exit::Unavailable } else { Exit::No }, &error.to_string())
+}
+
+async fn begin(command: &Command<'_>, args: &ApplyArgs) -> Result<Exit, CommandError> {
+    let (config, throttle) = (command.config, args.throttle.unwrap_or(DEFAULT_THROTTLE));
+    let tell = |text: &str| args.json || print(text);
+    let mut request = Request { leave_empty: args.leave_empty, fill: Vec::new() };
+    for name in &args.fill {
+        match config.nodes_with(Role::Kafka).find(|node| node.name.as_str() == name && !node.leaves) {
+            Some(node) => request.fill.push(node.broker),
+            None => {
+                return Ok(fail(Exit::Usage, &format!("nothing was changed: no node {name} has a broker that stays")));
+            }
+        }
+    }
+    tell("every node compares its configuration with what runs");
+    let (planned, id) = match command.compare(&request).await? {
+        Comparison::InProgress(change) => {
+            tell("the change to this configuration is in progress");
+            let stages =
+                change.flow.stages.iter().skip(change.flow.done).map(|it| (it.clone(), "in progress".to_owned()));
+            (Planned { stages: stages.collect(), ..Planned::default() }, Some(change.flow.id).filter(|_| !args.dry_run))
+        }
+        Comparison::Planned(planned, doc) => {
+            tell(&describe(config, &planned, throttle));
+            if !args.dry_run
+                && !args.yes
+                && !planned.stages.is_empty()
+                && let Err(exit) = confirm("carry out these steps?", "nothing was changed")
+            {
+                return Ok(exit);
+            }
+            let id = if args.dry_run { None } else { command.start(&planned, &doc, throttle).await? };
+            (planned, id)
+        }
+    };
+    let exit = match id {
+        Some(id) if !args.detach => {
+            follow(command.store, Some(&id), if args.json { Screen::silent() } else { Screen::new() }).await
+        }
+        Some(_) => {
+            tell("the change has started; to see its progress, run on any node: kafka-node apply status");
+            Exit::Yes
+        }
+        None if planned.stages.is_empty() => Exit::Yes,
+        None => {
+            tell("nothing was changed: --dry-run");
+            Exit::Yes
+        }
+    };
+    if args.json {
+        let steps = planned.stages.iter().map(|(stage, reason)| json!({"step": stage.to_string(), "reason": reason}));
+        let (changed, steps) = (!planned.stages.is_empty(), steps.collect::<Vec<_>>());
+        print(&format!("{:#}", json!({"changed": changed, "steps": steps, "notes": planned.notes})));
+    }
+    Ok(exit)
+}
+
+fn describe(config: &Config, planned: &Planned, throttle: u64) -> String {
+    let mut lines: Vec<String> = planned.notes.iter().map(|note| format!("note: {note}")).collect();
+    for (index, (stage, reason)) in planned.stages.iter().enumerate() {
+        lines.push(format!("{:>2}. {stage}", index + 1));
+        lines.extend(reason.lines().map(|line| format!("    {line}")));
+        if let Stage::Move { .. } = stage {
+            lines.push(format!("    each broker copies at most {} a second (--throttle)", size(throttle)));
+        }
+    }
+    if planned.stages.is_empty() {
+        lines.push("nothing to do: all nodes run as the configuration says".to_owned());
+        lines.extend(config.nodes.iter().filter(|node| node.leaves).map(|node| has_left(node.name.as_str())));
+    }
+    lines.join("\n")
+}
+
+fn has_left(node: &str) -> String {
+    format!("{node} has left the cluster: its [[node]] can be deleted on all nodes; then run kafka-node apply")
+}
+
+async fn status(store: &Store, json: bool) -> Exit {
+    let (doc, roll) = match store.read_with_roll::<ApplyDoc>(REQUEST_TIMEOUT).await {
+        Ok(read) => read,
+        Err(error) => return fail(Exit::Unavailable, &format!("cannot read the change: {error}")),
+    };
+    let Some(change) = &doc.change else {
+        print(if json { "null" } else { "there was no change yet" });
+        return Exit::Yes;
+    };
+    let roll = roll.as_ref();
+    let lines = [change.lines(roll, &now()), stage_lines(store, change.flow.roll_in_progress(roll)).await].concat();
+    print(&if json { ApplyDoc { survey: None, ..doc.clone() }.render() } else { lines.join("\n") });
+    match change.flow.current_state(roll) {
+        RollState::Running | RollState::Paused { .. } | RollState::Done => Exit::Yes,
+        RollState::Stopped { .. } | RollState::Aborted { .. } => Exit::No,
+    }
+}
+
+/// Shows the progress until the end or an interruption. `id` is that of the change which this command has started.
+async fn follow(store: &Store, id: Option<&str>, mut screen: Screen) -> Exit {
+    const INTERRUPTED: &str = "stopped watching; the change continues. Watch again: kafka-node apply status --watch; end it: kafka-node apply abort";
+    let look = async |screen: &mut Screen| {
+        let read = store.read_with_roll::<ApplyDoc>(REQUEST_TIMEOUT).await;
+        let (doc, roll) = read.map_err(|error| screen.show_error(&error)).ok()?;
+        let Some(change) = doc.change else { return Some((Exit::Yes, "there was no change yet".to_owned())) };
+        if id.is_some_and(|id| id != change.flow.id) {
+            return Some((
+                Exit::No,
+                "another change has replaced this one; to see it: kafka-node apply status".to_owned(),
+            ));
+        }
+        let roll = roll.as_ref();
+        let online = if change.flow.roll_in_progress(roll).is_some() { online(store).await } else { None };
+        screen.show(change.progress(roll, online.as_deref(), &now()));
+        conclude(&change, change.flow.current_state(roll))
+    };
+    let end = screen.watch(look).await;
+    screen.end(end.unwrap_or_else(|| (Exit::TryLater, INTERRUPTED.to_owned())))
+}
+
+/// The end of the command, if there is nothing more to watch.
+fn conclude(change: &Change, state: &RollState) -> Option<End> {
+    let removed = change.flow.stages.iter().filter_map(|stage| match stage {
+        Stage::Remove { node, .. } => Some(format!("\n{}", has_left(node))),
+        _ => None,
+    });
+    Some(match state {
+        RollState::Running | RollState::Paused { .. } => return None,
+        RollState::Done => (Exit::Yes, format!("the change is done{}", removed.collect::<String>())),
+        RollState::Aborted { .. } => (
+            Exit::No,
+            "the change was aborted; the completed steps stay\n  help: to continue: kafka-node apply".to_owned(),
+        ),
+        RollState::Stopped { node, .. } => {
+            let help = format!(
+                "run kafka-node why on {node}, fix the cause, then: kafka-node apply resume; or: kafka-node apply abort"
+            );
+            (Exit::No, format!("the change has stopped at {node}; the remaining steps wait\n  help: {help}"))
+        }
+    })
+}

@@ -1,0 +1,434 @@
+//! Decides the stages of a change from what the nodes report, or refuses it.
+//!
+//! # Invariants
+//! - The quorum changes by one member at a time. Dead members go first, and members that run leave last.
+//! - A node stops only after its replicas have moved and its vote was removed.
+//! - JVMs restart last: before that, a dead node that leaves would keep the safety check from allowing it.
+
+use std::collections::BTreeSet;
+
+use crate::client::kafka::quorum::QuorumSeen;
+use crate::config::{Config, Node};
+use crate::membership::ensemble::restarts_together;
+use crate::membership::placement::{self, Goal, Layout, Move};
+use crate::membership::report::NodeReport;
+use crate::model::{BrokerId, Role, Version, size};
+
+use super::document::ApplyDoc;
+use super::stage::Stage;
+
+/// What the operator has asked for, apart from the files.
+#[derive(Clone, Debug, Default)]
+pub struct Request {
+    pub leave_empty: bool,
+    /// Brokers that get their share although they are not new.
+    pub fill: Vec<BrokerId>,
+}
+
+/// What was found out about the cluster.
+#[derive(Clone, Debug)]
+pub struct Known {
+    /// Of each node that stays, and of those that leave and run.
+    pub reports: Vec<NodeReport>,
+    /// `None` with ZooKeeper, and if no controller is active. Before Kafka 3.9 it has no directory ids.
+    pub quorum: Option<QuorumSeen>,
+    /// The error counts only if replicas may have to move.
+    pub layout: Result<Layout, String>,
+    pub is_reassigning: bool,
+    pub doc: ApplyDoc,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Planned {
+    /// Each with its reason.
+    pub stages: Vec<(Stage, String)>,
+    pub notes: Vec<String>,
+    /// For [`ApplyDoc::left_empty`].
+    pub left_empty: Vec<BrokerId>,
+}
+
+/// The stages that lead to `config`, which is that of the files. The error has each reason for a refusal.
+pub fn plan(config: &Config, request: &Request, known: &Known) -> Result<Planned, Vec<String>> {
+    let mut planner = Planner { config, known, planned: Planned::default(), refusals: refusals(config, known) };
+    if planner.refusals.is_empty() {
+        planner.all_stages(request);
+    }
+    if planner.refusals.is_empty() { Ok(planner.planned) } else { Err(planner.refusals) }
+}
+
+/// What the operator must do on the nodes first.
+fn refusals(config: &Config, known: &Known) -> Vec<String> {
+    let differs = |report: &&NodeReport| !report.fingerprint.is_empty() && report.fingerprint != config.fingerprint;
+    let differing: Vec<&str> = known.reports.iter().filter(differs).map(|report| report.node.as_str()).collect();
+    if !differing.is_empty() {
+        let (nodes, own) = (differing.join(", "), &config.this_node().name);
+        return vec![format!(
+            "the configuration on {nodes} differs from that on {own}: copy the same files to all nodes"
+        )];
+    }
+    let has_broker =
+        |node: &&Node| known.reports.iter().any(|it| it.node == node.name.as_str() && it.runs.contains(&Role::Kafka));
+    let demoted = config.nodes.iter().filter(|node| !node.roles.kafka).filter(has_broker).map(|node| {
+        format!(
+            "{}: its broker runs, but its role is gone: restore the role; to remove the node, set leaves = true",
+            node.name
+        )
+    });
+    let mut refusals: Vec<String> = demoted.collect();
+    for NodeReport { node, needs_setup, problems, .. } in &known.reports {
+        let blocked = known.reports.iter().find(|other| other.blocked_by.contains(node));
+        let firewall = blocked.map(|other| format!("its firewall or the network blocks {}", other.node));
+        let reasons: Vec<String> = needs_setup.iter().cloned().chain(firewall).collect();
+        match reasons.is_empty() {
+            true => refusals.extend(problems.iter().map(|problem| format!("{node}: {problem}"))),
+            false => refusals.push(format!("{node}: run kafka-node setup there first: {}", reasons.join("; "))),
+        }
+    }
+    refusals
+}
+
+struct Planner<'a> {
+    config: &'a Config,
+    known: &'a Known,
+    planned: Planned,
+    refusals: Vec<String>,
+}
+
+/// The nodes whose quorum members change.
+#[derive(Default)]
+struct Members<'a> {
+    present: Vec<&'a Node>,
+    added: Vec<&'a Node>,
+    /// Dead ones first.
+    removed: Vec<&'a Node>,
+}
+
+impl<'a> Planner<'a> {
+    fn all_stages(&mut self, request: &Request) {
+        let (config, role) = (self.config, self.config.quorum());
+        let members = if role == Role::Controller { self.voters() } else { self.servers() };
+        let mut servers = (role == Role::ZooKeeper && !members.present.is_empty()).then(|| members.present.clone());
+        let (early, late): (Vec<&Node>, Vec<&Node>) =
+            members.removed.iter().partition(|node| self.report(node).is_none() || !node.leaves);
+        if role == Role::Controller {
+            // After the reload no supervisor would find a leader whose role is gone.
+            early.iter().for_each(|node| self.remove_vote(node));
+        }
+        let changes_servers = servers.is_some() && members.added.len() + members.removed.len() > 0;
+        let reloads = self.known.reports.iter().filter(|report| report.needs_reload || changes_servers);
+        let nodes: Vec<String> = reloads.map(|report| report.node.clone()).collect();
+        if !nodes.is_empty() {
+            let reload = Stage::Reload { nodes, servers: servers.as_deref().map(names) };
+            self.add(reload, "the configuration has changed; the JVMs keep running");
+        }
+        if role == Role::Controller {
+            config.nodes.iter().for_each(|node| self.stop_member(node));
+            for node in &members.added {
+                self.add(Stage::AddVoter { node: node.name.to_string(), id: node.controller }, "its role is new");
+            }
+        }
+        self.moves(request);
+        let mut restarted = Vec::new();
+        if let Some(servers) = &mut servers {
+            let (dead, running): (Vec<&Node>, Vec<&Node>) =
+                members.removed.iter().partition(|node| self.report(node).is_none());
+            for node in dead.into_iter().chain(members.added).chain(running) {
+                restarted = self.change_server(servers, node);
+            }
+            if restarted.is_empty() {
+                restarted = self.unify_servers(servers);
+            }
+            config.nodes.iter().for_each(|node| self.stop_member(node));
+        } else {
+            for node in late {
+                self.remove_vote(node);
+                self.remove(node);
+            }
+        }
+        config.nodes.iter().for_each(|node| self.remove(node));
+        self.restarts(&restarted);
+    }
+
+    fn add(&mut self, stage: Stage, reason: impl Into<String>) {
+        self.planned.stages.push((stage, reason.into()));
+    }
+
+    fn add_once(&mut self, stage: Stage, reason: &str) {
+        if self.planned.stages.iter().all(|(other, _)| *other != stage) {
+            self.add(stage, reason);
+        }
+    }
+
+    /// `None` for a dead node.
+    fn report(&self, node: &Node) -> Option<&'a NodeReport> {
+        self.known.reports.iter().find(|report| report.node == node.name.as_str())
+    }
+
+    /// Compares the `present` members with the nodes that stay and have the `role`.
+    fn members(&mut self, role: Role, present: Vec<&'a Node>) -> Members<'a> {
+        let is_wanted = |node: &Node| node.roles.has(role) && !node.leaves;
+        let added = self.config.nodes.iter().filter(|node| is_wanted(node) && !present.contains(node)).collect();
+        let mut removed: Vec<&Node> = present.iter().copied().filter(|node| !is_wanted(node)).collect();
+        removed.sort_by_key(|node| self.report(node).is_some());
+        if !present.is_empty() && removed.len() == present.len() {
+            let refusal = "no member of the quorum would stay, and running brokers know only these members: first add \
+                           the new members and apply that, then remove the old ones";
+            self.refusals.push(refusal.to_owned());
+        }
+        Members { present, added, removed }
+    }
+
+    /// The changes of a quorum of controllers. Adds the stage that makes it dynamic.
+    fn voters(&mut self) -> Members<'a> {
+        let Some(quorum) = &self.known.quorum else {
+            self.refusals.push("no controller is active; check the quorum with kafka-node status --cluster".to_owned());
+            return Members::default();
+        };
+        let mut present = Vec::new();
+        for voter in &quorum.voters {
+            match self.config.nodes.iter().find(|node| node.controller == voter.id) {
+                Some(node) => present.push(node),
+                None => self.planned.notes.push(unknown_entry(&format!("the controller {} has a vote", voter.id))),
+            }
+        }
+        let members = self.members(Role::Controller, present);
+        let wants_dynamic = self.config.is_dynamic(Role::Controller);
+        let too_old = self.known.reports.iter().find(|report| Version::of(&report.kafka) < Version::new(&[4, 1]));
+        let changes = members.added.len() + members.removed.len() > 0;
+        match too_old {
+            _ if changes && !(wants_dynamic && quorum.is_dynamic()) => self.refusals.push(
+                "the controllers of a static quorum cannot change: undo that change, set [controller] quorum = \
+                 \"dynamic\" (Kafka 4.1 or later), and apply this first"
+                    .to_owned(),
+            ),
+            _ if quorum.is_dynamic() || !wants_dynamic => {}
+            Some(NodeReport { node, kafka, .. }) => self.refusals.push(format!(
+                "a static quorum can become dynamic with Kafka 4.1 or later, but {node} runs {kafka}: upgrade first"
+            )),
+            None => self.add(Stage::DynamicQuorum, "[controller] quorum is \"dynamic\"; THERE IS NO WAY BACK"),
+        }
+        let is_before_4_4 = self.known.reports.iter().any(|it| Version::of(&it.kafka) < Version::new(&[4, 4]));
+        if is_before_4_4 && !members.removed.is_empty() {
+            let note = "before Kafka 4.4 a removed controller stays registered, and can keep a later upgrade from \
+                        raising metadata.version; to replace a machine, keep its name and id instead";
+            self.planned.notes.push(note.to_owned());
+        }
+        members
+    }
+
+    /// The changes of ZooKeeper's ensemble. New servers already run with the list of the files, so the present members
+    /// are the shortest list that most of its own servers have.
+    fn servers(&mut self) -> Members<'a> {
+        if self.config.ensemble.is_external {
+            return Members::default();
+        }
+        let lists = || self.known.reports.iter().map(|report| report.servers.iter().collect::<BTreeSet<_>>());
+        let backed =
+            lists().filter(|list| !list.is_empty() && lists().filter(|it| it == list).count() * 2 > list.len());
+        let Some(list) =
+            backed.min_by_key(BTreeSet::len).or_else(|| lists().filter(|it| !it.is_empty()).min_by_key(BTreeSet::len))
+        else {
+            self.refusals.push("no ZooKeeper server runs; check the nodes with kafka-node status --cluster".to_owned());
+            return Members::default();
+        };
+        let mut present = Vec::new();
+        for id in list {
+            let nodes = self.config.nodes.iter().filter(|node| node.id == i32::from(*id));
+            match nodes.max_by_key(|node| node.roles.zookeeper) {
+                Some(node) => present.push(node),
+                None => self.refusals.push(unknown_entry(&format!("the ZooKeeper server {id} is a member"))),
+            }
+        }
+        self.members(Role::ZooKeeper, present)
+    }
+
+    fn remove_vote(&mut self, node: &Node) {
+        let reason = if node.leaves { self.leaving(node) } else { "the node no longer has this role" };
+        self.add(Stage::RemoveVoter { node: node.name.to_string(), id: node.controller }, reason);
+    }
+
+    fn leaving(&self, node: &Node) -> &'static str {
+        if self.report(node).is_some() {
+            "the node leaves"
+        } else {
+            "the node leaves, and is down; if it returns, disable kafka-node on it"
+        }
+    }
+
+    /// Adds the server of `node` to `servers`, or removes it. Returns the nodes whose servers restart for that.
+    fn change_server(&mut self, servers: &mut Vec<&'a Node>, node: &'a Node) -> Vec<String> {
+        let is_new = !servers.contains(&node);
+        if is_new {
+            servers.push(node)
+        } else {
+            servers.retain(|server| *server != node)
+        }
+        let reason = format!("ZooKeeper {} the server of {}", if is_new { "gains" } else { "loses" }, node.name);
+        let restarted = self.restart_servers(servers, Some(node), &reason);
+        self.stop_member(node);
+        self.remove(node);
+        restarted
+    }
+
+    /// Completes a change of the servers that was aborted. Returns the nodes whose servers restart for that.
+    fn unify_servers(&mut self, servers: &[&'a Node]) -> Vec<String> {
+        let ids = |report: &NodeReport| report.servers.iter().map(|id| i32::from(*id)).collect::<BTreeSet<_>>();
+        let wanted: BTreeSet<i32> = servers.iter().map(|node| node.id).collect();
+        match servers.iter().filter_map(|node| self.report(node)).any(|it| !it.servers.is_empty() && ids(it) != wanted)
+        {
+            true => self.restart_servers(servers, None, "ZooKeeper's servers have different members"),
+            false => Vec::new(),
+        }
+    }
+
+    fn restart_servers(&mut self, servers: &[&'a Node], changed: Option<&'a Node>, reason: &str) -> Vec<String> {
+        let is_gone = |name: &String| {
+            self.planned.stages.iter().any(|(stage, _)| matches!(stage, Stage::Remove { node, .. } if node == name))
+        };
+        let nodes = self.known.reports.iter().map(|report| report.node.clone()).filter(|it| !is_gone(it)).collect();
+        self.add(Stage::Reload { nodes, servers: Some(names(servers)) }, reason);
+        let removed = changed.filter(|node| !servers.contains(node));
+        let running: Vec<&NodeReport> = servers.iter().chain(&removed).filter_map(|node| self.report(node)).collect();
+        let nodes: Vec<String> = running.iter().map(|report| report.node.clone()).collect();
+        let fewest = servers.len() - usize::from(changed.is_some() && removed.is_none());
+        // While a dead server has a vote, the safety check allows no rolling restart. A server whose role is gone would
+        // not return from its restart, but the old leader needs its vote until the end.
+        let can_roll = changed.is_some()
+            && servers.iter().all(|node| self.report(node).is_some())
+            && removed.is_none_or(|node| node.roles.zookeeper)
+            && !running.iter().any(|report| restarts_together(&report.zookeeper, fewest));
+        if can_roll {
+            let jvms = nodes.iter().map(|node| (node.clone(), vec![Role::ZooKeeper])).collect();
+            let first = changed.map(|node| node.name.to_string());
+            self.add(
+                Stage::Restart { jvms, first },
+                "a server reads the members at its start; the brokers keep running",
+            );
+        } else {
+            // A server whose role is gone stops at that moment instead.
+            let reason = "a rolling restart cannot make this change here; the brokers keep running";
+            self.add(Stage::RestartServers { nodes: nodes.clone() }, reason);
+        }
+        nodes
+    }
+
+    /// Stops the quorum member of a node that stays, if its role is gone.
+    fn stop_member(&mut self, node: &Node) {
+        let role = self.config.quorum();
+        if !node.leaves && !node.roles.has(role) && self.report(node).is_some_and(|it| it.runs.contains(&role)) {
+            self.add_once(Stage::StopMember { node: node.name.to_string(), role }, "the node no longer has this role");
+        }
+    }
+
+    fn remove(&mut self, node: &Node) {
+        if self.is_leaving(node) {
+            let (broker, controller) =
+                (node.roles.kafka.then_some(node.broker), node.roles.controller.then_some(node.controller));
+            self.add_once(Stage::Remove { node: node.name.to_string(), broker, controller }, self.leaving(node));
+        }
+    }
+
+    /// Whether `node` leaves, and has not been removed yet.
+    fn is_leaving(&self, node: &Node) -> bool {
+        node.leaves && (self.report(node).is_some() || !self.known.doc.left.contains(&node.name.to_string()))
+    }
+
+    /// What the moves have to reach. `is_empty` tells whether a broker has no replica.
+    fn goal(&mut self, request: &Request, is_empty: impl Fn(BrokerId) -> bool) -> Goal {
+        let (doc, mut goal) = (&self.known.doc, Goal::default());
+        let unfinished = doc.change.iter().flat_map(|change| change.flow.stages.iter().skip(change.flow.done));
+        let unfilled: Vec<&BrokerId> =
+            unfinished.flat_map(|stage| if let Stage::Move { goal } = stage { &goal.fill[..] } else { &[] }).collect();
+        for node in &self.config.nodes {
+            let (broker, report) = (node.broker, self.report(node));
+            let is_unknown = self.known.reports.iter().any(|it| it.new_nodes.contains(&node.name.to_string()));
+            let is_new = is_unknown || is_empty(broker) || unfilled.contains(&&broker);
+            if !node.roles.kafka || node.leaves {
+                goal.drain.extend(node.roles.kafka.then_some(broker));
+                continue;
+            }
+            if request.fill.contains(&broker) || (is_new && !request.leave_empty && !doc.left_empty.contains(&broker)) {
+                goal.fill.push(broker);
+            } else if is_new || doc.left_empty.contains(&broker) {
+                self.planned.left_empty.push(broker);
+            }
+            goal.directories
+                .extend(report.iter().flat_map(|it| &it.removed_directories).map(|it| (broker, it.clone())));
+        }
+        goal
+    }
+
+    fn moves(&mut self, request: &Request) {
+        let layout = self.known.layout.as_ref();
+        let partitions = || layout.iter().flat_map(|layout| &layout.partitions);
+        let holders: BTreeSet<BrokerId> = partitions().flat_map(|partition| partition.replicas.clone()).collect();
+        let goal = self.goal(request, |broker| layout.is_ok() && !holders.contains(&broker));
+        for stranger in holders.iter().filter(|broker| self.config.nodes.iter().all(|node| node.broker != **broker)) {
+            self.planned.notes.push(unknown_entry(&format!("the broker {stranger} has replicas")));
+        }
+        let layout = match layout {
+            _ if goal == Goal::default() => return,
+            Ok(layout) => layout,
+            Err(error) => return self.refusals.push(format!("cannot plan the moves of replicas: {error}")),
+        };
+        for node in self.config.nodes_with(Role::Kafka) {
+            let (name, is_up) = (&node.name, layout.brokers.get(&node.broker).is_some_and(|broker| broker.is_up));
+            self.refusals.extend(match node.leaves {
+                true if is_up && self.report(node).is_none() => Some(format!(
+                    "the broker of {name} runs, but its kafka-node does not answer: start kafka-node there"
+                )),
+                false if !is_up => Some(format!("the broker of {name} does not run: see kafka-node why there")),
+                _ => None,
+            });
+        }
+        let placement = placement::plan(layout, &goal);
+        self.refusals.extend(placement.unplaced);
+        if placement.moves.is_empty() {
+            return;
+        }
+        if self.known.is_reassigning {
+            self.refusals.push("partitions are being reassigned: wait until that has ended".to_owned());
+        }
+        let name = |broker: &BrokerId| {
+            let node = self.config.nodes_with(Role::Kafka).find(|node| node.broker == *broker);
+            node.map_or_else(|| broker.to_string(), |node| node.name.to_string())
+        };
+        let causes = (goal.fill.iter().map(|broker| format!("{} gets its share", name(broker))))
+            .chain(
+                goal.drain
+                    .iter()
+                    .filter(|broker| holders.contains(broker))
+                    .map(|broker| format!("{} leaves", name(broker))),
+            )
+            .chain(goal.directories.iter().map(|(broker, path)| format!("{path} is removed from {}", name(broker))));
+        let index = |(Move::Replicas { partition, .. } | Move::Directory { partition, .. }): &Move| *partition;
+        let count = placement.moves.iter().map(index).collect::<BTreeSet<_>>().len();
+        let causes = causes.collect::<Vec<_>>().join(", ");
+        self.add(Stage::Move { goal }, format!("{causes}; partitions: {count}, to copy: {}", size(placement.bytes)));
+    }
+
+    /// Restarts the JVMs that differ, except the ZooKeeper servers of the nodes that have `restarted` them.
+    fn restarts(&mut self, restarted: &[String]) {
+        let (mut jvms, mut reasons) = (Vec::new(), Vec::new());
+        for node in self.config.nodes.iter().filter(|node| !node.leaves) {
+            let is_fresh = |role| role == Role::ZooKeeper && restarted.contains(&node.name.to_string());
+            let restarts = self.report(node).into_iter().flat_map(|report| &report.restarts);
+            let restarts: Vec<_> = restarts.filter(|it| node.roles.has(it.role) && !is_fresh(it.role)).collect();
+            reasons.extend(restarts.iter().map(|it| format!("{} {}: {}", node.name, it.role, it.reasons.join("; "))));
+            jvms.extend(
+                (!restarts.is_empty()).then(|| (node.name.to_string(), restarts.iter().map(|it| it.role).collect())),
+            );
+        }
+        if !jvms.is_empty() {
+            self.add(Stage::Restart { jvms, first: None }, reasons.join("\n"));
+        }
+    }
+}
+
+fn names(nodes: &[&Node]) -> Vec<String> {
+    nodes.iter().map(|node| node.name.to_string()).collect()
+}
+
+fn unknown_entry(fact: &str) -> String {
+    format!("{fact}, but no [[node]] has it: to remove it, put its entry back with leaves = true")
+}

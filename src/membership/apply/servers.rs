@@ -1,0 +1,84 @@
+//! A node's own part in the stages that restart or stop its quorum member without a rolling restart.
+//!
+//! Effects: the shared documents, ZooKeeper servers, the control socket, a signal to a JVM.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::cluster::safety::snapshot::read_snapshot;
+use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT};
+use crate::machine::deadline::{Deadline, poll};
+use crate::membership::ensemble;
+use crate::membership::moves::Round;
+use crate::model::{NodeName, Role};
+use crate::report::ask;
+
+use super::document::{ApplyDoc, Change};
+use super::execute::Worker;
+
+const STOP_LIMIT: Duration = Duration::from_secs(60);
+const STOP_PAUSE: Duration = Duration::from_millis(200);
+
+/// Restarts this node's ZooKeeper server together with those of the other `nodes`, and proves that it has the new
+/// members. If it has not, all servers restart again.
+pub(super) async fn restart_together(worker: &Worker<'_>, change: &Change, nodes: &[String]) -> Result<Round, String> {
+    let (config, own, repeated) = (worker.config, worker.node.to_string(), change.parts.repeated);
+    if !change.parts.ready.contains(&own) {
+        // The others may be restarting already.
+        if let Some(reason) = obstacle(worker, change, nodes).await? {
+            return Ok(Round::Waits(reason));
+        }
+        let ready =
+            |stored: &mut Change| (stored.parts.repeated == repeated).then(|| stored.parts.ready.push(own.clone()));
+        worker.edit(change, |stored| ready(stored).is_some()).await?;
+        let all_are_ready = async || {
+            let stored = worker.store.read::<ApplyDoc>(REQUEST_TIMEOUT).await.ok()?.change?;
+            let is_same = stored.flow.roll_id() == change.flow.roll_id() && stored.parts.repeated == repeated;
+            Some(is_same && nodes.iter().all(|node| stored.parts.ready.contains(node)))
+        };
+        let servers: Vec<NodeName> = nodes.iter().map(NodeName::new).collect();
+        ensemble::restart_together(config, &servers, all_are_ready).await?;
+        // The supervisor's next child knows what the new server runs with.
+        return Ok(Round::Continues);
+    }
+    let Err(problem) = ensemble::has_members(config) else { return Ok(Round::Done) };
+    let repeat =
+        |stored: &mut Change| (stored.parts.repeated == repeated).then(|| stored.repeat_parts(worker.node, &problem));
+    worker.edit(change, |stored| repeat(stored).is_some()).await?;
+    Err(problem)
+}
+
+/// Why the servers must not restart now. Without ZooKeeper no partition gets a new leader, so all must have one.
+async fn obstacle(worker: &Worker<'_>, change: &Change, nodes: &[String]) -> Result<Option<String>, String> {
+    let view = read_snapshot(worker.config, CLUSTER_TIMEOUT).await;
+    let is_online = |node: &&String| {
+        *node == worker.node.as_str() || view.nodes.iter().any(|it| it.node.as_str() == *node && it.presence.is_some())
+    };
+    let absent = nodes.iter().find(|node| !is_online(node)).map(|node| format!("kafka-node on {node} is down"));
+    let serving = view.members.iter().filter(|member| member.state.role().is_some()).count();
+    let down =
+        view.members.iter().find(|it| it.state.role().is_none() && change.workers.contains(&it.node.to_string()));
+    // A new server may be unable to follow before the others know it.
+    let down = down.filter(|_| serving + 1 < nodes.len()).map(|it| format!("ZooKeeper on {} is not ready", it.node));
+    Ok(view.unread.first().cloned().or(absent).or(down).or(worker.lock_holder(change).await?))
+}
+
+/// Stops the quorum member whose `role` the configuration no longer has. The supervisor forgets it at its next reload.
+pub(super) async fn stop_member(worker: &Worker<'_>, role: Role) -> Result<Round, String> {
+    let member = || -> Result<Option<Option<i32>>, String> {
+        let status = ask::status(&worker.config.paths.runtime_dir).map_err(|error| error.to_string())?;
+        Ok(status.services.members().find(|(other, _)| *other == role).map(|(_, member)| member.pid))
+    };
+    let Some(pid) = member()? else { return Ok(Round::Done) };
+    if let Some(pid) = pid {
+        kill(Pid::from_raw(pid), Signal::SIGTERM).map_err(|error| format!("cannot stop {role}: {error}"))?;
+        let has_exited = async || member()?.flatten().map_or(Ok(()), |_| Err(format!("{role} has not exited yet")));
+        poll(Deadline::after(STOP_LIMIT), STOP_PAUSE, has_exited).await?;
+    }
+    worker.outcome.borrow_mut().reloads = true;
+    Ok(Round::Continues)
+}

@@ -1,0 +1,95 @@
+//! The stages of a change, and which nodes carry each out.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::membership::placement::Goal;
+use crate::model::{BrokerId, Role};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "is")]
+pub enum Stage {
+    /// One request makes a static quorum of controllers dynamic. There is no way back.
+    DynamicQuorum,
+    /// These supervisors load the files; their JVMs keep running. `servers` are the members of ZooKeeper's ensemble
+    /// from then on, if kafka-node runs it.
+    Reload {
+        nodes: Vec<String>,
+        servers: Option<Vec<String>>,
+    },
+    AddVoter {
+        node: String,
+        id: i32,
+    },
+    RemoveVoter {
+        node: String,
+        id: i32,
+    },
+    Move {
+        goal: Goal,
+    },
+    /// A rolling restart of these JVMs. If it adds or removes a ZooKeeper server, that one is `first`.
+    Restart {
+        jvms: Vec<(String, Vec<Role>)>,
+        first: Option<String>,
+    },
+    /// The ZooKeeper servers of these nodes restart at the same time.
+    RestartServers {
+        nodes: Vec<String>,
+    },
+    /// A node that stays stops the quorum member whose role it no longer has.
+    StopMember {
+        node: String,
+        role: Role,
+    },
+    /// A node that leaves stops, and the cluster forgets it.
+    Remove {
+        node: String,
+        broker: Option<BrokerId>,
+        controller: Option<i32>,
+    },
+}
+
+impl Stage {
+    /// The nodes that each do their own part. Empty if one node, the worker, does the stage for the cluster.
+    pub fn own_parts(&self) -> &[String] {
+        match self {
+            Stage::Reload { nodes, .. } | Stage::RestartServers { nodes } => nodes,
+            Stage::StopMember { node, .. } => std::slice::from_ref(node),
+            Stage::DynamicQuorum
+            | Stage::AddVoter { .. }
+            | Stage::RemoveVoter { .. }
+            | Stage::Move { .. }
+            | Stage::Restart { .. }
+            | Stage::Remove { .. } => &[],
+        }
+    }
+}
+
+impl fmt::Display for Stage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Stage::DynamicQuorum => f.write_str("make the quorum of controllers dynamic"),
+            Stage::Reload { nodes, .. } => write!(f, "reload kafka-node on {}", named(nodes)),
+            Stage::AddVoter { node, .. } => write!(f, "give the controller of {node} a vote"),
+            Stage::RemoveVoter { node, .. } => write!(f, "remove the vote of the controller of {node}"),
+            Stage::Move { .. } => f.write_str("move replicas"),
+            Stage::Restart { jvms, .. } => {
+                let mut roles: Vec<Role> = Role::ALL.to_vec();
+                roles.retain(|role| jvms.iter().any(|(_, roles)| roles.contains(role)));
+                let roles: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
+                let nodes: Vec<String> = jvms.iter().map(|(node, _)| node.clone()).collect();
+                write!(f, "restart {} on {}", roles.join(" and "), named(&nodes))
+            }
+            Stage::RestartServers { nodes } => write!(f, "restart zookeeper on {} at the same time", named(nodes)),
+            Stage::StopMember { node, role } => write!(f, "stop {role} on {node}"),
+            Stage::Remove { node, .. } => write!(f, "stop {node} and remove it from the cluster"),
+        }
+    }
+}
+
+/// The names, or their number if they would not fit into a line.
+pub(super) fn named(nodes: &[String]) -> String {
+    if nodes.len() > 3 { format!("{} nodes", nodes.len()) } else { nodes.join(", ") }
+}

@@ -1,0 +1,137 @@
+//! Does this node's part of an upgrade of Kafka, or of a change of `kafka-node apply`, in a child process: the shared
+//! document decides what comes next, and the child does it. A task that fails or is interrupted is repeated, by this
+//! node or by another.
+//!
+//! Effects: a thread and a process for each task; the clock.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::logs::entries::Journal;
+use crate::membership::apply::execute::Outcome;
+use crate::model::{ChangeSeen, Priority, UpgradeSeen, UpgradeTask, UpgradeWork};
+
+use super::child::Child;
+use super::signal;
+
+/// What a supervisor knows of work in stages.
+pub(super) trait Followed: Clone + Send + 'static {
+    /// The name of the work in the journal.
+    const NAME: &str;
+
+    fn task(&mut self) -> &mut Option<UpgradeTask>;
+
+    /// Lets a child do the task. Blocks.
+    fn work(child: &Child, task: UpgradeTask) -> Result<Outcome, String>;
+}
+
+impl Followed for UpgradeSeen {
+    const NAME: &str = "upgrade of Kafka";
+
+    fn task(&mut self) -> &mut Option<UpgradeTask> {
+        &mut self.task
+    }
+
+    fn work(child: &Child, task: UpgradeTask) -> Result<Outcome, String> {
+        let reloads = task.work == UpgradeWork::Withdraw; // the next supervisor stops the controller
+        child.upgrade_work(task).map(|lines| Outcome { lines, reloads })
+    }
+}
+
+impl Followed for ChangeSeen {
+    const NAME: &str = "apply";
+
+    fn task(&mut self) -> &mut Option<UpgradeTask> {
+        &mut self.task
+    }
+
+    fn work(child: &Child, task: UpgradeTask) -> Result<Outcome, String> {
+        child.apply_work(task)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Follower<W> {
+    child: Child,
+    journal: Journal,
+    known: Mutex<Known<W>>,
+}
+
+#[derive(Debug)]
+struct Known<W> {
+    work: Option<W>,
+    /// Since when this supervisor knows of its present task.
+    task: Option<(UpgradeTask, Instant)>,
+    is_working: bool,
+    /// The last error, which is logged once.
+    error: String,
+}
+
+impl<W: Followed> Follower<W> {
+    pub(super) fn new(child: Child, journal: Journal) -> Arc<Follower<W>> {
+        let known = Known { work: None, task: None, is_working: false, error: String::new() };
+        Arc::new(Follower { child, journal, known: Mutex::new(known) })
+    }
+
+    /// The work that is in progress, as last read. Its task has the time that is left until it begins.
+    pub(super) fn seen(&self) -> Option<W> {
+        let known = self.known();
+        let mut work = known.work.clone()?;
+        *work.task() = known.task.clone().filter(|(task, _)| !task.only_watches()).map(|(task, since)| UpgradeTask {
+            after_seconds: task.after_seconds.saturating_sub(since.elapsed().as_secs()),
+            ..task
+        });
+        Some(work)
+    }
+
+    /// Takes note of the work as just read, and begins this node's task if it is due.
+    pub(super) fn follow(self: &Arc<Follower<W>>, mut work: Option<W>) {
+        let mut known = self.known();
+        let task = work.as_mut().and_then(|work| work.task().clone());
+        known.work = work;
+        let Some(task) = task else {
+            known.task = None;
+            return;
+        };
+        let since = match &known.task {
+            Some((same, since)) if *same == task => *since,
+            Some(_) | None => Instant::now(),
+        };
+        let is_due = since.elapsed() >= Duration::from_secs(task.after_seconds);
+        known.task = Some((task.clone(), since));
+        if known.is_working || !is_due {
+            return;
+        }
+        // Not a thread of the runtime: the supervisor would wait for it when it exits.
+        let follower = Arc::clone(self);
+        known.is_working = thread::Builder::new().name("stage".to_owned()).spawn(move || follower.work(task)).is_ok();
+    }
+
+    fn work(&self, task: UpgradeTask) {
+        let result = W::work(&self.child, task).map_err(|error| error.trim().replace('\n', "; "));
+        let mut known = self.known();
+        known.is_working = false;
+        known.task.take_if(|(task, _)| task.only_watches()); // its pause begins again
+        match result {
+            Ok(Outcome { lines, reloads }) => {
+                known.error.clear();
+                lines.into_iter().for_each(|line| self.journal.say(Priority::Info, line));
+                if reloads {
+                    signal::reload();
+                }
+            }
+            Err(error) if error != known.error => {
+                self.journal.say(Priority::Warning, format!("{}: {error}; retrying", W::NAME));
+                known.error = error;
+            }
+            Err(_) => {}
+        }
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known<W>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
