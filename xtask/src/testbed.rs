@@ -218,7 +218,7 @@ fn recreate(bed: &Bed<'_>) -> Result<()> {
 }
 
 /// Stops all nodes within this time limit, and removes their network. Any node may have left files: a scenario may have
-/// added one, or the settings of the bed were never written.
+/// added some, or the settings of the bed were never written.
 fn clear(bed: &Bed<'_>, timeout: Duration, keep_disks: bool) -> Result<()> {
     let bed = &bed.with_nodes(bed::MOST_NODES);
     bed.on_all_nodes(|node| {

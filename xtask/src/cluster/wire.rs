@@ -2,6 +2,7 @@
 //! answer a Metadata request and list itself. kafka-node's own probes are not used, so that the benchmarks measure
 //! kafka-node and the stock command lines in the same way.
 
+pub mod configs;
 pub mod quorum;
 pub mod requests;
 

@@ -23,8 +23,8 @@ use crate::task::{KAFKA, KAFKA_3, KAFKA_4, Task, name, wait, wait_until};
 
 /// The number of nodes of a bed. The short test has one.
 pub const NODES: u8 = 3;
-/// The highest number of nodes: a scenario adds one.
-pub const MOST_NODES: u8 = NODES + 1;
+/// The highest number of nodes: a scenario adds up to two.
+pub const MOST_NODES: u8 = NODES + 2;
 /// The default of [`Bed::throughput`].
 pub const THROUGHPUT: u32 = 200;
 /// The time limit of a short command in a node, and of `kafka-node verify`.
@@ -60,7 +60,7 @@ pub enum UnitFor {
     /// With the settings for systemd 231 and later
     #[value(name = "231")]
     New,
-    /// 219 on the first node and on an added one, 231 on the others
+    /// 219 on the first node and on the fourth, 231 on the others
     Mixed,
 }
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 use nix::sys::signal::Signal;
 
-use super::bed::{Bed, Node};
+use super::bed::{Bed, MOST_NODES, Node};
 use super::{cgroup, network};
 use crate::files;
 use crate::process;
@@ -223,7 +223,8 @@ impl Node<'_> {
         for dir in [etc.join("systemd/system"), up.join("var/log/journal"), disk.join("work"), disk.join("data")] {
             files::make_dir(dir)?;
         }
-        let hosts = self.bed.nodes().map(|node| format!("{} {node}\n", node.address()));
+        let all = self.bed.with_nodes(MOST_NODES);
+        let hosts = all.nodes().map(|node| format!("{} {node}\n", node.address()));
         let uuid = files::read("/proc/sys/kernel/random/uuid")?;
         files::write(etc.join("hosts"), format!("127.0.0.1 localhost\n{}", hosts.collect::<String>()))?;
         files::write(etc.join("hostname"), format!("{self}\n"))?;

@@ -3,6 +3,7 @@
 //! fails.
 
 mod ansible;
+mod apply;
 mod disk;
 mod howto;
 mod migration;
@@ -19,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 
-use super::bed::{Bed, Kafka, Node, Settings};
+use super::bed::{Bed, Kafka, MOST_NODES, Node, Settings};
 use super::{install, network, power};
 use crate::fetch;
 use crate::files;
@@ -43,7 +44,7 @@ const DIAGNOSTIC_COMMANDS: [&str; 5] = [
 pub type Scenario = (&'static str, u64, fn(&Bed<'_>) -> Result<String>);
 
 /// All scenarios in the order in which they run. The first one needs a fresh bed, the last one removes kafka-node.
-const ALL: [Scenario; 47] = [
+const ALL: [Scenario; 50] = [
     ("install", 420, unit::install),
     ("status", 180, unit::status),
     ("start", 600, unit::start),
@@ -72,9 +73,12 @@ const ALL: [Scenario; 47] = [
     ("replace-machine", 600, howto::replace_machine),
     ("replace-disk", 480, disk::replace),
     ("move-directory", 480, howto::move_directory),
-    ("add-disk", 900, howto::add_disk),
     ("restore", 900, howto::restore),
-    ("fourth-broker", 1200, howto::fourth_broker),
+    ("apply-settings", 600, apply::settings),
+    ("apply-broker", 900, apply::broker),
+    ("apply-power-cut", 900, apply::power_cut),
+    ("apply-disk", 900, apply::disk),
+    ("apply-quorum", 1200, apply::quorum),
     ("upgrade-kafka", 900, release::upgrade),
     ("upgrade-kafka-faults", 1200, release::upgrade_faults),
     ("migrate", 2400, migration::careful),
@@ -119,6 +123,7 @@ fn left_out(name: &str, package: Option<Family>, settings: &Settings) -> Option<
         "readme" | "ansible" if package != Some(Family::Deb) => Some("needs a .deb"),
         "readme" if settings.is_kraft() => Some("types the README's commands, which name Kafka 2"),
         "replace-disk" if !dynamic => Some("needs --dynamic"),
+        "apply-quorum" if kafka == Kafka::Three && !dynamic => Some("needs --dynamic or Kafka 4"),
         "takeover-combined" => (!combined).then_some("needs --combined"),
         "move-directory" if combined => Some("returns to an old copy of the data, in which a voter would lack records"),
         "secure" if combined || dynamic => Some("expects controllers with their own JVM and a static quorum"),
@@ -130,12 +135,15 @@ fn left_out(name: &str, package: Option<Family>, settings: &Settings) -> Option<
 
 /// Runs scenarios one after the other, even if one fails.
 pub fn run(bed: &Bed<'_>, scenarios: &[Scenario]) -> Result<()> {
-    let installed = Cell::new(true);
+    let (installed, half_changed) = (Cell::new(true), Cell::new(false));
     // If the installation fails, the other scenarios cannot run.
     let steps = scenarios.iter().take_while(|_| installed.get()).map(|scenario| (scenario.0.to_owned(), scenario));
     suite::run_all(bed.task, "cargo xtask testbed test", steps, |(name, limit, act)| {
         bed.task.print(format!("at most {limit} s, load {}", files::read("/proc/loadavg")?.trim()));
         let bed = Bed { until: Instant::now() + Duration::from_secs(*limit), ..bed.clone() };
+        if half_changed.take() {
+            super::recreate(&bed)?;
+        }
         // These scenarios create their own cluster, or remove it at the end.
         let done = if [ALL[0].0, SHORT.0, "secure", "readme", "ansible"].contains(name)
             || name.starts_with("takeover")
@@ -148,6 +156,8 @@ pub fn run(bed: &Bed<'_>, scenarios: &[Scenario]) -> Result<()> {
         if done.is_err() {
             save_diagnostics(&bed, name)?;
             installed.set(*name != ALL[0].0);
+            // It may have left other nodes, and an unfinished change.
+            half_changed.set(name.starts_with("apply"));
         }
         done
     })
@@ -155,7 +165,8 @@ pub fn run(bed: &Bed<'_>, scenarios: &[Scenario]) -> Result<()> {
 
 /// Saves diagnostics of every node in the cache's logs after a failure.
 fn save_diagnostics(bed: &Bed<'_>, name: &str) -> Result<()> {
-    for node in bed.nodes() {
+    let all = bed.with_nodes(MOST_NODES);
+    for node in all.nodes().filter(|node| node.number <= bed.settings.nodes || node.is_on()) {
         let mut text = format!("console and machine.sh:\n{}\n", node.diagnostics());
         for question in DIAGNOSTIC_COMMANDS {
             let answer = node.run(Duration::from_secs(10), &["sh", "-c", question]);
@@ -245,7 +256,8 @@ impl Bed<'_> {
         files::remove(&dir)?;
         files::make_dir(&dir)?;
         let hosts = dir.join("hosts");
-        let lines = self.nodes().map(|node| format!("{} {node}\n", node.address()));
+        let all = self.with_nodes(MOST_NODES);
+        let lines = all.nodes().map(|node| format!("{} {node}\n", node.address()));
         let local = files::read("/etc/hostname").unwrap_or_default();
         files::write(&hosts, format!("127.0.0.1 localhost {}\n{}", local.trim(), lines.collect::<String>()))?;
         // ip(8) executes the program, so the pid of the child is that of the JVM. The JVM resolves host names only with

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::bed::Node;
+use crate::cluster::wire::configs::{self, Resource};
 use crate::cluster::wire::quorum::{self, Quorum};
 use crate::cluster::wire::{self, Metadata};
 
@@ -26,6 +27,18 @@ impl Node<'_> {
     pub fn quorum(&self) -> Result<Quorum> {
         let answer = self.exchange(quorum::REQUEST)?;
         Quorum::read(&mut &answer[..]).with_context(|| format!("describe the quorum through {self}"))
+    }
+
+    /// The settings of a topic, or of this node's broker, that are stored in the cluster, as `key=value`.
+    pub fn settings(&self, resource: Resource<'_>) -> Result<Vec<String>> {
+        let answer = self.exchange(&resource.describe())?;
+        configs::stored(&mut &answer[..]).with_context(|| format!("describe {resource:?} through {self}"))
+    }
+
+    /// Stores such a setting, or deletes it if there is no value.
+    pub fn set(&self, resource: Resource<'_>, key: &str, value: Option<&str>) -> Result<()> {
+        let answer = self.exchange(&resource.alter(key, value))?;
+        configs::succeeded(&mut &answer[..]).with_context(|| format!("set {key} of {resource:?} through {self}"))
     }
 
     fn exchange(&self, request: &[u8]) -> Result<Vec<u8>> {

@@ -61,6 +61,8 @@ fn change(bed: &Bed<'_>, variables: &mut Value, load: &mut Load) -> Result<()> {
     let before = jvms()?;
     let second = play(bed, variables, &[])?;
     ensure!(!second.contains("changed: ["), "the second run changed something:\n{second}");
+    let checked = play(bed, variables, &["--check"])?;
+    ensure!(!checked.contains("changed: ["), "--check expects a change:\n{checked}");
 
     let heap = "/kafka_node_config/kafka/heap";
     let file = || bed.node(1).shell("sha256sum /etc/kafka-node/kafka-node.toml");
@@ -84,8 +86,8 @@ fn change(bed: &Bed<'_>, variables: &mut Value, load: &mut Load) -> Result<()> {
     let before = jvms()?;
     variables["kafka_node_config"]["reboot"]["settle"] = json!("4s");
     play(bed, variables, &[])?;
-    let roll = bed.node(1).shell("kafka-node roll status")?;
-    ensure!(roll.contains("reload") && jvms()? == before, "a change that needs only a reload: {roll}");
+    let left = bed.node(1).command(&["kafka-node", "apply", "--dry-run"])?;
+    ensure!(left.contains("nothing to do") && jvms()? == before, "a change that needs only a reload: {left}");
 
     variables["kafka_node_package"] = json!(next_release(bed, Family::Deb)?);
     in_place(bed, || play(bed, variables, &[]).map(|_| ()))
