@@ -13,6 +13,7 @@ fn every_command_about_reboots_is_valid() {
         MAINTENANCE,
         TROUBLESHOOTING,
         include_str!("../../docs/upgrades.md"),
+        include_str!("../../docs/apply.md"),
         include_str!("../../docs/nodes-and-disks.md"),
         include_str!("../../docs/watchdog.md"),
         include_str!("../../docs/backup.md"),
