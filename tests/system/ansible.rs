@@ -1,6 +1,8 @@
-//! The Ansible role: ansible-lint's verdict, and the configuration that it writes. The test bed runs the whole role.
+//! The Ansible role: ansible-lint's verdict, the configuration that it writes, and the commands that it runs. The test
+//! bed runs the whole role.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use serde_json::json;
@@ -59,4 +61,55 @@ fn any_text_of_the_inventory_arrives_in_the_configuration() {
     });
     assert_eq!(found, expected, "{text}");
     kafka_node::config::read(&[("kafka-node.toml".into(), text)], Some("k1"), &[]).expect("kafka-node accepts it");
+}
+
+/// A fake of both kafka-node and systemctl. It notes each command that matters with its host.
+const FAKE: &str = r#"#!/bin/sh
+case $* in
+*show*) printf 'LoadState=loaded\nActiveState=%s\n' "$STATE" ;;
+*is-enabled*) echo enabled ;;
+*) echo "$HOST $*" >>"$(dirname "$0")/calls"; echo '{"changed": true, "steps": [{}]}' ;;
+esac
+"#;
+
+/// Runs the role's last tasks on the hosts k1 to k3, of which k1 leaves. Returns their commands in order.
+fn commands(running: &[&str], options: &[&str]) -> Vec<String> {
+    let dir = tempfile::tempdir().expect("a directory");
+    let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).expect("written");
+    for program in ["kafka-node", "systemctl"] {
+        write(program, FAKE);
+        fs::set_permissions(dir.path().join(program), fs::Permissions::from_mode(0o755)).expect("a mode");
+    }
+    let host = |name, leaves| json!({ "kafka_node_runs": running.contains(&name), "kafka_node_entry": leaves });
+    let hosts = json!({
+        "k1": host("k1", json!({ "leaves": true })),
+        "k2": host("k2", json!({ "leaves": false })),
+        "k3": { "kafka_node_runs": running.contains(&"k3") },
+    });
+    let variables = json!({ "ansible_python_interpreter": "{{ ansible_playbook_python }}" });
+    write("inventory.json", &json!({ "kafka": { "hosts": hosts, "vars": variables } }).to_string());
+    let environment = json!({
+        "PATH": "{{ playbook_dir }}:/usr/bin:/bin",
+        "HOST": "{{ inventory_hostname }}",
+        "STATE": "{{ 'active' if kafka_node_runs else 'inactive' }}",
+    });
+    let tasks = json!([{ "import_role": { "name": "kafka_node", "tasks_from": "apply" } }]);
+    let play = json!([{ "hosts": "kafka", "gather_facts": false, "environment": environment, "tasks": tasks }]);
+    write("play.yml", &play.to_string());
+    let mut ansible = Command::new("ansible-playbook");
+    ansible.args(["--connection=local", "--forks=1", "--inventory=inventory.json", "play.yml"]).args(options);
+    ansible.env("ANSIBLE_ROLES_PATH", format!("{ANSIBLE}/roles")).env("ANSIBLE_REMOTE_TMP", dir.path());
+    output(ansible.current_dir(dir.path()).env("HOME", dir.path()));
+    fs::read_to_string(dir.path().join("calls")).unwrap_or_default().lines().map(str::to_owned).collect()
+}
+
+#[test]
+fn one_host_applies_and_a_host_that_leaves_is_not_started() {
+    let [start2, start3] = ["k2 --no-block start kafka-node", "k3 --no-block start kafka-node"];
+    let [wait2, wait3] = ["k2 status --wait 15m", "k3 status --wait 15m"];
+    let [ask, apply, verify] = ["k2 apply --dry-run --json", "k2 apply --yes --json", "k2 verify"];
+    assert_eq!(commands(&[], &[]), [start2, start3, wait2, wait3, ask, apply, verify]);
+    assert_eq!(commands(&["k2"], &["--limit=!k1"]), [start3, ask, apply, wait3, verify]);
+    assert_eq!(commands(&["k2", "k3"], &["--check"]), [ask]);
+    assert_eq!(commands(&["k2"], &["--limit=k3"]), [start3, wait3]);
 }

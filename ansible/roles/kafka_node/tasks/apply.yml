@@ -6,71 +6,57 @@
     enabled: true
     state: started
     no_block: true
+  # On a node that has left, it would exit at once.
+  when: not ansible_check_mode and inventory_hostname in kafka_node_staying
 
-- name: Compare the configuration with the one that was last applied
-  ansible.builtin.command: diff {{ kafka_node_applied }} {{ kafka_node_file }}
-  register: kafka_node_changes
-  changed_when: false
-  failed_when: false
-  no_log: true
-
-- name: Compare it with the running JVMs
-  ansible.builtin.command: kafka-node plan --diff
-  register: kafka_node_plan
-  changed_when: false
-  failed_when: false
-  when: kafka_node_runs | bool and kafka_node_changes.rc != 0
-
-- name: Decide what this node needs
-  ansible.builtin.set_fact:
-    # plan --diff does not compare the environment of the JVMs.
-    kafka_node_needs: >-
-      {{ 'nothing' if kafka_node_plan.rc is undefined
-         else 'restart' if kafka_node_plan.rc != 0 or 'environment' in kafka_node_changes.stdout
-         else 'reload' }}
-
-- name: Apply the change to one node after the other, and check the cluster
+- name: Apply the configuration, and check the cluster
   vars:
-    needs: "{{ kafka_node_of_hosts | map(attribute='kafka_node_needs') | reject('eq', 'nothing') | list }}"
-    verb: "{{ 'restart' if 'restart' in needs else 'reload' }}"
-    is_first: "{{ inventory_hostname == kafka_node_of_hosts[0].inventory_hostname }}"
+    running: >-
+      {{ kafka_node_of_hosts | selectattr('kafka_node_runs', 'defined') | selectattr('kafka_node_runs')
+         | map(attribute='inventory_hostname') | list }}
+    is_started: "{{ not ansible_check_mode and inventory_hostname in kafka_node_staying and not kafka_node_runs | bool }}"
+    # kafka-node needs the file of every host.
+    applies: "{{ kafka_node_has_all_hosts | bool and inventory_hostname == kafka_node_staying | first }}"
   block:
-    - name: Check that the restart has the file of every host
-      ansible.builtin.assert:
-        that: kafka_node_has_all_hosts | bool
-        fail_msg: A change is not applied yet. Run the role on all hosts of {{ kafka_node_group }}, without --limit and serial.
-        quiet: true
-      when: needs | length > 0
+    - name: Wait until a new cluster is healthy
+      ansible.builtin.command: kafka-node status --wait {{ kafka_node_start_limit }}
+      changed_when: false
+      when: is_started | bool and running | length == 0
 
     # It needs the supervisors of all nodes, also of those that were just started.
-    - name: Wait until kafka-node accepts the change
-      ansible.builtin.command: kafka-node roll {{ verb }} --dry-run
+    - name: Wait until kafka-node accepts the configuration
+      ansible.builtin.command: kafka-node apply --dry-run --json
       changed_when: false
       register: kafka_node_accepted
       until: kafka_node_accepted.rc == 0
       retries: 12
       delay: 5
-      when: is_first | bool and needs | length > 0
+      when: not ansible_check_mode and applies | bool
 
-    - name: Let kafka-node restart or reload the nodes
-      ansible.builtin.command: kafka-node roll {{ verb }} --because Ansible
-      changed_when: true
-      when: is_first | bool and needs | length > 0
+    - name: Let kafka-node apply the configuration
+      ansible.builtin.command: kafka-node apply --yes --json
+      register: kafka_node_applied
+      changed_when: kafka_node_applied.rc == 0 and (kafka_node_applied.stdout | from_json).changed
+      when: not ansible_check_mode and applies | bool
 
-    - name: Remember the configuration as applied
-      ansible.builtin.copy:
-        src: "{{ kafka_node_file }}"
-        dest: "{{ kafka_node_applied }}"
-        remote_src: true
-        mode: "0600"
-      diff: false
+    # With --check, the hosts still have their old file and package. 2 is the exit code for an unknown command.
+    - name: Ask kafka-node what it would apply
+      ansible.builtin.command: kafka-node apply --dry-run --json
+      check_mode: false
+      register: kafka_node_pending
+      changed_when: kafka_node_pending.rc == 0 and (kafka_node_pending.stdout | from_json).steps | length > 0
+      failed_when: kafka_node_pending.rc not in [0, 2]
+      when:
+        - ansible_check_mode and applies | bool
+        - kafka_node_staying is subset(running)
 
-    - name: Wait until the nodes that were started are healthy
+    # A new quorum member can be healthy only when it has its vote.
+    - name: Wait until the nodes that were started in a running cluster are healthy
       ansible.builtin.command: kafka-node status --wait {{ kafka_node_start_limit }}
       changed_when: false
-      when: not kafka_node_runs | bool
+      when: is_started | bool and running | length > 0
 
     - name: Write and read records through every broker
       ansible.builtin.command: kafka-node verify
       changed_when: false
-      when: is_first | bool and kafka_node_has_all_hosts | bool
+      when: not ansible_check_mode and applies | bool

@@ -28,4 +28,4 @@
 
     - name: Start the node, and apply changes
       ansible.builtin.import_tasks: apply.yml
-      when: not ansible_check_mode
+      when: kafka_node_program.stat.exists
