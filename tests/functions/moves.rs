@@ -244,6 +244,18 @@ fn a_pause_lets_the_batch_end_and_starts_no_other() {
 }
 
 #[test]
+fn a_move_that_is_complete_loses_its_throttle_while_the_batch_runs() {
+    let mut world = World::new(2, MIB);
+    world.start();
+    let first = ("t".to_owned(), 0);
+    world.cluster.layout.partitions[0].replicas = world.cluster.reassignments.remove(&first).expect("it runs");
+    assert_eq!(world.round(Mode::Run), Round::Continues);
+    let followers = world.get(&topic(), Key::Followers).expect("a list");
+    let partitions: Vec<_> = followers.split(',').filter_map(|item| item.split_once(':')).map(|it| it.0).collect();
+    assert!(partitions.contains(&"1") && !partitions.contains(&"0"), "{followers}");
+}
+
+#[test]
 fn a_batch_takes_five_minutes_or_has_one_move() {
     for (bytes, moves) in [(MIB, 50), (100 * MIB, 3), (1000 * MIB, 1)] {
         let mut world = World::new(60, bytes);

@@ -12,6 +12,7 @@ use crate::client::kafka::settings::{Alteration, Resource, Settings};
 use crate::membership::placement::Goal;
 use crate::model::BrokerId;
 
+use super::batch::Phase;
 use super::{Observed, Transfer};
 
 /// A shared document truncates texts at 500 bytes, and a character has up to 4.
@@ -108,7 +109,10 @@ fn checksum(value: &str) -> u32 {
 pub(super) fn throttles(batch: &[Transfer], observed: &Observed, rate: u64) -> Wanted {
     let mut wanted = Wanted::new();
     let mut add = |on: Resource, key, item: String| wanted.entry((on, key)).or_default().insert(item);
-    for transfer in batch.iter().filter(|it| it.partition(observed).is_some() && !it.receivers().is_empty()) {
+    // A follower obeys its throttle whenever it lags, also in the ISR, and then delays every write with `acks=all`
+    // (`ReplicaFetcherThread.shouldFollowerThrottle`). So a move loses its throttle as soon as it is complete.
+    let copies = |it: &&Transfer| !it.receivers().is_empty() && it.phase(observed) != Phase::Complete;
+    for transfer in batch.iter().filter(copies).filter(|it| it.partition(observed).is_some()) {
         match transfer {
             Transfer::Replicas { of: (topic, index), from, .. } => {
                 for (list, brokers) in [(Key::Leaders, from), (Key::Followers, &transfer.receivers())] {
