@@ -97,6 +97,8 @@ impl Transfer {
                 match (observed.future_logs.get(&(of.clone(), *broker)), observed.directory(position, *broker)) {
                     _ if !observed.is_up(*broker) => Phase::Unknown,
                     (Some((future, _)), _) if future == to => Phase::Running,
+                    // A request to cancel the move came after its end, so Kafka copies the replica back.
+                    (Some((future, _)), _) if future == from => Phase::Unknown,
                     (None, Some(path)) if path == to => Phase::Complete,
                     (None, Some(path)) if path == from => Phase::Pending,
                     (Some(_) | None, _) => Phase::Obsolete,

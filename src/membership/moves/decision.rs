@@ -174,14 +174,10 @@ impl Decider<'_> {
         }
     }
 
-    /// A move between the directories of a broker that is down must not block its removal, or an abort.
+    /// A move between the directories of a broker that is down must not block its removal.
     fn phase(&self, transfer: &Transfer) -> Phase {
         match (transfer, transfer.phase(self.observed)) {
-            (Transfer::Directory { broker, .. }, Phase::Unknown)
-                if self.mode == Mode::Abort || self.goal.drain.contains(broker) =>
-            {
-                Phase::Obsolete
-            }
+            (Transfer::Directory { broker, .. }, Phase::Unknown) if self.goal.drain.contains(broker) => Phase::Obsolete,
             (_, phase) => phase,
         }
     }
