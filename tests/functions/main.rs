@@ -1,6 +1,7 @@
 //! Functions of the library against files, snapshots and random inputs, and the manual against the code. These tests
 //! need nothing but cargo.
 
+mod apply;
 #[allow(dead_code)] // each test program needs a part of it
 #[path = "../support/builder.rs"]
 mod builder;

@@ -1,0 +1,8 @@
+//! The decisions of `kafka-node apply` one by one. `tests/sim/apply.rs` runs them together.
+
+#[path = "apply/document.rs"]
+mod document;
+#[path = "apply/planning.rs"]
+mod planning;
+#[path = "apply/voters.rs"]
+mod voters;
