@@ -164,6 +164,13 @@ impl<'a> Planner<'a> {
         self.known.reports.iter().find(|report| report.node == node.name.as_str())
     }
 
+    /// The node of a quorum member, also if its role is gone. A node with only a broker may have the same id.
+    fn member_with(&self, has_id: impl Fn(&Node) -> bool) -> Option<&'a Node> {
+        let role = self.config.quorum();
+        let runs = |node: &Node| self.report(node).is_some_and(|report| report.runs.contains(&role));
+        self.config.nodes.iter().filter(|node| has_id(node)).max_by_key(|node| (node.roles.has(role), runs(node)))
+    }
+
     /// Compares the `present` members with the nodes that stay and have the `role`.
     fn members(&mut self, role: Role, present: Vec<&'a Node>) -> Members<'a> {
         let is_wanted = |node: &Node| node.roles.has(role) && !node.leaves;
@@ -186,7 +193,7 @@ impl<'a> Planner<'a> {
         };
         let mut present = Vec::new();
         for voter in &quorum.voters {
-            match self.config.nodes.iter().find(|node| node.controller == voter.id) {
+            match self.member_with(|node| node.controller == voter.id) {
                 Some(node) => present.push(node),
                 None => self.planned.notes.push(unknown_entry(&format!("the controller {} has a vote", voter.id))),
             }
@@ -233,8 +240,7 @@ impl<'a> Planner<'a> {
         };
         let mut present = Vec::new();
         for id in list {
-            let nodes = self.config.nodes.iter().filter(|node| node.id == i32::from(*id));
-            match nodes.max_by_key(|node| node.roles.zookeeper) {
+            match self.member_with(|node| node.id == i32::from(*id)) {
                 Some(node) => present.push(node),
                 None => self.refusals.push(unknown_entry(&format!("the ZooKeeper server {id} is a member"))),
             }
@@ -363,7 +369,7 @@ impl<'a> Planner<'a> {
         let partitions = || layout.iter().flat_map(|layout| &layout.partitions);
         let holders: BTreeSet<BrokerId> = partitions().flat_map(|partition| partition.replicas.clone()).collect();
         let goal = self.goal(request, |broker| layout.is_ok() && !holders.contains(&broker));
-        for stranger in holders.iter().filter(|broker| self.config.nodes.iter().all(|node| node.broker != **broker)) {
+        for stranger in holders.iter().filter(|id| self.config.nodes_with(Role::Kafka).all(|it| it.broker != **id)) {
             self.planned.notes.push(unknown_entry(&format!("the broker {stranger} has replicas")));
         }
         let layout = match layout {

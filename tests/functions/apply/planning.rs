@@ -429,3 +429,12 @@ fn a_voter_or_broker_without_an_entry_is_named_and_left_alone() {
     let facts: Vec<&str> = notes.iter().filter_map(|note| note.split(',').next()).collect();
     assert_eq!((stages, facts), (vec![], vec!["the controller 1004 has a vote", "the broker 4 has replicas"]));
 }
+
+#[test]
+fn a_broker_and_a_controller_of_different_nodes_may_have_the_same_number() {
+    let nodes = [BOTH, "id = 2\nroles = [\"kafka\"]", "id = 2\nroles = [\"controller\"]"];
+    let case = Case::new(DYNAMIC, &nodes, 1).with(|known| known.quorum = Some(quorum(&[1001, 1002], &[])));
+    assert_eq!(case.planned(), Planned::default());
+    let case = Case::new(DYNAMIC, &[BOTH, BOTH, CONTROLLER], 3).replicas_on(&[1, 2, 3]);
+    assert!(case.planned().notes[0].starts_with("the broker 3 has replicas, but no [[node]] has it"));
+}
