@@ -109,7 +109,7 @@ impl<'a> Planner<'a> {
         let members = if role == Role::Controller { self.voters() } else { self.servers() };
         let mut servers = (role == Role::ZooKeeper && !members.present.is_empty()).then(|| members.present.clone());
         let (early, late): (Vec<&Node>, Vec<&Node>) =
-            members.removed.iter().partition(|node| self.report(node).is_none() || !node.leaves);
+            members.removed.iter().partition(|node| self.is_down(node) || !node.leaves);
         if role == Role::Controller {
             // After the reload no supervisor would find a leader whose role is gone.
             early.iter().for_each(|node| self.remove_vote(node));
@@ -130,8 +130,7 @@ impl<'a> Planner<'a> {
         self.moves(request);
         let mut restarted = Vec::new();
         if let Some(servers) = &mut servers {
-            let (dead, running): (Vec<&Node>, Vec<&Node>) =
-                members.removed.iter().partition(|node| self.report(node).is_none());
+            let (dead, running): (Vec<&Node>, Vec<&Node>) = members.removed.iter().partition(|node| self.is_down(node));
             for node in dead.into_iter().chain(members.added).chain(running) {
                 restarted = self.change_server(servers, node);
             }
@@ -164,6 +163,14 @@ impl<'a> Planner<'a> {
         self.known.reports.iter().find(|report| report.node == node.name.as_str())
     }
 
+    /// Whether its quorum member is down. Its supervisor may still answer, for example after the loss of a disk.
+    fn is_down(&self, node: &Node) -> bool {
+        match &self.known.quorum {
+            Some(quorum) => !quorum.is_fresh_voter(node.controller),
+            None => self.report(node).is_none_or(|report| !report.runs.contains(&Role::ZooKeeper)),
+        }
+    }
+
     /// The node of a quorum member, also if its role is gone. A node with only a broker may have the same id.
     fn member_with(&self, has_id: impl Fn(&Node) -> bool) -> Option<&'a Node> {
         let role = self.config.quorum();
@@ -176,7 +183,7 @@ impl<'a> Planner<'a> {
         let is_wanted = |node: &Node| node.roles.has(role) && !node.leaves;
         let added = self.config.nodes.iter().filter(|node| is_wanted(node) && !present.contains(node)).collect();
         let mut removed: Vec<&Node> = present.iter().copied().filter(|node| !is_wanted(node)).collect();
-        removed.sort_by_key(|node| self.report(node).is_some());
+        removed.sort_by_key(|node| !self.is_down(node));
         if !present.is_empty() && removed.len() == present.len() {
             let refusal = "no member of the quorum would stay, and running brokers know only these members: first add \
                            the new members and apply that, then remove the old ones";
@@ -294,13 +301,15 @@ impl<'a> Planner<'a> {
         let nodes = self.known.reports.iter().map(|report| report.node.clone()).filter(|it| !is_gone(it)).collect();
         self.add(Stage::Reload { nodes, servers: Some(names(servers)) }, reason);
         let removed = changed.filter(|node| !servers.contains(node));
-        let running: Vec<&NodeReport> = servers.iter().chain(&removed).filter_map(|node| self.report(node)).collect();
+        let is_lost = |node: &Node| (node.leaves || !node.roles.zookeeper) && self.is_down(node);
+        let running = servers.iter().chain(&removed).filter(|node| !is_lost(node));
+        let running: Vec<&NodeReport> = running.filter_map(|node| self.report(node)).collect();
         let nodes: Vec<String> = running.iter().map(|report| report.node.clone()).collect();
         let fewest = servers.len() - usize::from(changed.is_some() && removed.is_none());
         // While a dead server has a vote, the safety check allows no rolling restart. A server whose role is gone would
         // not return from its restart, but the old leader needs its vote until the end.
         let can_roll = changed.is_some()
-            && servers.iter().all(|node| self.report(node).is_some())
+            && !servers.iter().any(|node| is_lost(node))
             && removed.is_none_or(|node| node.roles.zookeeper)
             && !running.iter().any(|report| restarts_together(&report.zookeeper, fewest));
         if can_roll {

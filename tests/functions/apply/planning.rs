@@ -438,3 +438,14 @@ fn a_broker_and_a_controller_of_different_nodes_may_have_the_same_number() {
     let case = Case::new(DYNAMIC, &[BOTH, BOTH, CONTROLLER], 3).replicas_on(&[1, 2, 3]);
     assert!(case.planned().notes[0].starts_with("the broker 3 has replicas, but no [[node]] has it"));
 }
+
+#[test]
+fn a_member_that_is_down_counts_as_dead_even_if_its_supervisor_answers() {
+    let stages = Case::new(DYNAMIC, &[BOTH, BOTH, BOTH_LEAVE, CONTROLLER], 3).controller_down(3).stages();
+    assert_eq!(stages[..2], ["remove the vote of the controller of n3", "give the controller of n4 a vote"]);
+    let case = Case::new(ZOOKEEPER, &[BOTH, BOTH, BOTH, SERVER_LEAVES, SERVER_LEAVES], 5);
+    assert_eq!(
+        case.on("n5", |report| (report.runs, report.servers) = (Vec::new(), Vec::new())).stages()[1..3],
+        ["reload n1 n2 n3 n4 n5 with the servers n1 n2 n3 n4", "restart zookeeper on 4 nodes, n5 first"]
+    );
+}
