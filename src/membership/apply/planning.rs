@@ -305,7 +305,8 @@ impl<'a> Planner<'a> {
         let running = servers.iter().chain(&removed).filter(|node| !is_lost(node));
         let running: Vec<&NodeReport> = running.filter_map(|node| self.report(node)).collect();
         let nodes: Vec<String> = running.iter().map(|report| report.node.clone()).collect();
-        let fewest = servers.len() - usize::from(changed.is_some() && removed.is_none());
+        let is_observer = |node: &Node| node.roles.zookeeper && !node.votes;
+        let fewest = servers.iter().filter(|node| Some(**node) != changed && !is_observer(node)).count();
         // While a dead server has a vote, the safety check allows no rolling restart. A server whose role is gone would
         // not return from its restart, but the old leader needs its vote until the end.
         let can_roll = changed.is_some()

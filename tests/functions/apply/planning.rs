@@ -449,3 +449,9 @@ fn a_member_that_is_down_counts_as_dead_even_if_its_supervisor_answers() {
         ["reload n1 n2 n3 n4 n5 with the servers n1 n2 n3 n4", "restart zookeeper on 4 nodes, n5 first"]
     );
 }
+
+#[test]
+fn an_observer_is_no_third_voter_for_a_rolling_restart() {
+    let stages = Case::new(ZOOKEEPER, &[BOTH, BOTH, SERVER_LEAVES, "observer = true"], 4).stages();
+    assert_eq!(stages[2], "restart zookeeper on 4 nodes at the same time");
+}
