@@ -382,8 +382,11 @@ impl<'a> Planner<'a> {
         for stranger in holders.iter().filter(|id| self.config.nodes_with(Role::Kafka).all(|it| it.broker != **id)) {
             self.planned.notes.push(unknown_entry(&format!("the broker {stranger} has replicas")));
         }
+        // A node that has left stays in the goal, or the moves would wait for its broker.
+        let drains = |node: &Node| self.is_leaving(node) || (node.leaves && holders.contains(&node.broker));
+        let has_drain = self.config.nodes_with(Role::Kafka).any(drains);
         let layout = match layout {
-            _ if goal == Goal::default() => return,
+            _ if !has_drain && goal.fill.is_empty() && goal.directories.is_empty() => return,
             Ok(layout) => layout,
             Err(error) => return self.refusals.push(format!("cannot plan the moves of replicas: {error}")),
         };

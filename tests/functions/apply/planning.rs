@@ -455,3 +455,8 @@ fn an_observer_is_no_third_voter_for_a_rolling_restart() {
     let stages = Case::new(ZOOKEEPER, &[BOTH, BOTH, SERVER_LEAVES, "observer = true"], 4).stages();
     assert_eq!(stages[2], "restart zookeeper on 4 nodes at the same time");
 }
+
+#[test]
+fn the_entry_of_a_node_that_has_left_does_not_make_a_reload_need_all_brokers() {
+    assert_eq!(after_n4_has_left().edited().broker_down(2).stages(), ["reload n1 n2 n3"]);
+}
