@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use crate::client::kafka::quorum::QuorumSeen;
 use crate::config::{Config, Node};
 use crate::membership::ensemble::restarts_together;
+use crate::membership::moves::Transfer;
 use crate::membership::placement::{self, Goal, Layout, Move};
 use crate::membership::report::NodeReport;
 use crate::model::{BrokerId, Role, Version, size};
@@ -385,8 +386,16 @@ impl<'a> Planner<'a> {
         // A node that has left stays in the goal, or the moves would wait for its broker.
         let drains = |node: &Node| self.is_leaving(node) || (node.leaves && holders.contains(&node.broker));
         let has_drain = self.config.nodes_with(Role::Kafka).any(drains);
+        let batch = self.known.doc.change.as_ref().map_or(&[][..], |last| &last.moving.batch);
+        // No abort can end such a move while its broker is dead, so the new change has to drop it.
+        let is_lost = |it: &Transfer| matches!(it, Transfer::Directory { broker, .. } if goal.drain.contains(broker));
         let layout = match layout {
             _ if !has_drain && goal.fill.is_empty() && goal.directories.is_empty() => return,
+            // The layout still has their old and new replicas, and they may wait for a broker that now leaves.
+            _ if !batch.is_empty() && !batch.iter().any(is_lost) => {
+                let refusal = "the moves of the aborted change are still being cancelled: see kafka-node apply status";
+                return self.refusals.push(refusal.to_owned());
+            }
             Ok(layout) => layout,
             Err(error) => return self.refusals.push(format!("cannot plan the moves of replicas: {error}")),
         };

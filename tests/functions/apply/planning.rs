@@ -5,13 +5,14 @@ use kafka_node::config::{Config, Node};
 use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::membership::apply::planning::{Known, Planned, Request, plan};
 use kafka_node::membership::apply::stage::Stage;
+use kafka_node::membership::moves::Transfer;
 use kafka_node::membership::placement::{Broker, Directory, Layout, Partition};
 use kafka_node::membership::report::{NodeReport, Restart};
 use kafka_node::model::{BrokerId, Role};
 
 use crate::builder::{MIB, read};
 
-use super::document::change;
+use super::document::{change, with_batch};
 use super::voters::{make_static, quorum};
 
 const ZOOKEEPER: &str = "";
@@ -459,4 +460,16 @@ fn an_observer_is_no_third_voter_for_a_rolling_restart() {
 #[test]
 fn the_entry_of_a_node_that_has_left_does_not_make_a_reload_need_all_brokers() {
     assert_eq!(after_n4_has_left().edited().broker_down(2).stages(), ["reload n1 n2 n3"]);
+}
+
+#[test]
+fn no_moves_are_planned_until_those_of_an_aborted_change_are_cancelled() {
+    let mut aborted = change(&[]);
+    (aborted.flow.state, aborted.moving) = (Order::Abort.state("root"), with_batch());
+    let inherit = |known: &mut Known| known.doc.change = Some(aborted.clone());
+    leaving_broker().with(inherit).is_refused("the moves of the aborted change are still being cancelled");
+    assert_eq!(three_nodes().edited().with(inherit).stages(), ["reload n1 n2 n3"]);
+    let (of, from, to) = (("orders".to_owned(), 3), "/b".to_owned(), "/a".to_owned());
+    aborted.moving.batch = vec![Transfer::Directory { of, broker: BrokerId(4), from, to }];
+    assert_eq!(leaving_broker().dead(4).with(|known| known.doc.change = Some(aborted)).stages()[0], "drain 4");
 }
