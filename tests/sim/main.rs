@@ -65,6 +65,7 @@
 //! skips the first n seeds of each. A seed that broke an invariant is added to `regressions/` in the commit with the
 //! fix.
 
+mod apply;
 mod clock;
 mod combined;
 mod driver;

@@ -3,6 +3,7 @@
 //!
 //! Statements about ZooKeeper also apply to controllers. Invariants that apply only to one of the two say so.
 
+mod apply;
 mod cluster;
 mod combined;
 mod voters;
@@ -10,6 +11,7 @@ mod voters;
 use kafka_node::model::{HangKind, Intervention, NodeState, QuorumAnswer, ReadinessLevel, Role, RunId, ServiceState};
 use kafka_node::supervisor::{Action, NodeView, PROBE_LIMIT, ServiceView, policy};
 
+pub use self::apply::*;
 pub use self::cluster::*;
 pub use self::combined::*;
 pub use self::voters::*;

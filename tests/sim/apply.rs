@@ -1,0 +1,121 @@
+//! `kafka-node apply` adds and removes brokers, controllers of a dynamic quorum and log directories, while workers
+//! crash or stall between any two effects, replies are lost, machines go down, topics are created, and an operator
+//! pauses, resumes and aborts.
+//!
+//! All decisions are the real ones, and the document is rendered and parsed at each write. `worker` orders the effects
+//! as `execute` does, `operator` as `command` does; `invariants/apply.rs` has the sentences that must hold.
+//! `KAFKA_NODE_SIM_APPLY=n` sets the number of schedules, and `KAFKA_NODE_SIM_APPLY_SEED=n` prints the events of one.
+//!
+//! Not simulated: ZooKeeper; full disks; brokers whose metadata lags behind; a request that takes effect long after it
+//! was sent; a fault between the look at the quorum or the replicas and the request or stop that follows from it. A
+//! broker that boots keeps a removed directory until it is empty.
+
+#[path = "apply/cluster.rs"]
+mod cluster;
+#[path = "apply/operator.rs"]
+mod operator;
+#[path = "apply/worker.rs"]
+mod worker;
+#[path = "apply/world.rs"]
+mod world;
+
+use std::time::Duration;
+
+use kafka_node::membership::apply::planning::plan;
+use kafka_node::membership::apply::stage::Stage;
+use kafka_node::membership::moves::{Effect, decide};
+use kafka_node::membership::voters::step::next_request;
+
+use crate::invariants::Broken;
+use crate::{from_environment, scaled};
+
+use self::world::{Counts, Decisions, World};
+
+const REAL: Decisions = Decisions { plan, next_request, decide, renews: true };
+/// The number of schedules within which a flaw must be caught.
+const SEEDS: u64 = 300;
+
+fn expect_all_hold(seeds: impl IntoIterator<Item = u64>) -> Counts {
+    let mut all = Counts::new();
+    for seed in seeds {
+        match World::new(seed, REAL).run() {
+            Ok(counts) => counts.into_iter().for_each(|(event, count)| *all.entry(event).or_default() += count),
+            Err(Broken { invariant, seen }) => panic!(
+                "seed {seed} broke `{invariant}`\n{seen}\nreplay: KAFKA_NODE_SIM_APPLY_SEED={seed} cargo test --test sim apply::schedules -- --nocapture"
+            ),
+        }
+    }
+    all
+}
+
+/// `first` is the seed that caught the flaw last time, which saves the search.
+fn expect_caught(flawed: Decisions, first: u64, invariant: &str) {
+    let breaks = |seed: &u64| World::new(*seed, flawed).run().is_err_and(|it| it.invariant == invariant);
+    let seed = (first..first + SEEDS).find(breaks);
+    println!("seed {} breaks {invariant}", seed.unwrap_or_else(|| panic!("`{invariant}` held in {SEEDS} schedules")));
+}
+
+#[test]
+fn schedules() {
+    if let Some(seed) = from_environment("KAFKA_NODE_SIM_APPLY_SEED") {
+        let mut world = World::new(seed, REAL);
+        world.is_traced = true;
+        world.run().unwrap();
+        return;
+    }
+    let number = from_environment("KAFKA_NODE_SIM_APPLY").unwrap_or(scaled(1000));
+    let counts = expect_all_hold(from_environment("KAFKA_NODE_SIM_FIRST").map_or(0..number, |at| at..at + number));
+    println!("sim: {number} schedules of apply: {counts:?}");
+    for event in ["reassignment", "directory move", "change of the voters", "removal", "takeover", "pause", "abort"] {
+        assert!(counts.get(event).is_some_and(|count| count * 10 >= number), "hardly any {event}");
+    }
+}
+
+#[test]
+fn caught_stopping_a_node_before_its_vote_is_removed() {
+    let mut flawed = REAL;
+    flawed.plan = |config, request, known| {
+        let mut planned = plan(config, request, known)?;
+        planned.stages.sort_by_key(|(stage, _)| matches!(stage, Stage::RemoveVoter { .. }));
+        Ok(planned)
+    };
+    expect_caught(flawed, 0, "a_node_stops_only_without_replicas_and_vote");
+}
+
+#[test]
+fn caught_taking_all_voters_for_alive() {
+    let mut flawed = REAL;
+    flawed.next_request = |quorum, id, adds| {
+        let mut quorum = quorum.clone();
+        quorum.voters.iter_mut().for_each(|voter| voter.caught_up_ago = Some(Duration::ZERO));
+        next_request(&quorum, id, adds)
+    };
+    expect_caught(flawed, 77, "the_voters_change_by_one_and_keep_a_running_majority");
+}
+
+#[test]
+fn caught_ignoring_racks() {
+    let mut flawed = REAL;
+    flawed.decide = |observed, values, goal, throttle, mode, moving| {
+        let mut observed = observed.clone();
+        observed.layout.brokers.values_mut().for_each(|broker| broker.rack = None);
+        decide(&observed, values, goal, throttle, mode, moving)
+    };
+    expect_caught(flawed, 1, "no_partition_loses_a_replica_or_a_rack");
+}
+
+#[test]
+fn caught_changing_a_setting_before_it_is_recorded() {
+    let mut flawed = REAL;
+    flawed.decide = |observed, values, goal, throttle, mode, moving| {
+        let mut decision = decide(observed, values, goal, throttle, mode, moving);
+        decision.effects.sort_by_key(|effect| matches!(effect, Effect::Save(_)));
+        decision
+    };
+    expect_caught(flawed, 1, "only_the_settings_of_the_operator_are_left");
+}
+
+#[test]
+fn caught_finishing_a_round_after_a_takeover() {
+    expect_caught(Decisions { renews: false, ..REAL }, 17, "a_move_that_copies_has_its_throttle");
+}

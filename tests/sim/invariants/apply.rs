@@ -1,0 +1,56 @@
+//! The invariants of `kafka-node apply`.
+
+use std::collections::BTreeSet;
+
+use kafka_node::membership::apply::stage::Stage;
+use kafka_node::membership::moves::Values;
+use kafka_node::membership::placement::Partition;
+
+use super::{Verdict, require};
+
+/// `now` and `at_start` are the numbers of its replicas and of their racks.
+pub fn no_partition_loses_a_replica_or_a_rack(
+    partition: &Partition,
+    now: (usize, usize),
+    at_start: (usize, usize),
+) -> Verdict {
+    require(now.0 >= at_start.0 && now.1 >= at_start.1, || format!("{at_start:?} became {now:?}: {partition:?}"))
+}
+
+/// Applies to a partition that is not being reassigned.
+pub fn no_partition_keeps_a_further_replica(partition: &Partition, factor: usize) -> Verdict {
+    require(partition.replicas.len() <= factor, || format!("the factor was {factor}: {partition:?}"))
+}
+
+/// `running`: how many of the voters `after` the change run.
+pub fn the_voters_change_by_one_and_keep_a_running_majority(
+    before: &BTreeSet<usize>,
+    after: &BTreeSet<usize>,
+    running: usize,
+) -> Verdict {
+    let holds = before.symmetric_difference(after).count() == 1 && running * 2 > after.len();
+    require(holds, || format!("{before:?} became {after:?}, of which {running} run"))
+}
+
+pub fn a_node_stops_only_without_replicas_and_vote(node: &str, replicas: usize, has_vote: bool) -> Verdict {
+    require(replicas == 0 && !has_vote, || format!("{node} has {replicas} replicas; has a vote: {has_vote}"))
+}
+
+/// `missing`: a setting that the move of `partition` lacks.
+pub fn a_move_that_copies_has_its_throttle(partition: &Partition, missing: Option<String>) -> Verdict {
+    missing.map_or(Ok(()), |setting| Err(format!("{setting} is missing for {partition:?}")))
+}
+
+pub fn only_the_settings_of_the_operator_are_left(now: &Values, at_start: &Values) -> Verdict {
+    require(now == at_start, || format!("{at_start:?} became {now:?}"))
+}
+
+/// `stages`: the plan after a change that is done.
+pub fn a_second_plan_is_empty(stages: &[Stage]) -> Verdict {
+    require(stages.is_empty(), || format!("{stages:?}"))
+}
+
+/// `differences`: between the cluster and the files.
+pub fn the_cluster_follows_the_files_after_the_last_fault(differences: &[String]) -> Verdict {
+    require(differences.is_empty(), || differences.join("\n"))
+}
