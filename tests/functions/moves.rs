@@ -244,6 +244,14 @@ fn a_pause_lets_the_batch_end_and_starts_no_other() {
 }
 
 #[test]
+fn settings_on_which_the_brokers_disagree_are_a_reason_to_wait() {
+    let mut world = World::new(2, MIB);
+    world.values.remove(&topic());
+    assert!(matches!(world.settle(Mode::Run), Round::Waits(why) if why.contains("different throttles for topic t")));
+    assert!(!world.cluster.is_reassigning());
+}
+
+#[test]
 fn a_move_that_is_complete_loses_its_throttle_while_the_batch_runs() {
     let mut world = World::new(2, MIB);
     world.start();

@@ -164,8 +164,12 @@ impl Decider<'_> {
         } else {
             let complete = in_phase(Phase::Complete).into_iter().filter(|it| matches!(it, Transfer::Replicas { .. }));
             self.elect(complete.filter_map(|transfer| transfer.partition(observed)).collect());
-            let is_known = wanted.keys().all(|(on, _)| self.values.contains_key(on));
-            if is_begun && is_known && claim(&mut self.next.saved.clone(), wanted, self.values).is_empty() {
+            let disputed = wanted.keys().find(|(on, _)| !self.values.contains_key(on)).filter(|_| !pending.is_empty());
+            if let Some((on, _)) = disputed {
+                self.waits = Some(format!(
+                    "the brokers report different throttles for {on}; if that lasts, restart the newest broker"
+                ));
+            } else if is_begun && claim(&mut self.next.saved.clone(), wanted, self.values).is_empty() {
                 self.start(&pending);
             }
         }

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use crate::client::kafka::broker::BrokerClient;
-use crate::client::kafka::quorum::{self, Controller};
 use crate::client::kafka::requests::Reason;
 use crate::client::kafka::settings::{Alteration, Resource};
 use crate::client::zookeeper::session::ZooKeeperError;
@@ -21,7 +20,7 @@ use crate::machine::deadline::Deadline;
 use crate::membership::placement::Goal;
 use crate::model::{BrokerId, Moment};
 
-use super::observe::{Cluster, ConfigZnode, read};
+use super::observe::{Cluster, ConfigZnode, active_controller, read};
 use super::{Decision, Effect, Key, Meter, Mode, Moving, Round, decide};
 
 /// The time limit for reading all topics. ZooKeeper has a znode for each partition.
@@ -57,7 +56,7 @@ impl Mover {
             let topics: BTreeSet<&str> = moving.batch.iter().map(|it| it.id().0.as_str()).chain(saved).collect();
             let only = (had_batch || mode != Mode::Run).then(|| Vec::from_iter(topics.iter().copied()));
             let (mut cluster, observed) = read(config, store, only.as_deref(), deadline).await?;
-            let values = cluster.values(store, &observed, &topics, deadline).await?;
+            let values = cluster.values(config, store, &observed, &topics, deadline).await?;
             let Decision { effects, moving: next, round } = decide(&observed, &values, goal, throttle, mode, moving);
             for effect in effects {
                 cluster.perform(config, store, effect, moving, &save).await?;
@@ -182,8 +181,4 @@ async fn alter_stopped(config: &Config, store: &Store, alteration: Alteration) -
         Ok(())
     });
     written.await.map_err(|error: ZooKeeperError| format!("{path} in ZooKeeper: {error}"))
-}
-
-async fn active_controller(config: &Config) -> Result<BrokerClient, String> {
-    Ok(quorum::leading(&Controller::all(config), REQUEST_TIMEOUT).await?.client())
 }

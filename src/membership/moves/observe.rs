@@ -13,13 +13,14 @@ use serde::{Deserialize, Serialize};
 use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::bootstrap::connect;
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
+use crate::client::kafka::quorum::{self, Controller};
 use crate::client::kafka::replicas::LogDir;
 use crate::client::kafka::requests::{ClusterMetadata, Reason};
 use crate::client::kafka::settings::{Resource, Settings};
 use crate::client::zookeeper::session::ZooKeeperError;
 use crate::client::zookeeper::znode::read_all;
 use crate::cluster::safety::snapshot::{ask_controller, correct_isrs, hidden_topics};
-use crate::cluster::store::Store;
+use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::membership::placement::{Broker, Directory, Partition, Space};
@@ -164,6 +165,7 @@ impl Cluster {
     /// The dynamic settings of the brokers that are up, and of these topics.
     pub async fn values(
         &self,
+        config: &Config,
         store: &Store,
         observed: &Observed,
         topics: &BTreeSet<&str>,
@@ -195,11 +197,21 @@ impl Cluster {
         for (resource, levels) in self.ask_each(observed, describe).await?.into_iter().flat_map(|(_, answer)| answer) {
             let settings = if matches!(resource, Resource::Topic(_)) { levels.topic } else { levels.broker };
             // Each broker answers from its own copy, and an old value of kafka-node must not pass for the operator's.
-            if *values.entry(resource.clone()).or_insert_with(|| settings.clone()) != settings {
+            if *values.entry(resource.clone()).or_insert_with(|| settings.clone()) != settings
+                && !disputed.contains(&resource)
+            {
                 disputed.push(resource);
             }
         }
         values.retain(|resource, _| !disputed.contains(resource));
+        // A new broker of Kafka 4.4 permanently keeps the settings of a deleted topic with the same name. Controllers
+        // answer from Kafka 3.7 on.
+        if !disputed.is_empty()
+            && let Ok(mut controller) = active_controller(config).await
+            && let Ok(levels) = controller.settings(&disputed, &Key::ALL.map(Key::name), deadline.left()).await
+        {
+            values.extend(disputed.into_iter().zip(levels.into_iter().map(|levels| levels.topic)));
+        }
         Ok(values)
     }
 
@@ -217,4 +229,8 @@ impl Cluster {
         });
         each.collect()
     }
+}
+
+pub(super) async fn active_controller(config: &Config) -> Result<BrokerClient, String> {
+    Ok(quorum::leading(&Controller::all(config), REQUEST_TIMEOUT).await?.client())
 }
