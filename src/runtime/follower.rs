@@ -101,7 +101,10 @@ impl<W: Followed> Follower<W> {
             Some(_) | None => Instant::now(),
         };
         let is_due = since.elapsed() >= Duration::from_secs(task.after_seconds);
-        known.task = Some((task.clone(), since));
+        // A question of a command interrupts a wait, such as that for a silent worker, but does not prolong it.
+        if task.work != UpgradeWork::Check {
+            known.task = Some((task.clone(), since));
+        }
         if known.is_working || !is_due {
             return;
         }
