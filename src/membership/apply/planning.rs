@@ -112,6 +112,12 @@ impl<'a> Planner<'a> {
         let (early, late): (Vec<&Node>, Vec<&Node>) =
             members.removed.iter().partition(|node| self.is_down(node) || !node.leaves);
         if role == Role::Controller {
+            let running = members.present.iter().filter(|node| !early.contains(node)).count();
+            if running < 2 && !members.added.is_empty() && early.iter().any(|node| !self.is_down(node)) {
+                let refusal =
+                    "the quorum would have one voter for a time: first add the new controllers and apply that";
+                self.refusals.push(refusal.to_owned());
+            }
             // After the reload no supervisor would find a leader whose role is gone.
             early.iter().for_each(|node| self.remove_vote(node));
         }
@@ -405,7 +411,7 @@ impl<'a> Planner<'a> {
                 true if is_up && self.report(node).is_none() => Some(format!(
                     "the broker of {name} runs, but its kafka-node does not answer: start kafka-node there"
                 )),
-                false if !is_up => Some(format!("the broker of {name} does not run: see kafka-node why there")),
+                false if !is_up => Some(format!("the broker of {name} does not run: see kafka-node why there; if its role is new, run there: systemctl reload kafka-node")),
                 _ => None,
             });
         }

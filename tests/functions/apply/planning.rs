@@ -305,6 +305,11 @@ fn a_member_whose_role_is_gone_loses_its_vote_and_stops_while_its_broker_stays()
 }
 
 #[test]
+fn a_quorum_never_passes_through_one_voter() {
+    Case::new(DYNAMIC, &[BOTH, BROKER, BROKER, BOTH, BOTH], 3).edited().is_refused("would have one voter");
+}
+
+#[test]
 fn a_static_quorum_becomes_dynamic_before_any_jvm_restarts() {
     assert_eq!(
         three_nodes().is_static().edited().all(|report| report.restarts = restart(Role::Controller)).stages(),
