@@ -65,7 +65,7 @@ async fn the_error_of_a_task_is_stored_for_the_status() {
     store.edit(LIMIT, |_: &UpgradeDoc| Ok(doc.clone())).await.expect("stored");
     let error = execute::work(&with_zookeeper("a", &room), None).await.expect_err("no broker runs");
     let upgrade = store.read::<UpgradeDoc>(LIMIT).await.expect("the document").upgrade.expect("the upgrade");
-    let obstacle = upgrade.obstacle.unwrap_or_else(|| panic!("not stored: {error}"));
+    let obstacle = upgrade.flow.obstacle.unwrap_or_else(|| panic!("not stored: {error}"));
     assert!(obstacle.node == "a" && obstacle.reason.contains("cannot be read completely"), "{obstacle:?}");
 }
 
