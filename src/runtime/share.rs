@@ -65,6 +65,7 @@ pub enum SharedRequest {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "one exists at a time, and almost always the large one")]
 pub enum SharedReply {
     State(SharedOutcome),
     /// For the lock and for the restart token.
