@@ -57,7 +57,8 @@ pub fn settings(bed: &Bed<'_>) -> Result<String> {
         };
         let entry = "name = \"kafkanode2\"\n";
         operator.edit(NODES, &replaced(&reloaded, entry, &format!("{entry}kafka.heap = \"400m\"\n"))?)?;
-        let shown = await_pending_restart(operator.within(NODES, 70).node(2));
+        // A node looks at its files once a minute, and with KRaft publishes the result up to 10 s later.
+        let shown = await_pending_restart(operator.within(NODES, SOON).node(2));
         operator.apply("the heap of one broker")?;
         restarted_only(bed, &before, expected)?;
         bed.node(2).shell("pgrep -u kafka -f -- '-Xmx400m .*kafka[.]Kafka'")?;
