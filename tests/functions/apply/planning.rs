@@ -123,7 +123,7 @@ impl Case {
         case.controller_down(number).with(|known| known.reports.retain(|report| report.node != format!("n{number}")))
     }
 
-    fn is_static(self) -> Case {
+    fn with_static_quorum(self) -> Case {
         self.with(|known| known.quorum.iter_mut().for_each(make_static))
     }
 
@@ -184,7 +184,9 @@ fn after_n4_has_left() -> Case {
 
 #[test]
 fn a_cluster_that_follows_its_files_has_no_stage() {
-    for case in [three_nodes(), Case::new(STATIC, &[BOTH; 3], 3).is_static(), Case::new(ZOOKEEPER, &[BOTH; 3], 3)] {
+    for case in
+        [three_nodes(), Case::new(STATIC, &[BOTH; 3], 3).with_static_quorum(), Case::new(ZOOKEEPER, &[BOTH; 3], 3)]
+    {
         assert_eq!(case.planned(), Planned::default());
     }
 }
@@ -312,7 +314,7 @@ fn a_quorum_never_passes_through_one_voter() {
 #[test]
 fn a_static_quorum_becomes_dynamic_before_any_jvm_restarts() {
     assert_eq!(
-        three_nodes().is_static().edited().all(|report| report.restarts = restart(Role::Controller)).stages(),
+        three_nodes().with_static_quorum().edited().all(|report| report.restarts = restart(Role::Controller)).stages(),
         ["make the quorum of controllers dynamic", "reload n1 n2 n3", "restart controller on n1, n2, n3"]
     );
 }
@@ -408,9 +410,14 @@ fn what_must_be_done_on_a_node_first_is_refused() {
 fn a_change_that_the_quorum_cannot_make_is_refused() {
     three_nodes().with(|known| known.quorum = None).is_refused("no controller is active");
     for tables in [STATIC, DYNAMIC] {
-        Case::new(tables, &[BOTH; 4], 3).is_static().is_refused("the controllers of a static quorum cannot change");
+        Case::new(tables, &[BOTH; 4], 3)
+            .with_static_quorum()
+            .is_refused("the controllers of a static quorum cannot change");
     }
-    three_nodes().is_static().on("n2", |report| report.kafka = "4.0.1".to_owned()).is_refused("but n2 runs 4.0.1");
+    three_nodes()
+        .with_static_quorum()
+        .on("n2", |report| report.kafka = "4.0.1".to_owned())
+        .is_refused("but n2 runs 4.0.1");
     for tables in [DYNAMIC, ZOOKEEPER] {
         Case::new(tables, &[BOTH_LEAVE, BOTH, BOTH, BOTH], 1).is_refused("no member of the quorum would stay");
     }

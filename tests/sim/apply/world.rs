@@ -74,7 +74,7 @@ impl Files {
 }
 
 pub fn name(node: usize) -> NodeName {
-    NodeName::new(&format!("node{}", node + 1))
+    NodeName::new(format!("node{}", node + 1))
 }
 
 pub struct Machine {

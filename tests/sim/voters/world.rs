@@ -58,6 +58,7 @@ struct Vote {
     sent: Option<Step>,
 }
 
+#[expect(clippy::large_enum_variant, reason = "most tasks deliver an event")]
 enum Task {
     Deliver(Event),
     Describe(Vote),
