@@ -89,7 +89,9 @@ fn restarted_only(bed: &Bed<'_>, before: &[(String, Option<u32>)], expected: &[&
 fn await_pending_restart(node: Node<'_>) -> Result<()> {
     node.bed.wait(&format!("status --cluster to show the pending restart of {node}"), || {
         let said = node.bed.node(1).shell("kafka-node status --cluster || true")?;
-        ensure!(said.contains(&format!("pending: {node} needs a restart of kafka")), said);
+        let pending = format!("pending: {node} needs a restart of ");
+        let mut roles = said.lines().filter_map(|line| line.strip_prefix(&pending)?.split(" (").next());
+        ensure!(roles.any(|roles| roles.ends_with("kafka")), said);
         Ok(())
     })
 }
