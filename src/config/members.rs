@@ -5,9 +5,15 @@
 //! A node that is not in the list still runs the server that the files give it. Only its own `zookeeper.properties`
 //! lists that server, so the members let it follow without a vote, and no client uses it.
 
+use std::time::Duration;
+
 use crate::model::{NodeName, Role};
 
 use super::valid::{Config, Node, Tables};
+
+/// The defaults of kafka-node for ZooKeeper's `tickTime` and `initLimit`.
+pub const TICK_MILLIS: u32 = 2000;
+pub const INIT_TICKS: u32 = 10;
 
 /// Gives the role of a ZooKeeper server to the `members` that have lost it in the files.
 pub(super) fn add_roles(tables: &mut Tables, members: &[String]) {
@@ -48,10 +54,32 @@ impl Config {
         )
     }
 
+    pub fn has_chosen_members(&self) -> bool {
+        self.origin.members.is_some()
+    }
+
     /// Whether a list of members applies that lacks this node.
     pub fn is_outside_ensemble(&self) -> bool {
         let is_outside = |members: &[String]| !is_member(self.this_node(), members);
         self.uses_zookeeper() && self.origin.members.as_deref().is_some_and(is_outside)
+    }
+
+    /// How many servers have a higher id than this node's, which win an election against it. `None` unless the server
+    /// votes, and a change of the members has begun for these files.
+    pub fn rank_in_change(&self) -> Option<u32> {
+        let this = self.this_node();
+        let begun = self.has_chosen_members() || self.nodes_with(Role::ZooKeeper).any(|node| node.leaves);
+        (begun && self.quorum() == Role::ZooKeeper && this.roles.zookeeper && this.votes).then(|| {
+            let files = self.with_members(None);
+            let outbids = |(now, later): &(&Node, &Node)| (now.votes || later.votes) && now.my_id > this.my_id;
+            self.nodes.iter().zip(&files.nodes).filter(outbids).count() as u32
+        })
+    }
+
+    /// The time that ZooKeeper gives a new leader and its followers to agree.
+    pub fn init_limit(&self) -> Duration {
+        let set = |key| self.this_node().member_properties.iter().find(|it| it.key == key)?.value.trim().parse().ok();
+        Duration::from_millis(set("tickTime").unwrap_or(TICK_MILLIS).into()) * set("initLimit").unwrap_or(INIT_TICKS)
     }
 
     /// This configuration as if the `[[node]]`s of these other nodes were deleted.

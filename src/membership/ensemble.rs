@@ -70,7 +70,8 @@ pub fn choose_members(files: &Config, members: &[NodeName]) -> Result<(), String
         write_whole(&voters, b"", PLAIN_MODE, Durability::PowerCut).map_err(|error| failed(&voters, error))?;
     }
     let path = chosen_members::file(&files);
-    let changed = match after.ensemble == files.ensemble {
+    // The last list of a change equals the files, but other nodes may not have it yet: `Config::rank_in_change`.
+    let changed = match after.ensemble == files.ensemble && !before.has_chosen_members() {
         true => remove_whole(&path),
         false => serde_json::to_vec(&ChosenMembers::new(&files, members))
             .map_err(io::Error::from)

@@ -186,6 +186,9 @@ impl ExitCause {
             ExitCause::Health(HangKind::ShutdownAnnounced | HangKind::IsrFrozen | HangKind::Unregistered { .. }) => {
                 READ_LOG
             }
+            ExitCause::Health(HangKind::NoLeader { .. }) => {
+                "if there is still no quorum, check that the servers reach each other at peer_port and election_port"
+            }
             ExitCause::Health(_) => {
                 "read the thread dump in the service's log (kafka-node logs) to see where the JVM hung"
             }
@@ -353,6 +356,8 @@ pub enum HangKind {
         "the broker cannot change the in-sync replicas of its partitions any more, because one of its threads has failed"
     )]
     IsrFrozen,
+    #[error("ZooKeeper's servers have elected no leader for {} during a change of their members, so each stays down for a moment in turn", Span(*.since))]
+    NoLeader { since: Duration },
 }
 
 impl HangKind {
@@ -370,6 +375,7 @@ impl HangKind {
             HangKind::Unregistered { .. } => "unregistered",
             HangKind::ShutdownAnnounced => "retired",
             HangKind::IsrFrozen => "isr-frozen",
+            HangKind::NoLeader { .. } => "no-leader",
         }
     }
 }

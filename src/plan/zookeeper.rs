@@ -3,7 +3,7 @@
 //! Contains only the values that differ from ZooKeeper's defaults, and the values that the probes and a limited use of
 //! the disk need.
 
-use crate::config::Config;
+use crate::config::{Config, INIT_TICKS, TICK_MILLIS};
 use crate::model::Role;
 
 use super::properties::Properties;
@@ -29,8 +29,16 @@ pub(super) fn properties(config: &Config) -> Properties {
         "no limit of connections per client address: the broker, tools and kafka-node share the machine's address",
     );
     file.set_default("admin.enableServer", "false", "with true, the AdminServer listens on port 8080 of every address");
-    file.set_default("tickTime", "2000", "length of a tick in milliseconds, the unit of initLimit and syncLimit");
-    file.set_default("initLimit", "10", "ticks that a follower may take to connect to the leader and sync with it");
+    file.set_default(
+        "tickTime",
+        TICK_MILLIS.to_string(),
+        "length of a tick in milliseconds, the unit of initLimit and syncLimit",
+    );
+    file.set_default(
+        "initLimit",
+        INIT_TICKS.to_string(),
+        "ticks that a follower may take to connect to the leader and sync with it",
+    );
     file.set_default("syncLimit", "5", SYNC_LIMIT);
     file.set_default("autopurge.snapRetainCount", "3", "number of snapshots to keep");
     file.set_default(

@@ -26,6 +26,7 @@ use super::stop::Quorum;
 use super::vote::Vote;
 use super::watchdog::Watchdog;
 use super::watchdog::disks::Disks;
+use super::watchdog::election::Election;
 use super::watchdog::permit::FailoverCheck;
 use super::watchdog::suspicion::Suspicion;
 use super::watchdog::token::Token;
@@ -50,6 +51,7 @@ pub struct Supervisor {
     pub(super) failover: FailoverCheck,
     pub(super) disks: Disks,
     pub(super) vote: Vote,
+    pub(super) election: Election,
     /// Set while the broker does not respond or its disk is stalled: the supervisor may then fence it.
     pub(super) suspicion: Option<Suspicion>,
     /// Whether the machines of the other nodes respond.
@@ -110,6 +112,7 @@ impl Supervisor {
             failover: FailoverCheck::default(),
             disks: Disks::default(),
             vote: Vote::default(),
+            election: Election::default(),
             suspicion: None,
             machines: others,
             last_advance: now,

@@ -55,6 +55,9 @@ pub struct Policy {
     pub others: Vec<NodeName>,
     /// The nodes with `leaves`.
     pub leaving: Vec<NodeName>,
+    /// How long an election of ZooKeeper may last before this node's server stays down for [`ELECTION_PAUSE`]; `None`
+    /// unless the members change.
+    pub election_turn: Option<Duration>,
     /// The id of the first run; later runs count up from it.
     pub first_run: RunId,
 }
@@ -126,6 +129,12 @@ pub const STOP_QUORUMLESS: Duration = Duration::from_secs(3);
 /// If a ZooKeeper server has not been serving for this long, the cluster does without it: a start and an election take
 /// 2 to 5 s.
 pub const QUORUMLESS: Duration = Duration::from_secs(15);
+/// An election that outlasts ZooKeeper's `initLimit` by this much has failed at least once.
+const ELECTION_MARGIN: Duration = Duration::from_secs(5);
+/// How long a ZooKeeper server stays down so that the others can elect a leader: two of their attempts.
+pub const ELECTION_PAUSE: Duration = Duration::from_secs(10);
+/// The time between the turns of two servers: the pause, a stop and a start.
+const ELECTION_TURN: Duration = Duration::from_secs(15);
 /// Time between queries whether the machine goes down, while the node stops. Each one runs `systemctl`.
 pub const SHUTDOWN_INTERVAL: Duration = Duration::from_secs(3);
 /// SIGKILL is repeated after this long: a process in an uninterruptible wait exits only when the wait ends.
@@ -276,6 +285,9 @@ impl Policy {
             settle: config.reboot.settle,
             others: config.nodes.iter().map(|node| node.name.clone()).filter(|name| *name != this.name).collect(),
             leaving: config.nodes.iter().filter(|node| node.leaves).map(|node| node.name.clone()).collect(),
+            election_turn: config
+                .rank_in_change()
+                .map(|rank| config.init_limit() + ELECTION_MARGIN + ELECTION_TURN * rank),
             first_run,
         }
     }

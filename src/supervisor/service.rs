@@ -16,13 +16,14 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::model::{
-    Evidence, ExitCause, ExitStatus, Moment, Notice, Rng, Role, Roles, RunId, ServiceState, SessionId, SpawnFailure,
+    Evidence, ExitCause, ExitStatus, HangKind, Moment, Notice, Rng, Role, Roles, RunId, ServiceState, SessionId,
+    SpawnFailure,
 };
 
 use super::combined::SharedController;
 use super::event::{Action, FoundRuns, Probe};
 use super::living::LiveRun;
-use super::policy::{EAGER_INTERVAL, Policy};
+use super::policy::{EAGER_INTERVAL, ELECTION_PAUSE, Policy};
 use super::poll_timer::{Backoff, earliest};
 use super::stop::StoppingRun;
 use super::waiting::Wait;
@@ -348,6 +349,7 @@ impl Service {
         self.last_exit = Some((now, cause.clone()));
         let served = ended.served.map_or(Duration::ZERO, |since| now.since(since));
         let pause = (wanted && !self.is_removed).then(|| match self.restarts_on_request {
+            _ if matches!(cause, ExitCause::Health(HangKind::NoLeader { .. })) => ELECTION_PAUSE,
             true => Duration::ZERO,
             false => self.backoff.after(served, &cause, &mut out.rng),
         });

@@ -17,6 +17,7 @@ use kafka_node::model::{
 };
 use kafka_node::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, Policy, Probe, RunFact, Supervisor};
 
+mod election;
 mod stops;
 
 /// A supervisor controlled by the test, with the runs and requests that it started.
@@ -31,6 +32,35 @@ struct Driver {
     ask: u64,
     fence: u64,
     done: Vec<Action>,
+}
+
+fn policy(roles: Roles, other_member: Option<Role>, gate: Gate) -> Policy {
+    Policy {
+        combined: false,
+        roles,
+        broker: BrokerId(1),
+        advertised: String::from("kafkanode1:9092"),
+        quorum: if roles.controller { Role::Controller } else { Role::ZooKeeper },
+        other_member,
+        peers: vec![NodeName::new("kafkanode2"), NodeName::new("kafkanode3")],
+        level: ReadinessLevel::Serving,
+        probe_interval: Duration::from_secs(2),
+        hang_after: Duration::from_secs(10),
+        slow_after: Duration::from_secs(60),
+        fence_after: Duration::from_secs(6),
+        stalled_after: Duration::from_secs(5),
+        budget: 2,
+        budget_period: Duration::from_secs(3600),
+        grace: Duration::from_secs(300),
+        gate,
+        gate_limit: Duration::from_secs(900),
+        power_off_limit: Duration::from_secs(20),
+        settle: Duration::from_secs(60),
+        others: if roles.controller { vec![NodeName::new("kafkanode2")] } else { Vec::new() },
+        leaving: Vec::new(),
+        election_turn: None,
+        first_run: RunId(1),
+    }
 }
 
 impl Driver {
@@ -50,31 +80,11 @@ impl Driver {
 
     /// A supervisor whose stops wait for the safety check as `gate` says.
     fn gated(roles: Roles, other_member: Option<Role>, past: &FoundRuns, gate: Gate) -> Driver {
-        let policy = Policy {
-            combined: false,
-            roles,
-            broker: BrokerId(1),
-            advertised: String::from("kafkanode1:9092"),
-            quorum: if roles.controller { Role::Controller } else { Role::ZooKeeper },
-            other_member,
-            peers: vec![NodeName::new("kafkanode2"), NodeName::new("kafkanode3")],
-            level: ReadinessLevel::Serving,
-            probe_interval: Duration::from_secs(2),
-            hang_after: Duration::from_secs(10),
-            slow_after: Duration::from_secs(60),
-            fence_after: Duration::from_secs(6),
-            stalled_after: Duration::from_secs(5),
-            budget: 2,
-            budget_period: Duration::from_secs(3600),
-            grace: Duration::from_secs(300),
-            gate,
-            gate_limit: Duration::from_secs(900),
-            power_off_limit: Duration::from_secs(20),
-            settle: Duration::from_secs(60),
-            others: if roles.controller { vec![NodeName::new("kafkanode2")] } else { Vec::new() },
-            leaving: Vec::new(),
-            first_run: RunId(1),
-        };
+        Driver::of(policy(roles, other_member, gate), past)
+    }
+
+    fn of(policy: Policy, past: &FoundRuns) -> Driver {
+        let other_member = policy.other_member;
         let supervisor = Supervisor::new(policy, past, Moment::ZERO, Rng::new(7));
         let mut driver = Driver {
             supervisor,

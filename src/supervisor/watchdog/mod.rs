@@ -6,6 +6,7 @@
 //! - No kind of action happens more than `budget` times within `budget_period`, also across supervisors.
 
 pub(super) mod disks;
+pub(super) mod election;
 pub(super) mod health;
 pub(super) mod permit;
 pub(super) mod restart_hung;

@@ -81,6 +81,7 @@ impl Supervisor {
         } else {
             self.suspect(now);
             self.restart_hung(now);
+            self.unblock_election(now);
             self.tick_token(now);
         }
         if !std::mem::take(&mut self.failover.wanted) {

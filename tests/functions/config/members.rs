@@ -7,7 +7,8 @@ use kafka_node::checks::preflight::changed_voters;
 use kafka_node::config::{Config, Source, read};
 use kafka_node::machine::last_broker::load_in_phase;
 use kafka_node::membership::ensemble::{choose_members, restarts_together};
-use kafka_node::model::{NodeName, Role};
+use kafka_node::model::{NodeName, Role, RunId};
+use kafka_node::supervisor::Policy;
 
 const LEAVES: &str = "leaves = true";
 
@@ -53,8 +54,28 @@ fn the_list_counts_for_its_files_and_a_removed_node_while_it_is_marked() {
     assert_eq!(servers(&load(&edited, "n1"))[0], "n1 n4 n5");
     assert_eq!(servers(&load(&edited.replace(LEAVES, ""), "n1"))[0], "n1 n3 n4 n5");
     choose(&config, "n1 n3 n4 n5");
-    assert!(!directory.path().join("zookeeper-members").exists(), "the list says nothing");
+    assert_eq!(servers(&load(&edited, "n1"))[0], "n1 n3 n4 n5");
     assert!(choose_members(&config, &[]).is_err());
+}
+
+#[test]
+fn servers_have_turns_in_an_election_from_the_first_step_of_a_change_until_the_next_edit() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let load = |text: &str, node: &str| load(directory.path(), text, node);
+    let turns = |text: &str| {
+        let turn = |node| Policy::from_config(&load(text, node), RunId(1)).election_turn;
+        ["n1", "n3", "n4", "n5"].map(|node| turn(node).map(|turn| turn.as_secs()))
+    };
+    let text = nodes(&["", "", "", "", "roles = ['kafka']"]);
+    choose(&load(&text, "n1"), "n1 n2 n3 n4");
+    assert_eq!(turns(&text), [None; 4], "nothing changes");
+    for members in ["n1 n2 n3", "n1 n2 n3 n4", "n1 n2 n3 n4"] {
+        choose(&load(&text, "n1"), members);
+        assert_eq!(turns(&text), [Some(70), Some(40), Some(25), None], "{members}");
+    }
+    assert_eq!(turns(&format!("kafka.port = 9093\n{text}")), [None; 4]);
+    let patient = format!("zookeeper.properties.initLimit = '30'\n{}", nodes(&["", "", "", LEAVES, "observer = true"]));
+    assert_eq!(turns(&patient), [Some(110), Some(80), Some(65), None], "another node may have the next list already");
 }
 
 #[test]

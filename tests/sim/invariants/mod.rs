@@ -277,7 +277,8 @@ pub fn a_working_jvm_is_never_restarted(truth: JvmHealth, kind: HangKind, max_ag
     let fits = match kind {
         HangKind::Unregistered { .. } => unregistered,
         HangKind::ShutdownAnnounced => truth.shutdown_announced,
-        HangKind::IsrFrozen => false, // no simulated broker logs it
+        HangKind::IsrFrozen => false,       // no simulated broker logs it
+        HangKind::NoLeader { .. } => false, // the simulated ensemble keeps its members
         HangKind::Frozen { .. } | HangKind::Deadlocked { .. } | HangKind::Collecting { .. } => hung,
     };
     require(fits, || format!("restarted for {kind:?}; in truth {truth:?}"))

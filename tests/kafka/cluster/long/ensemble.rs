@@ -1,6 +1,7 @@
 //! An ensemble of ZooKeeper 3.5.8 grows and shrinks one server at a time, although its file changes in one edit.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -15,6 +16,7 @@ use serde_json::Value;
 
 use crate::cluster::bed::{Bed, pause, pid_of, signal};
 use crate::cluster::{JAVA_17, START, ready};
+use crate::server_jvm::provided;
 
 const NET: &str = "127.0.117";
 
@@ -63,30 +65,28 @@ async fn restart(config: Config, servers: usize) -> Result<(), String> {
     restart_together(&config, &names(servers), async || Some(true)).await
 }
 
-/// Changes the ensemble of the first `from` nodes to the first `to`. The node `late` begins after the others have
-/// returned.
-fn change(bed: &Bed, nodes: usize, (from, to): (usize, usize), late: Option<usize>) {
-    let begin = Instant::now();
-    reload(bed, nodes, to);
-    assert!(has_members(&config(bed, 1)).is_err(), "the server still has {from} members");
-    let servers = from.max(to);
+/// Restarts the first `servers` together, until the first `members` have proven that they are the ensemble.
+fn restart_all(bed: &Bed, servers: usize, members: usize) {
     let begin_on = |n| {
         let config = config(bed, n);
         (n, thread::spawn(move || restart(config, servers)))
     };
-    let first = pid_of(&bed.status(1), "zookeeper");
-    let mut threads: Vec<_> = (1..=servers).filter(|n| Some(*n) != late).map(begin_on).collect();
-    if let Some(late) = late {
-        bed.until(1, "restarted", START, |status| pid_of(status, "zookeeper") != first && serves(status));
-        threads.push(begin_on(late));
-    }
+    let threads: Vec<_> = (1..=servers).map(begin_on).collect();
     for (n, thread) in threads {
         assert_eq!(thread.join().expect("no panic"), Ok(()), "{}", bed.story(n));
     }
-    for n in 1..=to {
+    for n in 1..=members {
         bed.until(n, "with the new members", START, |_| has_members(&config(bed, n)).is_ok());
         assert_eq!(bed.status(n)["services"]["zookeeper"]["restarts"], 0, "{}", bed.story(n));
     }
+}
+
+/// Changes the ensemble of the first `from` nodes to the first `to`.
+fn change(bed: &Bed, nodes: usize, (from, to): (usize, usize)) {
+    let begin = Instant::now();
+    reload(bed, nodes, to);
+    assert!(has_members(&config(bed, 1)).is_err(), "the server still has {from} members");
+    restart_all(bed, from.max(to), to);
     println!("from {from} to {to} servers in {:.1} s", begin.elapsed().as_secs_f32());
 }
 
@@ -110,8 +110,8 @@ fn three_servers_become_five_and_three_again_and_a_new_leader_takes_writes() {
     (4..=5).for_each(|n| bed.start(n));
     (4..=5).for_each(|n| drop(bed.until(n, "following", START, serves)));
     reload(&bed, 5, 3);
-    change(&bed, 5, (3, 4), None);
-    change(&bed, 5, (4, 5), None);
+    change(&bed, 5, (3, 4));
+    change(&bed, 5, (4, 5));
 
     // Of servers with the same transactions, the one with the highest id wins an election.
     let role = |n| bed.status(n)["services"]["zookeeper"]["role"].clone();
@@ -133,8 +133,8 @@ fn three_servers_become_five_and_three_again_and_a_new_leader_takes_writes() {
     edit(&bed, 5, 3);
     reload(&bed, 5, 5);
     (1..=5).for_each(|n| drop(bed.until(n, "serving", START, serves)));
-    change(&bed, 5, (5, 4), None);
-    change(&bed, 5, (4, 3), Some(3));
+    change(&bed, 5, (5, 4));
+    change(&bed, 5, (4, 3));
     for n in [4, 5] {
         bed.terminate(n);
         bed.ended(n, START);
@@ -143,4 +143,30 @@ fn three_servers_become_five_and_three_again_and_a_new_leader_takes_writes() {
     bed.terminate(3);
     bed.ended(3, START);
     bed.until(2, "taking writes", START, |_| lock_for_dead_machine(&config(&bed, 2)) == TokenOutcome::Held);
+}
+
+#[test]
+fn servers_that_are_left_with_two_lists_of_members_elect_a_leader_and_complete_the_change() {
+    let mut bed = Bed::new(NET, 4, JAVA_17, "");
+    // With a later release beside its own, each node would first ask the cluster about upgrades, for 8 s.
+    let (shared, own) = (provided("KAFKA_NODE_TEST_KAFKA_HOME"), bed.config().with_file_name("kafka"));
+    symlink(&shared, &own).expect("a link");
+    let text = fs::read_to_string(bed.config()).expect("readable").replace(&shared, &own.to_string_lossy());
+    fs::write(bed.config(), text).expect("written");
+    edit(&bed, 4, 3);
+    (1..=4).for_each(|n| bed.start(n));
+    (1..=4).for_each(|n| drop(bed.until(n, "serving", START, serves)));
+    // As after a power cut at the moment when only two nodes have the next list.
+    (1..=2).for_each(|n| choose_members(&config(&bed, n), &names(3)).expect("a stored list"));
+    (1..=4).for_each(|n| bed.terminate(n));
+    (1..=4).for_each(|n| assert!(bed.ended(n, START).success(), "{}", bed.story(n)));
+    // In this order kafkanode2 votes for kafkanode3 before that has heard of kafkanode4.
+    for n in [4, 2, 3, 1] {
+        bed.start(n);
+        bed.until(n, "electing", START, |status| status["services"]["zookeeper"]["state"] == "up" || serves(status));
+    }
+    bed.until(1, "serving", START, serves);
+    (1..=4).for_each(|n| drop(bed.until(n, "running", START, |status| pid_of(status, "zookeeper").is_some())));
+    reload(&bed, 4, 3);
+    restart_all(&bed, 4, 3);
 }
