@@ -87,24 +87,28 @@ pub fn restarts_together(zookeeper_version: &str, voters: usize) -> bool {
 }
 
 /// Restarts this node's server at the same time as the other `servers`, and returns when [`has_members`] holds. Does
-/// nothing if it holds already for a member. `all_are_ready` is `None` while the shared document cannot be read.
+/// nothing if it holds already for a member. `all_are_ready` tells the other nodes that this one is ready, and is
+/// repeated while it returns `None`.
 pub async fn restart_together(
     config: &Config,
     servers: &[NodeName],
-    all_are_ready: impl AsyncFn() -> Option<bool>,
+    all_are_ready: impl AsyncFn() -> Option<Result<(), String>>,
 ) -> Result<(), String> {
     let planned = config.origin.config().map_err(|error| error.one_line().to_owned())?;
     if is_member(&planned) && prove(&planned).await.is_ok() {
         return Ok(());
     }
+    // The others may go down before this node has the reply to its own word.
+    let before = ask_others(config, servers).await;
+    let have_begun = async || have_begun(&before, &ask_others(config, servers).await).then_some(());
     let begin = async {
         tokio::select! {
-            () = poll_forever(PAUSE, async || all_are_ready().await?.then_some(())) => {}
-            () = another_goes_down(config, servers) => {}
+            ready = poll_forever(PAUSE, all_are_ready) => ready,
+            () = poll_forever(PAUSE, have_begun) => Ok(()),
         }
     };
     let late = |_| format!("not all nodes were ready to restart their ZooKeeper server within {} s", LIMIT.as_secs());
-    timeout(LIMIT, begin).await.map_err(late)?;
+    timeout(LIMIT, begin).await.map_err(late)??;
     let (deadline, mut restarts) = (Deadline::after(LIMIT), 1);
     restart(&planned).await?;
     if !is_member(&planned) {
@@ -177,27 +181,26 @@ fn voters(properties: &[(String, String)]) -> BTreeSet<String> {
     voting.filter_map(|(key, _)| Some(key.strip_prefix("server.")?.to_owned())).collect()
 }
 
-/// Returns when one of the other `servers` has responded and then refuses connections. Its node has seen that all are
-/// ready, which this node may no longer be able to read.
-async fn another_goes_down(config: &Config, servers: &[NodeName]) {
+/// The replies of the other `servers` to `srvr`, always in the same order.
+async fn ask_others(config: &Config, servers: &[NodeName]) -> Vec<QuorumAnswer> {
+    let connector = Connector::for_zookeeper(config);
     let others = config.ensemble.servers.iter().filter(|it| servers.contains(&it.name));
-    let others: Vec<String> =
-        others.filter(|it| it.name != config.this_node().name).map(|it| it.at.to_string()).collect();
-    let (connector, mut has_responded) = (Connector::for_zookeeper(config), vec![false; others.len()]);
-    loop {
-        let requests = others.iter().map(|address| {
-            let (address, connector) = (address.clone(), connector.clone());
-            async move { srvr::survey(&connector, &address, SRVR_LIMIT).await.0 }
-        });
-        for (answer, has_responded) in in_parallel(requests).await.into_iter().zip(&mut has_responded) {
-            match answer {
-                Some(QuorumAnswer::Refused) if *has_responded => return,
-                Some(QuorumAnswer::Serving(_) | QuorumAnswer::NotServing) => *has_responded = true,
-                Some(_) | None => {}
-            }
-        }
-        sleep(PAUSE).await;
-    }
+    let requests = others.filter(|it| it.name != config.this_node().name).map(|server| {
+        let (address, connector) = (server.at.to_string(), connector.clone());
+        async move { srvr::survey(&connector, &address, SRVR_LIMIT).await.0 }
+    });
+    in_parallel(requests).await.into_iter().map(|answer| answer.unwrap_or(QuorumAnswer::TimedOut)).collect()
+}
+
+/// Whether other nodes have seen that all are ready, which this node may no longer be able to read: a server has gone
+/// down, or all are back and have no leader.
+fn have_begun(before: &[QuorumAnswer], now: &[QuorumAnswer]) -> bool {
+    let serves = |answer: &QuorumAnswer| matches!(answer, QuorumAnswer::Serving(_));
+    let has_gone = |(before, now): (&QuorumAnswer, &QuorumAnswer)| {
+        (serves(before) || *before == QuorumAnswer::NotServing) && *now == QuorumAnswer::Refused
+    };
+    let all_elect = before.iter().any(serves) && now.iter().all(|answer| *answer == QuorumAnswer::NotServing);
+    all_elect || before.iter().zip(now).any(has_gone)
 }
 
 /// Lets the supervisor restart its server, and waits until the old process is gone and the files of the next are
@@ -214,4 +217,25 @@ async fn restart(config: &Config) -> Result<(), String> {
         Err(error) => Err(error.to_string()),
     };
     poll(Deadline::after(LIMIT), PAUSE, is_replaced).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::QuorumAnswer::{NotServing, Refused, TimedOut};
+    use super::*;
+
+    const SERVES: QuorumAnswer = QuorumAnswer::Serving(QuorumRole::Follower);
+
+    #[test]
+    fn a_node_follows_the_others_even_if_it_has_missed_the_moment_when_they_were_down() {
+        let before = [SERVES, NotServing];
+        for now in [[Refused, NotServing], [SERVES, Refused], [NotServing, NotServing]] {
+            assert!(have_begun(&before, &now), "{now:?}");
+        }
+        for now in [[SERVES, NotServing], [TimedOut, NotServing], [TimedOut, TimedOut]] {
+            assert!(!have_begun(&before, &now), "{now:?}");
+        }
+        assert!(!have_begun(&[NotServing], &[NotServing]), "a new server cannot follow a single one");
+        assert!(!have_begun(&[SERVES, Refused], &[SERVES, Refused]));
+    }
 }

@@ -30,6 +30,7 @@ const TAKEOVER_SECONDS: u64 = 3 * BEAT.as_secs();
 const RANK_SECONDS: u64 = 10;
 /// How often ZooKeeper's servers restart together for one stage before an operator has to look.
 const MOST_RESTARTS: u32 = 3;
+pub(super) const CONTINUED: &str = "another node or command has continued the change meanwhile";
 const TITLE: &str = "change of the configuration";
 const WHAT: &str = "the plan of apply";
 
@@ -155,7 +156,7 @@ impl ApplyDoc {
         let mut doc = self.clone();
         let change = doc.change.as_mut().filter(|change| change.flow.roll_id() == known.flow.roll_id());
         let Some(change) = change.and_then(|change| edit(change).then_some(change)) else {
-            return Err("another node or command has continued the change meanwhile".to_owned());
+            return Err(CONTINUED.to_owned());
         };
         if let (Some(Stage::Remove { node, .. }), true) = (known.flow.stage(), change.flow.done > known.flow.done) {
             doc.left.push(node.clone());

@@ -4,6 +4,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
@@ -17,7 +18,7 @@ use crate::membership::moves::Round;
 use crate::model::{NodeName, Role};
 use crate::report::ask;
 
-use super::document::{ApplyDoc, Change};
+use super::document::{ApplyDoc, CONTINUED, Change};
 use super::execute::Worker;
 
 const STOP_LIMIT: Duration = Duration::from_secs(60);
@@ -28,20 +29,33 @@ const STOP_PAUSE: Duration = Duration::from_millis(200);
 pub(super) async fn restart_together(worker: &Worker<'_>, change: &Change, nodes: &[String]) -> Result<Round, String> {
     let (config, own, repeated) = (worker.config, worker.node.to_string(), change.parts.repeated);
     if !change.parts.ready.contains(&own) {
-        // The others may be restarting already.
         if let Some(reason) = obstacle(worker, change, nodes).await? {
             return Ok(Round::Waits(reason));
         }
-        let ready =
-            |stored: &mut Change| (stored.parts.repeated == repeated).then(|| stored.parts.ready.push(own.clone()));
-        worker.edit(change, |stored| ready(stored).is_some()).await?;
+        let has_said = Cell::new(false);
+        let say_ready = async || {
+            let ready = |stored: &mut Change| {
+                (stored.parts.repeated == repeated).then(|| stored.parts.ready.push(own.clone())).is_some()
+            };
+            has_said.set(true);
+            worker.edit(change, ready).await
+        };
         let all_are_ready = async || {
             let stored = worker.store.read::<ApplyDoc>(REQUEST_TIMEOUT).await.ok()?.change?;
-            let is_same = stored.flow.roll_id() == change.flow.roll_id() && stored.parts.repeated == repeated;
-            Some(is_same && nodes.iter().all(|node| stored.parts.ready.contains(node)))
+            if stored.flow.roll_id() != change.flow.roll_id() || stored.parts.repeated != repeated {
+                return Some(Err(CONTINUED.to_owned()));
+            }
+            // A write that fails may have taken effect, so the node goes on waiting.
+            if !stored.parts.ready.contains(&own) {
+                say_ready().await.ok()?;
+            }
+            nodes.iter().all(|node| *node == own || stored.parts.ready.contains(node)).then_some(Ok(()))
         };
         let servers: Vec<NodeName> = nodes.iter().map(NodeName::new).collect();
         ensemble::restart_together(config, &servers, all_are_ready).await?;
+        if !has_said.get() {
+            say_ready().await?;
+        }
         // The supervisor's next child knows what the new server runs with.
         return Ok(Round::Continues);
     }
@@ -52,7 +66,7 @@ pub(super) async fn restart_together(worker: &Worker<'_>, change: &Change, nodes
     Err(problem)
 }
 
-/// Why the servers must not restart now. Without ZooKeeper no partition gets a new leader, so all must have one.
+/// Why the servers must not restart now.
 async fn obstacle(worker: &Worker<'_>, change: &Change, nodes: &[String]) -> Result<Option<String>, String> {
     let view = read_snapshot(worker.config, CLUSTER_TIMEOUT).await;
     let is_online = |node: &&String| {

@@ -62,7 +62,7 @@ fn reload(bed: &Bed, nodes: usize, members: usize) {
 
 #[tokio::main(flavor = "current_thread")]
 async fn restart(config: Config, servers: usize) -> Result<(), String> {
-    restart_together(&config, &names(servers), async || Some(true)).await
+    restart_together(&config, &names(servers), async || Some(Ok(()))).await
 }
 
 /// Restarts the first `servers` together, until the first `members` have proven that they are the ensemble.
