@@ -44,7 +44,7 @@ const DIAGNOSTIC_COMMANDS: [&str; 5] = [
 pub type Scenario = (&'static str, u64, fn(&Bed<'_>) -> Result<String>);
 
 /// All scenarios in the order in which they run. The first one needs a fresh bed, the last one removes kafka-node.
-const ALL: [Scenario; 50] = [
+const ALL: [Scenario; 51] = [
     ("install", 420, unit::install),
     ("status", 180, unit::status),
     ("start", 600, unit::start),
@@ -79,6 +79,7 @@ const ALL: [Scenario; 50] = [
     ("apply-power-cut", 900, apply::power_cut),
     ("apply-disk", 900, apply::disk),
     ("apply-quorum", 1200, apply::quorum),
+    ("apply-faults", 1500, apply::faults),
     ("upgrade-kafka", 900, release::upgrade),
     ("upgrade-kafka-faults", 1200, release::upgrade_faults),
     ("migrate", 2400, migration::careful),
@@ -124,6 +125,7 @@ fn left_out(name: &str, package: Option<Family>, settings: &Settings) -> Option<
         "readme" if settings.is_kraft() => Some("types the README's commands, which name Kafka 2"),
         "replace-disk" if !dynamic => Some("needs --dynamic"),
         "apply-quorum" if kafka == Kafka::Three && !dynamic => Some("needs --dynamic or Kafka 4"),
+        "apply-faults" if combined || settings.is_kraft() && !dynamic => Some("needs ZooKeeper, or --dynamic alone"),
         "takeover-combined" => (!combined).then_some("needs --combined"),
         "move-directory" if combined => Some("returns to an old copy of the data, in which a voter would lack records"),
         "secure" if combined || dynamic => Some("expects controllers with their own JVM and a static quorum"),
@@ -341,7 +343,7 @@ mod tests {
         assert_eq!(found, ["crash", "replace-disk", "takeover-combined"]);
         assert!(chosen(&names, None, &kraft).unwrap_err().to_string().ends_with("it needs --combined"));
         for (package, settings, missing) in
-            [(deb, zookeeper, 2), (rpm, zookeeper, 4), (None, zookeeper, 6), (rpm, kraft, 15), (rpm, combined, 15)]
+            [(deb, zookeeper, 2), (rpm, zookeeper, 4), (None, zookeeper, 6), (rpm, kraft, 16), (rpm, combined, 16)]
         {
             assert_eq!(chosen(&[], package, &settings)?.len(), ALL.len() - missing, "{package:?} {settings}");
         }

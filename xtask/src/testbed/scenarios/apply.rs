@@ -13,7 +13,7 @@ use crate::process;
 use crate::task::now;
 use crate::testbed::bed::{Bed, MOST_NODES, NODES, Node, Unit};
 use crate::testbed::power;
-use operator::{Operator, SOON, await_presence, copy_configuration, under_load};
+use operator::{Operator, SOON, await_presence, copy_configuration, status, under_load};
 
 const FOUR: u8 = NODES + 1;
 /// A topic of 48 MB, because the clients write too little for a throttle to act.
@@ -273,10 +273,7 @@ pub fn quorum(bed: &Bed<'_>) -> Result<String> {
             operator.apply("static to dynamic")?;
             await_voters(operator, NODES)?;
         }
-        let role = if is_kraft { "controller" } else { "zookeeper" };
-        let keys = format!(
-            "roles = [\"{role}\"]\n{role}.heap = \"128m\"\n{role}.jvm_options = [\"-XX:TieredStopAtLevel=1\"]\n"
-        );
+        let keys = small_member(bed, "");
         let [five, marked] =
             [false, true].map(|leaves| operator.file.clone() + &entry(4, &keys, leaves) + &entry(5, &keys, leaves));
         operator.add_machines(MOST_NODES, &five, &["--no-block"])?;
@@ -292,6 +289,56 @@ pub fn quorum(bed: &Bed<'_>) -> Result<String> {
         await_voters(operator, NODES)?;
         operator.delete_entries()
     })
+}
+
+/// The node that moves the replicas dies while the cluster gains a broker and two quorum members. Then one new member
+/// dies and is removed, and the new broker loses its member in the same edit.
+pub fn faults(bed: &Bed<'_>) -> Result<String> {
+    under_load(bed, bed.synced_clients(IDEMPOTENT)?, |operator| {
+        let (member, both) = (small_member(bed, ""), small_member(bed, ", \"kafka\""));
+        write_ballast(operator)?;
+        let five = operator.file.clone() + &entry(4, &both, false) + &entry(5, &member, false);
+        operator.add_machines(MOST_NODES, &five, &["--no-block"])?;
+        let wide = operator.within(MOST_NODES, 2 * SOON);
+        wide.wait("the fourth broker", || {
+            ensure!(bed.node(1).metadata()?.brokers.contains(&FOUR.into()), "it is not registered");
+            Ok(())
+        })?;
+        wide.on_all_nodes(|node| node.command(&["sync", "--file-system", "/data"]).map(|_| ()))?;
+        let from = begin_moves(operator)?;
+        bed.node(1).cut()?;
+        operator.within(NODES, 2 * SOON).wait("another node to continue", || {
+            let change = status(bed.node(2))?;
+            ensure!(change["workers"][0] == "kafkanode2", "{change}");
+            Ok(())
+        })?;
+        bed.node(1).on()?;
+        operator.await_state("done")?;
+        operator.measure("a broker and two members, with the death of the worker", from)?;
+        await_voters(operator, MOST_NODES)?;
+        has_its_share(operator)?;
+        operator.await_throttles(FOUR, &[BALLAST], &[])?;
+
+        let dead = operator.within(MOST_NODES, 2 * SOON);
+        dead.node(5).cut()?;
+        await_presence(dead.node(5), false)?;
+        operator.edit(FOUR, &(with_broker(operator, false) + &entry(5, &member, true)))?;
+        operator.apply("a dead member and a role removed")?;
+        await_voters(operator, NODES)?;
+        let jvms = bed.with_nodes(FOUR).node(FOUR).status()?.jvms().count();
+        ensure!(jvms == 1, "kafkanode4 has {jvms} JVMs");
+        operator.nothing_to_do()?;
+
+        leave(operator, FOUR, &with_broker(operator, true), "4 to 3 brokers")?;
+        operator.delete_entries()?;
+        operator.load.tools.delete_topic(BALLAST)
+    })
+}
+
+/// The keys of a node with a quorum member that needs little of the machine, and `more` roles.
+fn small_member(bed: &Bed<'_>, more: &str) -> String {
+    let role = if bed.settings.is_kraft() { "controller" } else { "zookeeper" };
+    format!("roles = [\"{role}\"{more}]\n{role}.heap = \"128m\"\n{role}.jvm_options = [\"-XX:TieredStopAtLevel=1\"]\n")
 }
 
 /// Waits until ZooKeeper or a dynamic quorum has this number of voters.

@@ -139,7 +139,7 @@ impl<'a> Operator<'a> {
     pub fn await_change(&self, what: &str, is_it: impl Fn(&Value) -> bool) -> Result<()> {
         let bed = self.within(NODES, CHANGE);
         let change = bed.wait(what, || {
-            let change = json(bed.node(1), &["kafka-node", "apply", "status", "--json"])?["change"].take();
+            let change = status(bed.node(1))?;
             let is_over = matches!(change["state"]["is"].as_str(), Some("done" | "aborted" | "stopped"));
             ensure!(is_it(&change) || is_over, "{change}");
             Ok(change)
@@ -240,6 +240,11 @@ pub fn await_presence(node: Node<'_>, runs: bool) -> Result<()> {
         ensure!(presence("kafkanode1") && presence(&name) == runs, "{}", status["problems"]);
         Ok(())
     })
+}
+
+/// The last change, as this node reads it.
+pub fn status(node: Node<'_>) -> Result<Value> {
+    Ok(json(node, &["kafka-node", "apply", "status", "--json"])?["change"].take())
 }
 
 /// The output of a command whose exit code depends on the state of the cluster.
