@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kafka_node::client::kafka::settings::Resource;
-use kafka_node::membership::moves::{Effect, Key, Meter, Mode, Moving, Observed, Round, Transfer, Values, decide};
+use kafka_node::membership::moves::{
+    Effect, Key, Meter, Mode, Moving, Observed, Round, Stalls, Transfer, Values, decide,
+};
 use kafka_node::membership::placement::{Broker, Directory, Goal, Partition};
 use kafka_node::model::{BrokerId, Moment, MoveProgress};
 
@@ -83,6 +85,15 @@ impl World {
         world
     }
 
+    /// Broker 1 also loses the directory `/a`, which has its replica of `t-0`.
+    fn with_removed_directory(mut self) -> World {
+        let directories = &mut self.cluster.layout.brokers.get_mut(&BrokerId(1)).expect("a broker").directories;
+        directories[0].partitions = vec![0];
+        directories.push(Directory { path: "/b".to_owned(), ..Directory::default() });
+        (self.goal.directories, self.cluster.can_cordon) = (vec![(BrokerId(1), "/a".to_owned())], false);
+        self
+    }
+
     fn set(&mut self, on: Resource, key: Key, value: &str) {
         self.values.entry(on).or_default().insert(key.name().to_owned(), value.to_owned());
     }
@@ -131,7 +142,8 @@ impl World {
                     self.cluster.layout.partitions[index as usize].leader = Some(leader);
                 }
             }
-            Effect::MoveLog { .. } => panic!("each broker has one directory"),
+            Effect::MoveLog { of, broker, to } if to == "/a" => drop(self.cluster.future_logs.remove(&(of, broker))),
+            Effect::MoveLog { of, broker, to } => drop(self.cluster.future_logs.insert((of, broker), (to, 0))),
         }
     }
 
@@ -346,6 +358,50 @@ fn replicas_without_a_place_are_a_reason_to_wait_without_a_throttle() {
     assert!(matches!(world.settle(Mode::Run), Round::Waits(why) if why.contains("t-1")));
     assert!(!world.replicas()[0].contains(&BrokerId(4)));
     assert_eq!(Vec::from_iter(world.moving.saved.iter().map(|it| it.key)), [Key::Cordon]);
+}
+
+#[test]
+fn a_partition_moves_between_brokers_or_between_directories_but_not_both_at_once() {
+    let mut world = World::new(1, MIB).with_removed_directory();
+    world.start();
+    assert_eq!(world.moving.batch.len(), 1, "{:?}", world.moving.batch);
+}
+
+#[test]
+fn a_stalled_copy_starts_again_only_if_it_is_empty_and_only_a_few_times() {
+    let mut begun = World::new(1, MIB).with_removed_directory();
+    begun.goal.drain.clear();
+    begun.start();
+    begun.cluster.stalled.insert(BrokerId(1));
+    let is_named = |round| matches!(round, Round::Waits(why) if why.contains("broker 1 has stopped copying t-0 to /b"));
+
+    let mut world = begun.clone();
+    for _ in 0..5 {
+        assert_eq!((world.round(Mode::Run), world.cluster.is_reassigning()), (Round::Continues, false));
+        world.start();
+    }
+    assert!(is_named(world.round(Mode::Run)) && world.cluster.is_reassigning());
+    assert_eq!(world.settle(Mode::Pause), Round::Done);
+
+    begun.cluster.future_logs.values_mut().for_each(|(_, bytes)| *bytes = 1);
+    assert!(is_named(begun.round(Mode::Run)) && begun.cluster.is_reassigning());
+    assert_eq!(begun.settle(Mode::Abort), Round::Done);
+}
+
+#[test]
+fn a_broker_has_stalled_once_none_of_its_copies_changes() {
+    let mut stalls = Stalls::default();
+    let mut stalled_at = |second, sizes: &[(i32, u64)]| {
+        let logs = sizes.iter().zip(0..);
+        let logs = logs.map(|((id, bytes), index)| ((("t".to_owned(), index), BrokerId(*id)), (String::new(), *bytes)));
+        let observed = Observed { future_logs: logs.collect(), ..Observed::default() };
+        Vec::from_iter(stalls.notice(Moment::from_origin(Duration::from_secs(second)), &observed))
+    };
+    assert_eq!(stalled_at(0, &[(1, 0), (2, 0), (2, 0)]), []);
+    assert_eq!(stalled_at(19, &[(1, 0), (2, 0), (2, 5)]), []);
+    assert_eq!(stalled_at(20, &[(1, 0), (2, 0), (2, 5)]), ids(&[1]));
+    assert_eq!(stalled_at(22, &[]), []);
+    assert_eq!(stalled_at(60, &[(1, 0)]), [], "it was started again");
 }
 
 #[test]

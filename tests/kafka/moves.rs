@@ -68,12 +68,12 @@ impl<'a> Cluster<'a> {
         until(what, async || observe(&self.config, &self.store, LIMIT).await.ok().filter(&fact)).await
     }
 
-    /// Does rounds, each as another process would, until `is_reached`.
+    /// Does rounds as a new process would, until `is_reached`.
     async fn drive(&mut self, goal: &Goal, rate: u64, mode: Mode, is_reached: impl Fn(&Round, &Observed) -> bool) {
-        let mut last = String::new();
+        let (mut last, mut mover) = (String::new(), Mover::default());
         let round = async || {
             let (config, store, save) = (&self.config, &self.store, async |_: &Moving, _| Ok(()));
-            let round = Mover::default().advance(config, store, goal, rate, mode, &mut self.moving, save).await;
+            let round = mover.advance(config, store, goal, rate, mode, &mut self.moving, save).await;
             let text = format!("{round:?}: {:?} {:?}", self.moving.batch, self.moving.saved);
             if std::mem::replace(&mut last, text) != last {
                 println!("{last}");
@@ -162,6 +162,21 @@ impl<'a> Cluster<'a> {
         assert_eq!(self.forget().await, Err("broker 3 is still running".to_owned()));
     }
 
+    /// Kafka 2.6 gives up a copy between directories that is still empty when its partition gets a new leader epoch.
+    async fn drain_a_directory_across_an_epoch(&mut self) {
+        let goal = Goal { directories: vec![(BrokerId(1), self.log_dirs(1)[0].clone())], ..Goal::default() };
+        // At this rate all six partitions are in one batch. The broker copies two at a time, so the others stay empty.
+        self.drive(&goal, 50 * SLOW, Mode::Run, |_, it| it.future_logs.len() > 2).await;
+        let partitions = self.observed("the layout", |_| true).await.layout.partitions;
+        let same = Vec::from_iter(partitions.into_iter().map(|it| ((it.topic, it.index), Some(it.replicas))));
+        let metadata = self.client(BrokerId(1)).metadata(Some(&[]), LIMIT).await.expect("metadata");
+        self.client(metadata.controller.expect("a controller")).reassign(&same, LIMIT).await.expect("new epochs");
+        self.drive(&goal, FAST, Mode::Run, |round, _| *round == Round::Done).await;
+        let after = self.observed("the new layout", |_| true).await.layout;
+        let directories = &after.brokers[&BrokerId(1)].directories;
+        assert!(directories.iter().all(|it| it.partitions.is_empty() == it.path.ends_with("1a")), "{directories:?}");
+    }
+
     async fn forget(&mut self) -> Result<(), String> {
         forget_broker(&self.config, &self.store, LEAVING, &mut self.moving).await
     }
@@ -204,6 +219,7 @@ async fn replicas_move_with_zookeeper() {
     };
     let mut jvms = Vec::from([1, 2, 3].map(start));
     cluster.abort_and_drain().await;
+    cluster.drain_a_directory_across_an_epoch().await;
 
     // The broker dies with a throttle of kafka-node.
     let fill = Goal { fill: vec![LEAVING], ..Goal::default() };

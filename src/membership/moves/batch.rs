@@ -1,6 +1,7 @@
 //! Which moves of a plan form the next batch, and how far each of them is.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
 
 use serde::{Deserialize, Serialize};
 
@@ -127,7 +128,11 @@ pub(super) fn choose(
     possible: impl Fn(&Transfer) -> bool,
 ) -> Vec<Transfer> {
     let (mut batch, mut sent, mut received) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
-    for transfer in moves.iter().filter_map(|it| Transfer::of(it, observed)).filter(possible).take(MOST_MOVES) {
+    // One kind of move for each partition: the new leader epoch of a reassignment can stall a copy between directories.
+    let mut kinds = BTreeMap::new();
+    let is_alone = |it: &Transfer| *kinds.entry(it.id().clone()).or_insert(discriminant(it)) == discriminant(it);
+    let transfers = moves.iter().filter_map(|it| Transfer::of(it, observed)).filter(possible).filter(is_alone);
+    for transfer in transfers.take(MOST_MOVES) {
         let (leader, bytes) = transfer.partition(observed).map_or((None, 0), |it| (it.leader, it.bytes));
         let mut most = 0;
         for receiver in transfer.receivers() {

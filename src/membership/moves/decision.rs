@@ -13,6 +13,8 @@ use super::{Key, Moving, Observed, PartitionId, Transfer, Values};
 
 /// Elections take place a few at a time, so their number limits the length of a round.
 const MOST_ELECTIONS: usize = 52;
+/// For one batch. Each change of a leader can stall a copy.
+const MOST_RESTARTS: u8 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
@@ -110,7 +112,7 @@ impl Decider<'_> {
         let bytes: u64 = batch.iter().map(|transfer| transfer.bytes_left(observed)).sum();
         self.next.later = (placement.moves.len() - batch.len(), placement.bytes.saturating_sub(bytes));
         self.report(batch.len(), bytes);
-        (self.next.batch, self.next.is_begun) = (batch, false);
+        (self.next.batch, self.next.is_begun, self.next.restarts) = (batch, false, 0);
         if self.next.has_batch() {
             return;
         }
@@ -141,8 +143,8 @@ impl Decider<'_> {
 
     fn follow_batch(&mut self, wanted: &Wanted) {
         let (observed, batch, is_begun) = (self.observed, self.next.batch.clone(), self.next.is_begun);
-        // Before the batch is stored, every change of its partitions is that of another program.
         let phases: Vec<Phase> = batch.iter().map(|transfer| self.phase(transfer)).collect();
+        // Before the batch is stored, every change of its partitions is that of another program.
         let in_phase = |wanted: Phase| -> Vec<&Transfer> {
             let each =
                 batch.iter().zip(&phases).filter(|(_, it)| **it == wanted && (is_begun || wanted == Phase::Pending));
@@ -156,8 +158,9 @@ impl Decider<'_> {
         let copying = || running.iter().chain(&pending);
         self.report(copying().count(), copying().map(|transfer| transfer.bytes_left(observed)).sum());
         let mut is_open = !(running.is_empty() && unknown.is_empty() && pending.is_empty());
-        let blocked = running.iter().filter(|_| self.mode != Mode::Abort);
-        self.waits = blocked.chain(&unknown).find_map(|transfer| self.blocker(transfer));
+        let awaited: Vec<_> = running.iter().filter(|_| self.mode != Mode::Abort).chain(&unknown).copied().collect();
+        self.waits = awaited.iter().find_map(|transfer| self.blocker(transfer));
+        self.discard_stalled(&awaited);
         if self.mode == Mode::Abort {
             let ended = [in_phase(Phase::Complete), in_phase(Phase::Obsolete)].concat();
             is_open |= self.cancel(&running, &ended);
@@ -191,6 +194,31 @@ impl Decider<'_> {
         let down = transfer.targets().iter().find(|broker| !self.observed.is_up(**broker));
         let offline = transfer.partition(self.observed).filter(|partition| partition.leader.is_none());
         down.map(|broker| is_down(*broker)).or(offline.map(|it| format!("{}-{} has no leader", it.topic, it.index)))
+    }
+
+    /// Kafka 2.6 gives up a copy between directories that is still empty when its partition gets a new leader
+    /// epoch (KAFKA-9087). Such a copy is cancelled, which loses nothing, and a later round starts it again.
+    fn discard_stalled(&mut self, awaited: &[&Transfer]) {
+        let (observed, before) = (self.observed, self.actions.len());
+        // A cordoned directory accepts no request.
+        let may_discard = !observed.can_cordon && (self.mode != Mode::Run || self.next.restarts < MOST_RESTARTS);
+        for transfer in awaited {
+            let Transfer::Directory { of, broker, from, to } = (*transfer).clone() else { continue };
+            match observed.future_logs.get(&(of.clone(), broker)).filter(|_| observed.stalled.contains(&broker)) {
+                Some((future, 0)) if may_discard => {
+                    self.actions.push(Effect::MoveLog { of, broker, to: if *future == to { from } else { to } });
+                }
+                Some((future, _)) => {
+                    let ((topic, index), id) = (of, broker.0);
+                    self.waits.get_or_insert(format!(
+                        "broker {id} has stopped copying {topic}-{index} to {future}; if that lasts, read its log, and \
+                         abort and apply again"
+                    ));
+                }
+                None => {}
+            }
+        }
+        self.next.restarts = self.next.restarts.saturating_add(u8::from(self.actions.len() > before));
     }
 
     fn start(&mut self, pending: &[&Transfer]) {

@@ -9,6 +9,7 @@ mod mover;
 mod observe;
 mod progress;
 mod settings;
+mod stalls;
 mod state;
 
 pub use batch::Transfer;
@@ -17,6 +18,7 @@ pub use mover::{Mover, forget_broker};
 pub use observe::observe;
 pub use progress::Meter;
 pub use settings::{Key, Saved, Values};
+pub use stalls::Stalls;
 pub use state::{Moving, Observed};
 
 pub use crate::client::kafka::replicas::PartitionId;

@@ -21,7 +21,7 @@ use crate::membership::placement::Goal;
 use crate::model::{BrokerId, Moment};
 
 use super::observe::{Cluster, ConfigZnode, active_controller, read};
-use super::{Decision, Effect, Key, Meter, Mode, Moving, Round, decide};
+use super::{Decision, Effect, Key, Meter, Mode, Moving, Round, Stalls, decide};
 
 /// The time limit for reading all topics. ZooKeeper has a znode for each partition.
 const WHOLE_CLUSTER: Duration = Duration::from_secs(40);
@@ -31,6 +31,7 @@ const WHOLE_CLUSTER: Duration = Duration::from_secs(40);
 pub struct Mover {
     origin: Option<Instant>,
     meter: Meter,
+    stalls: Stalls,
 }
 
 impl Mover {
@@ -55,14 +56,15 @@ impl Mover {
             });
             let topics: BTreeSet<&str> = moving.batch.iter().map(|it| it.id().0.as_str()).chain(saved).collect();
             let only = (had_batch || mode != Mode::Run).then(|| Vec::from_iter(topics.iter().copied()));
-            let (mut cluster, observed) = read(config, store, only.as_deref(), deadline).await?;
+            let (mut cluster, mut observed) = read(config, store, only.as_deref(), deadline).await?;
+            let now = Moment::from_origin(self.origin.get_or_insert_with(Instant::now).elapsed());
+            observed.stalled = self.stalls.notice(now, &observed);
             let values = cluster.values(config, store, &observed, &topics, deadline).await?;
             let Decision { effects, moving: next, round } = decide(&observed, &values, goal, throttle, mode, moving);
             for effect in effects {
                 cluster.perform(config, store, effect, moving, &save).await?;
             }
             *moving = next;
-            let now = Moment::from_origin(self.origin.get_or_insert_with(Instant::now).elapsed());
             self.meter.measure(now, throttle, &round, moving);
             // A batch that was just chosen has nothing to wait for.
             if had_batch || !moving.has_batch() {

@@ -1,6 +1,6 @@
 //! What a round knows: the cluster as it was read, and what earlier rounds have stored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,8 @@ pub struct Moving {
     pub batch: Vec<Transfer>,
     /// The batch has been stored, so its moves may have started.
     pub is_begun: bool,
+    /// How often stalled copies of the batch were started again.
+    pub restarts: u8,
     /// The partitions and bytes that the plan has after the batch.
     pub later: (usize, u64),
     /// The settings that kafka-node may have changed.
@@ -45,6 +47,8 @@ pub struct Observed {
     pub sizes: BTreeMap<(PartitionId, BrokerId), u64>,
     /// The replicas that are moving to another log directory: that directory, and the bytes that it has so far.
     pub future_logs: BTreeMap<(PartitionId, BrokerId), (String, u64)>,
+    /// The brokers that have stopped copying these.
+    pub stalled: BTreeSet<BrokerId>,
     /// Whether the cluster supports `cordoned.log.dirs`.
     pub can_cordon: bool,
 }

@@ -187,7 +187,7 @@ fn the_stored_format_stays() {
             "done": 0, "fingerprint": "f1", "throttle": 1000, "workers": ["n1", "n2", "n3"], "beat": 0, "rests": false,
             "moving": {
                 "batch": [{"of": ["orders", 0], "from": [4], "to": [1]}],
-                "is_begun": true, "later": [0, 0], "progress": null, "saved": [],
+                "is_begun": true, "later": [0, 0], "progress": null, "restarts": 0, "saved": [],
             },
             "parts": {"done": [], "ready": [], "repeated": 0},
         },
