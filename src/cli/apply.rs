@@ -16,7 +16,7 @@ use crate::membership::apply::document::{ApplyDoc, Change};
 use crate::membership::apply::planning::{Planned, Request};
 use crate::membership::apply::stage::Stage;
 use crate::model::{MIB, Role, parse_size, size};
-use crate::upgrade::work::command::CommandError;
+use crate::upgrade::work::command::{CommandError, unavailable};
 
 use super::Exit;
 use super::common::{confirm, fail, now, print, user_and_node, with_store};
@@ -103,10 +103,13 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
     })
 }
 
-/// Why other long work must not begin now.
-pub(super) async fn in_progress(store: &Store) -> Option<&'static str> {
-    let (doc, roll) = store.read_with_roll::<ApplyDoc>(REQUEST_TIMEOUT).await.ok()?;
-    doc.change.filter(|change| !change.flow.is_over(roll.as_ref())).map(|_| IN_PROGRESS)
+/// Fails if an upgrade must not begin now.
+pub(super) async fn check_no_change(store: &Store) -> Result<(), CommandError> {
+    let (doc, roll) = store.read_with_roll::<ApplyDoc>(REQUEST_TIMEOUT).await.map_err(unavailable)?;
+    match doc.change.is_some_and(|change| !change.flow.is_over(roll.as_ref())) {
+        true => Err(CommandError::Failed(format!("cannot upgrade: {IN_PROGRESS}"))),
+        false => Ok(()),
+    }
 }
 
 fn failed(error: &CommandError) -> Exit {

@@ -124,8 +124,8 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             },
             None if args.to.is_none() && !args.back => return status(store, args.json).await,
             None => {
-                if let Some(reason) = super::apply::in_progress(store).await {
-                    return fail(Exit::No, &format!("cannot upgrade: {reason}"));
+                if let Err(error) = super::apply::check_no_change(store).await {
+                    return terminal.fail(&error);
                 }
                 if let Some(node) = config.nodes.iter().find(|node| node.leaves) {
                     let help = "run kafka-node apply, then delete its [[node]]";

@@ -15,7 +15,7 @@ use crate::membership::moves::observe;
 use crate::membership::report::NodeReport;
 use crate::model::{Presence, Role, Version};
 use crate::upgrade::stages::document::UpgradeDoc;
-use crate::upgrade::work::command::CommandError;
+use crate::upgrade::work::command::{CommandError, unavailable};
 
 use super::document::{ApplyDoc, Change, Parts, Survey};
 use super::planning::{Known, Planned, Request, plan};
@@ -197,10 +197,6 @@ const SILENT: &str = "start it, and see kafka-node why there. For a new node, fi
 
 fn refused(reasons: &[String]) -> CommandError {
     CommandError::Failed(format!("cannot apply the configuration; nothing was changed:\n  {}", reasons.join("\n  ")))
-}
-
-fn unavailable(error: StoreError) -> CommandError {
-    CommandError::Unavailable(error.to_string())
 }
 
 /// The failed change of the document, which may have been `done` nevertheless.

@@ -272,7 +272,7 @@ impl<O: Operator> Command<'_, O> {
     }
 }
 
-fn unavailable(error: StoreError) -> CommandError {
+pub fn unavailable(error: StoreError) -> CommandError {
     CommandError::Unavailable(error.to_string())
 }
 
