@@ -177,7 +177,7 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
 
 /// Why a stage of an upgrade forbids another rolling restart now; `None` during the soak time.
 async fn in_upgrade(config: &Config, store: &Store) -> Option<String> {
-    let upgrade = match tokio::try_join!(store.read::<UpgradeDoc>(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT)) {
+    let upgrade = match store.read_with_roll::<UpgradeDoc>(REQUEST_TIMEOUT).await {
         Ok((doc, roll)) => doc.seen_by(&config.this_node().name, roll.as_ref())?,
         Err(error) => {
             return Some(format!(

@@ -100,7 +100,7 @@ fn add_warnings(files: &Files<'_>, config: &mut Config, node: &Node) {
 }
 
 /// Whether a JVM with this `process.roles` is combined.
-pub(super) fn has_both_roles(roles: &str) -> bool {
+pub fn has_both_roles(roles: &str) -> bool {
     roles.contains("broker") && roles.contains("controller")
 }
 

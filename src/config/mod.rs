@@ -37,7 +37,7 @@ mod valid;
 mod zookeeper_ports;
 
 pub(crate) use cluster_id::with_cluster_id;
-pub(crate) use combined::METADATA_DIR;
+pub(crate) use combined::{METADATA_DIR, has_both_roles};
 pub(crate) use controller_listeners::CONTROLLER_MECHANISM;
 pub use controller_listeners::ControllerListener;
 pub(crate) use controller_properties::{changes_controllers, is_shared};

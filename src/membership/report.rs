@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use crate::checks::{DirectoryState, PeerPort, TOO_MANY_VOTERS, Weight, data_directories, preflight, survey};
 use crate::client::connection::dial::{self, NoConnection};
-use crate::config::{Config, METADATA_DIR, QuorumKind, Running, StartedWith};
+use crate::config::{Config, METADATA_DIR, QuorumKind, Running, StartedWith, has_both_roles};
 use crate::jvm::pending::compare;
 use crate::jvm::restart_check::{check_credentials, check_jvms, check_state_dir};
 use crate::jvm::{RunFile, find_process, started};
@@ -211,7 +211,7 @@ fn property<'a>(jvm: &'a StartedWith, key: &str) -> Option<&'a str> {
 }
 
 fn is_combined(broker: &StartedWith) -> bool {
-    property(broker, "process.roles").is_some_and(|roles| roles.contains("controller"))
+    property(broker, "process.roles").is_some_and(has_both_roles)
 }
 
 fn servers(server: &StartedWith, own: u8) -> Vec<u8> {

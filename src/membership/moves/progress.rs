@@ -3,14 +3,13 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::model::Moment;
+use crate::model::{MIB, Moment};
 
 use super::{Moving, Round};
 
 /// Kafka measures a throttle over 11 s and copies in bursts, so a shorter time proves nothing.
 const WINDOW: Duration = Duration::from_secs(30);
 const SHORTEST: Duration = Duration::from_secs(5);
-const MIB: u64 = 1024 * 1024;
 
 #[derive(Clone, Debug, Default)]
 pub struct Meter {

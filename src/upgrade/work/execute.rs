@@ -86,8 +86,7 @@ struct Worker<'a> {
 impl Worker<'_> {
     async fn next(&mut self, due: Option<&UpgradeTask>) -> Result<(), TaskError> {
         let (store, node) = (self.store, self.config.this_node().name.clone());
-        let (doc, roll) =
-            tokio::try_join!(store.read::<UpgradeDoc>(REQUEST_TIMEOUT), store.read_roll(REQUEST_TIMEOUT))?;
+        let (doc, roll) = store.read_with_roll::<UpgradeDoc>(REQUEST_TIMEOUT).await?;
         let task = doc.seen_by(&node, roll.as_ref()).and_then(|seen| seen.task);
         let kind = task.filter(|task| due.is_none_or(|due| task.may_begin(due))).map(|task| task.work);
         match (kind, doc.check, doc.upgrade) {

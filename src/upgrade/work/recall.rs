@@ -69,7 +69,7 @@ pub async fn from_cluster(config: &Config, limit: Duration) -> Option<Release> {
     let read = async || {
         for place in &places {
             let store = Store::of(place);
-            let read = tokio::try_join!(store.read::<UpgradeDoc>(limit / 3), store.read_roll(limit / 3));
+            let read = store.read_with_roll::<UpgradeDoc>(limit / 3).await;
             store.close().await;
             if let Ok(documents) = read {
                 return Ok(documents);
