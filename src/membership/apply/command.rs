@@ -1,7 +1,7 @@
 //! What `kafka-node apply` does in a cluster: finds out what `planning` needs, starts the change, and passes on the
 //! orders of an operator.
 //!
-//! Effects: the shared documents, brokers and controllers, the clock.
+//! Effects: the shared documents, brokers and controllers, the unit's credentials, the clock.
 
 use std::time::Duration;
 
@@ -10,7 +10,10 @@ use crate::cluster::documents::identity::{new_id, wall_clock};
 use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::{Config, Node};
+use crate::machine::credentials::outdated;
 use crate::machine::deadline::{Deadline, poll};
+use crate::machine::host::HostRoot;
+use crate::machine::programs::SystemPrograms;
 use crate::membership::moves::observe;
 use crate::membership::report::NodeReport;
 use crate::model::{Presence, Role, Version};
@@ -55,12 +58,17 @@ impl Command<'_> {
         let (doc, roll) = self.store.read_with_roll::<ApplyDoc>(REQUEST_TIMEOUT).await.map_err(unavailable)?;
         let is_reassigning = observed.as_ref().is_ok_and(|it| it.is_reassigning());
         let known = Known { reports, quorum, layout: observed.map(|it| it.layout), is_reassigning, doc };
-        let planned = plan(&files.with_members(None), request, &known).map_err(|reasons| refused(&reasons))?;
+        let mut planned = plan(&files.with_members(None), request, &known).map_err(|reasons| refused(&reasons))?;
         if let Some(roll) = roll.filter(|roll| !roll.is_over() && !planned.stages.is_empty()) {
             return Err(refused(&[format!("a rolling {} is in progress: see kafka-node roll status", roll.verb)]));
         }
+        let credentials = outdated(&HostRoot::machine(), &mut SystemPrograms(REQUEST_TIMEOUT));
+        planned.notes.extend(credentials.iter().map(|name| format!("the credential {name} has changed: {RENEW}")));
+        // It must not block other work, such as the removal of a dead node. But it is not "nothing to do".
         if !planned.stages.is_empty() {
             self.check_no_upgrade().await?;
+        } else if !credentials.is_empty() {
+            return Err(refused(&planned.notes));
         }
         Ok(Comparison::Planned(planned, Box::new(known.doc)))
     }
@@ -192,6 +200,8 @@ impl Command<'_> {
 pub const IN_PROGRESS: &str =
     "a change is in progress: to see it, run kafka-node apply status; to end it, kafka-node apply abort";
 const OVERTAKEN: &str = "another kafka-node apply ran at the same time; run this one again";
+const RENEW: &str = "systemd passes it on only when the unit starts, so run on each node in turn: \
+                     kafka-node can-reboot && systemctl restart kafka-node";
 const SILENT: &str = "start it, and see kafka-node why there. For a new node, first run kafka-node setup on the others, \
                       which opens their firewalls. To remove a dead machine, set leaves = true in its [[node]]";
 
