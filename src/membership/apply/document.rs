@@ -268,6 +268,17 @@ impl Change {
             let reason = self.flow.obstacle.iter().map(|it| format!(": {}", it.reason)).collect::<String>();
             lines.push(format!("the throttles of its moves have not been removed yet{reason}"));
         }
+        // Kafka pauses the cleaning of a log for such a move, and resumes it only if the move completes.
+        if let (RollState::Aborted { .. }, Some(Stage::Move { goal })) =
+            (self.flow.current_state(roll), self.flow.stage())
+            && !goal.directories.is_empty()
+        {
+            lines.push(
+                "after a cancelled move between disks, Kafka deletes no old records of that partition until its broker \
+                 restarts: apply the change again, or run kafka-node roll restart"
+                    .to_owned(),
+            );
+        }
         lines
     }
 

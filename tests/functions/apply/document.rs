@@ -200,3 +200,11 @@ fn the_stored_format_stays() {
     assert_eq!(ApplyDoc::parse(b""), Ok(ApplyDoc::default()));
     assert!(ApplyDoc::parse(stored.to_string().replace("c1", "").as_bytes()).is_err());
 }
+
+#[test]
+fn an_aborted_move_between_disks_asks_for_a_restart() {
+    let disks = Stage::Move { goal: Goal { directories: vec![(BrokerId(1), "/a".to_owned())], ..Goal::default() } };
+    let asks = |doc: ApplyDoc| doc.change.expect("a change").lines(None, "").concat().contains("roll restart");
+    let aborted = |stage| doc(change(&[stage])).ordered(Order::Abort, None, None, "root").expect("an order");
+    assert_eq!([aborted(disks.clone()), aborted(drain()), doc(change(&[disks]))].map(asks), [true, false, false]);
+}
