@@ -7,6 +7,7 @@
 //! a service; [`judge_survey`] is for `kafka-node check`. `preflight` and `survey` read the machine for them; the files
 //! that judge have no effects.
 
+pub(crate) mod credentials;
 mod data;
 mod data_files;
 mod directory_check;

@@ -176,13 +176,17 @@ impl UnitSettings {
         self.0.iter().rev().find(|setting| keys.contains(&setting.key.as_str()))
     }
 
-    /// Every word of a list, with the setting that contains it. An empty assignment clears the list.
-    pub fn list(&self, keys: &[&str]) -> Vec<(&Setting, String)> {
+    /// The settings that make up a list. An empty assignment clears the list.
+    pub fn since_emptied(&self, keys: &[&str]) -> Vec<&Setting> {
         let all: Vec<&Setting> = self.0.iter().filter(|setting| keys.contains(&setting.key.as_str())).collect();
-        let since_emptied = all.rsplit(|setting| setting.value.is_empty()).next().unwrap_or_default();
-        since_emptied
-            .iter()
-            .flat_map(|setting| words(&setting.value).into_iter().map(|word| (*setting, word)))
+        all.rsplit(|setting| setting.value.is_empty()).next().unwrap_or_default().to_vec()
+    }
+
+    /// Every word of a list, with the setting that contains it.
+    pub fn list(&self, keys: &[&str]) -> Vec<(&Setting, String)> {
+        self.since_emptied(keys)
+            .into_iter()
+            .flat_map(|setting| words(&setting.value).into_iter().map(move |word| (setting, word)))
             .collect()
     }
 

@@ -57,9 +57,11 @@ fn with_secrets(mut config: Config) -> Config {
     config
 }
 
+/// The copies that systemd has made for the running unit.
+pub const UNIT_CREDENTIALS: &str = "/run/credentials/kafka-node.service";
 /// Where commands outside the unit find a credential: among those of the running unit, or where `LoadCredential=NAME`
 /// takes it from.
-const CREDENTIALS: [&str; 2] = ["/run/credentials/kafka-node.service", "/etc/credstore"];
+const CREDENTIALS: [&str; 2] = [UNIT_CREDENTIALS, "/etc/credstore"];
 
 /// Reads the file with this absolute path, or the credential with this name.
 fn secret(name: &str) -> Content {

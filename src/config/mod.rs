@@ -48,7 +48,7 @@ pub use endpoints::{Endpoint, Ensemble, Listener, Server};
 pub use file::ConfigError;
 pub use kind::ClusterKind;
 pub use loader::{Source, load};
-pub(crate) use loader::{lacks_cluster_id, load_as, load_with_id};
+pub(crate) use loader::{UNIT_CREDENTIALS, lacks_cluster_id, load_as, load_with_id};
 pub(crate) use loopback::{LOGIN_KEY, PLANNED_LOGIN, PLANNED_USER};
 pub(crate) use members::{INIT_TICKS, TICK_MILLIS};
 pub use migration::rewritten;

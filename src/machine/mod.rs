@@ -8,7 +8,6 @@ pub(crate) mod atomic_write;
 pub(crate) mod background;
 pub(crate) mod cgroup;
 pub(crate) mod chosen_members;
-pub(crate) mod credentials;
 pub(crate) mod deadline;
 pub(crate) mod disks;
 pub mod host;

@@ -5,15 +5,14 @@
 
 use std::time::Duration;
 
+use crate::checks::credentials::outdated;
 use crate::client::kafka::quorum::{self, Controller, QuorumSeen};
 use crate::cluster::documents::identity::{new_id, wall_clock};
 use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::{Config, Node};
-use crate::machine::credentials::outdated;
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::HostRoot;
-use crate::machine::programs::SystemPrograms;
 use crate::membership::moves::observe;
 use crate::membership::report::NodeReport;
 use crate::model::{Presence, Role, Version};
@@ -62,7 +61,7 @@ impl Command<'_> {
         if let Some(roll) = roll.filter(|roll| !roll.is_over() && !planned.stages.is_empty()) {
             return Err(refused(&[format!("a rolling {} is in progress: see kafka-node roll status", roll.verb)]));
         }
-        let credentials = outdated(&HostRoot::machine(), &mut SystemPrograms(REQUEST_TIMEOUT));
+        let credentials = outdated(&HostRoot::machine());
         planned.notes.extend(credentials.iter().map(|name| format!("the credential {name} has changed: {RENEW}")));
         // It must not block other work, such as the removal of a dead node. But it is not "nothing to do".
         if !planned.stages.is_empty() {
