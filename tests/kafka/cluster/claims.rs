@@ -28,7 +28,8 @@ pub fn race(bed: &Bed) -> usize {
         let source = Source { path: bed.config(), node: Some(format!("kafkanode{n}")), host_names: Vec::new() };
         let text = |word: &str| format!("{word}{n}");
         let identity = NodeIdentity {
-            node: NodeName::new(text("kafkanode")),
+            // A healthy supervisor would inherit the lock that another machine holds in its name.
+            node: NodeName::new(text("rival")),
             machine: text("machine"),
             boot: text("boot"),
             life: text("life"),
