@@ -67,9 +67,11 @@ impl Bed {
         Bed { dir, running: (0..nodes).map(|_| None).collect(), shares_archives, _turn: turn }
     }
 
-    /// A `kafka-node` command with the configuration of this cluster, as node `n`.
+    /// A `kafka-node` command with the configuration of this cluster, as node `n`. `KAFKA_NODE_TEST_BINARY` names
+    /// another build, such as an earlier release with which a test must fail.
     pub fn command(&self, n: usize) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_kafka-node"));
+        let program = std::env::var_os("KAFKA_NODE_TEST_BINARY");
+        let mut command = Command::new(program.unwrap_or_else(|| env!("CARGO_BIN_EXE_kafka-node").into()));
         command.arg("--config").arg(self.dir.path().join("kafka-node.toml"));
         command.arg("--node").arg(format!("kafkanode{n}")).env_remove("NOTIFY_SOCKET").stdin(Stdio::null());
         command.env("CREDENTIALS_DIRECTORY", self.node_dir(n));
