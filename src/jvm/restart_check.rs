@@ -7,7 +7,8 @@ use crate::checks::{MOVED_CONTROLLER, preflight};
 use crate::cluster::watch::logins::check_logins;
 use crate::cluster::watch::{next_start, removed_directories};
 use crate::config::Config;
-use crate::plan::HostFacts;
+use crate::machine::jvm_options::check_jvm_options;
+use crate::plan::{HostFacts, Plan};
 
 use super::started;
 
@@ -31,6 +32,13 @@ pub fn check_state_dir(config: &Config, in_use: &[PathBuf]) -> Result<(), String
 pub fn check_credentials(config: &Config) -> Result<(), String> {
     next_start::check_key_stores(config)?;
     check_logins(config)
+}
+
+/// Fails if a JVM would not start with `plan`. Returns what the operator should know about that start.
+pub fn check_next_start(plan: &Plan) -> Result<Vec<String>, String> {
+    check_credentials(&plan.config)?;
+    let warnings = check_jvm_options(plan).map_err(|error| error.to_string())?;
+    Ok(warnings.into_iter().map(|(role, warning)| format!("{role}: {warning}")).collect())
 }
 
 /// Fails if a rolling restart must not apply `config` to this node.

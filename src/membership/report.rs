@@ -15,11 +15,10 @@ use crate::checks::{DirectoryState, PeerPort, TOO_MANY_VOTERS, Weight, data_dire
 use crate::client::connection::dial::{self, NoConnection};
 use crate::config::{Config, METADATA_DIR, QuorumKind, Running, StartedWith, has_both_roles};
 use crate::jvm::pending::compare;
-use crate::jvm::restart_check::{check_credentials, check_jvms, check_state_dir};
+use crate::jvm::restart_check::{check_jvms, check_next_start, check_state_dir};
 use crate::jvm::{RunFile, find_process, started};
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::installed::successor_runs;
-use crate::machine::jvm_options::check_jvm_options;
 use crate::machine::last_broker::{load_in_phase, release_of};
 use crate::machine::programs::SystemPrograms;
 use crate::model::Role;
@@ -61,6 +60,9 @@ pub struct NodeReport {
     pub blocked_by: Vec<String>,
     /// Why this node must not be reloaded or restarted with these files.
     pub problems: Vec<String>,
+    /// What the operator should know before the change.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -174,8 +176,8 @@ impl NodeReport {
             return Ok(());
         }
         config.check_rolling(running)?;
-        check_credentials(config)?;
-        check_jvm_options(&plan).map(drop).map_err(|error| error.to_string())
+        self.notes.extend(check_next_start(&plan)?);
+        Ok(())
     }
 
     /// Connects to the ports that this node needs. A refused connection is fine: the JVM may not run yet.

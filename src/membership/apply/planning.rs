@@ -16,7 +16,7 @@ use crate::membership::report::NodeReport;
 use crate::model::{BrokerId, Role, Version, size};
 
 use super::document::ApplyDoc;
-use super::stage::Stage;
+use super::stage::{Stage, named};
 
 /// What the operator has asked for, apart from the files.
 #[derive(Clone, Debug, Default)]
@@ -52,6 +52,7 @@ pub struct Planned {
 pub fn plan(config: &Config, request: &Request, known: &Known) -> Result<Planned, Vec<String>> {
     let mut planner = Planner { config, known, planned: Planned::default(), refusals: refusals(config, known) };
     if planner.refusals.is_empty() {
+        planner.node_notes();
         planner.all_stages(request);
     }
     if planner.refusals.is_empty() { Ok(planner.planned) } else { Err(planner.refusals) }
@@ -153,6 +154,16 @@ impl<'a> Planner<'a> {
         }
         config.nodes.iter().for_each(|node| self.remove(node));
         self.restarts(&restarted);
+    }
+
+    /// Shows each note once, however many nodes have it.
+    fn node_notes(&mut self) {
+        let reports = &self.known.reports;
+        for note in reports.iter().flat_map(|report| &report.notes).collect::<BTreeSet<_>>() {
+            let nodes: Vec<String> =
+                reports.iter().filter(|it| it.notes.contains(note)).map(|it| it.node.clone()).collect();
+            self.planned.notes.push(format!("{}: {note}", named(&nodes)));
+        }
     }
 
     fn add(&mut self, stage: Stage, reason: impl Into<String>) {
