@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{MIB, Span, UpgradeTask, size};
+use super::{MIB, Span, WorkTask, size};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeSeen {
@@ -17,7 +17,7 @@ pub struct ChangeSeen {
     pub status: String,
     pub moves: Option<MoveProgress>,
     /// What this node has to do; `None` if it waits for other nodes or for an operator.
-    pub task: Option<UpgradeTask>,
+    pub task: Option<WorkTask>,
 }
 
 /// How far the moves of replicas are. Rates are in bytes a second.

@@ -69,7 +69,7 @@ pub(crate) use size::{GIB, MIB, jvm_size, parse_size, size};
 pub use switches::{SwitchChange, Switches, TOKEN_WITHHELD};
 pub use time::{Moment, Rng, Span};
 pub(crate) use time::{since_1970, systemd_span};
-pub use upgrade::{Migration, MigrationPhase, Release, UpgradeSeen, UpgradeTask, UpgradeWork};
+pub use upgrade::{Migration, MigrationPhase, Release, UpgradeSeen, WorkKind, WorkTask};
 pub use version::Version;
 pub use watchdog::{
     FailoverOutcome, Intervention, OffScope, Remedy, Restraint, StalledDirectory, VoteOutcome, WatchdogOff,

@@ -120,36 +120,36 @@ pub struct UpgradeSeen {
     /// Kafka supports a rollback from this stage.
     pub reversible: bool,
     /// What this node has to do now; `None` if it waits for other nodes or for an operator.
-    pub task: Option<UpgradeTask>,
+    pub task: Option<WorkTask>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UpgradeTask {
-    pub work: UpgradeWork,
+pub struct WorkTask {
+    pub work: WorkKind,
     /// Identifies the task: the upgrade and its stage.
     pub id: String,
     /// The task begins after the node has known of it for this long.
     pub after_seconds: u64,
 }
 
-impl UpgradeTask {
+impl WorkTask {
     /// The end of the id of a task that only checks the cluster, again and again.
     pub const WATCH: &str = ".watch";
 
     pub fn only_watches(&self) -> bool {
-        self.id.ends_with(UpgradeTask::WATCH)
+        self.id.ends_with(WorkTask::WATCH)
     }
 
     /// Whether this task may begin now that the time of `due` has come. They differ if another node has done `due`
     /// meanwhile, and then a time to wait, such as the soak time, has only just begun.
-    pub fn may_begin(&self, due: &UpgradeTask) -> bool {
+    pub fn may_begin(&self, due: &WorkTask) -> bool {
         self.after_seconds == 0 || self == due
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum UpgradeWork {
+pub enum WorkKind {
     /// Check whether this node can run the new release, and record the result.
     Check,
     /// Make the class data archives of the new release, so that the first start with it is not slow.

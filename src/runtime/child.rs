@@ -23,7 +23,7 @@ use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
 use crate::machine::{background, programs};
 use crate::membership::apply::execute::Outcome;
-use crate::model::{Denial, FailoverOutcome, Release, SafetyOutcome, UpgradeTask};
+use crate::model::{Denial, FailoverOutcome, Release, SafetyOutcome, WorkTask};
 
 use super::share::{SharedReply, SharedRequest};
 
@@ -47,9 +47,9 @@ pub enum Request {
     ReadCluster,
     /// Do this node's next task in an upgrade of Kafka. `due` is the task whose time has come; a supervisor of an
     /// earlier release does not name it.
-    UpgradeWork { due: Option<UpgradeTask> },
+    UpgradeWork { due: Option<WorkTask> },
     /// Answer `kafka-node apply`, or do this node's next task in its change.
-    ApplyWork { due: UpgradeTask },
+    ApplyWork { due: WorkTask },
     /// Read which release the last upgrade has chosen for this node.
     Release,
 }
@@ -170,14 +170,14 @@ impl Child {
         }
     }
 
-    pub(super) fn upgrade_work(&self, due: UpgradeTask) -> Result<Vec<String>, String> {
+    pub(super) fn upgrade_work(&self, due: WorkTask) -> Result<Vec<String>, String> {
         match self.ask(Request::UpgradeWork { due: Some(due) }) {
             Reply::UpgradeWork(lines) => Ok(lines),
             other => Err(other.failure()),
         }
     }
 
-    pub(super) fn apply_work(&self, due: UpgradeTask) -> Result<Outcome, String> {
+    pub(super) fn apply_work(&self, due: WorkTask) -> Result<Outcome, String> {
         match self.ask(Request::ApplyWork { due }) {
             Reply::ApplyWork(outcome) => Ok(outcome),
             other => Err(other.failure()),

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::logs::entries::Journal;
 use crate::membership::apply::execute::Outcome;
-use crate::model::{ChangeSeen, Priority, UpgradeSeen, UpgradeTask, UpgradeWork};
+use crate::model::{ChangeSeen, Priority, UpgradeSeen, WorkKind, WorkTask};
 
 use super::child::Child;
 use super::signal;
@@ -22,21 +22,21 @@ pub(super) trait Followed: Clone + Send + 'static {
     /// The name of the work in the journal.
     const NAME: &str;
 
-    fn task(&mut self) -> &mut Option<UpgradeTask>;
+    fn task(&mut self) -> &mut Option<WorkTask>;
 
     /// Lets a child do the task. Blocks.
-    fn work(child: &Child, task: UpgradeTask) -> Result<Outcome, String>;
+    fn work(child: &Child, task: WorkTask) -> Result<Outcome, String>;
 }
 
 impl Followed for UpgradeSeen {
     const NAME: &str = "upgrade of Kafka";
 
-    fn task(&mut self) -> &mut Option<UpgradeTask> {
+    fn task(&mut self) -> &mut Option<WorkTask> {
         &mut self.task
     }
 
-    fn work(child: &Child, task: UpgradeTask) -> Result<Outcome, String> {
-        let reloads = task.work == UpgradeWork::Withdraw; // the next supervisor stops the controller
+    fn work(child: &Child, task: WorkTask) -> Result<Outcome, String> {
+        let reloads = task.work == WorkKind::Withdraw; // the next supervisor stops the controller
         child.upgrade_work(task).map(|lines| Outcome { lines, reloads })
     }
 }
@@ -44,11 +44,11 @@ impl Followed for UpgradeSeen {
 impl Followed for ChangeSeen {
     const NAME: &str = "apply";
 
-    fn task(&mut self) -> &mut Option<UpgradeTask> {
+    fn task(&mut self) -> &mut Option<WorkTask> {
         &mut self.task
     }
 
-    fn work(child: &Child, task: UpgradeTask) -> Result<Outcome, String> {
+    fn work(child: &Child, task: WorkTask) -> Result<Outcome, String> {
         child.apply_work(task)
     }
 }
@@ -64,7 +64,7 @@ pub(super) struct Follower<W> {
 struct Known<W> {
     work: Option<W>,
     /// Since when this supervisor knows of its present task.
-    task: Option<(UpgradeTask, Instant)>,
+    task: Option<(WorkTask, Instant)>,
     is_working: bool,
     /// The last error, which is logged once.
     error: String,
@@ -80,7 +80,7 @@ impl<W: Followed> Follower<W> {
     pub(super) fn seen(&self) -> Option<W> {
         let known = self.known();
         let mut work = known.work.clone()?;
-        *work.task() = known.task.clone().filter(|(task, _)| !task.only_watches()).map(|(task, since)| UpgradeTask {
+        *work.task() = known.task.clone().filter(|(task, _)| !task.only_watches()).map(|(task, since)| WorkTask {
             after_seconds: task.after_seconds.saturating_sub(since.elapsed().as_secs()),
             ..task
         });
@@ -102,7 +102,7 @@ impl<W: Followed> Follower<W> {
         };
         let is_due = since.elapsed() >= Duration::from_secs(task.after_seconds);
         // A question of a command interrupts a wait, such as that for a silent worker, but does not prolong it.
-        if task.work != UpgradeWork::Check {
+        if task.work != WorkKind::Check {
             known.task = Some((task.clone(), since));
         }
         if known.is_working || !is_due {
@@ -113,7 +113,7 @@ impl<W: Followed> Follower<W> {
         known.is_working = thread::Builder::new().name("stage".to_owned()).spawn(move || follower.work(task)).is_ok();
     }
 
-    fn work(&self, task: UpgradeTask) {
+    fn work(&self, task: WorkTask) {
         let result = W::work(&self.child, task).map_err(|error| error.trim().replace('\n', "; "));
         let mut known = self.known();
         known.is_working = false;

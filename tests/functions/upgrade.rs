@@ -6,7 +6,7 @@ mod releases;
 use kafka_node::cluster::documents::roll::RollState;
 use kafka_node::cluster::documents::workflow::Order;
 use kafka_node::cluster::store::Procedure;
-use kafka_node::model::{MigrationPhase, NodeName, Release, StepResult, UpgradeWork};
+use kafka_node::model::{MigrationPhase, NodeName, Release, StepResult, WorkKind};
 use kafka_node::plan::inter_broker::{BrokerProtocol, InterBroker};
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use kafka_node::upgrade::stages::refusal::Refusal;
@@ -24,7 +24,7 @@ fn release(kafka: &str, protocol: &str) -> Release {
 }
 
 /// The work of the only node.
-fn work(kind: UpgradeWork, upgrade: &Upgrade) -> Work {
+fn work(kind: WorkKind, upgrade: &Upgrade) -> Work {
     Work { kind, node: NodeName::new("n1"), upgrade: upgrade.clone(), roll: None }
 }
 
@@ -34,12 +34,12 @@ fn walk(mut upgrade: Upgrade) -> (String, Vec<Upgrade>) {
     while let Some(stage) = upgrade.stages.get(upgrade.done).cloned() {
         all.push(upgrade.clone());
         let tasks = |kind| work(kind, &upgrade).tasks(&nodes);
-        text += &format!("{stage}\n  begin: {:?}\n", tasks(UpgradeWork::Begin));
+        text += &format!("{stage}\n  begin: {:?}\n", tasks(WorkKind::Begin));
         if upgrade.must_rewrite() {
-            text += &format!("  each node: {:?}\n", tasks(UpgradeWork::Withdraw));
+            text += &format!("  each node: {:?}\n", tasks(WorkKind::Withdraw));
         }
         if let Some((_, next)) = upgrade.steps(&nodes).pop() {
-            text += &format!("  complete: {:?}\n", tasks(UpgradeWork::Complete));
+            text += &format!("  complete: {:?}\n", tasks(WorkKind::Complete));
             upgrade.nodes[0].runs = next;
         }
         upgrade.done += 1;
@@ -75,7 +75,7 @@ fn a_start_is_refused_if_the_stored_upgrade_has_changed_since_the_plan() {
 
 #[test]
 fn a_broker_with_another_release_stops_the_upgrade_and_a_silent_one_delays_it() {
-    let work = work(UpgradeWork::Complete, &migration());
+    let work = work(WorkKind::Complete, &migration());
     let judge = |broker| work.judge_releases(&[(NodeName::new("n1"), broker)]);
     assert_eq!(judge(Some(BrokerProtocol::new(11, 4, InterBroker::read("2.5")))), Ok(None));
     assert!(matches!(judge(Some(BrokerProtocol::new(17, 7, None))), Ok(Some(RollState::Stopped { .. }))));
@@ -137,7 +137,7 @@ fn broker_restarts(plan: &str) -> u32 {
 
 #[test]
 fn the_status_shows_why_a_step_does_not_advance_until_it_does() {
-    let (begin, at) = (work(UpgradeWork::Begin, &migration()), "2026-01-01T02:00:00Z");
+    let (begin, at) = (work(WorkKind::Begin, &migration()), "2026-01-01T02:00:00Z");
     let other = Work { node: NodeName::new("n2"), ..begin.clone() };
     let lines =
         |doc: &UpgradeDoc| doc.upgrade.as_ref().expect("an upgrade").lines(None, "2026-01-01T02:05:00Z").join("\n");
@@ -162,7 +162,7 @@ fn the_dual_write_is_watched_while_the_upgrade_waits_for_an_operator() {
 #[test]
 fn a_node_finds_its_release_in_the_documents_at_every_point_of_an_upgrade() {
     let (upgrade, node) = (migration(), NodeName::new("n1"));
-    let roll = work(UpgradeWork::Begin, &upgrade).new_roll(std::slice::from_ref(&node), "");
+    let roll = work(WorkKind::Begin, &upgrade).new_roll(std::slice::from_ref(&node), "");
     let begun = roll.record(&node, &roll.id, &StepResult::Began, "boot", "life", "").expect("its turn");
     let kafka = |upgrade: &Upgrade, node, roll| upgrade.release_of(&NodeName::new(node), roll).map(|it| it.kafka);
     assert_eq!(kafka(&upgrade, "n1", Some(&roll)).as_deref(), Some("2.6.0"));
@@ -237,14 +237,14 @@ fn a_pause_just_before_the_first_controller_stops_does_not_leave_the_cluster_wit
     upgrade.nodes.iter_mut().for_each(|node| node.prepared = true);
     let doc = UpgradeDoc { check: None, upgrade: Some(upgrade.pause("root").enter(&NodeName::new("n1"))) };
     let task = doc.seen_by(&NodeName::new("n2"), None).and_then(|seen| seen.task);
-    assert_eq!(task.map(|task| task.work), Some(UpgradeWork::Withdraw));
+    assert_eq!(task.map(|task| task.work), Some(WorkKind::Withdraw));
     assert!(Order::Resume { agrees: false }.check(&doc, None, "root").is_ok());
 }
 
 #[test]
 fn any_node_ends_the_rolling_restart_of_an_aborted_upgrade() {
     let nodes = [NodeName::new("n1")];
-    let (roll, aborted) = (work(UpgradeWork::Begin, &migration()).new_roll(&nodes, ""), migration().abort("root"));
+    let (roll, aborted) = (work(WorkKind::Begin, &migration()).new_roll(&nodes, ""), migration().abort("root"));
     let doc = UpgradeDoc { check: None, upgrade: Some(aborted.clone()) };
     let task = doc.seen_by(&nodes[0], Some(&roll)).and_then(|seen| seen.task).expect("a task");
     let work = Work { roll: Some(roll.clone()), ..work(task.work, &aborted) };

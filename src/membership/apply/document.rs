@@ -18,7 +18,7 @@ use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::cluster::store::Procedure;
 use crate::membership::moves::{Mode, Moving};
 use crate::membership::report::NodeReport;
-use crate::model::{BrokerId, ChangeSeen, NodeName, UpgradeTask, UpgradeWork};
+use crate::model::{BrokerId, ChangeSeen, NodeName, WorkKind, WorkTask};
 use crate::report::progress::{State, WorkProgress};
 
 use super::stage::{Stage, named};
@@ -110,15 +110,15 @@ impl Procedure for ApplyDoc {
     }
 
     fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<ChangeSeen> {
-        let task = |work, id, after_seconds| UpgradeTask { work, id, after_seconds };
-        let question = self.question_to(node).map(|survey| task(UpgradeWork::Check, survey.id.clone(), 0));
+        let task = |work, id, after_seconds| WorkTask { work, id, after_seconds };
+        let question = self.question_to(node).map(|survey| task(WorkKind::Check, survey.id.clone(), 0));
         let Some(change) = self.change.as_ref().filter(|change| change.is_active(roll)) else {
             return question.map(|task| ChangeSeen { task: Some(task), ..ChangeSeen::default() });
         };
         // A new id lets the time to wait begin again.
         let work = change
             .duty(node, roll)
-            .map(|(_, wait)| task(UpgradeWork::Begin, format!("{}.{}", change.flow.roll_id(), change.beat), wait));
+            .map(|(_, wait)| task(WorkKind::Begin, format!("{}.{}", change.flow.roll_id(), change.beat), wait));
         let stage = change.flow.stage().map_or("restore the settings of the moves".to_owned(), Stage::to_string);
         Some(ChangeSeen {
             stages: change.flow.stages.len(),

@@ -23,7 +23,7 @@ use crate::membership::moves::{Mode, Mover, Moving, Round, forget_broker, observ
 use crate::membership::placement::Goal;
 use crate::membership::voters::change;
 use crate::membership::{ensemble, left, report};
-use crate::model::{BrokerId, NodeName, Presence, QuorumRole, Role, RollVerb, UpgradeTask};
+use crate::model::{BrokerId, NodeName, Presence, QuorumRole, Role, RollVerb, WorkTask};
 use crate::report::ask;
 
 use super::document::{ApplyDoc, BEAT, Change, Duty};
@@ -45,7 +45,7 @@ pub struct Outcome {
 }
 
 /// Does what is due for this node. `due` is the task for which the supervisor has waited.
-pub async fn work(config: &Config, store: &Store, due: &UpgradeTask) -> Result<Outcome, String> {
+pub async fn work(config: &Config, store: &Store, due: &WorkTask) -> Result<Outcome, String> {
     let mut worker = Worker {
         config,
         store,
@@ -73,7 +73,7 @@ pub(super) struct Worker<'a> {
 }
 
 impl Worker<'_> {
-    async fn run(&mut self, due: &UpgradeTask) -> Result<(), String> {
+    async fn run(&mut self, due: &WorkTask) -> Result<(), String> {
         let (shift, mut mover) = (Deadline::after(SHIFT), Mover::default());
         // What the mover has changed since the last write.
         let mut unsaved: Option<(String, Moving)> = None;

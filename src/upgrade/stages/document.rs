@@ -16,7 +16,7 @@ use crate::cluster::documents::roll::{RollDoc, RollState, StepState, with_age};
 use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::cluster::store::Procedure;
 use crate::model::{
-    Migration, MigrationPhase, NodeName, Release, RollVerb, Span, UpgradeSeen, UpgradeTask, UpgradeWork, Version,
+    Migration, MigrationPhase, NodeName, Release, RollVerb, Span, UpgradeSeen, Version, WorkKind, WorkTask,
 };
 use crate::plan::inter_broker::InterBroker;
 
@@ -120,7 +120,7 @@ impl Procedure for UpgradeDoc {
     fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<UpgradeSeen> {
         let unanswered = |check: &&ReleaseCheck| !check.answers.iter().any(|answer| answer.node == node.as_str());
         if let Some(check) = self.check.as_ref().filter(unanswered) {
-            let task = UpgradeTask { work: UpgradeWork::Check, id: check.id.clone(), after_seconds: 0 };
+            let task = WorkTask { work: WorkKind::Check, id: check.id.clone(), after_seconds: 0 };
             return Some(UpgradeSeen {
                 to: check.kafka.clone(),
                 stages: 0,
@@ -327,32 +327,32 @@ impl Upgrade {
         self.nodes.iter().filter(|progress| stage.after(&progress.runs) != progress.runs).count()
     }
 
-    fn task(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<UpgradeTask> {
+    fn task(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<WorkTask> {
         let own = self.nodes.iter().find(|progress| progress.node == node.as_str())?;
-        let task = |work, after_seconds| Some(UpgradeTask { work, id: self.roll_id(), after_seconds });
+        let task = |work, after_seconds| Some(WorkTask { work, id: self.roll_id(), after_seconds });
         // A pause that comes just before the first controller stops takes effect when the cluster has a controller
         // again.
         let stops_controllers = self.withdraws().is_some_and(|stage| self.missing(stage) < self.nodes.len());
         match (&self.state, self.own_roll(roll).map(|roll| &roll.state)) {
-            _ if self.is_disobeyed(roll) => task(UpgradeWork::Begin, 0),
+            _ if self.is_disobeyed(roll) => task(WorkKind::Begin, 0),
             _ if self.state != RollState::Running && !stops_controllers => None,
-            _ if !own.prepared => task(UpgradeWork::Prepare, 0),
+            _ if !own.prepared => task(WorkKind::Prepare, 0),
             _ if self.nodes.iter().any(|other| !other.prepared) => None,
-            (_, Some(RollState::Done)) => task(UpgradeWork::Complete, 0),
+            (_, Some(RollState::Done)) => task(WorkKind::Complete, 0),
             (_, Some(_)) => None,
             (_, None) if self.waits_for_operator(roll) => {
-                let id = format!("{}{}", self.roll_id(), UpgradeTask::WATCH);
-                Some(UpgradeTask { work: UpgradeWork::Begin, id, after_seconds: WATCH_SECONDS })
+                let id = format!("{}{}", self.roll_id(), WorkTask::WATCH);
+                Some(WorkTask { work: WorkKind::Begin, id, after_seconds: WATCH_SECONDS })
             }
             // One node does it, so that the active controller changes only once.
-            (_, None) if self.must_rewrite() => task(UpgradeWork::Begin, 0).filter(|_| self.nodes.first() == Some(own)),
+            (_, None) if self.must_rewrite() => task(WorkKind::Begin, 0).filter(|_| self.nodes.first() == Some(own)),
             (_, None) => match self.withdraws() {
-                Some(stage) if stage.after(&own.runs) != own.runs => task(UpgradeWork::Withdraw, 0),
+                Some(stage) if stage.after(&own.runs) != own.runs => task(WorkKind::Withdraw, 0),
                 // The rest of the controllers can decide nothing: it is time for a broker to become the controller
                 // again.
-                Some(stage) if self.missing(stage) * 2 < self.nodes.len() => task(UpgradeWork::Complete, 0),
+                Some(stage) if self.missing(stage) * 2 < self.nodes.len() => task(WorkKind::Complete, 0),
                 Some(_) => None,
-                None => task(UpgradeWork::Begin, self.soak_before(self.done)),
+                None => task(WorkKind::Begin, self.soak_before(self.done)),
             },
         }
     }

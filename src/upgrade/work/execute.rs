@@ -14,7 +14,7 @@ use crate::cluster::safety::verdict::order;
 use crate::cluster::store::{CLUSTER_TIMEOUT, Procedure, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Config;
 use crate::machine::last_broker::in_phase;
-use crate::model::{NodeName, UpgradeTask, UpgradeWork};
+use crate::model::{NodeName, WorkKind, WorkTask};
 use crate::upgrade::kraft::{copies, inventory, proofs};
 use crate::upgrade::settings::apply;
 use crate::upgrade::stages::document::UpgradeDoc;
@@ -57,7 +57,7 @@ impl From<StoreError> for TaskError {
 
 /// Does this node's next work. Returns what happened as lines for the journal, or why the work must be repeated.
 /// `due` is the task for which the supervisor has waited.
-pub async fn work(config: &Config, due: Option<&UpgradeTask>) -> Result<Vec<String>, String> {
+pub async fn work(config: &Config, due: Option<&WorkTask>) -> Result<Vec<String>, String> {
     // An earlier task may have chosen another phase for this node, which its supervisor enters only at its restart.
     let planned =
         config.origin.in_phase(None).config().and_then(in_phase).map_err(|error| error.one_line().to_owned())?;
@@ -84,13 +84,13 @@ struct Worker<'a> {
 }
 
 impl Worker<'_> {
-    async fn next(&mut self, due: Option<&UpgradeTask>) -> Result<(), TaskError> {
+    async fn next(&mut self, due: Option<&WorkTask>) -> Result<(), TaskError> {
         let (store, node) = (self.store, self.config.this_node().name.clone());
         let (doc, roll) = store.read_with_roll::<UpgradeDoc>(REQUEST_TIMEOUT).await?;
         let task = doc.seen_by(&node, roll.as_ref()).and_then(|seen| seen.task);
         let kind = task.filter(|task| due.is_none_or(|due| task.may_begin(due))).map(|task| task.work);
         match (kind, doc.check, doc.upgrade) {
-            (Some(UpgradeWork::Check), Some(check), _) => {
+            (Some(WorkKind::Check), Some(check), _) => {
                 let answer = answer(self.config, self.planned, &check).await?;
                 store.edit(REQUEST_TIMEOUT, |doc: &UpgradeDoc| Ok(doc.with_answer(&check.id, &answer))).await?;
             }
@@ -114,7 +114,7 @@ impl Worker<'_> {
     async fn execute_all(&mut self, work: &Work) -> Result<(), TaskError> {
         for task in work.tasks(&self.order) {
             self.execute(work, &task).await.map_err(|error| match error {
-                TaskError::Failed(missing) if work.kind == UpgradeWork::Begin => {
+                TaskError::Failed(missing) if work.kind == WorkKind::Begin => {
                     TaskError::Failed(format!("cannot start the step \"{}\": {missing}", work.stage()))
                 }
                 error => error,

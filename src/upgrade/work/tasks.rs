@@ -4,7 +4,7 @@
 //! Two nodes may work on the same stage at the same time: the shared documents decide which result counts.
 
 use crate::cluster::documents::roll::{RollDoc, RollState};
-use crate::model::{NodeName, Release, UpgradeWork};
+use crate::model::{NodeName, Release, WorkKind};
 use crate::plan::inter_broker::BrokerProtocol;
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use crate::upgrade::stages::step::{Change, Proof, Task};
@@ -12,7 +12,7 @@ use crate::upgrade::stages::step::{Change, Proof, Task};
 /// The work of one node on one stage, decided from the documents as the node has read them.
 #[derive(Clone, Debug)]
 pub struct Work {
-    pub kind: UpgradeWork,
+    pub kind: WorkKind,
     pub node: NodeName,
     pub upgrade: Upgrade,
     /// The last rolling restart.
@@ -29,27 +29,27 @@ impl Work {
         let step = self.upgrade.step();
         let (readable, complete) = (Task::Prove(Proof::Readable), Task::Record(Change::Complete));
         match self.kind {
-            UpgradeWork::Check => Vec::new(),
+            WorkKind::Check => Vec::new(),
             _ if self.upgrade.is_disobeyed(self.roll.as_ref()) => vec![Task::FollowOperator],
-            UpgradeWork::Prepare => {
+            WorkKind::Prepare => {
                 vec![Task::MakeArchives(self.upgrade.next_release().to_owned()), Task::Record(Change::Prepared)]
             }
-            UpgradeWork::Begin if self.upgrade.waits_for_operator(self.roll.as_ref()) => {
+            WorkKind::Begin if self.upgrade.waits_for_operator(self.roll.as_ref()) => {
                 vec![Task::Prove(Proof::Written)]
             }
-            UpgradeWork::Begin if self.upgrade.must_rewrite() => {
+            WorkKind::Begin if self.upgrade.must_rewrite() => {
                 vec![Task::ChangeController, Task::Record(Change::Rewritten)]
             }
-            UpgradeWork::Begin if self.upgrade.steps(nodes).is_empty() => {
+            WorkKind::Begin if self.upgrade.steps(nodes).is_empty() => {
                 [step.before, vec![readable], step.at_once, vec![complete]].concat()
             }
             // An operator changes the upgrade first and then the rolling restart; a node writes the rolling restart
             // first and then reads the upgrade. So one of them sees what the other has written.
-            UpgradeWork::Begin => {
+            WorkKind::Begin => {
                 [step.before, vec![readable, Task::ConfirmRunning, Task::BeginRoll, Task::FollowOperator]].concat()
             }
-            UpgradeWork::Complete => [step.proof, vec![Task::Prove(Proof::Releases), complete]].concat(),
-            UpgradeWork::Withdraw => {
+            WorkKind::Complete => [step.proof, vec![Task::Prove(Proof::Releases), complete]].concat(),
+            WorkKind::Withdraw => {
                 let entered = self.upgrade.enter(&self.node).nodes.into_iter().find(|it| it.node == self.node.as_str());
                 // The phase is on disk before the others count this node as changed.
                 let tasks = |own: Release| {
@@ -88,7 +88,7 @@ impl Work {
     pub fn report(&self, doc: &UpgradeDoc, error: Option<&str>, at: &str) -> UpgradeDoc {
         self.change(doc, |upgrade| {
             let mut upgrade = upgrade.clone();
-            upgrade.report(&self.node, error, matches!(self.kind, UpgradeWork::Begin | UpgradeWork::Complete), at);
+            upgrade.report(&self.node, error, matches!(self.kind, WorkKind::Begin | WorkKind::Complete), at);
             upgrade
         })
     }

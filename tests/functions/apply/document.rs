@@ -8,7 +8,7 @@ use kafka_node::membership::apply::stage::Stage;
 use kafka_node::membership::moves::{Mode, Moving, Transfer};
 use kafka_node::membership::placement::Goal;
 use kafka_node::membership::report::NodeReport;
-use kafka_node::model::{BrokerId, NodeName, Role, RollVerb, UpgradeWork};
+use kafka_node::model::{BrokerId, NodeName, Role, RollVerb, WorkKind};
 
 const RESUME: Order = Order::Resume { agrees: false };
 
@@ -75,7 +75,7 @@ fn a_node_has_the_question_as_its_task_until_it_has_answered() {
     let report = NodeReport { node: "n1".to_owned(), ..NodeReport::default() };
     let task = |doc: &ApplyDoc, name| doc.seen_by(&node(name), None)?.task.map(|task| task.work);
     let answered = asked.with_report("q1", &report);
-    assert_eq!((task(&answered, "n1"), task(&answered, "n2")), (None, Some(UpgradeWork::Check)));
+    assert_eq!((task(&answered, "n1"), task(&answered, "n2")), (None, Some(WorkKind::Check)));
     assert_eq!(answered.with_report("q1", &report), answered, "the reply was lost");
     assert_eq!(asked.with_report("q0", &report), asked, "the answer to an earlier question");
 }

@@ -3,7 +3,7 @@
 use kafka_node::cluster::safety::snapshot::read_snapshot;
 use kafka_node::cluster::store::Store;
 use kafka_node::config::{self, Config};
-use kafka_node::model::{MigrationPhase, Release, UpgradeTask, UpgradeWork};
+use kafka_node::model::{MigrationPhase, Release, WorkKind, WorkTask};
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use kafka_node::upgrade::stages::stage::target;
 use kafka_node::upgrade::work::{execute, recall};
@@ -84,9 +84,9 @@ async fn a_node_that_comes_too_late_to_complete_a_step_does_not_skip_the_soak_ti
     let doc = UpgradeDoc { check: None, upgrade: Some(upgrade) };
     store.edit(LIMIT, |_: &UpgradeDoc| Ok(doc.clone())).await.expect("stored");
     let config = with_zookeeper("a", &room);
-    let late = UpgradeTask { work: UpgradeWork::Complete, id: "u1.1".to_owned(), after_seconds: 0 };
+    let late = WorkTask { work: WorkKind::Complete, id: "u1.1".to_owned(), after_seconds: 0 };
     assert_eq!(execute::work(&config, Some(&late)).await, Ok(Vec::new()));
-    let soaked = UpgradeTask { work: UpgradeWork::Begin, id: "u1.2".to_owned(), after_seconds: DAY };
+    let soaked = WorkTask { work: WorkKind::Begin, id: "u1.2".to_owned(), after_seconds: DAY };
     let error = execute::work(&config, Some(&soaked)).await.expect_err("no broker runs");
     assert!(error.starts_with("cannot start the step"), "{error}");
 }

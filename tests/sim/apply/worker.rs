@@ -12,7 +12,7 @@ use kafka_node::membership::apply::stage::Stage;
 use kafka_node::membership::moves::{Effect, Key, Mode, Moving, Round};
 use kafka_node::membership::placement::Goal;
 use kafka_node::membership::voters::step::Request;
-use kafka_node::model::{NodeName, RollVerb, UpgradeTask};
+use kafka_node::model::{NodeName, RollVerb, WorkTask};
 
 use crate::broker_id;
 use crate::invariants::{Broken, hold};
@@ -55,7 +55,7 @@ enum Step {
 pub struct Worker {
     pub sleeps_until: u64,
     node: usize,
-    due: UpgradeTask,
+    due: WorkTask,
     beat: Option<u64>,
     beat_due: u64,
     /// The documents as they were at the start of the round.
@@ -68,7 +68,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    pub fn new(node: usize, due: UpgradeTask) -> Worker {
+    pub fn new(node: usize, due: WorkTask) -> Worker {
         let (moving, steps) = Default::default();
         Worker { sleeps_until: 0, node, due, beat: None, beat_due: 0, known: None, moving, unsaved: None, steps }
     }

@@ -14,7 +14,7 @@ use kafka_node::membership::moves::{Decision, Key, Mode, Moving, Observed, Value
 use kafka_node::membership::placement::Goal;
 use kafka_node::membership::report::{NodeReport, Restart};
 use kafka_node::membership::voters::step::Request;
-use kafka_node::model::{BrokerId, NodeName, Rng, Role, RollTask, StepResult, UpgradeTask};
+use kafka_node::model::{BrokerId, NodeName, Rng, Role, RollTask, StepResult, WorkTask};
 
 use crate::broker_id;
 use crate::invariants::{Broken, hold};
@@ -89,7 +89,7 @@ pub struct Machine {
     /// Its broker runs with an earlier heap.
     is_outdated: bool,
     /// Its task, and since when the supervisor knows of it.
-    task: Option<(UpgradeTask, u64)>,
+    task: Option<(WorkTask, u64)>,
     worker: Option<Worker>,
 }
 
