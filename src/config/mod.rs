@@ -56,7 +56,7 @@ pub(crate) use node_keys::node_keys;
 pub use notation::WindowTimes;
 pub(crate) use notation::window_times;
 pub use origin::Origin;
-pub(crate) use rolling::keeps_stale_members;
+pub(crate) use rolling::{has_vote, keeps_stale_members};
 pub use rules::SHUTDOWN_LIMIT;
 pub(crate) use running::OFFLINE;
 pub use running::{Running, StartedWith};

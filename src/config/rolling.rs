@@ -29,22 +29,30 @@ impl Config {
         problem.map_or(Ok(()), |problem| Err(format!("a rolling restart cannot change {problem}")))
     }
 
-    /// Fails if this configuration adds a voter to servers of a ZooKeeper `version` that can refuse all writes as soon
-    /// as the new server leads (ZOOKEEPER-3829).
+    /// Fails if this configuration adds a voter, or changes the address or the vote of a server, while ZooKeeper has a
+    /// `version` that can refuse all writes as soon as that server leads (ZOOKEEPER-3829).
     pub fn check_added_server(&self, running: &Running, version: &str) -> Result<(), String> {
         let Some(server) = running.jvm(Role::ZooKeeper).filter(|_| keeps_stale_members(version)) else { return Ok(()) };
-        let is_known = |node: &&Node| {
+        let change = |node: &Node| {
             let key = format!("server.{}", node.my_id);
-            node.name == self.this_node().name || server.properties.iter().any(|(known, _)| *known == key)
+            match server.properties.iter().find(|(known, _)| *known == key) {
+                Some((_, line)) => (*line != self.server_line(node)).then_some("change the address or vote of"),
+                None => (node.votes && node.name != self.this_node().name).then_some("add"),
+            }
         };
-        self.nodes_with(Role::ZooKeeper).find(|node| node.votes && !is_known(node)).map_or(Ok(()), |node| {
+        self.nodes_with(Role::ZooKeeper).find_map(|node| Some((node, change(node)?))).map_or(Ok(()), |(node, change)| {
             Err(format!(
-                "a rolling restart cannot add the ZooKeeper server of {}, because ZooKeeper {version} could then refuse \
+                "a rolling restart cannot {change} the ZooKeeper server of {}, because ZooKeeper {version} could then refuse \
                  all writes (ZOOKEEPER-3829): run kafka-node apply instead",
                 node.name
             ))
         })
     }
+}
+
+/// Whether the server with this value of `server.N` has a vote.
+pub fn has_vote(line: &str) -> bool {
+    !line.contains(":observer")
 }
 
 /// Whether this version of ZooKeeper has ZOOKEEPER-3829: an earlier list of members survives a rolling restart.

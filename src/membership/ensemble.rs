@@ -6,24 +6,27 @@
 //! Only a leader that has never followed since its start replaces that list (`Leader.lead` and
 //! `Leader.startZkServer` of 3.5.8), so a stale list survives every rolling restart.
 //!
-//! Effects: reads, writes and removes files in `state_dir` and `runtime_dir`; sends `srvr` to ZooKeeper servers, and
-//! requests to this node's supervisor.
+//! Effects: reads, writes and removes files in `state_dir` and `runtime_dir`; reads the data directory; sends
+//! requests to ZooKeeper servers and to this node's supervisor.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
-use crate::checks::VOTERS;
+use crate::checks::{VOTERS, data_log_dir};
 use crate::client::connection::connector::Connector;
 use crate::client::connection::parallel::in_parallel;
-use crate::client::zookeeper::srvr;
-use crate::config::{Config, keeps_stale_members};
+use crate::client::zookeeper::session::ZooKeeperSession;
+use crate::client::zookeeper::{srvr, znode};
+use crate::config::{Config, Node, has_vote, keeps_stale_members};
 use crate::jvm::files::{LAST_SEEN_MEMBERS, PLAIN_MODE};
 use crate::jvm::started;
 use crate::machine::atomic_write::{Durability, remove_whole, write_whole};
@@ -33,6 +36,8 @@ use crate::machine::deadline::{Deadline, poll, poll_forever};
 use crate::model::{NodeName, QuorumAnswer, QuorumRole, Role};
 use crate::plan::properties::parse;
 use crate::report::ask;
+
+use super::apply::stage::Stage;
 
 /// The time limit for all nodes to become ready, and again for the servers to return.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -54,6 +59,111 @@ enum Unproven {
         /// It leads, and the stale list lacks it.
         refuses_writes: bool,
     },
+}
+
+/// What a server would bring into an election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ServerData {
+    /// It has never had a leader or a transaction.
+    Empty,
+    /// That of its last leader; 0 for the data of a standalone server.
+    Epoch(u64),
+}
+
+/// A server that leads or follows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Serving {
+    pub node: NodeName,
+    pub leads: bool,
+    /// That of its last transaction.
+    pub epoch: u64,
+    /// Its copy of `/cluster/id`, which is empty if it has none; `None` if it could not be read.
+    pub cluster: Option<Vec<u8>>,
+}
+
+/// Fails unless the server of `node` is empty, or follows the leader of the `present` members and has their data. The
+/// highest epoch wins an election (`FastLeaderElection.totalOrderPredicate`), and the others then copy the winner's data.
+/// A server with a lower epoch can follow and keep its own znodes, because a leader sends only later transactions.
+pub fn check_new_server(
+    node: &NodeName,
+    data: Option<ServerData>,
+    present: &[NodeName],
+    serving: &[Serving],
+) -> Result<(), String> {
+    let is_like = |own: &Serving, old: &Serving| {
+        !matches!(data, Some(ServerData::Epoch(epoch)) if epoch > old.epoch)
+            && own.cluster.as_ref().zip(old.cluster.as_ref()).is_none_or(|(own, old)| own == old)
+            && serving.iter().filter(|server| server.leads).count() < 2
+    };
+    match (serving.iter().find(|server| server.node == *node), data) {
+        (Some(own), _) if latest(present, serving).is_some_and(|old| is_like(own, old)) => Ok(()),
+        (None, Some(ServerData::Empty)) => Ok(()),
+        (None, None) => Err(format!(
+            "the new ZooKeeper server of {node} does not follow the leader, and its data is unknown: see kafka-node why \
+             there, and update kafka-node on all nodes"
+        )),
+        _ => Err(format!(
+            "the new ZooKeeper server of {node} has data that is not known to be this ensemble's, and could replace all \
+             metadata: stop that node, move version-2 out of its ZooKeeper directories, and start it"
+        )),
+    }
+}
+
+/// Why the servers must not restart together after the stages that are `done`, if they add the server of this node.
+pub async fn new_server_obstacle(config: &Config, done: &[Stage]) -> Option<String> {
+    let mut lists =
+        done.iter().filter_map(|it| if let Stage::Reload { servers, .. } = it { servers.as_ref() } else { None });
+    let present: Vec<NodeName> = lists.nth_back(1)?.iter().map(NodeName::new).collect();
+    let own = &config.this_node().name;
+    if present.contains(own) {
+        return None;
+    }
+    let (data, serving) = (server_data(config), serving(config).await);
+    // It has passed the check in the plan. An earlier step can have left too few servers for it to find the leader.
+    let is_left_behind = serving.iter().all(|server| server.node != *own)
+        && matches!((data, latest(&present, &serving)), (Some(ServerData::Epoch(own)), Some(old)) if (1..old.epoch).contains(&own));
+    check_new_server(own, data, &present, &serving).err().filter(|_| !is_left_behind)
+}
+
+fn latest<'a>(present: &[NodeName], serving: &'a [Serving]) -> Option<&'a Serving> {
+    serving.iter().filter(|server| present.contains(&server.node)).max_by_key(|server| server.epoch)
+}
+
+/// `None` if a directory cannot be read. A server that has only looked for a leader has written `snapshot.0`. Blocks.
+pub fn server_data(config: &Config) -> Option<ServerData> {
+    let data = &config.zookeeper.data_dir;
+    let text = fs::read_to_string(data.join("version-2/currentEpoch")).unwrap_or_default();
+    let epoch = text.trim().parse().unwrap_or(0);
+    let is_data =
+        |name: &str| name.starts_with("log.") || name.starts_with("snapshot.") && name.split('.').nth(1) != Some("0");
+    let mut has_data = epoch > 0;
+    for directory in data_log_dir(config).iter().map(|(_, path)| path).chain([data]) {
+        match fs::read_dir(directory.join("version-2")) {
+            Ok(files) => has_data |= files.flatten().any(|file| is_data(&file.file_name().to_string_lossy())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(_) => return None,
+        }
+    }
+    Some(if has_data { ServerData::Epoch(epoch) } else { ServerData::Empty })
+}
+
+/// The servers of `config` that serve.
+pub async fn serving(config: &Config) -> Vec<Serving> {
+    let mut found = Vec::new();
+    for server in &config.ensemble.servers {
+        let (answer, zxid) = srvr::survey(&Connector::for_zookeeper(config), &server.at.to_string(), SRVR_LIMIT).await;
+        let QuorumAnswer::Serving(role) = answer else { continue };
+        let mut alone = config.clone();
+        alone.ensemble.servers = vec![server.clone()];
+        let session = ZooKeeperSession::of(&alone);
+        let read =
+            session.ask(SRVR_LIMIT * 3, |client| async move { Ok(znode::read(&client, "/cluster/id").await?.data) });
+        let (cluster, leads) = (read.await.ok(), matches!(role, QuorumRole::Leader | QuorumRole::Standalone));
+        session.close().await;
+        found.push(Serving { node: server.name.clone(), leads, epoch: zxid.unwrap_or(0) >> 32, cluster });
+    }
+    found
 }
 
 /// Makes `members` the nodes with a ZooKeeper server in every configuration that this node loads from `files`.
@@ -150,14 +260,13 @@ fn is_member(planned: &Config) -> bool {
 async fn prove(planned: &Config) -> Result<(), Unproven> {
     let running = started::running(planned);
     let server = running.jvm(Role::ZooKeeper).ok_or(Unproven::NotServing)?;
-    let members = planned.nodes_with(Role::ZooKeeper).filter(|node| node.votes);
-    let members: BTreeSet<String> = members.map(|node| node.my_id.to_string()).collect();
-    let own = planned.this_node().my_id.to_string();
-    let mut started_with = voters(&server.properties);
-    if started_with.is_empty() {
-        started_with.insert(own.clone()); // a standalone server
-    }
-    if started_with != members {
+    let line = |node: &Node| (format!("server.{}", node.my_id), planned.server_line(node));
+    let lines: Vec<(String, String)> = planned.nodes_with(Role::ZooKeeper).map(line).collect();
+    let (members, own) = (voters(&lines), planned.this_node().my_id.to_string());
+    let started_with = server.properties.iter().filter(|(key, _)| key.starts_with("server."));
+    // A standalone server has no line.
+    let expected = lines.iter().filter(|_| lines.len() > 1);
+    if started_with.collect::<BTreeSet<_>>() != expected.collect() {
         return Err(Unproven::OtherMembers);
     }
     // A server writes the file before it serves, so the file must be read after the reply.
@@ -168,17 +277,21 @@ async fn prove(planned: &Config) -> Result<(), Unproven> {
     let last_seen = fs::read(planned.paths.runtime_dir.join(LAST_SEEN_MEMBERS)).ok().map(|text| voters(&parse(&text)));
     match (last_seen.filter(|seen| *seen != members), answer) {
         (Some(seen), answer) => Err(Unproven::Stale {
-            refuses_writes: answer == QuorumAnswer::Serving(QuorumRole::Leader) && !seen.contains(&own),
+            refuses_writes: answer == QuorumAnswer::Serving(QuorumRole::Leader) && seen.get(&own) != members.get(&own),
         }),
         (None, QuorumAnswer::Serving(_)) => Ok(()),
         (None, _) => Err(Unproven::NotServing),
     }
 }
 
-/// The ids in the lines `server.N` that have a vote.
-fn voters(properties: &[(String, String)]) -> BTreeSet<String> {
-    let voting = properties.iter().filter(|(_, line)| !line.contains(":observer"));
-    voting.filter_map(|(key, _)| Some(key.strip_prefix("server.")?.to_owned())).collect()
+/// The hosts in the lines `server.N` that have a vote, by `N`. Java writes an IPv6 address in its long form.
+fn voters(properties: &[(String, String)]) -> BTreeMap<String, String> {
+    let host = |line: &str| {
+        let host = line.strip_prefix('[').map_or(line.split(':').next(), |rest| rest.split(']').next())?;
+        Some(host.parse::<IpAddr>().map_or(host.to_lowercase(), |address| address.to_string()))
+    };
+    let voting = properties.iter().filter(|(_, line)| has_vote(line));
+    voting.filter_map(|(key, line)| Some((key.strip_prefix("server.")?.to_owned(), host(line)?))).collect()
 }
 
 /// The replies of the other `servers` to `srvr`, always in the same order.

@@ -4,6 +4,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::checks::{DirectoryState, PeerPort, TOO_MANY_VOTERS, Weight, data_directories, preflight, survey};
 use crate::client::connection::dial::{self, NoConnection};
-use crate::config::{Config, METADATA_DIR, QuorumKind, Running, StartedWith, has_both_roles};
+use crate::config::{Config, METADATA_DIR, Node, QuorumKind, Running, StartedWith, has_both_roles};
 use crate::jvm::pending::compare;
 use crate::jvm::restart_check::{check_jvms, check_next_start, check_state_dir};
 use crate::jvm::{RunFile, find_process, started};
@@ -24,6 +25,9 @@ use crate::machine::programs::SystemPrograms;
 use crate::model::Role;
 use crate::plan::diff::{Difference, OPTION};
 use crate::plan::make;
+use crate::plan::properties::parse;
+
+use super::ensemble::{ServerData, server_data};
 
 /// The time limit for a port of another node, and for a program of the system. It allows for one lost packet.
 const LIMIT: Duration = Duration::from_secs(3);
@@ -31,7 +35,8 @@ const LIMIT: Duration = Duration::from_secs(3);
 const REASONS: usize = 3;
 const REASON_LENGTH: usize = 120;
 
-/// Other nodes read it, so it has no secrets.
+/// Other nodes read it, so it has no secrets. The fields that are skipped when empty are missing in the report of
+/// kafka-node 0.3.0, and in every report that such a node has rewritten.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
@@ -44,12 +49,20 @@ pub struct NodeReport {
     pub new_nodes: Vec<String>,
     /// The roles of the JVMs that run. A combined JVM has two.
     pub runs: Vec<Role>,
+    /// The ids with which the JVMs run; for a JVM that is down, the id in its data.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub ids: BTreeMap<Role, i32>,
     /// The release that runs, such as `4.4.0`.
     pub kafka: String,
     /// The version of ZooKeeper; empty without ZooKeeper.
     pub zookeeper: String,
     /// The ids of the servers that the running ZooKeeper server was started with; its own if it is standalone.
     pub servers: Vec<u8>,
+    /// The lines `server.N` of the running ZooKeeper server, by `N`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub server_lines: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server_data: Option<ServerData>,
     /// The JVMs that differ from the files, also one whose role is gone.
     pub restarts: Vec<Restart>,
     /// The log directories of the running broker that the files lack.
@@ -96,6 +109,7 @@ fn examine_machine(loaded: &Config) -> (NodeReport, Option<Config>) {
             report.fingerprint.clone_from(&config.fingerprint);
             let new = config.nodes.iter().filter(|node| loaded.nodes.iter().all(|known| known.name != node.name));
             report.new_nodes = new.map(|node| node.name.to_string()).collect();
+            report.examine_data(config);
             report.examine_directories(&loaded.as_running(&running), config, &running);
             let checked = report.examine_jvms(loaded, config, &running);
             report.problems.extend(checked.err().into_iter().chain(successor_runs().err()));
@@ -106,6 +120,29 @@ fn examine_machine(loaded: &Config) -> (NodeReport, Option<Config>) {
 }
 
 impl NodeReport {
+    /// The refusal, if the entry `node` has other ids than its machine. A role that is gone counts too: its vote is
+    /// removed by the id of the entry.
+    pub fn wrong_id(ids: &BTreeMap<Role, i32>, node: &Node) -> Option<String> {
+        ids.iter().rev().find_map(|(role, id)| {
+            let (what, key, wanted) = match role {
+                Role::Kafka => ("broker", "id or broker_id", node.broker.0),
+                Role::Controller => ("controller", "id or controller_id", node.controller),
+                Role::ZooKeeper => ("ZooKeeper server", "id", node.id),
+            };
+            let help = format!("an id cannot change, so correct {key} there");
+            (*id != wanted).then(|| format!("its {what} has the id {id}, but its [[node]] says {wanted}: {help}"))
+        })
+    }
+
+    /// The JVM, the key and the running value of each property that gets another value, as far as `restarts` names it.
+    pub fn changes(&self) -> impl Iterator<Item = (Role, &str, &str)> {
+        let reasons = self.restarts.iter().flat_map(|restart| restart.reasons.iter().map(|it| (restart.role, it)));
+        reasons.filter(|(_, reason)| !reason.contains("not set")).filter_map(|(role, reason)| {
+            let (key, values) = reason.split_once(": ")?;
+            Some((role, key, values.split_once(" -> ")?.0))
+        })
+    }
+
     fn of_running(loaded: &Config, running: &Running) -> NodeReport {
         let (node, state_dir) = (loaded.this_node(), &loaded.paths.state_dir);
         let installed = facts(loaded, &HostRoot::machine()).map(|facts| facts.kafka).unwrap_or_default();
@@ -114,14 +151,36 @@ impl NodeReport {
         let release = records.iter().rev().find_map(|record| release_of(find_process(state_dir, record).ok()??.pid));
         let is_combined = running.jvm(Role::Kafka).is_some_and(is_combined);
         let runs = |role: &Role| running.jvm(*role).is_some() || (*role == Role::Controller && is_combined);
+        let id = |role| match running.jvm(role).or(running.jvm(Role::Kafka))? {
+            // The supervisor may have reloaded since the start, but the file is never changed.
+            server if role == Role::ZooKeeper => stored_id(&loaded.as_running(running), server.role),
+            jvm => kafka_id(&jvm.properties),
+        };
+        let ids: BTreeMap<Role, i32> =
+            Role::ALL.into_iter().filter(runs).filter_map(|it| Some((it, id(it)?))).collect();
+        let lines = running.jvm(Role::ZooKeeper).into_iter().flat_map(|server| &server.properties);
         NodeReport {
             node: node.name.to_string(),
             runs: Role::ALL.into_iter().filter(runs).collect(),
+            ids,
+            server_lines: lines
+                .filter_map(|(key, it)| Some((key.strip_prefix("server.")?.into(), it.clone())))
+                .collect(),
             kafka: release.or(installed.kafka).unwrap_or_default(),
             zookeeper: installed.zookeeper.filter(|_| loaded.uses_zookeeper()).unwrap_or_default(),
             servers: running.jvm(Role::ZooKeeper).map(|server| servers(server, node.my_id.0)).unwrap_or_default(),
             ..NodeReport::default()
         }
+    }
+
+    /// Reads the data with which the JVMs that are down would start.
+    fn examine_data(&mut self, files: &Config) {
+        let node = files.this_node();
+        let down = node.jvms().into_iter().filter(|role| !self.runs.contains(role));
+        self.ids.extend(down.filter_map(|role| Some((role, stored_id(files, role)?))));
+        self.server_data = node.roles.zookeeper.then(|| server_data(files)).flatten();
+        // The command of kafka-node 0.3.0 does not read the ids.
+        self.problems.extend(NodeReport::wrong_id(&self.ids, node));
     }
 
     /// `old` is the configuration as the JVMs run with it. Only new directories count: a broker may run without one
@@ -210,6 +269,19 @@ impl NodeReport {
 
 fn property<'a>(jvm: &'a StartedWith, key: &str) -> Option<&'a str> {
     jvm.properties.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.trim())
+}
+
+fn kafka_id(properties: &[(String, String)]) -> Option<i32> {
+    properties.iter().rfind(|(key, _)| key == "node.id" || key == "broker.id")?.1.trim().parse().ok()
+}
+
+/// The id in the first data directory of `role` that has one.
+fn stored_id(config: &Config, role: Role) -> Option<i32> {
+    let mut files = preflight::directories(config, role, |_| true).into_iter().filter_map(|it| it.identity.ok()?);
+    files.find_map(|bytes| match role {
+        Role::ZooKeeper => String::from_utf8_lossy(&bytes).trim().parse().ok(),
+        Role::Controller | Role::Kafka => kafka_id(&parse(&bytes)),
+    })
 }
 
 fn is_combined(broker: &StartedWith) -> bool {

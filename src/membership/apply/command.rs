@@ -55,8 +55,9 @@ impl Command<'_> {
         let (observed, quorum) =
             tokio::join!(observe(self.config, self.store, CLUSTER_TIMEOUT * 3), self.quorum(&reports));
         let (doc, roll) = self.store.read_with_roll::<ApplyDoc>(REQUEST_TIMEOUT).await.map_err(unavailable)?;
+        let seen = super::seen::read(self.config, self.store, &reports).await;
         let is_reassigning = observed.as_ref().is_ok_and(|it| it.is_reassigning());
-        let known = Known { reports, quorum, layout: observed.map(|it| it.layout), is_reassigning, doc };
+        let known = Known { reports, quorum, layout: observed.map(|it| it.layout), is_reassigning, doc, seen };
         let mut planned = plan(&files.with_members(None), request, &known).map_err(|reasons| refused(&reasons))?;
         if let Some(roll) = roll.filter(|roll| !roll.is_over() && !planned.stages.is_empty()) {
             return Err(refused(&[format!("a rolling {} is in progress: see kafka-node roll status", roll.verb)]));

@@ -4,9 +4,12 @@
 #[cfg(feature = "program")]
 pub mod command;
 pub mod document;
+mod entries;
 #[cfg(feature = "program")]
 pub mod execute;
 pub mod planning;
+pub mod seen;
+mod server_changes;
 #[cfg(feature = "program")]
 mod servers;
 pub mod stage;

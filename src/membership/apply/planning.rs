@@ -16,6 +16,9 @@ use crate::membership::report::NodeReport;
 use crate::model::{BrokerId, Role, Version, size};
 
 use super::document::ApplyDoc;
+use super::entries::{self, doubtful_id, strangers, unknown_entry};
+use super::seen::Seen;
+use super::server_changes::{self, former_lines};
 use super::stage::{Stage, named};
 
 /// What the operator has asked for, apart from the files.
@@ -37,6 +40,7 @@ pub struct Known {
     pub layout: Result<Layout, String>,
     pub is_reassigning: bool,
     pub doc: ApplyDoc,
+    pub seen: Seen,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,6 +59,9 @@ pub fn plan(config: &Config, request: &Request, known: &Known) -> Result<Planned
         planner.node_notes();
         planner.all_stages(request);
     }
+    if planner.refusals.is_empty() {
+        planner.unlisted_voters();
+    }
     if planner.refusals.is_empty() { Ok(planner.planned) } else { Err(planner.refusals) }
 }
 
@@ -72,11 +79,18 @@ fn refusals(config: &Config, known: &Known) -> Vec<String> {
         |node: &&Node| known.reports.iter().any(|it| it.node == node.name.as_str() && it.runs.contains(&Role::Kafka));
     let demoted = config.nodes.iter().filter(|node| !node.roles.kafka).filter(has_broker).map(|node| {
         format!(
-            "{}: its broker runs, but its role is gone: restore the role; to remove the node, set leaves = true",
+            "{}: its broker runs, but its role is gone: restore the role; to remove the node, keep it and set leaves = true",
             node.name
         )
     });
     let mut refusals: Vec<String> = demoted.collect();
+    if refusals.is_empty() {
+        refusals = entries::refusals(config, known);
+    }
+    // Other problems may only follow from a wrong entry.
+    if !refusals.is_empty() {
+        return refusals;
+    }
     for NodeReport { node, needs_setup, problems, .. } in &known.reports {
         let blocked = known.reports.iter().find(|other| other.blocked_by.contains(node));
         let firewall = blocked.map(|other| format!("its firewall or the network blocks {}", other.node));
@@ -217,16 +231,30 @@ impl<'a> Planner<'a> {
             return Members::default();
         };
         let mut present = Vec::new();
-        for voter in &quorum.voters {
-            match self.member_with(|node| node.controller == voter.id) {
+        for id in quorum.voters.iter().map(|voter| voter.id) {
+            match self.member_with(|node| node.controller == id) {
+                Some(node) if node.leaves && self.report(node).is_none() && quorum.is_fresh_voter(id) => {
+                    let help = "start kafka-node there, or correct the ids in its [[node]]";
+                    let name = &node.name;
+                    self.refusals
+                        .push(format!("the controller {id} runs, but kafka-node on {name} does not answer: {help}"));
+                    present.push(node);
+                }
                 Some(node) => present.push(node),
-                None => self.planned.notes.push(unknown_entry(&format!("the controller {} has a vote", voter.id))),
+                None if quorum.is_dynamic() => {}
+                None => self.refusals.push(format!(
+                    "the controller {id} has a vote in a static quorum, but no [[node]] has it: put its entry back; \
+                     replace a dead machine by one with the same name and ids"
+                )),
             }
         }
+        // Each entry with the role is in `controller.quorum.voters`, also one that leaves.
+        let lists_other =
+            !quorum.is_dynamic() && self.config.nodes_with(Role::Controller).any(|it| !present.contains(&it));
         let members = self.members(Role::Controller, present);
         let wants_dynamic = self.config.is_dynamic(Role::Controller);
         let too_old = self.known.reports.iter().find(|report| Version::of(&report.kafka) < Version::new(&[4, 1]));
-        let changes = members.added.len() + members.removed.len() > 0;
+        let changes = lists_other || members.added.len() + members.removed.len() > 0;
         match too_old {
             _ if changes && !(wants_dynamic && quorum.is_dynamic()) => self.refusals.push(
                 "the controllers of a static quorum cannot change: undo that change, set [controller] quorum = \
@@ -246,6 +274,20 @@ impl<'a> Planner<'a> {
             self.planned.notes.push(note.to_owned());
         }
         members
+    }
+
+    /// A dead voter of a dynamic quorum without an entry prevents only the stages that need the quorum's consent.
+    fn unlisted_voters(&mut self) {
+        let Some(quorum) = &self.known.quorum else { return };
+        let is_harmless = |stage: &Stage| matches!(stage, Stage::Reload { .. } | Stage::Move { .. });
+        let is_ignored = self.planned.stages.iter().all(|(stage, _)| is_harmless(stage));
+        for id in quorum.voters.iter().map(|voter| voter.id) {
+            if self.member_with(|node| node.controller == id).is_none() {
+                let is_note = is_ignored && !quorum.is_fresh_voter(id);
+                let list = if is_note { &mut self.planned.notes } else { &mut self.refusals };
+                list.push(unknown_entry(&format!("the controller {id} has a vote")));
+            }
+        }
     }
 
     /// The changes of ZooKeeper's ensemble. New servers already run with the list of the files, so the present members
@@ -270,7 +312,14 @@ impl<'a> Planner<'a> {
                 None => self.refusals.push(unknown_entry(&format!("the ZooKeeper server {id} is a member"))),
             }
         }
-        self.members(Role::ZooKeeper, present)
+        let members = self.members(Role::ZooKeeper, present);
+        let is_kept = |node: &&Node| node.roles.zookeeper && !(node.leaves && self.is_down(node));
+        let kept: Vec<&Node> = members.present.iter().copied().filter(is_kept).collect();
+        if self.refusals.is_empty() {
+            let removes = !members.removed.is_empty();
+            self.refusals = server_changes::refusals(self.config, self.known, &kept, &members.added, removes);
+        }
+        members
     }
 
     fn remove_vote(&mut self, node: &Node) {
@@ -301,10 +350,15 @@ impl<'a> Planner<'a> {
         restarted
     }
 
-    /// Completes a change of the servers that was aborted. Returns the nodes whose servers restart for that.
+    /// Changes the address or the vote of a server, or completes a change of the servers that was aborted. Returns the
+    /// nodes whose servers restart for that.
     fn unify_servers(&mut self, servers: &[&'a Node]) -> Vec<String> {
         let ids = |report: &NodeReport| report.servers.iter().map(|id| i32::from(*id)).collect::<BTreeSet<_>>();
         let wanted: BTreeSet<i32> = servers.iter().map(|node| node.id).collect();
+        if let Some(node) = servers.iter().find(|node| !former_lines(self.config, self.known, node).is_empty()) {
+            let reason = format!("the ZooKeeper server of {} gets another address or vote", node.name);
+            return self.restart_servers(servers, None, &reason);
+        }
         match servers.iter().filter_map(|node| self.report(node)).any(|it| !it.servers.is_empty() && ids(it) != wanted)
         {
             true => self.restart_servers(servers, None, "ZooKeeper's servers have different members"),
@@ -397,8 +451,15 @@ impl<'a> Planner<'a> {
         let partitions = || layout.iter().flat_map(|layout| &layout.partitions);
         let holders: BTreeSet<BrokerId> = partitions().flat_map(|partition| partition.replicas.clone()).collect();
         let goal = self.goal(request, |broker| layout.is_ok() && !holders.contains(&broker));
-        for stranger in holders.iter().filter(|id| self.config.nodes_with(Role::Kafka).all(|it| it.broker != **id)) {
-            self.planned.notes.push(unknown_entry(&format!("the broker {stranger} has replicas")));
+        let unlisted = strangers(self.config, holders.iter().copied());
+        let is_confirmed = |node: &Node| {
+            let is_reported = self.report(node).is_some_and(|report| report.ids.contains_key(&Role::Kafka));
+            node.roles.kafka && (is_reported || holders.contains(&node.broker))
+        };
+        let doubtful = self.config.nodes.iter().find(|node| self.is_leaving(node) && !is_confirmed(node));
+        for fact in unlisted.iter().map(|stranger| format!("the broker {stranger} has replicas")) {
+            self.planned.notes.push(unknown_entry(&fact));
+            self.refusals.extend(doubtful.map(|node| doubtful_id(node, &fact)));
         }
         // A node that has left stays in the goal, or the moves would wait for its broker.
         let drains = |node: &Node| self.is_leaving(node) || (node.leaves && holders.contains(&node.broker));
@@ -428,6 +489,11 @@ impl<'a> Planner<'a> {
         }
         let placement = placement::plan(layout, &goal);
         self.refusals.extend(placement.unplaced);
+        // Kafka completes a move only when all its replicas are in sync, also those that stay.
+        let kept = placement.moves.iter().flat_map(|it| if let Move::Replicas { to, .. } = it { &to[..] } else { &[] });
+        for stranger in strangers(self.config, kept.copied()) {
+            self.refusals.push(unknown_entry(&format!("the moves would wait for the broker {stranger}")));
+        }
         if placement.moves.is_empty() {
             return;
         }
@@ -472,8 +538,4 @@ impl<'a> Planner<'a> {
 
 fn names(nodes: &[&Node]) -> Vec<String> {
     nodes.iter().map(|node| node.name.to_string()).collect()
-}
-
-fn unknown_entry(fact: &str) -> String {
-    format!("{fact}, but no [[node]] has it: to remove it, put its entry back with leaves = true")
 }

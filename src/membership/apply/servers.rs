@@ -78,7 +78,8 @@ async fn obstacle(worker: &Worker<'_>, change: &Change, nodes: &[String]) -> Res
         view.members.iter().find(|it| it.state.role().is_none() && change.workers.contains(&it.node.to_string()));
     // A new server may be unable to follow before the others know it.
     let down = down.filter(|_| serving + 1 < nodes.len()).map(|it| format!("ZooKeeper on {} is not ready", it.node));
-    Ok(view.unread.first().cloned().or(absent).or(down).or(worker.lock_holder(change).await?))
+    let foreign = ensemble::new_server_obstacle(worker.config, &change.flow.stages[..change.flow.done]).await;
+    Ok(view.unread.first().cloned().or(foreign).or(absent).or(down).or(worker.lock_holder(change).await?))
 }
 
 /// Stops the quorum member whose `role` the configuration no longer has. The supervisor forgets it at its next reload.

@@ -5,6 +5,7 @@ use kafka_node::config::{Config, Node};
 use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::membership::apply::planning::{Known, Planned, Request, plan};
 use kafka_node::membership::apply::stage::Stage;
+use kafka_node::membership::ensemble::ServerData;
 use kafka_node::membership::moves::Transfer;
 use kafka_node::membership::placement::{Broker, Directory, Layout, Partition};
 use kafka_node::membership::report::{NodeReport, Restart};
@@ -14,6 +15,11 @@ use crate::builder::{MIB, read};
 
 use super::document::{change, with_batch};
 use super::voters::{make_static, quorum};
+
+#[path = "planning/entries.rs"]
+mod entries;
+#[path = "planning/servers.rs"]
+mod servers;
 
 const ZOOKEEPER: &str = "";
 const STATIC: &str = "[cluster]\nid = \"MkU3OEVBNTcwNTJENDM2Qg\"\n";
@@ -55,6 +61,7 @@ impl Case {
                 kafka: "4.4.0".to_owned(),
                 zookeeper: "3.8.4".to_owned(),
                 servers: servers.filter(|_| runs.contains(&Role::ZooKeeper)).collect(),
+                server_data: (number > members).then_some(ServerData::Empty),
                 runs,
                 ..NodeReport::default()
             }
@@ -64,7 +71,7 @@ impl Case {
         let quorum = config.uses_controllers().then(|| quorum(&voters, &[]));
         let brokers: Vec<i32> = config.nodes_with(Role::Kafka).map(|node| node.broker.0).collect();
         let (layout, doc) = (Ok(Layout::default()), ApplyDoc::default());
-        let known = Known { reports, quorum, layout, is_reassigning: false, doc };
+        let known = Known { reports, quorum, layout, is_reassigning: false, doc, seen: Default::default() };
         Case { config, request: Request::default(), known }.replicas_on(&brokers)
     }
 
@@ -437,10 +444,11 @@ fn moves_that_cannot_begin_are_refused() {
 }
 
 #[test]
-fn a_voter_or_broker_without_an_entry_is_named_and_left_alone() {
-    let Planned { stages, notes, .. } = Case::new(DYNAMIC, &[BOTH; 3], 4).replicas_on(&[1, 2, 3, 4]).planned();
+fn a_dead_voter_or_broker_without_an_entry_is_named_and_left_alone() {
+    let case = Case::new(DYNAMIC, &[BOTH; 3], 4).replicas_on(&[1, 2, 3, 4]).broker_down(4).controller_down(4);
+    let Planned { stages, notes, .. } = case.planned();
     let facts: Vec<&str> = notes.iter().filter_map(|note| note.split(',').next()).collect();
-    assert_eq!((stages, facts), (vec![], vec!["the controller 1004 has a vote", "the broker 4 has replicas"]));
+    assert_eq!((stages, facts), (vec![], vec!["the broker 4 has replicas", "the controller 1004 has a vote"]));
 }
 
 #[test]
@@ -448,7 +456,7 @@ fn a_broker_and_a_controller_of_different_nodes_may_have_the_same_number() {
     let nodes = [BOTH, "id = 2\nroles = [\"kafka\"]", "id = 2\nroles = [\"controller\"]"];
     let case = Case::new(DYNAMIC, &nodes, 1).with(|known| known.quorum = Some(quorum(&[1001, 1002], &[])));
     assert_eq!(case.planned(), Planned::default());
-    let case = Case::new(DYNAMIC, &[BOTH, BOTH, CONTROLLER], 3).replicas_on(&[1, 2, 3]);
+    let case = Case::new(DYNAMIC, &[BOTH, BOTH, CONTROLLER], 3).replicas_on(&[1, 2, 3]).broker_down(3);
     assert!(case.planned().notes[0].starts_with("the broker 3 has replicas, but no [[node]] has it"));
 }
 

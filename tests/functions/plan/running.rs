@@ -147,6 +147,11 @@ fn a_rolling_restart_adds_no_server_to_a_zookeeper_that_could_then_refuse_writes
     for (version, is_refused) in [("3.5.8", true), ("3.5.9", false), ("3.6.1", true), ("3.8.4", false)] {
         assert_eq!(with("").check_added_server(&running, version).is_err(), is_refused, "{version}");
     }
+    let four = started(&make(with("observer = true\n"), facts("17.0.15")));
+    for changed in ["", "observer = true\naddress = \"192.0.2.4\"\n"] {
+        assert!(with(changed).check_added_server(&four, "3.5.8").unwrap_err().contains("address or vote of"));
+        assert_eq!(with(changed).check_added_server(&four, "3.8.4"), Ok(()));
+    }
     for harmless in [read("", NODES), with("roles = [\"kafka\"]\n"), with("observer = true\n")] {
         assert_eq!(harmless.check_added_server(&running, "3.5.8"), Ok(()));
     }

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 
 use kafka_node::config::{Config, Source, load};
+use kafka_node::membership::ensemble::ServerData;
 use kafka_node::membership::report::{NodeReport, examine};
 use kafka_node::model::Role;
 
@@ -93,6 +94,8 @@ fn a_node_reports_what_its_files_change_and_what_prevents_that() {
         kafka: "2.6.0".into(),
         zookeeper: "3.5.8".into(),
         servers: vec![142],
+        ids: [(Role::ZooKeeper, 142)].into(),
+        server_data: Some(ServerData::Empty),
         ..NodeReport::default()
     };
     assert_eq!(report(&loaded), unchanged);
@@ -117,6 +120,8 @@ fn a_node_reports_what_its_files_change_and_what_prevents_that() {
         assert!(matches!(&found.problems[..], [text] if text.contains(problem)), "{found:?}");
         assert_eq!(found.fingerprint.is_empty(), problem == "a.toml");
     }
+    let found = after("node = [{ name = 'n142', address = '127.0.34.142', id = 7, roles = ['zookeeper'] }]");
+    assert!(found.ids == unchanged.ids && found.problems[0].contains("has the id 142, but"), "{found:?}");
     // Two more servers are too many for one step, and their ports refuse connections. Neither prevents `apply`.
     let entry = |id| format!("{{ name = 'n{id}', address = '127.0.34.{id}', id = {id}, roles = ['zookeeper'] }}");
     let found = after(&format!("node = [{}]", [142, 143, 144].map(entry).join(", ")));

@@ -91,7 +91,8 @@ impl Operator {
         let (observed, doc) = (world.cluster.observe(&world.files.brokers()), world.doc.clone());
         let is_reassigning = observed.is_reassigning();
         let quorum = Some(world.cluster.describe(false));
-        let known = Known { reports, quorum, layout: Ok(observed.layout), is_reassigning, doc };
+        let known =
+            Known { reports, quorum, layout: Ok(observed.layout), is_reassigning, doc, seen: Default::default() };
         let planned = match (world.decisions.plan)(&world.config, &self.request, &known) {
             Ok(planned) => planned,
             Err(reasons) => {

@@ -1,0 +1,46 @@
+//! Judges a change of ZooKeeper's servers beyond their ids: the data of a new server, and the address and the vote of a
+//! present one. A server with ZOOKEEPER-3829 that leads with another address or vote than in the stale list commits
+//! nothing (`Leader.getDesignatedLeader`), so any difference in a line `server.N` is a change of the members.
+
+use crate::config::{Config, Node, has_vote};
+use crate::membership::ensemble::check_new_server;
+use crate::membership::report::NodeReport;
+
+use super::planning::Known;
+
+/// The lines with which the running servers know the server of `node`, if the files have another one.
+pub(super) fn former_lines<'a>(config: &Config, known: &'a Known, node: &Node) -> Vec<&'a String> {
+    let lines = known.reports.iter().filter_map(|report| report.server_lines.get(&node.my_id.to_string()));
+    lines.filter(|line| **line != config.server_line(node)).collect()
+}
+
+/// `kept` are the present members, except dead ones that leave.
+pub(super) fn refusals(config: &Config, known: &Known, kept: &[&Node], added: &[&Node], removes: bool) -> Vec<String> {
+    let changes_vote = |node: &Node| former_lines(config, known, node).iter().any(|line| has_vote(line) != node.votes);
+    let changed: Vec<&Node> = kept.iter().copied().filter(|it| !former_lines(config, known, it).is_empty()).collect();
+    let serves = |node: &Node| known.seen.servers.iter().any(|server| server.node == node.name);
+    // Another name for the same address costs no vote in the meantime.
+    let steps = changed.iter().filter(|node| changes_vote(node) || !serves(node)).count();
+    let mut refusals = Vec::new();
+    if steps > 1 || !changed.is_empty() && (removes || !added.is_empty()) {
+        refusals.push(format!(
+            "the ZooKeeper server of {} gets another address or vote, and ZooKeeper can change only one member at a \
+             time: make each change of the servers in an edit of its own, and apply that",
+            changed.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(" and ")
+        ));
+    }
+    let is_silent = |report: &&NodeReport| report.server_lines.is_empty() && !report.servers.is_empty();
+    let shows_change = |report: &NodeReport| report.changes().any(|(_, key, _)| key.starts_with("server."));
+    if let Some(old) = known.reports.iter().find(is_silent)
+        && (!changed.is_empty() || !removes && shows_change(old))
+    {
+        refusals.push("a ZooKeeper server gets another address or vote: first update kafka-node on all nodes".into());
+    }
+    let is_new = |node: &&&Node| added.contains(node) || node.votes && changes_vote(node);
+    let present: Vec<_> = kept.iter().filter(|node| !is_new(node)).map(|node| node.name.clone()).collect();
+    for node in kept.iter().chain(added).filter(is_new) {
+        let data = known.reports.iter().find(|it| it.node == node.name.as_str()).and_then(|it| it.server_data);
+        refusals.extend(check_new_server(&node.name, data, &present, &known.seen.servers).err());
+    }
+    refusals
+}
