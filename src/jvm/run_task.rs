@@ -14,6 +14,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use crate::checks::{preflight, spec_for_start, tmpdir_option};
+use crate::cluster::watch::removed_directories;
 use crate::logs::Framer;
 use crate::logs::entries::Journal;
 use crate::machine::host::HostRoot;
@@ -140,6 +141,20 @@ impl RunTask {
             spec.files = plan.service(role).map_or(spec.files, |broker| broker.files.clone());
         }
         let spawned = spawn_blocking(move || {
+            if role == Role::Kafka
+                && let Some(kept) = removed_directories::with_kept(&plan, &started::last_log_dirs(&plan.config))
+                && let Some(broker) = kept.service(role)
+            {
+                for path in kept.config.kafka.log_dirs.iter().filter(|it| !plan.config.kafka.log_dirs.contains(it)) {
+                    let path = path.display();
+                    let text = format!(
+                        "{path} is no longer in [kafka] log_dirs, but stays in log.dirs, because it may still have replicas; kafka-node apply moves them away"
+                    );
+                    journal.say(Priority::Warning, text);
+                }
+                (spec.files, spec.identity) = (broker.files.clone(), broker.identity.clone());
+                plan = Arc::new(kept);
+            }
             // Check the directories again: a disk may have failed since the preflight check that allowed this start.
             spec = spec_for_start(&plan, spec, &preflight::directories(&plan.config, role, |_| true));
             if role == Role::Kafka {

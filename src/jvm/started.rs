@@ -15,7 +15,6 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::config::OFFLINE;
 use crate::config::{Config, Running, StartedWith, pairs};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::processes::{command_line, strings};
@@ -67,11 +66,12 @@ fn record_file(state_dir: &Path, role: Role) -> PathBuf {
     state_dir.join(format!("{role}.started"))
 }
 
-/// Records the addresses and listeners among the `properties` of `run`. Blocks.
+/// Records the addresses, listeners and directories among the `properties` of `run`. After a power cut only this record
+/// has [`last_log_dirs`]. Blocks.
 pub fn record(state_dir: &Path, role: Role, run: RunId, mut properties: Properties) -> io::Result<()> {
     properties.retain(|(key, _)| is_recorded(key));
     let text = serde_json::to_vec(&(run.0, properties))?;
-    write_whole(&record_file(state_dir, role), &text, PLAIN_MODE, Durability::Process)
+    write_whole(&record_file(state_dir, role), &text, PLAIN_MODE, Durability::PowerCut)
 }
 
 /// The recorded properties of `record`, and the configured ones that are never recorded.
@@ -94,7 +94,7 @@ pub fn running(config: &Config) -> Running {
     Running { jvms, brokers: brokers.unwrap_or_default() }
 }
 
-/// The log directories of the broker's last start, whether it still runs or not. Blocks.
+/// The log directories of the broker's last start, whether it still runs or not. An offline one has its prefix. Blocks.
 pub fn last_log_dirs(config: &Config) -> Vec<PathBuf> {
     let rendered = fs::read(config.paths.runtime_dir.join("server.properties")).ok().map(|text| parse(&text));
     let recorded = || {
@@ -103,7 +103,7 @@ pub fn last_log_dirs(config: &Config) -> Vec<PathBuf> {
     };
     let properties = rendered.or_else(recorded).unwrap_or_default();
     let list = properties.iter().rfind(|(key, _)| key == "log.dirs").into_iter().flat_map(|(_, list)| list.split(','));
-    list.map(|path| PathBuf::from(path.strip_prefix(OFFLINE).unwrap_or(path))).collect()
+    list.map(PathBuf::from).collect()
 }
 
 /// Saves [`Running::brokers`] for commands and later supervisors. Blocks.

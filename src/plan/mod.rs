@@ -14,6 +14,7 @@ pub mod inter_broker;
 pub(crate) mod java_flags;
 mod kafka;
 pub(crate) mod log4j;
+pub mod log_dirs;
 pub(crate) mod login;
 mod make;
 pub(crate) mod memory;

@@ -475,6 +475,9 @@ impl Probes {
 
 /// Checks the machine for a start of `role`, and then whether the start could lose data of the cluster. Blocks.
 fn before_start(plan: &Plan, role: Role, member: &mut EmptyMember) -> PreflightOutcome {
+    let last = if role == Role::Kafka { started::last_log_dirs(&plan.config) } else { Vec::new() };
+    let kept = removed_directories::with_kept(plan, &last);
+    let plan = kept.as_ref().unwrap_or(plan);
     let mut facts = preflight::examine(plan, role);
     facts.listeners.retain(|listener| Some(listener.port) != member.port());
     let outcome = checks::outcome(&checks::judge(plan, role, &facts));
@@ -488,7 +491,7 @@ fn before_start(plan: &Plan, role: Role, member: &mut EmptyMember) -> PreflightO
     let obstacle =
         Role::ALL.into_iter().rev().filter(|it| plan.config.this_node().jvm_with(role).has(*it)).find_map(|role| {
             match role {
-                Role::Kafka => removed_directories::finding(&plan.config, started::last_log_dirs(&plan.config)),
+                Role::Kafka => removed_directories::finding(&plan.config, last.clone()),
                 Role::ZooKeeper | Role::Controller => member.obstacle(plan, role, &format),
             }
         });

@@ -4,6 +4,7 @@ mod combined;
 mod controllers;
 mod defaults;
 mod every_plan;
+mod log_dirs;
 mod machine;
 mod migration;
 mod node_keys;

@@ -1,54 +1,127 @@
-//! Finds partitions that would be lost because their directory was removed from `[kafka] log_dirs`: Kafka would create
-//! them again, empty. `check`, a step of a rolling restart and each start of the broker ask.
+//! Protects the partitions in a directory that was removed from `[kafka] log_dirs`: Kafka would create them again, empty.
+//! The directory stays in `log.dirs` if `plan::log_dirs` says so, which needs no answer of the cluster. If it cannot
+//! stay, the cluster must have its partitions elsewhere; `check`, a step of a rolling restart and each start ask that.
 //!
-//! A directory that cannot be read does not count, so that a failed disk can be removed.
+//! `last` is always the list of the broker's last start, in which offline directories have their prefix.
 //!
 //! Effects: reads the log directories; asks ZooKeeper or a broker.
 
-use std::path::PathBuf;
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::checks::preflight::left_behind;
-use crate::checks::{Finding, removed_directory};
+use crate::checks::preflight::{self, METADATA_LOG, left_behind};
+use crate::checks::{DirectoryState, Finding, removed_directory};
 use crate::client::kafka::bootstrap::connect;
 use crate::client::kafka::requests::Reason;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::znode::read_all;
-use crate::config::Config;
+use crate::config::{Config, METADATA_DIR, OFFLINE};
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
+use crate::machine::host::uptime;
 use crate::model::Role;
+use crate::plan::log_dirs::{Removed, for_start};
+use crate::plan::{Plan, make};
 
 /// The time limits for a directory and for the cluster. Together they are below the limit of a supervisor's probe.
 const DISK_LIMIT: Duration = Duration::from_millis(1500);
 const CLUSTER_LIMIT: Duration = Duration::from_secs(3);
+/// How long a start waits for a slow disk, or for a mount after the boot, as it does for a configured directory.
+const DISK_PATIENCE: Duration = Duration::from_secs(90);
 
 /// Topic and index.
 type Partition = (String, i32);
 
-/// The finding about the first of the broker's `last` log directories that must not be removed. Blocks.
+/// `plan` with the removed directories that stay; `None` if none does. Blocks.
+pub fn with_kept(plan: &Plan, last: &[PathBuf]) -> Option<Plan> {
+    let mut config = plan.config.clone();
+    let log_dirs = for_start(&config.kafka.log_dirs, &online(last), |path| examine(&config, path, last));
+    if log_dirs == config.kafka.log_dirs {
+        return None;
+    }
+    if config.this_node().is_combined() && !config.this_node().passes(METADATA_DIR) {
+        config.controller.data_dir.clone_from(log_dirs.first()?);
+    }
+    config.kafka.log_dirs = log_dirs;
+    Some(make(config, plan.facts.clone()))
+}
+
+/// The finding about the first removed directory that cannot stay, although it has partitions. Blocks.
 pub fn finding(config: &Config, last: Vec<PathBuf>) -> Option<Finding> {
-    let removed = last.into_iter().filter(|path| !config.kafka.log_dirs.contains(path));
+    let removed = online(&last).into_iter().filter(|path| !config.kafka.log_dirs.contains(path));
     removed.filter(|_| config.this_node().roles.kafka).find_map(|path| {
+        let obstacle = match examine(config, &path, &last) {
+            Removed::HasDuplicates => "another log directory has some of its partitions too",
+            Removed::Unusable { crashed: false } => "the broker cannot write to it",
+            _ => return None,
+        };
         let (moved, directory) = (config.clone(), path.clone());
         let left = spawn(move || left_behind(&moved, &directory)).wait(Deadline::after(DISK_LIMIT));
         let left = left.filter(|left| !left.is_empty())?;
-        let (moved, asked) = (config.clone(), left.clone());
+        let (moved, asked, own) = (config.clone(), left.clone(), config.this_node().broker.0);
+        let unknown =
+            |left: &[Partition], why: &str| removed_directory(&path, left, Some(&format!("{obstacle}; {why}")));
         let replicas = block_on(Deadline::after(CLUSTER_LIMIT), async move || in_sync(&moved, &asked).await);
         match replicas.unwrap_or_else(|| Err("the cluster did not respond in time".to_owned())) {
-            Ok(replicas) => removed_directory(&path, &only_copies(left, replicas, config.this_node().broker.0), None),
+            Ok(replicas) => {
+                removed_directory(&path, &whose_isr(&left, &replicas, |isr| isr.iter().all(|it| *it == own)), None)
+                    .or_else(|| {
+                        unknown(
+                            &whose_isr(&left, &replicas, |isr| isr.contains(&own)),
+                            "this broker is still in the ISR",
+                        )
+                    })
+            }
             Err(_) if config.nodes_with(Role::Kafka).count() == 1 => removed_directory(&path, &left, None),
-            Err(reason) => removed_directory(&path, &left, Some(&reason)),
+            Err(reason) => unknown(&left, &reason),
         }
     })
 }
 
-fn only_copies(partitions: Vec<Partition>, in_sync: Vec<Option<Vec<i32>>>, own: i32) -> Vec<Partition> {
-    let is_alone = |replicas: &Vec<i32>| replicas.iter().all(|broker| *broker == own);
-    let each = partitions.into_iter().zip(in_sync).filter(|(_, replicas)| replicas.as_ref().is_some_and(is_alone));
-    each.map(|(partition, _)| partition).collect()
+fn online(last: &[PathBuf]) -> Vec<PathBuf> {
+    last.iter().map(|path| path.strip_prefix(OFFLINE).map_or(path.clone(), |rest| Path::new("/").join(rest))).collect()
+}
+
+fn examine(config: &Config, path: &PathBuf, last: &[PathBuf]) -> Removed {
+    let mut alone = config.clone();
+    alone.kafka.log_dirs = vec![path.clone()];
+    let Some(facts) = preflight::directories(&alone, Role::Kafka, |it| it == path).pop() else {
+        return Removed::Drained;
+    };
+    let is_usable = match (&facts.unmounted, facts.state) {
+        (Some(_), _) if uptime().is_some_and(|up| up < DISK_PATIENCE) => return Removed::Awaited,
+        (None, DirectoryState::Silent(waited)) if waited < DISK_PATIENCE => return Removed::Awaited,
+        (None, DirectoryState::Missing | DirectoryState::NotADirectory) => return Removed::Drained,
+        (unmounted, state) => unmounted.is_none() && state == DirectoryState::Usable,
+    };
+    let (config, directory, was_online) = (config.clone(), path.clone(), last.contains(path));
+    let look = spawn(move || {
+        let has_other = |name: &std::ffi::OsStr| config.kafka.log_dirs.iter().any(|other| other.join(name).exists());
+        if !is_usable {
+            return Removed::Unusable { crashed: was_online && !has_other(".kafka_cleanshutdown".as_ref()) };
+        }
+        // A controller's metadata log is a replica too; a broker only has a copy.
+        let has_vote = config.this_node().is_combined() && directory.join(METADATA_LOG).exists();
+        let mut all = fs::read_dir(&directory).into_iter().flatten().flatten();
+        if left_behind(&config, &directory).is_empty() && !has_vote {
+            Removed::Drained
+        } else if all.any(|entry| entry.path().is_dir() && has_other(&entry.file_name())) {
+            Removed::HasDuplicates
+        } else {
+            Removed::HasReplicas
+        }
+    });
+    look.wait(Deadline::after(DISK_LIMIT)).unwrap_or(Removed::Awaited)
+}
+
+fn whose_isr(partitions: &[Partition], in_sync: &[Option<Vec<i32>>], is: impl Fn(&[i32]) -> bool) -> Vec<Partition> {
+    let each = partitions.iter().zip(in_sync).filter(|(_, replicas)| replicas.as_deref().is_some_and(&is));
+    each.map(|(partition, _)| partition.clone()).collect()
 }
 
 /// The in-sync replicas of each partition; `None` for one that no longer exists.

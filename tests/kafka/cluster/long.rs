@@ -2,6 +2,7 @@
 //! upgrades and the migration.
 
 mod combined;
+mod edits;
 mod ensemble;
 mod faults;
 mod loopback;

@@ -16,7 +16,9 @@ async fn a_directory_may_go_when_another_broker_has_each_partition_in_sync() {
     for name in ["t-0", "t-1", "deleted-0", "t-2.0123abcd-delete"] {
         fs::create_dir_all(old.join(name)).expect("made");
     }
-    for (index, isr) in [(0, "1,2"), (1, "1")] {
+    // With this duplicate the directory cannot stay in `log.dirs`.
+    ["old", "kept"].iter().for_each(|name| fs::create_dir_all(dir.path().join(name).join("copied-0")).expect("made"));
+    for (index, isr) in [(0, "2"), (1, "1")] {
         let (place, state) = (format!("/brokers/topics/t/partitions/{index}"), format!(r#"{{"isr":[{isr}]}}"#));
         room.hand.mkdir(&place, &persistent).await.expect("a partition");
         room.hand.create(&(place + "/state"), state.as_bytes(), &persistent).await.expect("its state");
@@ -30,6 +32,9 @@ async fn a_directory_may_go_when_another_broker_has_each_partition_in_sync() {
     };
     let refusal = judged(&room.connect_string()).expect("a finding");
     assert!(refusal.weight == Weight::Refuse && refusal.text.ends_with("has the only copy of t-1"), "{refusal}");
+    room.hand.set_data("/brokers/topics/t/partitions/1/state", br#"{"isr":[1,2]}"#, None).await.expect("it grows");
+    let wait = judged(&room.connect_string()).expect("an empty log could lead");
+    assert!(wait.weight == Weight::Wait && wait.text.contains("still in the ISR"), "{wait}");
     room.hand.set_data("/brokers/topics/t/partitions/1/state", br#"{"isr":[2]}"#, None).await.expect("it moves");
     assert_eq!(judged(&room.connect_string()), None);
     assert_eq!(judged("127.0.50.1:1").map(|finding| finding.weight), Some(Weight::Wait));

@@ -85,7 +85,9 @@ fn members_that_lost_their_disks_form_no_cluster_until_an_operator_says_so() {
 fn a_broker_does_not_start_without_the_directory_that_has_its_only_copy() {
     let mut node = Node::new(99, "");
     let (old, new) = (node.path("old"), node.path("new"));
-    [old.join("orders-0"), new.clone()].iter().for_each(|path| fs::create_dir_all(path).expect("made"));
+    // With the duplicate, the directory cannot stay in `log.dirs`.
+    let partitions = [old.join("orders-0"), old.join("copied-0"), new.join("copied-0")];
+    partitions.iter().for_each(|path| fs::create_dir_all(path).expect("made"));
     fs::write(node.path("run/server.properties"), format!("log.dirs={},{}\n", new.display(), old.display()))
         .expect("written");
     let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
