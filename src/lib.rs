@@ -34,3 +34,4 @@ pub mod supervisor;
 #[cfg(feature = "program")]
 pub mod takeover;
 pub mod upgrade;
+pub mod workflow;

@@ -1,5 +1,5 @@
 //! `kafka-node apply`: its arguments, its question, and the progress of a change on the terminal.
-//! `membership::apply::command` does the work.
+//! `membership::apply::begin` does the work.
 //!
 //! Effects: the shared documents, the clock, signals, the terminal.
 
@@ -11,15 +11,16 @@ use crate::cluster::documents::workflow::Order;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
-use crate::membership::apply::command::{Command, Comparison, IN_PROGRESS};
+use crate::membership::apply::begin::{Command, Comparison, Start};
+use crate::membership::apply::command::RealPlanner;
 use crate::membership::apply::document::{ApplyDoc, Change};
 use crate::membership::apply::planning::{Planned, Request};
 use crate::membership::apply::stage::Stage;
 use crate::model::{MIB, Role, parse_size, size};
-use crate::upgrade::work::command::{CommandError, unavailable};
+use crate::workflow::CommandError;
 
 use super::Exit;
-use super::common::{confirm, fail, now, print, user_and_node, with_store};
+use super::common::{confirm, fail, failed, now, print, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, stage_lines};
@@ -41,6 +42,9 @@ pub(super) struct ApplyArgs {
     /// Do not wait for the end
     #[arg(long)]
     detach: bool,
+    /// With --yes: also repeat a change to this configuration that has failed or was aborted
+    #[arg(long)]
+    retry: bool,
     /// Print the steps as JSON; needs --yes or --dry-run
     #[arg(long)]
     json: bool,
@@ -85,10 +89,11 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
         return fail(Exit::Usage, "nothing was changed: --json needs --yes or --dry-run");
     }
     with_store(config, async |store| {
-        let command = Command { config, store, by: user_and_node(config) };
+        let planner = RealPlanner { config, store, tell: &|text| _ = args.json || print(text) };
+        let command = Command { config, documents: store, planner: &planner, by: user_and_node(config) };
         let (order, throttle) = match &args.verb {
             None => return begin(&command, args).await.unwrap_or_else(|error| failed(&error)),
-            Some(ApplyVerb::Status(args)) if args.watch => return follow(store, None, Screen::new()).await,
+            Some(ApplyVerb::Status(args)) if args.watch => return follow(store, None, false, Screen::new()).await,
             Some(ApplyVerb::Status(args)) => return status(store, args.json).await,
             Some(ApplyVerb::Reset(args)) => return reset(config, store, Resettable::Apply, args).await,
             Some(ApplyVerb::Pause) => (Order::Pause, None),
@@ -103,20 +108,7 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
     })
 }
 
-/// Fails if an upgrade must not begin now.
-pub(super) async fn check_no_change(store: &Store) -> Result<(), CommandError> {
-    let (doc, roll) = store.read_with_roll::<ApplyDoc>(REQUEST_TIMEOUT).await.map_err(unavailable)?;
-    match doc.change.is_some_and(|change| !change.flow.is_over(roll.as_ref())) {
-        true => Err(CommandError::Failed(format!("cannot upgrade: {IN_PROGRESS}"))),
-        false => Ok(()),
-    }
-}
-
-fn failed(error: &CommandError) -> Exit {
-    fail(if matches!(error, CommandError::Unavailable(_)) { Exit::Unavailable } else { Exit::No }, &error.to_string())
-}
-
-async fn begin(command: &Command<'_>, args: &ApplyArgs) -> Result<Exit, CommandError> {
+async fn begin(command: &Command<'_, Store, RealPlanner<'_>>, args: &ApplyArgs) -> Result<Exit, CommandError> {
     let (config, throttle) = (command.config, args.throttle.unwrap_or(DEFAULT_THROTTLE));
     let tell = |text: &str| args.json || print(text);
     let mut request = Request { leave_empty: args.leave_empty, fill: Vec::new() };
@@ -129,29 +121,39 @@ async fn begin(command: &Command<'_>, args: &ApplyArgs) -> Result<Exit, CommandE
         }
     }
     tell("every node compares its configuration with what runs");
-    let (planned, id) = match command.compare(&request).await? {
-        Comparison::InProgress(change) => {
-            tell("the change to this configuration is in progress");
-            let stages =
-                change.flow.stages.iter().skip(change.flow.done).map(|it| (it.clone(), "in progress".to_owned()));
-            (Planned { stages: stages.collect(), ..Planned::default() }, Some(change.flow.id).filter(|_| !args.dry_run))
-        }
-        Comparison::Planned(planned, doc) => {
-            tell(&describe(config, &planned, throttle));
-            if !args.dry_run
-                && !args.yes
-                && !planned.stages.is_empty()
-                && let Err(exit) = confirm("carry out these steps?", "nothing was changed")
-            {
-                return Ok(exit);
+    // A person who is asked, or only looks, decides about a change that has failed or was aborted.
+    let retries = args.retry || !args.yes || args.dry_run;
+    // With the id of the change, and its state if another command has started it.
+    let (planned, change) = loop {
+        let (planned, before) = match command.compare(&request, retries).await? {
+            Comparison::Planned(planned, before) => (planned, before),
+            Comparison::InProgress(change, state) => {
+                tell("the change to this configuration is in progress");
+                let stages = change.flow.stages.iter().skip(change.flow.done);
+                let stages = stages.map(|it| (it.clone(), "in progress".to_owned())).collect();
+                break (Planned { stages, ..Planned::default() }, Some((change.flow.id, Some(state))));
             }
-            let id = if args.dry_run { None } else { command.start(&planned, &doc, throttle).await? };
-            (planned, id)
+        };
+        tell(&describe(config, &planned, throttle));
+        if args.dry_run {
+            break (planned, None);
+        }
+        if !args.yes
+            && !planned.stages.is_empty()
+            && let Err(exit) = confirm("carry out these steps?", "nothing was changed")
+        {
+            return Ok(exit);
+        }
+        match command.start(&planned, &before, throttle).await? {
+            Start::Started(id) => break (planned, Some((id, None))),
+            Start::NothingToDo => break (planned, None),
+            Start::Overtaken => drop(tell("another kafka-node apply was faster")),
         }
     };
-    let exit = match id {
-        Some(id) if !args.detach => {
-            follow(command.store, Some(&id), if args.json { Screen::silent() } else { Screen::new() }).await
+    let exit = match change.filter(|_| !args.dry_run) {
+        Some((id, joined)) if !args.detach || joined.as_ref().is_some_and(|state| *state != RollState::Running) => {
+            let screen = if args.json { Screen::silent() } else { Screen::new() };
+            follow(command.documents, Some(&id), args.yes && joined.is_some(), screen).await
         }
         Some(_) => {
             tell("the change has started; to see its progress, run on any node: kafka-node apply status");
@@ -209,8 +211,9 @@ async fn status(store: &Store, json: bool) -> Exit {
     }
 }
 
-/// Shows the progress until the end or an interruption. `id` is that of the change which this command has started.
-async fn follow(store: &Store, id: Option<&str>, mut screen: Screen) -> Exit {
+/// Shows the progress until the end or an interruption. `id` is that of the change which this command has started or
+/// joined. Commands that only join would pile up during a pause, so they watch `until_pause`.
+async fn follow(store: &Store, id: Option<&str>, until_pause: bool, mut screen: Screen) -> Exit {
     const INTERRUPTED: &str = "stopped watching; the change continues. Watch again: kafka-node apply status --watch; end it: kafka-node apply abort";
     let look = async |screen: &mut Screen| {
         let read = store.read_with_roll::<ApplyDoc>(REQUEST_TIMEOUT).await;
@@ -225,30 +228,35 @@ async fn follow(store: &Store, id: Option<&str>, mut screen: Screen) -> Exit {
         let roll = roll.as_ref();
         let online = if change.flow.roll_in_progress(roll).is_some() { online(store).await } else { None };
         screen.show(change.progress(roll, online.as_deref(), &now()));
-        conclude(&change, change.flow.current_state(roll))
+        conclude(&change, change.flow.current_state(roll), until_pause)
     };
     let end = screen.watch(look).await;
     screen.end(end.unwrap_or_else(|| (Exit::TryLater, INTERRUPTED.to_owned())))
 }
 
 /// The end of the command, if there is nothing more to watch.
-fn conclude(change: &Change, state: &RollState) -> Option<End> {
+fn conclude(change: &Change, state: &RollState, until_pause: bool) -> Option<End> {
     let removed = change.flow.stages.iter().filter_map(|stage| match stage {
         Stage::Remove { node, .. } => Some(format!("\n{}", has_left(node))),
         _ => None,
     });
     Some(match state {
+        RollState::Paused { by } if until_pause => {
+            let help = "to continue: kafka-node apply resume; to end it: kafka-node apply abort";
+            (Exit::TryLater, format!("{by} has paused the change\n  help: {help}"))
+        }
         RollState::Running | RollState::Paused { .. } => return None,
         RollState::Done => (Exit::Yes, format!("the change is done{}", removed.collect::<String>())),
         RollState::Aborted { .. } => (
             Exit::No,
-            "the change was aborted; the completed steps stay\n  help: to continue: kafka-node apply".to_owned(),
+            "the change was aborted; the completed steps stay\n  help: to continue: kafka-node apply --retry"
+                .to_owned(),
         ),
-        RollState::Stopped { node, .. } => {
-            let help = format!(
-                "run kafka-node why on {node}, fix the cause, then: kafka-node apply resume; or: kafka-node apply abort"
-            );
-            (Exit::No, format!("the change has stopped at {node}; the remaining steps wait\n  help: {help}"))
+        RollState::Stopped { node, reason } => {
+            let help =
+                "correct the configuration, and run kafka-node apply; after another fix: kafka-node apply resume";
+            let text = format!("the change has stopped at {node}: {reason}\n  the remaining steps have not begun");
+            (Exit::No, format!("{text}\n  help: {help}"))
         }
     })
 }

@@ -15,7 +15,7 @@ use crate::cluster::safety::verdict::outcome_from_json;
 use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::processes::set_own_name;
-use crate::membership::apply;
+use crate::membership::apply::{self, document::ApplyDoc};
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::fulfil;
 use crate::upgrade::work::{execute, recall};
@@ -59,9 +59,9 @@ async fn answer(config: &Config, request: Request) -> Reply {
         }
         Request::Elect => elect_preferred(config, limit).await.map(Reply::Elected),
         Request::ReadCluster => Ok(Reply::Cluster(cluster_status::json(config, &store, limit).await)),
-        Request::ApplyWork { due } => apply::execute::work(config, &store, &due).await.map(Reply::ApplyWork),
+        Request::ApplyWork { due } => apply::execute::work(config, &store, &due).await.map(Reply::Worked),
         Request::Release => Ok(Reply::Release(recall::from_cluster(config, limit).await)),
-        Request::UpgradeWork { due } => execute::work(config, due.as_ref()).await.map(Reply::UpgradeWork),
+        Request::UpgradeWork { due } => execute::work::<ApplyDoc>(config, due.as_ref()).await.map(Reply::Worked),
     };
     store.close().await;
     reply.unwrap_or_else(Reply::Failed)
@@ -81,7 +81,7 @@ pub(super) fn for_earlier_release(config: &Config, request: Request) -> Exit {
         let text = match answer(config, request).await {
             Reply::Shared(reply, _) => reply.line(),
             Reply::Elected(moved) => moved.to_string(),
-            Reply::UpgradeWork(lines) => lines.join("\n"),
+            Reply::Worked(outcome) => outcome.lines.join("\n"),
             Reply::Failed(reason) => return fail(Exit::No, &reason),
             _ => String::new(), // earlier releases have no other request
         };

@@ -16,14 +16,15 @@ use crate::cluster::documents::workflow::Order;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, Store, StoreError};
 use crate::config::Config;
+use crate::membership::apply::document::ApplyDoc;
 use crate::model::systemd_span;
 use crate::upgrade::stages::document::Upgrade;
 use crate::upgrade::stages::order::Standing;
-use crate::upgrade::stages::refusal::Refusal;
-use crate::upgrade::work::command::{Begun, Command, CommandError, Operator, read};
+use crate::upgrade::work::command::{Begun, Command, Operator, read};
 use crate::upgrade::work::planning::Request;
+use crate::workflow::{CommandError, exclusion};
 
-use super::common::{confirm, fail, interrupted, now, print, user_and_node, with_store};
+use super::common::{confirm, fail, failed, interrupted, now, print, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, stage_lines};
@@ -124,7 +125,7 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             },
             None if args.to.is_none() && !args.back => return status(store, args.json).await,
             None => {
-                if let Err(error) = super::apply::check_no_change(store).await {
+                if let Err(error) = exclusion::check::<ApplyDoc>(store).await {
                     return terminal.fail(&error);
                 }
                 if let Some(node) = config.nodes.iter().find(|node| node.leaves) {
@@ -137,7 +138,7 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
                     fast: args.fast,
                     through: args.through,
                 };
-                match command.begin(&request, args.dry_run).await {
+                match command.begin::<ApplyDoc>(&request, args.dry_run).await {
                     Ok(Begun::Started) if args.detach => {
                         print(
                             "the upgrade has started; to see its progress, run on any node: kafka-node upgrade status",
@@ -195,13 +196,7 @@ impl Operator for Terminal {
 
 impl Terminal {
     fn fail(&self, error: &CommandError) -> Exit {
-        let exit = match error {
-            CommandError::Declined => return self.declined.get(),
-            CommandError::Refused(Refusal::StoppingControllers) => Exit::TryLater,
-            CommandError::Refused(_) | CommandError::Failed(_) => Exit::No,
-            CommandError::Unavailable(_) => Exit::Unavailable,
-        };
-        fail(exit, &error.to_string())
+        if *error == CommandError::Declined { self.declined.get() } else { failed(error) }
     }
 }
 

@@ -2,7 +2,8 @@
 //! commands such as `status` and `stop` are the clients. A client sends one line of JSON and receives one line.
 //!
 //! A request is `{"version":1,"verb":"status"}` (`version` is optional), `{"verb":"stop","now":false}`,
-//! `{"verb":"reboot"}`, `{"verb":"restart-zookeeper"}` or `{"verb":"watchdog","switch":"node-on"}`. The answer contains
+//! `{"verb":"reboot"}`, `{"verb":"restart-zookeeper"}`, `{"verb":"read"}`
+//! or `{"verb":"watchdog","switch":"node-on"}`. The answer contains
 //! `version` and either `status`, `"stopping":true`, `reboot`, `watchdog` or `error`. The supervisor does not rely on
 //! the file's mode alone: the kernel tells it the user and group of the client.
 //!
@@ -63,6 +64,8 @@ pub enum ControlRequest {
     Reboot(oneshot::Sender<SafetyOutcome>),
     /// Restart only the ZooKeeper server, without a safety check.
     RestartZooKeeper(oneshot::Sender<()>),
+    /// Read the shared documents now.
+    ReadDocuments(oneshot::Sender<()>),
     /// Change a switch of the watchdog. The answer follows when the change is stored, or after [`TALK_LIMIT`].
     Watchdog(SwitchChange, oneshot::Sender<WatchdogReport>),
 }
@@ -73,7 +76,7 @@ struct Request {
     /// The protocol version of the client.
     #[serde(default = "version")]
     version: u32,
-    /// `status`, `stop`, `reboot`, `restart-zookeeper` or `watchdog`.
+    /// `status`, `stop`, `reboot`, `restart-zookeeper`, `read` or `watchdog`.
     verb: String,
     /// With `stop`: skip the safety check and all waits.
     #[serde(default)]
@@ -253,6 +256,9 @@ async fn answer(line: &[u8], uid: u32, requests: &mpsc::Sender<ControlRequest>) 
             send_to_loop(requests, TALK_LIMIT, ControlRequest::RestartZooKeeper).await?;
             Ok(Reply::Stopping(true))
         }
+        "read" => {
+            send_to_loop(requests, TALK_LIMIT, ControlRequest::ReadDocuments).await.map(|()| Reply::Stopping(false))
+        }
         "watchdog" => {
             may(uid, "switch the watchdog")?;
             let change = request.switch.ok_or("the request has no \"switch\"")?;
@@ -345,6 +351,11 @@ pub fn stop(runtime_dir: &Path, now: bool) -> Result<(), ControlError> {
 pub fn restart_zookeeper(runtime_dir: &Path) -> Result<(), ControlError> {
     let request = Request::new("restart-zookeeper");
     ask(runtime_dir, request, STEP_LIMIT, |reply| matches!(reply, Reply::Stopping(true)).then_some(()))
+}
+
+/// Lets the supervisor read the shared documents now.
+pub fn read_documents(runtime_dir: &Path) -> Result<(), ControlError> {
+    ask(runtime_dir, Request::new("read"), STEP_LIMIT, |_| Some(()))
 }
 
 /// Queries whether the machine may reboot now. If so, the supervisor holds the cluster's maintenance lock and expects

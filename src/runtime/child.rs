@@ -22,8 +22,8 @@ use serde::{Deserialize, Serialize};
 use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
 use crate::machine::{background, programs};
-use crate::membership::apply::execute::Outcome;
 use crate::model::{Denial, FailoverOutcome, Release, SafetyOutcome, WorkTask};
+use crate::workflow::worker::Outcome;
 
 use super::share::{SharedReply, SharedRequest};
 
@@ -64,9 +64,7 @@ pub enum Reply {
     Elected(usize),
     /// The output of `status --cluster --json`.
     Cluster(String),
-    /// What was done, as lines for the journal.
-    UpgradeWork(Vec<String>),
-    ApplyWork(Outcome),
+    Worked(Outcome),
     Release(Option<Release>),
     Failed(String),
 }
@@ -170,16 +168,9 @@ impl Child {
         }
     }
 
-    pub(super) fn upgrade_work(&self, due: WorkTask) -> Result<Vec<String>, String> {
-        match self.ask(Request::UpgradeWork { due: Some(due) }) {
-            Reply::UpgradeWork(lines) => Ok(lines),
-            other => Err(other.failure()),
-        }
-    }
-
-    pub(super) fn apply_work(&self, due: WorkTask) -> Result<Outcome, String> {
-        match self.ask(Request::ApplyWork { due }) {
-            Reply::ApplyWork(outcome) => Ok(outcome),
+    pub(super) fn work(&self, request: Request) -> Result<Outcome, String> {
+        match self.ask(request) {
+            Reply::Worked(outcome) => Ok(outcome),
             other => Err(other.failure()),
         }
     }

@@ -10,11 +10,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::logs::entries::Journal;
-use crate::membership::apply::execute::Outcome;
-use crate::model::{ChangeSeen, Priority, UpgradeSeen, WorkKind, WorkTask};
+use tokio::sync::Notify;
 
-use super::child::Child;
+use crate::logs::entries::Journal;
+use crate::model::{ChangeSeen, Priority, UpgradeSeen, WorkKind, WorkTask};
+use crate::workflow::worker::Outcome;
+
+use super::child::{Child, Request};
 use super::signal;
 
 /// What a supervisor knows of work in stages.
@@ -24,8 +26,7 @@ pub(super) trait Followed: Clone + Send + 'static {
 
     fn task(&mut self) -> &mut Option<WorkTask>;
 
-    /// Lets a child do the task. Blocks.
-    fn work(child: &Child, task: WorkTask) -> Result<Outcome, String>;
+    fn request(due: WorkTask) -> Request;
 }
 
 impl Followed for UpgradeSeen {
@@ -35,9 +36,8 @@ impl Followed for UpgradeSeen {
         &mut self.task
     }
 
-    fn work(child: &Child, task: WorkTask) -> Result<Outcome, String> {
-        let reloads = task.work == WorkKind::Withdraw; // the next supervisor stops the controller
-        child.upgrade_work(task).map(|lines| Outcome { lines, reloads })
+    fn request(due: WorkTask) -> Request {
+        Request::UpgradeWork { due: Some(due) }
     }
 }
 
@@ -48,8 +48,8 @@ impl Followed for ChangeSeen {
         &mut self.task
     }
 
-    fn work(child: &Child, task: WorkTask) -> Result<Outcome, String> {
-        child.apply_work(task)
+    fn request(due: WorkTask) -> Request {
+        Request::ApplyWork { due }
     }
 }
 
@@ -58,6 +58,8 @@ pub(super) struct Follower<W> {
     child: Child,
     journal: Journal,
     known: Mutex<Known<W>>,
+    /// A task has changed the documents, so the next one may be due.
+    pub advanced: Notify,
 }
 
 #[derive(Debug)]
@@ -73,7 +75,7 @@ struct Known<W> {
 impl<W: Followed> Follower<W> {
     pub(super) fn new(child: Child, journal: Journal) -> Arc<Follower<W>> {
         let known = Known { work: None, task: None, is_working: false, error: String::new() };
-        Arc::new(Follower { child, journal, known: Mutex::new(known) })
+        Arc::new(Follower { child, journal, known: Mutex::new(known), advanced: Notify::new() })
     }
 
     /// The work that is in progress, as last read. Its task has the time that is left until it begins.
@@ -114,16 +116,18 @@ impl<W: Followed> Follower<W> {
     }
 
     fn work(&self, task: WorkTask) {
-        let result = W::work(&self.child, task).map_err(|error| error.trim().replace('\n', "; "));
+        let result = self.child.work(W::request(task)).map_err(|error| error.trim().replace('\n', "; "));
         let mut known = self.known();
         known.is_working = false;
         known.task.take_if(|(task, _)| task.only_watches()); // its pause begins again
         match result {
-            Ok(Outcome { lines, reloads }) => {
+            Ok(Outcome { lines, reloads, has_advanced }) => {
                 known.error.clear();
                 lines.into_iter().for_each(|line| self.journal.say(Priority::Info, line));
                 if reloads {
                     signal::reload();
+                } else if has_advanced {
+                    self.advanced.notify_one();
                 }
             }
             Err(error) if error != known.error => {

@@ -105,6 +105,8 @@ enum Wakeup {
     Event(Event),
     Signal(SignalRequest),
     Request(ControlRequest),
+    /// A task of long work has changed the shared documents.
+    Advanced,
     /// A timeout that the supervisor requested.
     Time,
     /// The regular heartbeat, on which systemd's watchdog depends.
@@ -230,6 +232,7 @@ impl Node {
                     }
                 }
                 Wakeup::Request(request) => self.answer(request),
+                Wakeup::Advanced => self.supervisor.read_documents(self.reporter.clock.now()),
                 Wakeup::Time => self.supervisor.handle_timeout(self.reporter.clock.now()),
                 Wakeup::Tick => {
                     self.refresh_facts();
@@ -347,7 +350,9 @@ impl Node {
 
     async fn next(&mut self) -> Wakeup {
         let due = self.supervisor.poll_timeout().map(|moment| self.reporter.clock.instant(moment));
+        let advanced = self.probes.advanced();
         tokio::select! {
+            () = advanced => Wakeup::Advanced,
             Some(event) = self.events.recv() => Wakeup::Event(event),
             event = self.probes.next() => Wakeup::Event(event),
             asked = self.reporter.signals.next() => Wakeup::Signal(asked),

@@ -398,6 +398,17 @@ impl Probes {
         }
     }
 
+    /// Waits until a task of long work has changed the shared documents.
+    pub fn advanced(&self) -> impl Future<Output = ()> + use<> {
+        let (upgrade, change) = (Arc::clone(&self.upgrade), Arc::clone(&self.change));
+        async move {
+            tokio::select! {
+                () = upgrade.advanced.notified() => {}
+                () = change.advanced.notified() => {}
+            }
+        }
+    }
+
     /// The upgrade of Kafka that is in progress, as last read.
     pub fn upgrade(&self) -> Option<UpgradeSeen> {
         self.upgrade.seen()

@@ -23,6 +23,7 @@ use crate::cluster::store::{Store, StoreError};
 use crate::config::Config;
 use crate::machine::last_broker::{chosen_file, chosen_release};
 use crate::membership::apply::document::ApplyDoc;
+use crate::membership::apply::execute::refusal_of_step;
 use crate::model::ChangeSeen;
 use crate::model::UpgradeSeen;
 use crate::model::{MarkOutcome, Presence, Remedy, SharedOutcome, StepResult, TokenOutcome};
@@ -283,7 +284,13 @@ async fn record_step(
         Ok(roll) => roll.filter(|roll| roll.id == id).and_then(|roll| roll.release_of(&me.node).cloned()),
         Err(error) => return MarkOutcome::Unread(error.to_string()),
     };
-    let Some(release) = release else { return store.mark_roll(me, id, result, limit).await };
+    let Some(release) = release else {
+        return match refusal_of_step(config, store, id).await {
+            Ok(None) => store.mark_roll(me, id, result, limit).await,
+            Ok(Some(reason)) => MarkOutcome::Refused(reason),
+            Err(error) => MarkOutcome::Unread(error.to_string()),
+        };
+    };
     let before = chosen_release(config);
     if let Err(error) = choose(config, Some(release)).await {
         return MarkOutcome::Refused(format!("cannot write {}: {error}", chosen_file(config).display()));

@@ -101,6 +101,11 @@ impl Supervisor {
         Presence { healthy, status, powers_off: self.cluster.powers_off, session, silent, ..Presence::default() }
     }
 
+    /// Reads the shared documents now, because this node has changed them.
+    pub fn read_documents(&mut self, now: Moment) {
+        self.cluster.exchange.bring_forward(now);
+    }
+
     /// Does what is due in the exchange with the other nodes.
     pub(super) fn sync_with_cluster(&mut self, now: Moment) {
         self.cluster.powers_off |= self.leaving.request().is_some_and(|request| request.powers_off);

@@ -26,6 +26,7 @@ const FOLDERS: &[&str] = &[
     "cluster/safety",
     "jvm",
     "report",
+    "workflow",
     "upgrade/stages",
     "upgrade/kraft",
     "upgrade/settings",

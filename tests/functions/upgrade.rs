@@ -138,15 +138,19 @@ fn broker_restarts(plan: &str) -> u32 {
 #[test]
 fn the_status_shows_why_a_step_does_not_advance_until_it_does() {
     let (begin, at) = (work(WorkKind::Begin, &migration()), "2026-01-01T02:00:00Z");
-    let other = Work { node: NodeName::new("n2"), ..begin.clone() };
+    let report = |doc: &UpgradeDoc, node: &str, error, at| {
+        let mut doc = doc.clone();
+        doc.upgrade.as_mut().expect("an upgrade").report(&NodeName::new(node), error, true, at);
+        doc
+    };
     let lines =
         |doc: &UpgradeDoc| doc.upgrade.as_ref().expect("an upgrade").lines(None, "2026-01-01T02:05:00Z").join("\n");
-    let failed = begin.report(&UpgradeDoc { check: None, upgrade: Some(migration()) }, Some("no\nquorum"), at);
+    let failed = report(&UpgradeDoc { check: None, upgrade: Some(migration()) }, "n1", Some("no\nquorum"), at);
     assert!(lines(&failed).contains("(5m 0s ago), as n1 reports: no quorum"), "{}", lines(&failed));
-    assert_eq!(other.report(&failed, Some("another reason"), "later"), failed, "the nodes do not take turns");
-    assert_eq!(begin.report(&failed, Some("no\nquorum"), "later"), failed, "the same error is written once");
-    assert!(!lines(&other.report(&failed, None, at)).contains("reports"));
-    assert!(!lines(&other.record(Change::Complete, &failed, at).expect("it runs")).contains("reports"));
+    assert_eq!(report(&failed, "n2", Some("another reason"), "later"), failed, "the nodes do not take turns");
+    assert_eq!(report(&failed, "n1", Some("no\nquorum"), "later"), failed, "the same error is written once");
+    assert!(!lines(&report(&failed, "n2", None, at)).contains("reports"));
+    assert!(!lines(&begin.record(Change::Complete, &failed, at).expect("it runs")).contains("reports"));
 }
 
 #[test]

@@ -12,7 +12,7 @@ use kafka_node::client::kafka::requests::NewTopic;
 use kafka_node::client::kafka::settings::{Alteration, Resource, Settings};
 use kafka_node::cluster::store::Store;
 use kafka_node::config::Config;
-use kafka_node::membership::moves::{Key, Mode, Mover, Moving, Observed, Round, forget_broker, observe};
+use kafka_node::membership::moves::{Effect, Key, Mode, Mover, Moving, Observed, Round, forget_broker, observe};
 use kafka_node::membership::placement::Goal;
 use kafka_node::model::BrokerId;
 
@@ -72,8 +72,19 @@ impl<'a> Cluster<'a> {
     async fn drive(&mut self, goal: &Goal, rate: u64, mode: Mode, is_reached: impl Fn(&Round, &Observed) -> bool) {
         let (mut last, mut mover) = (String::new(), Mover::default());
         let round = async || {
-            let (config, store, save) = (&self.config, &self.store, async |_: &Moving, _| Ok(()));
-            let round = mover.advance(config, store, goal, rate, mode, &mut self.moving, save).await;
+            let (config, store) = (&self.config, &self.store);
+            let round = async {
+                let decision = mover.look(config, store, goal, rate, mode, &self.moving).await?;
+                for effect in decision.effects {
+                    match effect {
+                        Effect::Save(moving) => self.moving = moving,
+                        effect => mover.perform(config, store, effect).await?,
+                    }
+                }
+                self.moving = decision.moving;
+                Ok::<_, String>(decision.round)
+            }
+            .await;
             let text = format!("{round:?}: {:?} {:?}", self.moving.batch, self.moving.saved);
             if std::mem::replace(&mut last, text) != last {
                 println!("{last}");

@@ -2,8 +2,8 @@
 //! crash or stall between any two effects, replies are lost, machines go down, topics are created, and an operator
 //! pauses, resumes and aborts.
 //!
-//! All decisions are the real ones, and the document is rendered and parsed at each write. `worker` orders the effects
-//! as `execute` does, `operator` as `command` does; `invariants/apply.rs` has the sentences that must hold.
+//! Commands and workers are the real ones, from the question to the last effect: each is a `process` that the `schedule`
+//! polls. Only `site` is a model, and `invariants/apply.rs` has the sentences that must hold.
 //! `KAFKA_NODE_SIM_APPLY=n` sets the number of schedules, and `KAFKA_NODE_SIM_APPLY_SEED=n` prints the events of one.
 //!
 //! Not simulated: ZooKeeper; full disks; brokers whose metadata lags behind; a request that takes effect long after it
@@ -14,8 +14,12 @@
 mod cluster;
 #[path = "apply/operator.rs"]
 mod operator;
-#[path = "apply/worker.rs"]
-mod worker;
+#[path = "apply/process.rs"]
+mod process;
+#[path = "apply/schedule.rs"]
+mod schedule;
+#[path = "apply/site.rs"]
+mod site;
 #[path = "apply/world.rs"]
 mod world;
 
@@ -23,22 +27,24 @@ use std::time::Duration;
 
 use kafka_node::membership::apply::planning::plan;
 use kafka_node::membership::apply::stage::Stage;
+use kafka_node::membership::apply::tasks::{Action, Task, of_duty};
 use kafka_node::membership::moves::{Effect, decide};
 use kafka_node::membership::voters::step::next_request;
 
 use crate::invariants::Broken;
 use crate::{from_environment, scaled};
 
+use self::schedule::Schedule;
 use self::world::{Counts, Decisions, World};
 
-const REAL: Decisions = Decisions { plan, next_request, decide, renews: true };
+const REAL: Decisions = Decisions { plan, next_request, decide, tasks: of_duty, renews: true, looks_again: true };
 /// The number of schedules within which a flaw must be caught.
 const SEEDS: u64 = 300;
 
 fn expect_all_hold(seeds: impl IntoIterator<Item = u64>) -> Counts {
     let mut all = Counts::new();
     for seed in seeds {
-        match World::new(seed, REAL).run() {
+        match Schedule::new(World::new(seed, REAL)).run() {
             Ok(counts) => counts.into_iter().for_each(|(event, count)| *all.entry(event).or_default() += count),
             Err(Broken { invariant, seen }) => panic!(
                 "seed {seed} broke `{invariant}`\n{seen}\nreplay: KAFKA_NODE_SIM_APPLY_SEED={seed} cargo test --test sim apply::schedules -- --nocapture"
@@ -50,7 +56,7 @@ fn expect_all_hold(seeds: impl IntoIterator<Item = u64>) -> Counts {
 
 /// `first` is the seed that caught the flaw last time, which saves the search.
 fn expect_caught(flawed: Decisions, first: u64, invariant: &str) {
-    let breaks = |seed: &u64| World::new(*seed, flawed).run().is_err_and(|it| it.invariant == invariant);
+    let breaks = |seed: &u64| Schedule::new(World::new(*seed, flawed)).run().is_err_and(|it| it.invariant == invariant);
     let seed = (first..first + SEEDS).find(breaks);
     println!("seed {} breaks {invariant}", seed.unwrap_or_else(|| panic!("`{invariant}` held in {SEEDS} schedules")));
 }
@@ -60,7 +66,7 @@ fn schedules() {
     if let Some(seed) = from_environment("KAFKA_NODE_SIM_APPLY_SEED") {
         let mut world = World::new(seed, REAL);
         world.is_traced = true;
-        world.run().unwrap();
+        Schedule::new(world).run().unwrap();
         return;
     }
     let number = from_environment("KAFKA_NODE_SIM_APPLY").unwrap_or(scaled(1000));
@@ -118,4 +124,41 @@ fn caught_changing_a_setting_before_it_is_recorded() {
 #[test]
 fn caught_finishing_a_round_after_a_takeover() {
     expect_caught(Decisions { renews: false, ..REAL }, 17, "a_move_that_copies_has_its_throttle");
+}
+
+/// The real tasks, with the first one for which `is_moved` holds at the front.
+fn moved_to_front(mut tasks: Vec<Task>, is_moved: fn(&Task) -> bool) -> Vec<Task> {
+    tasks.sort_by_key(|task| !is_moved(task));
+    tasks
+}
+
+#[test]
+fn caught_stopping_a_node_before_it_was_seen_empty() {
+    let mut flawed = REAL;
+    flawed.tasks = |change, duty, roll, leaving| {
+        moved_to_front(of_duty(change, duty, roll, leaving), |task| *task == Task::Do(Action::MarkLeft))
+    };
+    expect_caught(flawed, 0, "a_node_stops_only_without_replicas_and_vote");
+}
+
+#[test]
+fn caught_completing_a_stage_before_its_effect() {
+    let mut flawed = REAL;
+    flawed.tasks = |change, duty, roll, leaving| {
+        moved_to_front(of_duty(change, duty, roll, leaving), |task| *task == Task::Complete)
+    };
+    expect_caught(flawed, 0, "a_second_plan_is_empty");
+}
+
+#[test]
+fn caught_admitting_work_without_a_second_look() {
+    expect_caught(Decisions { looks_again: false, ..REAL }, 0, "a_change_and_an_upgrade_never_run_together");
+}
+
+#[test]
+fn commands_on_all_nodes_at_once_make_one_change_and_all_succeed() {
+    for seed in 0..scaled(1000) {
+        let (changes, results) = Schedule::new(World::new(seed, REAL)).apply_everywhere().unwrap();
+        assert!(changes <= 1 && results.iter().all(Result::is_ok), "seed {seed}: {changes} changes, {results:#?}");
+    }
 }

@@ -8,12 +8,14 @@ use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::NodeName;
+use crate::model::{NodeName, WorkKind, WorkTask};
 
 use super::roll::{RollDoc, RollState, with_age};
 
 /// How much of an error is stored.
 const REASON_CHARS: usize = 450;
+/// The command that has stored tentative work needs at most three requests to admit it.
+const ADMISSION_SECONDS: u64 = 30;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Workflow<S> {
@@ -35,6 +37,9 @@ pub struct Workflow<S> {
     /// Why the next stage does not advance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Obstacle>,
+    /// No stage may begin, because other work may have begun at the same time (`workflow::exclusion`).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_tentative: bool,
 }
 
 /// The error of a task that a node repeats.
@@ -51,11 +56,28 @@ impl<S> Workflow<S> {
     pub fn new(stages: Vec<S>) -> Workflow<S> {
         let state = if stages.is_empty() { RollState::Done } else { RollState::Running };
         let (id, by, since, at) = Default::default();
-        Workflow { id, by, since, state, stages, done: 0, at, completed: Vec::new(), obstacle: None }
+        Workflow {
+            id,
+            by,
+            since,
+            state,
+            stages,
+            done: 0,
+            at,
+            completed: Vec::new(),
+            obstacle: None,
+            is_tentative: false,
+        }
     }
 
     pub fn start(&mut self, id: &str, by: &str, at: &str) {
         (self.id, self.by, self.since, self.at) = (id.to_owned(), by.to_owned(), at.to_owned(), at.to_owned());
+    }
+
+    /// The only task of each node while the work is tentative: to decide that in place of a command that has died.
+    pub fn admission(&self) -> Option<WorkTask> {
+        let task = WorkTask { work: WorkKind::Begin, id: self.id.clone(), after_seconds: ADMISSION_SECONDS };
+        (self.is_tentative && !self.is_over(None)).then_some(task)
     }
 
     /// The first stage that is not complete.

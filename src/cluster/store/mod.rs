@@ -34,7 +34,6 @@ use thiserror::Error;
 
 use crate::client::zookeeper::session::{StepError, ZooKeeperError, ZooKeeperSession};
 use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE};
-use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::model::ChangeSeen;
@@ -189,7 +188,7 @@ impl StepError for StoreError {
 
 /// The document of a long procedure whose steps are rolling restarts, such as an upgrade of Kafka. The store knows no
 /// more of it than this.
-pub trait Procedure: Clone + Default + PartialEq {
+pub trait Procedure: Clone + Default + PartialEq + 'static {
     const PATH: &'static str;
     /// What a supervisor knows of it.
     type Seen;
@@ -336,23 +335,8 @@ impl Store {
         self.with_roll(limit, |doc| change(doc.ok_or("there is no rolling restart")?)).await
     }
 
-    /// Passes an operator's order on to the rolling restart of `work`, if there is one by now. Each request has the
-    /// time `limit`.
-    pub async fn order_roll<S>(
-        &self,
-        order: Order,
-        work: &Workflow<S>,
-        by: &str,
-        limit: Duration,
-    ) -> Result<(), StoreError> {
-        if work.roll_in_progress(self.read_roll(limit).await?.as_ref()).is_some() {
-            self.change_roll(limit, |roll| Ok(order.change_roll(work, roll, by))).await?;
-        }
-        Ok(())
-    }
-
     /// `edit` returns the new document, or the reason why nothing may be written.
-    async fn with_roll(
+    pub(crate) async fn with_roll(
         &self,
         limit: Duration,
         edit: impl Fn(Option<&RollDoc>) -> Result<RollDoc, String>,

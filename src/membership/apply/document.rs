@@ -20,6 +20,7 @@ use crate::membership::moves::{Mode, Moving};
 use crate::membership::report::NodeReport;
 use crate::model::{BrokerId, ChangeSeen, NodeName, WorkKind, WorkTask};
 use crate::report::progress::{State, WorkProgress};
+use crate::workflow::{LongWork, Question};
 
 use super::stage::{Stage, named};
 
@@ -31,6 +32,11 @@ const RANK_SECONDS: u64 = 10;
 /// How often ZooKeeper's servers restart together for one stage before an operator has to look.
 const MOST_RESTARTS: u32 = 3;
 pub(super) const CONTINUED: &str = "another node or command has continued the change meanwhile";
+/// The beginning of the reason why a change has stopped that a new plan can complete.
+pub(super) const OUTDATED: &str = "the plan is outdated, so run kafka-node apply again";
+pub const EDITED: &str = "the configuration of this node has been edited since";
+/// The beginning of the reason of each rolling restart that is a stage.
+pub(super) const ROLL_REASON: &str = "apply, step";
 const TITLE: &str = "change of the configuration";
 const WHAT: &str = "the plan of apply";
 
@@ -91,7 +97,8 @@ pub enum Duty<'a> {
     Work(&'a Stage),
     /// Ends the moves after a pause or an abort.
     Halt(Mode),
-    /// Gives the change and its rolling restart the same state, after an operator has changed only one of them.
+    /// Gives the change and its rolling restart the same state, after an operator has changed only one of them, or has
+    /// replaced the change.
     FollowOperator,
 }
 
@@ -125,7 +132,7 @@ impl Procedure for ApplyDoc {
             done: change.flow.done,
             status: format!("{stage}: {}", change.flow.current_state(roll)),
             moves: change.moving.progress.clone().filter(|_| matches!(change.flow.stage(), Some(Stage::Move { .. }))),
-            task: question.or(work),
+            task: question.or(change.flow.admission()).or(work),
         })
     }
 
@@ -135,20 +142,63 @@ impl Procedure for ApplyDoc {
     }
 }
 
-impl ApplyDoc {
-    /// The survey, unless `node` has answered it.
-    pub fn question_to(&self, node: &NodeName) -> Option<&Survey> {
-        self.survey.as_ref().filter(|survey| survey.reports.iter().all(|report| report.node != node.as_str()))
+impl LongWork for ApplyDoc {
+    const COMMAND: &str = "apply";
+    const IN_PROGRESS: &str =
+        "a change is in progress: to see it, run kafka-node apply status; to end it, kafka-node apply abort";
+    type Stage = Stage;
+    type Answer = NodeReport;
+
+    fn flow(&self) -> Option<&Workflow<Stage>> {
+        self.change.as_ref().map(|change| &change.flow)
     }
 
-    /// The document with this answer, if the survey `id` is still open.
-    pub fn with_report(&self, id: &str, report: &NodeReport) -> ApplyDoc {
+    fn flow_mut(&mut self) -> Option<&mut Workflow<Stage>> {
+        self.change.as_mut().map(|change| &mut change.flow)
+    }
+
+    /// The moves of an aborted change go on until they are cancelled.
+    fn excludes_others(&self, roll: Option<&RollDoc>) -> bool {
+        self.change.as_ref().is_some_and(|change| !change.flow.is_over(roll) || change.moving.has_batch())
+    }
+
+    fn task(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<WorkTask> {
+        self.seen_by(node, roll)?.task
+    }
+
+    fn question(&self) -> Option<Question<'_, NodeReport>> {
+        self.survey.as_ref().map(|survey| Question { id: &survey.id, subject: String::new(), answers: &survey.reports })
+    }
+
+    fn with_answer(&self, id: &str, report: &NodeReport) -> ApplyDoc {
         let mut doc = self.clone();
         if let Some(survey) = doc.survey.as_mut().filter(|survey| survey.id == id) {
             survey.reports.retain(|other| other.node != report.node);
             survey.reports.push(report.clone());
         }
         doc
+    }
+
+    fn without_question(&self) -> ApplyDoc {
+        ApplyDoc { survey: None, ..self.clone() }
+    }
+}
+
+impl ApplyDoc {
+    /// The survey, unless `node` has answered it.
+    fn question_to(&self, node: &NodeName) -> Option<&Survey> {
+        self.survey.as_ref().filter(|survey| survey.reports.iter().all(|report| report.node != node.as_str()))
+    }
+
+    /// Whether both have the same change, at the same stage and in the same state.
+    pub fn has_same_change(&self, other: &ApplyDoc) -> bool {
+        let [one, other] = [self, other].map(|doc| doc.flow().map(|flow| (flow.roll_id(), &flow.state)));
+        one == other
+    }
+
+    /// Whether `roll` is a stage of any change.
+    pub fn is_own(roll: &RollDoc) -> bool {
+        roll.because.starts_with(ROLL_REASON)
     }
 
     /// The document after `edit` of its change. Fails if that is no longer the change and the stage of `known`.
@@ -189,16 +239,38 @@ impl ApplyDoc {
 impl Change {
     /// Whether it is not over, or has left something to undo.
     pub fn is_active(&self, roll: Option<&RollDoc>) -> bool {
-        !self.flow.is_over(None) || !self.moving.is_clean() || self.flow.is_disobeyed(roll)
+        !self.flow.is_over(None) || !self.moving.is_clean() || self.flow.is_disobeyed(roll) || self.replaces(roll)
+    }
+
+    /// Whether `roll` is the unfinished rolling restart of an earlier change.
+    pub fn replaces(&self, roll: Option<&RollDoc>) -> bool {
+        roll.is_some_and(|roll| !roll.is_over() && ApplyDoc::is_own(roll) && self.flow.own_roll(Some(roll)).is_none())
+    }
+
+    /// Why a node whose files have this `fingerprint` must not begin its step in the rolling restart of the next stage.
+    pub fn refusal_of_step(&self, fingerprint: &str) -> Option<String> {
+        (fingerprint != self.fingerprint).then(|| format!("{OUTDATED}: {EDITED}"))
+    }
+
+    /// Stops the change, unless an operator has paused or aborted it. Always returns `true`.
+    pub fn stop_as_outdated(&mut self, node: &NodeName, reason: &str) -> bool {
+        if self.flow.state == RollState::Running {
+            self.flow.state = RollState::Stopped { node: node.to_string(), reason: format!("{OUTDATED}: {reason}") };
+        }
+        true
     }
 
     /// What `node` has to do, and for how many seconds the document must not have changed before.
     pub fn duty(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<(Duty<'_>, u64)> {
         let (flow, name) = (&self.flow, node.to_string());
         let duty = match (&flow.state, flow.stage()) {
+            _ if flow.admission().is_some() => return None,
+            _ if self.replaces(roll) => Duty::FollowOperator,
             _ if flow.is_disobeyed(roll) || flow.is_over(roll) != flow.is_over(None) => Duty::FollowOperator,
             _ if flow.is_over(roll) && !self.moving.is_clean() => Duty::Halt(Mode::Abort),
-            (RollState::Paused { .. }, Some(Stage::Move { .. } | Stage::Remove { .. })) if !self.rests => {
+            (RollState::Paused { .. } | RollState::Stopped { .. }, Some(stage))
+                if stage.moves_replicas() && !self.rests =>
+            {
                 Duty::Halt(Mode::Pause)
             }
             (RollState::Running, Some(stage)) if flow.roll_in_progress(roll).is_none() => match stage {
@@ -255,9 +327,12 @@ impl Change {
 
     /// What the next stage does or waits for, if there is something to say.
     fn detail(&self) -> Option<String> {
-        match self.flow.stage()? {
-            Stage::Move { .. } => self.moving.progress.as_ref().map(ToString::to_string),
-            _ => Some(self.missing_parts()).filter(|it| !it.is_empty()).map(|it| format!("waiting for {}", named(&it))),
+        let (missing, worker) = (self.missing_parts(), self.workers.first());
+        match &self.moving.progress {
+            _ if self.flow.state != RollState::Running && self.moving.progress.is_none() => None,
+            Some(progress) => Some(progress.to_string()),
+            None if missing.is_empty() => worker.map(|worker| format!("waiting for {worker}")),
+            None => Some(format!("waiting for {}", named(&missing))),
         }
     }
 

@@ -1,6 +1,8 @@
-//! `kafka-node apply`: makes a cluster follow its configuration. `command` asks all nodes what differs, `planning`
-//! turns that into a list of `stage`s, `document` says which node does what next, and `execute` does it.
+//! `kafka-node apply`: makes a cluster follow its configuration. `begin` asks all nodes what differs, `planning` turns
+//! that into a list of `stage`s, `document` says which node has which duty, `tasks` lists what that means, and `worker`
+//! carries the list out. `command` and `execute` have the effects on a real cluster.
 
+pub mod begin;
 #[cfg(feature = "program")]
 pub mod command;
 pub mod document;
@@ -13,3 +15,6 @@ mod server_changes;
 #[cfg(feature = "program")]
 mod servers;
 pub mod stage;
+pub mod succession;
+pub mod tasks;
+pub mod worker;

@@ -389,7 +389,7 @@ impl<'a> Planner<'a> {
             let jvms = nodes.iter().map(|node| (node.clone(), vec![Role::ZooKeeper])).collect();
             let first = changed.map(|node| node.name.to_string());
             self.add(
-                Stage::Restart { jvms, first },
+                Stage::Restart { jvms, first, drains: Vec::new() },
                 "a server reads the members at its start; the brokers keep running",
             );
         } else {
@@ -525,13 +525,23 @@ impl<'a> Planner<'a> {
             let is_fresh = |role| role == Role::ZooKeeper && restarted.contains(&node.name.to_string());
             let restarts = self.report(node).into_iter().flat_map(|report| &report.restarts);
             let restarts: Vec<_> = restarts.filter(|it| node.roles.has(it.role) && !is_fresh(it.role)).collect();
-            reasons.extend(restarts.iter().map(|it| format!("{} {}: {}", node.name, it.role, it.reasons.join("; "))));
-            jvms.extend(
-                (!restarts.is_empty()).then(|| (node.name.to_string(), restarts.iter().map(|it| it.role).collect())),
-            );
+            if restarts.is_empty() {
+                continue;
+            }
+            let why = restarts.iter().map(|it| format!("{} {}: {}", node.name, it.role, it.reasons.join("; ")));
+            let jvm = (node.name.to_string(), restarts.iter().map(|it| it.role).collect());
+            let removed = self.report(node).into_iter().flat_map(|report| &report.removed_directories);
+            let drains: Vec<_> = removed.map(|path| (node.broker, path.clone())).collect();
+            if drains.is_empty() {
+                reasons.extend(why);
+                jvms.push(jvm);
+            } else {
+                // New partitions go to the emptied directory, so each restart follows a drain of its own.
+                self.add(Stage::Restart { jvms: vec![jvm], first: None, drains }, why.collect::<Vec<_>>().join("\n"));
+            }
         }
         if !jvms.is_empty() {
-            self.add(Stage::Restart { jvms, first: None }, reasons.join("\n"));
+            self.add(Stage::Restart { jvms, first: None, drains: Vec::new() }, reasons.join("\n"));
         }
     }
 }

@@ -33,6 +33,9 @@ pub enum Stage {
     Restart {
         jvms: Vec<(String, Vec<Role>)>,
         first: Option<String>,
+        /// The removed log directories of these brokers. They are drained again just before.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        drains: Vec<(BrokerId, String)>,
     },
     /// The ZooKeeper servers of these nodes restart at the same time.
     RestartServers {
@@ -52,6 +55,11 @@ pub enum Stage {
 }
 
 impl Stage {
+    pub fn moves_replicas(&self) -> bool {
+        matches!(self, Stage::Move { .. } | Stage::Remove { .. })
+            || matches!(self, Stage::Restart { drains, .. } if !drains.is_empty())
+    }
+
     /// The nodes that each do their own part. Empty if one node, the worker, does the stage for the cluster.
     pub fn own_parts(&self) -> &[String] {
         match self {

@@ -6,6 +6,7 @@
 use crate::client::kafka::settings::{Alteration, Resource};
 use crate::membership::placement::{Goal, Partition, plan};
 use crate::model::{BrokerId, MoveProgress};
+use crate::workflow::Round;
 
 use super::batch::{Phase, choose, set};
 use super::settings::{Wanted, alterations, claim, cordons, is_cordoned, throttles};
@@ -23,15 +24,6 @@ pub enum Mode {
     Pause,
     /// Cancels the moves that have started.
     Abort,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Round {
-    /// The throttles are restored, and no batch runs. With [`Mode::Run`] the goal is reached, and only the cordons of
-    /// the brokers that leave remain. With [`Mode::Abort`] no setting remains.
-    Done,
-    Continues,
-    Waits(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +48,8 @@ pub struct Decision {
     pub effects: Vec<Effect>,
     /// The state and the result after all effects have succeeded.
     pub moving: Moving,
+    /// Done means that the throttles are restored, and no batch runs. With [`Mode::Run`] the goal is reached, and only
+    /// the cordons of the brokers that leave remain. With [`Mode::Abort`] no setting remains.
     pub round: Round,
 }
 

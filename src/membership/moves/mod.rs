@@ -13,7 +13,7 @@ mod stalls;
 mod state;
 
 pub use batch::Transfer;
-pub use decision::{Decision, Effect, Mode, Round, decide};
+pub use decision::{Decision, Effect, Mode, decide};
 pub use mover::{Mover, forget_broker};
 pub use observe::observe;
 pub use progress::Meter;
@@ -22,3 +22,4 @@ pub use stalls::Stalls;
 pub use state::{Moving, Observed};
 
 pub use crate::client::kafka::replicas::PartitionId;
+pub use crate::workflow::Round;

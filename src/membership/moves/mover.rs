@@ -21,56 +21,51 @@ use crate::membership::placement::Goal;
 use crate::model::{BrokerId, Moment};
 
 use super::observe::{Cluster, ConfigZnode, active_controller, read};
-use super::{Decision, Effect, Key, Meter, Mode, Moving, Round, Stalls, decide};
+use super::{Decision, Effect, Key, Meter, Mode, Moving, Stalls, decide};
 
 /// The time limit for reading all topics. ZooKeeper has a znode for each partition.
 const WHOLE_CLUSTER: Duration = Duration::from_secs(40);
 
 /// What one process remembers between rounds.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Mover {
     origin: Option<Instant>,
     meter: Meter,
     stalls: Stalls,
+    /// As the last look has found it.
+    cluster: Option<Cluster>,
 }
 
 impl Mover {
-    /// Does one round. `save` is called before every effect, with whether the state must be stored for it. Its error
-    /// ends the round: another process may have taken over.
-    #[expect(clippy::too_many_arguments, reason = "the goal, the throttle and the mode may differ in each round")]
-    pub async fn advance(
+    /// Reads the cluster, and decides one round.
+    pub async fn look(
         &mut self,
         config: &Config,
         store: &Store,
         goal: &Goal,
         throttle: u64,
         mode: Mode,
-        moving: &mut Moving,
-        save: impl AsyncFn(&Moving, bool) -> Result<(), String>,
-    ) -> Result<Round, String> {
-        loop {
-            let (had_batch, deadline) = (moving.has_batch(), Deadline::after(WHOLE_CLUSTER));
-            let saved = moving.saved.iter().filter_map(|it| match &it.on {
-                Resource::Topic(name) => Some(name.as_str()),
-                Resource::Broker(_) | Resource::Cluster => None,
-            });
-            let topics: BTreeSet<&str> = moving.batch.iter().map(|it| it.id().0.as_str()).chain(saved).collect();
-            let only = (had_batch || mode != Mode::Run).then(|| Vec::from_iter(topics.iter().copied()));
-            let (mut cluster, mut observed) = read(config, store, only.as_deref(), deadline).await?;
-            let now = Moment::from_origin(self.origin.get_or_insert_with(Instant::now).elapsed());
-            observed.stalled = self.stalls.notice(now, &observed);
-            let values = cluster.values(config, store, &observed, &topics, deadline).await?;
-            let Decision { effects, moving: next, round } = decide(&observed, &values, goal, throttle, mode, moving);
-            for effect in effects {
-                cluster.perform(config, store, effect, moving, &save).await?;
-            }
-            *moving = next;
-            self.meter.measure(now, throttle, &round, moving);
-            // A batch that was just chosen has nothing to wait for.
-            if had_batch || !moving.has_batch() {
-                return Ok(round);
-            }
-        }
+        moving: &Moving,
+    ) -> Result<Decision, String> {
+        let deadline = Deadline::after(WHOLE_CLUSTER);
+        let saved = moving.saved.iter().filter_map(|it| match &it.on {
+            Resource::Topic(name) => Some(name.as_str()),
+            Resource::Broker(_) | Resource::Cluster => None,
+        });
+        let topics: BTreeSet<&str> = moving.batch.iter().map(|it| it.id().0.as_str()).chain(saved).collect();
+        let only = (moving.has_batch() || mode != Mode::Run).then(|| Vec::from_iter(topics.iter().copied()));
+        let (cluster, mut observed) = read(config, store, only.as_deref(), deadline).await?;
+        let now = Moment::from_origin(self.origin.get_or_insert_with(Instant::now).elapsed());
+        observed.stalled = self.stalls.notice(now, &observed);
+        let values = self.cluster.insert(cluster).values(config, store, &observed, &topics, deadline).await?;
+        let mut decision = decide(&observed, &values, goal, throttle, mode, moving);
+        self.meter.measure(now, throttle, &decision.round, &mut decision.moving);
+        Ok(decision)
+    }
+
+    /// Performs an effect of the last look. [`Effect::Save`] is left to the caller, who has the document.
+    pub async fn perform(&mut self, config: &Config, store: &Store, effect: Effect) -> Result<(), String> {
+        self.cluster.as_mut().ok_or("the cluster has not been read")?.perform(config, store, effect).await
     }
 }
 
@@ -103,20 +98,10 @@ pub async fn forget_broker(
 }
 
 impl Cluster {
-    async fn perform(
-        &mut self,
-        config: &Config,
-        store: &Store,
-        effect: Effect,
-        moving: &mut Moving,
-        save: &impl AsyncFn(&Moving, bool) -> Result<(), String>,
-    ) -> Result<(), String> {
-        if !matches!(effect, Effect::Save(_)) {
-            save(moving, false).await?;
-        }
+    async fn perform(&mut self, config: &Config, store: &Store, effect: Effect) -> Result<(), String> {
         let deadline = Deadline::after(CLUSTER_TIMEOUT);
         match effect {
-            Effect::Save(state) => save(&state, true).await.map(|()| *moving = state),
+            Effect::Save(_) => Ok(()),
             Effect::Alter(alteration) => self.alter(config, store, alteration).await,
             Effect::Cordon(alteration) => {
                 if let Err(error) = self.alter(config, store, alteration).await {

@@ -36,6 +36,10 @@ impl Node {
                 self.handle_event(Event::RestartZooKeeper);
                 let _ = answer.send(());
             }
+            ControlRequest::ReadDocuments(answer) => {
+                self.supervisor.read_documents(self.reporter.clock.now());
+                let _ = answer.send(());
+            }
             ControlRequest::Watchdog(change, answer) => {
                 let exhausted = self.supervisor.view(self.reporter.clock.now()).watchdog.exhausted;
                 self.watchdog.change(change, &exhausted, answer);

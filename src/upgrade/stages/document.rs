@@ -19,6 +19,7 @@ use crate::model::{
     Migration, MigrationPhase, NodeName, Release, RollVerb, Span, UpgradeSeen, Version, WorkKind, WorkTask,
 };
 use crate::plan::inter_broker::InterBroker;
+use crate::workflow::{LongWork, Question};
 
 use super::release_check::{CheckAnswer, ReleaseCheck};
 use super::stage::{self, MigrationPath, Stage};
@@ -135,20 +136,45 @@ impl Procedure for UpgradeDoc {
             stages: upgrade.stages.len(),
             done: upgrade.done,
             reversible: !upgrade.has_raised(roll),
-            task: upgrade.task(node, roll),
+            task: upgrade.admission().or_else(|| upgrade.task(node, roll)),
         })
     }
 }
 
-impl UpgradeDoc {
-    /// The document with this answer, if the question `id` is still open.
-    pub fn with_answer(&self, id: &str, answer: &CheckAnswer) -> UpgradeDoc {
+impl LongWork for UpgradeDoc {
+    const COMMAND: &str = "upgrade";
+    const IN_PROGRESS: &str = "an upgrade of Kafka is not finished: see kafka-node upgrade status";
+    type Stage = Stage;
+    type Answer = CheckAnswer;
+
+    fn flow(&self) -> Option<&Workflow<Stage>> {
+        self.upgrade.as_deref()
+    }
+
+    fn flow_mut(&mut self) -> Option<&mut Workflow<Stage>> {
+        self.upgrade.as_deref_mut()
+    }
+
+    fn task(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<WorkTask> {
+        self.seen_by(node, roll)?.task
+    }
+
+    fn question(&self) -> Option<Question<'_, CheckAnswer>> {
+        let ReleaseCheck { id, kafka, cluster, answers } = self.check.as_ref()?;
+        Some(Question { id, subject: format!("{kafka} {cluster:?}"), answers })
+    }
+
+    fn with_answer(&self, id: &str, answer: &CheckAnswer) -> UpgradeDoc {
         let mut doc = self.clone();
         if let Some(check) = doc.check.as_mut().filter(|check| check.id == id) {
             check.answers.retain(|other| other.node != answer.node);
             check.answers.push(answer.clone());
         }
         doc
+    }
+
+    fn without_question(&self) -> UpgradeDoc {
+        UpgradeDoc { check: None, ..self.clone() }
     }
 }
 

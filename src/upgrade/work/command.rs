@@ -5,8 +5,6 @@
 
 use std::time::Duration;
 
-use thiserror::Error;
-
 use crate::cluster::documents::identity::{new_id, wall_clock};
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::Order;
@@ -21,6 +19,7 @@ use crate::upgrade::stages::document::UpgradeDoc;
 use crate::upgrade::stages::order::stopping_node;
 use crate::upgrade::stages::refusal::Refusal;
 use crate::upgrade::stages::release_check::{CheckAnswer, ReleaseCheck};
+use crate::workflow::{CommandError, LongWork, exclusion, orders, question};
 
 use super::features::of_cluster;
 use super::planning::{Known, Need, Planned, Question, Request, Unplanned, Way, plan, start};
@@ -38,18 +37,13 @@ pub(crate) trait Operator {
     async fn interrupts(&self);
 }
 
-#[derive(Debug, Error)]
-pub enum CommandError {
-    #[error(transparent)]
-    Refused(#[from] Refusal),
-    /// The cluster does not respond, and nothing was changed.
-    #[error("{0}")]
-    Unavailable(String),
-    #[error("{0}")]
-    Failed(String),
-    /// The operator did not agree.
-    #[error("nothing was changed")]
-    Declined,
+impl From<Refusal> for CommandError {
+    fn from(refusal: Refusal) -> CommandError {
+        match refusal {
+            Refusal::StoppingControllers => CommandError::TryLater(refusal.to_string()),
+            _ => CommandError::Failed(refusal.to_string()),
+        }
+    }
 }
 
 /// How a request ended without an error.
@@ -74,34 +68,25 @@ pub async fn read(store: &Store) -> Result<(UpgradeDoc, Option<RollDoc>), StoreE
 }
 
 impl<O: Operator> Command<'_, O> {
-    /// Starts the upgrade, if every node can run the release and the operator agrees.
-    pub async fn begin(&self, request: &Request, is_dry_run: bool) -> Result<Begun, CommandError> {
-        let begun = self.begin_or_return(request, is_dry_run).await;
-        // Remove the question whether the nodes can run the release, because only this command reads the answers.
-        let _ =
-            self.store.edit(REQUEST_TIMEOUT, |doc: &UpgradeDoc| Ok(UpgradeDoc { check: None, ..doc.clone() })).await;
-        begun
-    }
-
     /// Changes the state of the upgrade, and that of its rolling restart if there is one.
     pub async fn order(&self, order: Order) -> Result<(), CommandError> {
-        let (store, by) = (self.store, self.by.as_str());
-        let failed = |error| unknown("the upgrade was changed", &error);
-        let (doc, roll) = read(store).await.map_err(failed)?;
+        let by = self.by.as_str();
+        let (doc, roll) = read(self.store).await.map_err(|error| CommandError::Failed(error.to_string()))?;
         let current = order.check(&doc, roll.as_ref(), by)?;
         let change = |doc: &UpgradeDoc| order.change_upgrade(current, doc, by).map_err(|refusal| refusal.to_string());
-        store.edit(REQUEST_TIMEOUT, change).await.map_err(failed)?;
-        store.order_roll(order, current, by, REQUEST_TIMEOUT).await.map_err(failed)
+        orders::give(self.store, order, by, change).await
     }
 
-    async fn begin_or_return(&self, request: &Request, is_dry_run: bool) -> Result<Begun, CommandError> {
-        let (doc, roll) = read(self.store).await.map_err(unavailable)?;
+    /// Starts the upgrade, if every node can run the release, the operator agrees, and no work of the kind `Other` is
+    /// in progress.
+    pub async fn begin<Other: LongWork>(&self, request: &Request, is_dry_run: bool) -> Result<Begun, CommandError> {
+        let (doc, roll) = read(self.store).await.map_err(CommandError::unavailable)?;
         let (has_zookeeper, uses_controllers) =
             (self.config.with_zookeeper().is_some(), self.config.uses_controllers());
         let known = Known { last: doc.upgrade, has_zookeeper, uses_controllers, ..Known::default() };
         request.version(&known)?;
         let Some(current) = request.replaces(&known, roll.as_ref())?.filter(|_| !is_dry_run) else {
-            return self.plan_and_start(request, known.clone(), is_dry_run).await;
+            return self.plan_and_start::<Other>(request, known.clone(), is_dry_run).await;
         };
         let (was_running, to) = (*current.current_state(roll.as_ref()) == RollState::Running, &current.to.kafka);
         if was_running {
@@ -111,7 +96,7 @@ impl<O: Operator> Command<'_, O> {
         }
         let begun = async {
             self.await_no_node_stopping().await?;
-            self.plan_and_start(request, known.clone(), is_dry_run).await
+            self.plan_and_start::<Other>(request, known.clone(), is_dry_run).await
         };
         let begun = begun.await;
         match begun {
@@ -128,7 +113,7 @@ impl<O: Operator> Command<'_, O> {
         begun
     }
 
-    async fn plan_and_start(
+    async fn plan_and_start<Other: LongWork>(
         &self,
         request: &Request,
         mut known: Known,
@@ -155,13 +140,12 @@ impl<O: Operator> Command<'_, O> {
             return Err(CommandError::Declined);
         }
         let upgrade = upgrade.started(&new_id(), &self.by, &wall_clock());
-        let (last, roll) = (known.last.as_ref(), self.store.read_roll(REQUEST_TIMEOUT).await.map_err(unavailable)?);
+        let (last, (_, roll)) = (known.last.as_ref(), read(self.store).await.map_err(CommandError::unavailable)?);
         if last.is_some_and(|last| last.roll_in_progress(roll.as_ref()).is_some()) {
             self.order(Order::Abort).await?;
         }
-        let started =
-            self.store.edit(REQUEST_TIMEOUT, |doc| start(doc, last, &upgrade).map_err(|refusal| refusal.to_string()));
-        started.await.map(|_| Begun::Started).map_err(|error| unknown("the upgrade was started", &error))
+        let start = |doc: &UpgradeDoc| start(doc, last, &upgrade).map(Some).map_err(|refusal| refusal.to_string());
+        exclusion::begin::<_, Other>(self.store, &upgrade.id, start).await.map(|_| Begun::Started)
     }
 
     async fn find_out(&self, need: Need, request: &Request, known: &mut Known) -> Result<(), CommandError> {
@@ -213,43 +197,39 @@ impl<O: Operator> Command<'_, O> {
                 ))
             })
         };
-        self.wait(attempt).await
+        self.unless_interrupted(async {
+            poll(Deadline::after(CHECK_LIMIT), PAUSE, attempt).await.map_err(CommandError::Failed)
+        })
+        .await
     }
 
     /// Stores the question, and waits until each node has added its answer.
     async fn ask_nodes(&self, Question { kafka, cluster }: &Question) -> Result<Vec<CheckAnswer>, CommandError> {
-        let check = ReleaseCheck { id: new_id(), kafka: kafka.clone(), cluster: cluster.clone(), answers: Vec::new() };
-        let asked = self
-            .store
-            .edit(REQUEST_TIMEOUT, |doc: &UpgradeDoc| Ok(UpgradeDoc { check: Some(check.clone()), ..doc.clone() }));
-        asked.await.map_err(|error| {
-            let help = "check that the cluster responds: kafka-node status --cluster; then run this command again";
-            CommandError::Unavailable(format!(
-                "cannot ask the nodes whether they can run Kafka {kafka}: {error}\n  help: {help}"
-            ))
-        })?;
+        let pose = |doc: &UpgradeDoc, id: &str| {
+            let (id, kafka, cluster) = (id.to_owned(), kafka.clone(), cluster.clone());
+            UpgradeDoc { check: Some(ReleaseCheck { id, kafka, cluster, answers: Vec::new() }), ..doc.clone() }
+        };
         self.operator.tell(&format!("every node checks whether it can run Kafka {kafka}"));
-        let mut silent: Vec<&str> = self.config.nodes.iter().map(|node| node.name.as_str()).collect();
-        let attempt = async || {
-            // While a node restarts, ZooKeeper may not respond for a moment.
-            if let Ok(doc) = self.store.read::<UpgradeDoc>(REQUEST_TIMEOUT).await {
-                let Some(stored) = doc.check.filter(|stored| stored.id == check.id) else {
-                    return Ok(Err("this command started no upgrade, because another kafka-node upgrade command ran at the same time; \
-                         if kafka-node upgrade status shows no upgrade in progress, run this command again"
-                        .to_owned()));
-                };
-                let new = stored.answers.iter().filter(|answer| silent.contains(&answer.node.as_str()));
-                new.for_each(|answer| self.operator.tell(&answer.text(kafka)));
-                silent.retain(|node| !stored.answers.iter().any(|answer| answer.node == *node));
-                if silent.is_empty() {
-                    return Ok(Ok(stored.answers));
+        let mut told = Vec::new();
+        let judge = async |_: &UpgradeDoc, answers: &[CheckAnswer]| {
+            for answer in answers {
+                if !told.contains(&answer.node) {
+                    self.operator.tell(&answer.text(kafka));
+                    told.push(answer.node.clone());
                 }
+            }
+            let nodes = self.config.nodes.iter().map(|node| node.name.as_str());
+            let silent: Vec<&str> = nodes.filter(|node| answers.iter().all(|answer| answer.node != *node)).collect();
+            if silent.is_empty() {
+                return Ok(Ok(answers.to_vec()));
             }
             let help = "run on each of these nodes: kafka-node why, and journalctl -u kafka-node";
             let late = || format!("kafka-node did not answer on {}\n  help: {help}", silent.join(", "));
             self.cannot_answer(&silent).await.map(Err).ok_or_else(late)
         };
-        self.wait(attempt).await?.map_err(CommandError::Failed)
+        self.unless_interrupted(question::ask(self.store, CHECK_LIMIT, pose, judge))
+            .await?
+            .map_err(CommandError::Failed)
     }
 
     /// Why waiting for these nodes is pointless: their kafka-node is too old to know the question.
@@ -263,20 +243,15 @@ impl<O: Operator> Command<'_, O> {
         ))
     }
 
-    /// Repeats `attempt` for [`CHECK_LIMIT`], unless the operator interrupts.
-    async fn wait<T>(&self, attempt: impl AsyncFnMut() -> Result<T, String>) -> Result<T, CommandError> {
+    async fn unless_interrupted<T>(
+        &self,
+        wait: impl Future<Output = Result<T, CommandError>>,
+    ) -> Result<T, CommandError> {
         tokio::select! {
-            result = poll(Deadline::after(CHECK_LIMIT), PAUSE, attempt) => result.map_err(CommandError::Failed),
-            () = self.operator.interrupts() => Err(CommandError::Failed("\ninterrupted; nothing was changed".to_owned())),
+            result = wait => return result,
+            () = self.operator.interrupts() => {}
         }
+        let _ = self.store.edit(REQUEST_TIMEOUT, |doc: &UpgradeDoc| Ok(doc.without_question())).await;
+        Err(CommandError::Failed("\ninterrupted; nothing was changed".to_owned()))
     }
-}
-
-pub fn unavailable(error: StoreError) -> CommandError {
-    CommandError::Unavailable(error.to_string())
-}
-
-/// The failed change of a shared document, which may have been `done` nevertheless.
-fn unknown(done: &str, error: &StoreError) -> CommandError {
-    CommandError::Failed(format!("{}\n  help: kafka-node upgrade status", error.describe(done)))
 }

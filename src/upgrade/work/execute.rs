@@ -8,17 +8,21 @@ use tokio::task::spawn_blocking;
 
 use crate::client::kafka::inter_broker::ask_all;
 use crate::cluster::documents::identity::wall_clock;
+use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::safety::dual_write::await_written;
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::order;
-use crate::cluster::store::{CLUSTER_TIMEOUT, Procedure, REQUEST_TIMEOUT, Store, StoreError};
+use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Config;
 use crate::machine::last_broker::in_phase;
 use crate::model::{NodeName, WorkKind, WorkTask};
 use crate::upgrade::kraft::{copies, inventory, proofs};
 use crate::upgrade::settings::apply;
 use crate::upgrade::stages::document::UpgradeDoc;
+use crate::upgrade::stages::release_check::CheckAnswer;
 use crate::upgrade::stages::step::{Change, Proof, Task};
+use crate::workflow::LongWork;
+use crate::workflow::worker::{self, Outcome, Turn, Worker};
 
 use super::answer::answer;
 use super::choose::choose;
@@ -55,25 +59,21 @@ impl From<StoreError> for TaskError {
     }
 }
 
-/// Does this node's next work. Returns what happened as lines for the journal, or why the work must be repeated.
-/// `due` is the task for which the supervisor has waited.
-pub async fn work(config: &Config, due: Option<&WorkTask>) -> Result<Vec<String>, String> {
+/// Does this node's next work. `due` is the task for which the supervisor has waited, and work of the kind `Other`
+/// excludes an upgrade.
+pub async fn work<Other: LongWork>(config: &Config, due: Option<&WorkTask>) -> Result<Outcome, String> {
     // An earlier task may have chosen another phase for this node, which its supervisor enters only at its restart.
     let planned =
         config.origin.in_phase(None).config().and_then(in_phase).map_err(|error| error.one_line().to_owned())?;
     let config = planned.as_running(&config.origin.running);
-    let store = Store::of(&config);
-    let mut worker = Worker { config: &config, planned: &planned, store: &store, order: Vec::new(), lines: Vec::new() };
-    let done = worker.next(due).await;
+    let (store, order) = (Store::of(&config), config.nodes.iter().map(|node| node.name.clone()).collect());
+    let mut worker = UpgradeWorker { config: &config, planned: &planned, store: &store, order, lines: Vec::new() };
+    let outcome = worker::work::<_, Other>(&store, &config.this_node().name, due, &mut worker).await;
     store.close().await;
-    match done {
-        Ok(()) | Err(TaskError::Ended) => Ok(worker.lines),
-        // What was changed before the failure belongs in the journal too.
-        Err(TaskError::Failed(error)) => Err([worker.lines, vec![error]].concat().join("; ")),
-    }
+    outcome
 }
 
-struct Worker<'a> {
+struct UpgradeWorker<'a> {
     config: &'a Config,
     /// The configuration of the next start.
     planned: &'a Config,
@@ -83,34 +83,39 @@ struct Worker<'a> {
     lines: Vec<String>,
 }
 
-impl Worker<'_> {
-    async fn next(&mut self, due: Option<&WorkTask>) -> Result<(), TaskError> {
-        let (store, node) = (self.store, self.config.this_node().name.clone());
-        let (doc, roll) = store.read_with_roll::<UpgradeDoc>(REQUEST_TIMEOUT).await?;
-        let task = doc.seen_by(&node, roll.as_ref()).and_then(|seen| seen.task);
-        let kind = task.filter(|task| due.is_none_or(|due| task.may_begin(due))).map(|task| task.work);
-        match (kind, doc.check, doc.upgrade) {
-            (Some(WorkKind::Check), Some(check), _) => {
-                let answer = answer(self.config, self.planned, &check).await?;
-                store.edit(REQUEST_TIMEOUT, |doc: &UpgradeDoc| Ok(doc.with_answer(&check.id, &answer))).await?;
-            }
-            (Some(kind), _, Some(upgrade)) => {
-                let work = Work { kind, node, upgrade, roll };
-                self.order = self.config.nodes.iter().map(|node| node.name.clone()).collect();
-                let done = self.execute_all(&work).await;
-                let error = if let Err(TaskError::Failed(error)) = &done { Some(error.as_str()) } else { None };
-                if error.is_some() || work.upgrade.obstacle.is_some() {
-                    // The journal has the error too.
-                    let _ = store.edit(REQUEST_TIMEOUT, |doc| Ok(work.report(doc, error, &wall_clock()))).await;
-                }
-                done?;
-            }
-            // Another node was faster.
-            (None, ..) | (_, _, None) => {}
-        }
-        Ok(())
+impl Worker for UpgradeWorker<'_> {
+    type Doc = UpgradeDoc;
+
+    async fn answer(&mut self, doc: &UpgradeDoc) -> Result<CheckAnswer, String> {
+        answer(self.config, self.planned, doc.check.as_ref().ok_or("the question was withdrawn")?).await
     }
 
+    fn is_for_all(&self, _: &UpgradeDoc, _: Option<&RollDoc>, task: &WorkTask) -> bool {
+        matches!(task.work, WorkKind::Begin | WorkKind::Complete)
+    }
+
+    async fn round(
+        &mut self,
+        doc: &UpgradeDoc,
+        roll: Option<&RollDoc>,
+        task: &WorkTask,
+        outcome: &mut Outcome,
+    ) -> Result<Turn, String> {
+        let (Some(upgrade), node) = (doc.upgrade.clone(), self.config.this_node().name.clone()) else {
+            return Ok(Turn::Obsolete);
+        };
+        let done = self.execute_all(&Work { kind: task.work, node, upgrade, roll: roll.cloned() }).await;
+        outcome.lines.append(&mut self.lines);
+        outcome.reloads = task.work == WorkKind::Withdraw; // the next supervisor stops the controller
+        match done {
+            // A task can change the phase of this node, and with it the configuration of the next one.
+            Ok(()) | Err(TaskError::Ended) => Ok(Turn::HandsOver(None)),
+            Err(TaskError::Failed(error)) => Err(error),
+        }
+    }
+}
+
+impl UpgradeWorker<'_> {
     async fn execute_all(&mut self, work: &Work) -> Result<(), TaskError> {
         for task in work.tasks(&self.order) {
             self.execute(work, &task).await.map_err(|error| match error {

@@ -84,15 +84,6 @@ impl Work {
         self.change(doc, |upgrade| upgrade.in_state(stopped.clone()))
     }
 
-    /// The document after this work has ended with `error`, or without one.
-    pub fn report(&self, doc: &UpgradeDoc, error: Option<&str>, at: &str) -> UpgradeDoc {
-        self.change(doc, |upgrade| {
-            let mut upgrade = upgrade.clone();
-            upgrade.report(&self.node, error, matches!(self.kind, WorkKind::Begin | WorkKind::Complete), at);
-            upgrade
-        })
-    }
-
     pub fn confirm_running(&self, doc: &UpgradeDoc) -> Result<(), Obsolete> {
         self.stored(doc).filter(|upgrade| upgrade.state == RollState::Running).map(drop).ok_or(Obsolete)
     }

@@ -9,6 +9,7 @@ use kafka_node::membership::moves::{Mode, Moving, Transfer};
 use kafka_node::membership::placement::Goal;
 use kafka_node::membership::report::NodeReport;
 use kafka_node::model::{BrokerId, NodeName, Role, RollVerb, WorkKind};
+use kafka_node::workflow::LongWork;
 
 const RESUME: Order = Order::Resume { agrees: false };
 
@@ -47,7 +48,7 @@ fn remove() -> Stage {
 }
 
 fn restart() -> Stage {
-    Stage::Restart { jvms: vec![("n1".to_owned(), vec![Role::Kafka])], first: None }
+    Stage::Restart { jvms: vec![("n1".to_owned(), vec![Role::Kafka])], first: None, drains: Vec::new() }
 }
 
 /// The rolling restart of the first stage.
@@ -74,10 +75,10 @@ fn a_node_has_the_question_as_its_task_until_it_has_answered() {
     let asked = ApplyDoc { survey: Some(Survey { id: "q1".to_owned(), reports: Vec::new() }), ..ApplyDoc::default() };
     let report = NodeReport { node: "n1".to_owned(), ..NodeReport::default() };
     let task = |doc: &ApplyDoc, name| doc.seen_by(&node(name), None)?.task.map(|task| task.work);
-    let answered = asked.with_report("q1", &report);
+    let answered = asked.with_answer("q1", &report);
     assert_eq!((task(&answered, "n1"), task(&answered, "n2")), (None, Some(WorkKind::Check)));
-    assert_eq!(answered.with_report("q1", &report), answered, "the reply was lost");
-    assert_eq!(asked.with_report("q0", &report), asked, "the answer to an earlier question");
+    assert_eq!(answered.with_answer("q1", &report), answered, "the reply was lost");
+    assert_eq!(asked.with_answer("q0", &report), asked, "the answer to an earlier question");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use kafka_node::cluster::safety::snapshot::read_snapshot;
 use kafka_node::cluster::store::Store;
 use kafka_node::config::{self, Config};
+use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::model::{MigrationPhase, Release, WorkKind, WorkTask};
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use kafka_node::upgrade::stages::stage::target;
@@ -63,7 +64,7 @@ async fn the_error_of_a_task_is_stored_for_the_status() {
     upgrade.nodes.iter_mut().for_each(|node| node.prepared = true);
     let doc = UpgradeDoc { check: None, upgrade: Some(upgrade) };
     store.edit(LIMIT, |_: &UpgradeDoc| Ok(doc.clone())).await.expect("stored");
-    let error = execute::work(&with_zookeeper("a", &room), None).await.expect_err("no broker runs");
+    let error = execute::work::<ApplyDoc>(&with_zookeeper("a", &room), None).await.expect_err("no broker runs");
     let upgrade = store.read::<UpgradeDoc>(LIMIT).await.expect("the document").upgrade.expect("the upgrade");
     let obstacle = upgrade.flow.obstacle.unwrap_or_else(|| panic!("not stored: {error}"));
     assert!(obstacle.node == "a" && obstacle.reason.contains("cannot be read completely"), "{obstacle:?}");
@@ -85,9 +86,9 @@ async fn a_node_that_comes_too_late_to_complete_a_step_does_not_skip_the_soak_ti
     store.edit(LIMIT, |_: &UpgradeDoc| Ok(doc.clone())).await.expect("stored");
     let config = with_zookeeper("a", &room);
     let late = WorkTask { work: WorkKind::Complete, id: "u1.1".to_owned(), after_seconds: 0 };
-    assert_eq!(execute::work(&config, Some(&late)).await, Ok(Vec::new()));
+    assert_eq!(execute::work::<ApplyDoc>(&config, Some(&late)).await, Ok(Default::default()));
     let soaked = WorkTask { work: WorkKind::Begin, id: "u1.2".to_owned(), after_seconds: DAY };
-    let error = execute::work(&config, Some(&soaked)).await.expect_err("no broker runs");
+    let error = execute::work::<ApplyDoc>(&config, Some(&soaked)).await.expect_err("no broker runs");
     assert!(error.starts_with("cannot start the step"), "{error}");
 }
 

@@ -1,142 +1,160 @@
-//! The operator, who runs `kafka-node apply` until it has nothing to do, and pauses or aborts it at random.
+//! The operator, who runs `kafka-node apply` until it has nothing to do, and pauses or aborts it at random; automation,
+//! which runs `apply --yes` on any nodes at any time; and a colleague, who starts upgrades.
 //!
 //! After the last fault the operator aborts a change only where its status says that it cannot continue: a new machine
-//! has died, a rolling restart has stopped, or a voter that will not return has to be removed first.
+//! has died, or a voter that will not return has to be removed first.
+
+use std::cell::RefCell;
+use std::rc::Rc;
 
 use kafka_node::cluster::documents::roll::RollState;
-use kafka_node::cluster::documents::workflow::{Order, Workflow};
-use kafka_node::membership::apply::document::{ApplyDoc, Change, Parts, Survey};
-use kafka_node::membership::apply::planning::{Known, Request};
+use kafka_node::cluster::documents::workflow::Order;
+use kafka_node::membership::apply::begin::{Command, Comparison, Start};
+use kafka_node::membership::apply::document::{ApplyDoc, Change};
+use kafka_node::membership::apply::planning::Request;
 use kafka_node::membership::apply::stage::Stage;
-use kafka_node::model::Rng;
+use kafka_node::model::{Release, Rng};
+use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
+use kafka_node::workflow::{CommandError, Documents, exclusion};
 
-use crate::invariants::{Broken, hold};
+use crate::invariants::Broken;
 use crate::schedule::pick;
 
-use super::cluster::{THROTTLES, controller_id, node_of};
+use super::cluster::{THROTTLES, controller_id};
+use super::process::{Kind, Link, Process};
 use super::world::{World, name};
 
 const BY: &str = "root on node1";
-const SURVEY_SECONDS: u64 = 60;
-/// The pause after a refusal. Each question lets the time until a takeover begin again.
-const RETRY_SECONDS: u64 = 120;
+/// The pause after a refusal.
+const RETRY_SECONDS: u64 = 60;
 
 pub struct Operator {
     /// The last plan was empty, and nothing has happened since.
     pub is_content: bool,
-    /// Since the last plan that was started.
-    pub has_new_topic: bool,
-    /// The files were edited since then.
-    has_edited: bool,
     request: Request,
-    asked_at: Option<u64>,
+    /// The operator's own command. Its result says that there was nothing to do.
+    command: Option<Process<bool>>,
+    others: Vec<Process<bool>>,
     acts_at: u64,
 }
 
 impl Operator {
     pub fn new(rng: &mut Rng) -> Operator {
-        let request = Request { leave_empty: rng.chance(10), fill: Vec::new() };
-        Operator { is_content: false, has_new_topic: false, has_edited: false, request, asked_at: None, acts_at: 0 }
+        let request = Request { leave_empty: rng.chance(10), ..Request::default() };
+        Operator { is_content: false, request, command: None, others: Vec::new(), acts_at: 0 }
     }
 
-    pub fn act(&mut self, world: &mut World) -> Result<(), Broken> {
+    pub fn act(&mut self, shared: &Rc<RefCell<World>>) -> Result<(), Broken> {
         self.is_content = false;
-        if world.now < self.acts_at {
+        self.run_others(shared)?;
+        if let Some(command) = &mut self.command {
+            let Some(result) = command.run()? else { return Ok(()) };
+            let mut world = shared.borrow_mut();
+            self.is_content = result == Ok(true) && self.others.is_empty() && !world.has_returning_node();
+            let pause = if result.is_ok() { pick(&mut world.rng, &[1, 1, 10, 60]) } else { RETRY_SECONDS };
+            (self.command, self.acts_at) = (None, world.now + pause);
             return Ok(());
         }
+        let mut world = shared.borrow_mut();
+        let Some(node) = any_node(&mut world).filter(|_| world.now >= self.acts_at) else { return Ok(()) };
         let died = (0..world.machines.len()).find(|it| world.machines[*it].is_dead && !world.files.entries[*it].leaves);
-        let roll = world.roll.as_ref();
-        if let Some(change) = world.doc.change.as_ref().filter(|change| !change.flow.is_over(roll)) {
-            let (state, is_stuck) = (change.flow.current_state(roll).clone(), is_stuck(world, change));
-            let order = match state {
-                RollState::Stopped { .. } => Order::Abort,
-                _ if died.is_some() || is_stuck || world.fault(8) => Order::Abort,
-                RollState::Paused { .. } => Order::Resume { agrees: false },
-                _ if world.fault(12) => Order::Pause,
-                _ => return Ok(()),
-            };
-            self.acts_at = world.now + pick(&mut world.rng, &[1, 1, 10, 60]);
-            let _ = give(world, order); // if it has failed, the state is the same next time
-        } else if let Some(node) = died {
-            world.mark_as_leaving(node);
-            (self.has_edited, self.asked_at) = (true, None);
-        } else if let Some(roll) = roll.filter(|roll| !roll.is_over()) {
-            // `apply` refuses to begin, and names `kafka-node roll`.
-            world.roll = Some(if roll.state == RollState::Running { roll.clone() } else { roll.abort(BY).unwrap() });
-        } else {
-            self.apply(world)?;
-        }
-        Ok(())
-    }
-
-    /// Asks the nodes, or waits for their answers, or plans and starts the change.
-    fn apply(&mut self, world: &mut World) -> Result<(), Broken> {
-        let (id, nodes) = (format!("at-{}", world.now), 0..world.machines.len());
-        if self.asked_at.take_if(|at| world.now > *at + SURVEY_SECONDS).is_some() {
-            self.acts_at = world.now + RETRY_SECONDS;
-            return Ok(());
-        } else if self.asked_at.is_none() {
-            let survey = Some(Survey { id, reports: Vec::new() });
-            self.asked_at = world.edit(|doc| Ok(ApplyDoc { survey, ..doc.clone() })).ok().map(|()| world.now);
-            return Ok(());
-        }
-        let must_answer = |node: &usize| !world.files.entries[*node].leaves || world.cluster.nodes[*node].is_up;
-        if nodes.clone().filter(must_answer).any(|node| world.doc.question_to(&name(node)).is_some()) {
-            return Ok(());
-        }
-        let mut reports = world.doc.survey.take().expect("the question").reports;
-        reports.sort_by(|one, other| one.node.cmp(&other.node));
-        (self.asked_at, self.acts_at) = (None, world.now + 10);
-
-        let (observed, doc) = (world.cluster.observe(&world.files.brokers()), world.doc.clone());
-        let is_reassigning = observed.is_reassigning();
-        let quorum = Some(world.cluster.describe(false));
-        let known =
-            Known { reports, quorum, layout: Ok(observed.layout), is_reassigning, doc, seen: Default::default() };
-        let planned = match (world.decisions.plan)(&world.config, &self.request, &known) {
-            Ok(planned) => planned,
-            Err(reasons) => {
-                (world.obstacle, self.acts_at) = (reasons.join("; "), world.now + RETRY_SECONDS);
-                world.note("refusal", |world| world.obstacle.clone());
-                return Ok(());
-            }
+        let roll = world.roll.clone();
+        let change = world.doc.change.as_ref().filter(|change| !change.flow.is_over(roll.as_ref()));
+        let standing = change.map(|it| (it.flow.current_state(roll.as_ref()).clone(), is_stuck(&world, it)));
+        let order = match standing {
+            None | Some((RollState::Stopped { .. }, _)) => None,
+            Some((_, is_stuck)) if died.is_some() || is_stuck || world.fault(8) => Some(Order::Abort),
+            Some((RollState::Paused { .. }, _)) => Some(Order::Resume { agrees: false }),
+            Some(_) if world.fault(12) => Some(Order::Pause),
+            Some(_) => return Ok(()),
         };
-        let stages: Vec<Stage> = planned.stages.into_iter().map(|(stage, _)| stage).collect();
-        world.note("plan", |_| format!("{stages:?}"));
-        if known.doc.change.is_some_and(|last| last.flow.state == RollState::Done) && !self.expects_stages(world) {
-            hold!(a_second_plan_is_empty(&stages));
+        if let (None, Some(node)) = (order, died) {
+            world.mark_as_leaving(node);
         }
-        let mut flow = Workflow::new(stages);
-        flow.start(&id, BY, "");
-        let workers = nodes.filter(|it| !world.files.entries[*it].leaves).map(|it| name(it).to_string()).collect();
-        let (fingerprint, is_empty) = (world.config.fingerprint.clone(), flow.stages.is_empty());
-        let started = world.edit(|stored| {
-            let mut doc = ApplyDoc { left_empty: planned.left_empty, ..stored.clone() };
-            if !is_empty {
-                let (beat, moving) = doc.change.map(|last| (last.beat + 1, last.moving)).unwrap_or_default();
-                let (throttle, parts) = (THROTTLES[0], Parts::default());
-                doc.change = Some(Change { flow, fingerprint, throttle, workers, beat, moving, rests: false, parts });
-            }
-            Ok(doc)
+        drop(world);
+        self.command = Some(match order {
+            Some(order) => Process::new(shared, node, Kind::Command, async move |link| give(link, order).await),
+            None => apply(shared, node, Kind::Command, &self.request),
         });
-        if started.is_ok() && !is_empty {
-            (self.has_new_topic, self.has_edited) = (false, false);
-        }
-        self.is_content = started.is_ok() && is_empty && !has_returning_node(world);
         Ok(())
     }
 
-    /// Whether something has happened that the last plan could not know.
-    fn expects_stages(&self, world: &World) -> bool {
-        let is_empty = |node: usize| !world.files.entries[node].leaves && world.cluster.replicas_on(node, None) == 0;
-        let can_fill = self.has_new_topic && world.files.brokers().into_iter().map(node_of).any(is_empty);
-        self.has_edited || can_fill || has_returning_node(world)
+    fn run_others(&mut self, shared: &Rc<RefCell<World>>) -> Result<(), Broken> {
+        let mut world = shared.borrow_mut();
+        let (node, automates) = (any_node(&mut world), world.fault(10));
+        // The race is about the moment at which a change is stored.
+        let per_mille = if world.doc.survey.is_some() { 40 } else { 1 };
+        let upgrades = world.fault(per_mille);
+        if world.rng.chance(10) && world.upgrade.upgrade.as_ref().is_some_and(|it| !it.is_tentative) {
+            world.upgrade = UpgradeDoc::default();
+        }
+        drop(world);
+        if let Some(node) = node {
+            self.others.extend(automates.then(|| apply(shared, node, Kind::Automation, &self.request)));
+            self.others.extend(upgrades.then(|| Process::new(shared, node, Kind::Command, upgrade)));
+        }
+        for mut other in std::mem::take(&mut self.others) {
+            if other.run()?.is_none() {
+                self.others.push(other);
+            }
+        }
+        Ok(())
     }
 }
 
-/// Whether a node was removed while it was down. It has no mark, so it registers again when it boots.
-fn has_returning_node(world: &World) -> bool {
-    world.machines.iter().any(|it| it.is_forgotten && !it.has_left && !it.is_dead)
+/// A node that runs and stays.
+fn any_node(world: &mut World) -> Option<usize> {
+    let node = world.rng.below(world.machines.len() as u64) as usize;
+    (world.cluster.nodes[node].is_up && !world.files.entries[node].leaves).then_some(node)
+}
+
+/// `kafka-node apply --detach`. The result says that there was nothing to do.
+pub fn apply(world: &Rc<RefCell<World>>, node: usize, kind: Kind, request: &Request) -> Process<bool> {
+    let (request, config) = (request.clone(), world.borrow().files.config(node));
+    let main = async move |link: Link| -> Result<bool, CommandError> {
+        let command = Command { config: &config, documents: &link, planner: &link, by: BY.to_owned() };
+        loop {
+            let Comparison::Planned(planned, before) = command.compare(&request, kind == Kind::Command).await? else {
+                return Ok(false);
+            };
+            match command.start(&planned, &before, THROTTLES[0]).await? {
+                Start::Started(id) => link.world.borrow_mut().note("change", |_| format!("{id} by {}", name(node))),
+                Start::NothingToDo => return Ok(true),
+                Start::Overtaken => continue,
+            }
+            return Ok(false);
+        }
+    };
+    Process::new(world, node, kind, async move |link| main(link).await.map_err(|error| error.to_string()))
+}
+
+async fn give(link: Link, order: Order) -> Result<bool, String> {
+    let (config, throttle) = {
+        let mut world = link.world.borrow_mut();
+        let (event, throttle) = match order {
+            Order::Pause => ("pause", None),
+            Order::Resume { .. } => ("resume", world.rng.chance(30).then_some(THROTTLES[1])),
+            Order::Abort => ("abort", None),
+        };
+        world.note(event, |_| String::new());
+        (world.config.clone(), throttle)
+    };
+    let command = Command { config: &config, documents: &link, planner: &link, by: BY.to_owned() };
+    command.order(order, throttle).await.map(|()| false).map_err(|error| error.to_string())
+}
+
+/// The end of `kafka-node upgrade`, after the operator has agreed.
+async fn upgrade(link: Link) -> Result<bool, String> {
+    let release = |kafka: &str| Release { kafka: kafka.to_owned(), ..Release::default() };
+    let (nodes, id) = (vec![(name(0).to_string(), release("4.3.0"))], link.new_id());
+    let upgrade = Upgrade::plan(release("4.4.0"), nodes, false, 0).started(&id, BY, "");
+    let start = |doc: &UpgradeDoc| {
+        let is_free = doc.upgrade.as_ref().is_none_or(|last| last.is_over(None));
+        Ok(is_free.then(|| UpgradeDoc { check: None, upgrade: Some(upgrade.clone()) }))
+    };
+    let begun = exclusion::begin::<_, ApplyDoc>(&link, &id, start).await;
+    link.world.borrow_mut().note("upgrade", |_| format!("{begun:?}"));
+    Ok(false)
 }
 
 /// Whether a voter that has returned since the plan is to be removed before one that never will.
@@ -146,21 +164,4 @@ fn is_stuck(world: &World, change: &Change) -> bool {
     let is_lost = |node: &usize| world.machines[*node].is_dead || !cluster.nodes[*node].has_controller;
     let is_next = |node: &usize| controller_id(*node) == *id && cluster.runs_controller(*node);
     cluster.voters.iter().any(is_next) && cluster.voters.iter().any(is_lost)
-}
-
-/// Changes the document and then the rolling restart, in two requests.
-fn give(world: &mut World, order: Order) -> Result<(), String> {
-    let (event, throttle) = match order {
-        Order::Pause => ("pause", None),
-        Order::Resume { .. } => ("resume", world.rng.chance(30).then_some(THROTTLES[1])),
-        Order::Abort => ("abort", None),
-    };
-    world.note(event, |_| String::new());
-    let roll = world.roll.clone();
-    world.edit(|doc| doc.ordered(order, throttle, roll.as_ref(), BY))?;
-    world.request(|world| {
-        let flow = &world.doc.change.as_ref().expect("a change").flow;
-        world.roll = roll.map(|roll| order.change_roll(flow, &roll, BY));
-        Ok(())
-    })
 }

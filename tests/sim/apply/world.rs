@@ -6,26 +6,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_node::client::kafka::quorum::QuorumSeen;
 use kafka_node::client::kafka::settings::{Alteration, Resource};
 use kafka_node::cluster::documents::roll::RollDoc;
-use kafka_node::cluster::store::Procedure;
 use kafka_node::config::{self, Config};
 use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::membership::apply::planning::{self, Known, Planned};
+use kafka_node::membership::apply::worker::TasksOfDuty;
 use kafka_node::membership::moves::{Decision, Key, Mode, Moving, Observed, Values};
 use kafka_node::membership::placement::Goal;
 use kafka_node::membership::report::{NodeReport, Restart};
 use kafka_node::membership::voters::step::Request;
-use kafka_node::model::{BrokerId, NodeName, Rng, Role, RollTask, StepResult, WorkTask};
+use kafka_node::model::{BrokerId, NodeName, Rng, Role, RollTask, StepResult};
+use kafka_node::upgrade::stages::document::UpgradeDoc;
+use kafka_node::workflow::LongWork;
 
 use crate::broker_id;
 use crate::invariants::{Broken, hold};
 use crate::schedule::{between, pick};
 
 use super::cluster::{Cluster, KEPT, SECOND, Servers, node_of};
-use super::operator::Operator;
-use super::worker::{Exit, Worker};
 
-const LAST_FAULT: u64 = 600;
-const END: u64 = LAST_FAULT + 1800;
+pub const LAST_FAULT: u64 = 600;
+pub const END: u64 = LAST_FAULT + 1800;
 /// The first nodes keep their brokers, one in each rack, so that every edit can be applied.
 const RACKS: [&str; 3] = ["a", "b", "c"];
 
@@ -38,8 +38,11 @@ pub struct Decisions {
     pub plan: fn(&Config, &planning::Request, &Known) -> Result<Planned, Vec<String>>,
     pub next_request: fn(&QuorumSeen, i32, bool) -> Request,
     pub decide: fn(&Observed, &Values, &Goal, u64, Mode, &Moving) -> Decision,
-    /// A worker writes a beat that is due before each effect, and not only after each round.
+    pub tasks: TasksOfDuty,
+    /// The clock of a worker advances, so that it writes a beat that is due before each effect.
     pub renews: bool,
+    /// A command sees the document of the other kind of work once it has stored its own.
+    pub looks_again: bool,
 }
 
 /// A `[[node]]`.
@@ -61,7 +64,7 @@ impl Files {
         (0..self.entries.len()).filter(|node| self.entries[*node].kafka).map(broker_id).collect()
     }
 
-    fn config(&self) -> Config {
+    pub fn config(&self, own: usize) -> Config {
         let mut text = "[cluster]\nid = \"MkU3OEVBNTcwNTJENDM2Qg\"\n[controller]\nquorum = \"dynamic\"\n".to_owned();
         for (node, Entry { kafka, controller, leaves }) in self.entries.iter().enumerate() {
             let roles: Vec<&str> =
@@ -69,7 +72,8 @@ impl Files {
             text += &format!("[[node]]\nname = \"{}\"\nid = {}\n", name(node), node + 1);
             text += &format!("roles = {roles:?}\nleaves = {leaves}\n");
         }
-        config::read(&[("kafka-node.toml".into(), &text)], Some("node1"), &[]).unwrap_or_else(|it| panic!("{it}"))
+        config::read(&[("kafka-node.toml".into(), &text)], Some(name(own).as_str()), &[])
+            .unwrap_or_else(|it| panic!("{it}"))
     }
 }
 
@@ -88,9 +92,8 @@ pub struct Machine {
     boots_at: u64,
     /// Its broker runs with an earlier heap.
     is_outdated: bool,
-    /// Its task, and since when the supervisor knows of it.
-    task: Option<(WorkTask, u64)>,
-    worker: Option<Worker>,
+    /// Counts the starts of its supervisor. A child process does not outlive the machine.
+    pub boots: u32,
 }
 
 pub struct World {
@@ -102,17 +105,21 @@ pub struct World {
     pub files: Files,
     pub config: Config,
     pub doc: ApplyDoc,
+    pub upgrade: UpgradeDoc,
     pub roll: Option<RollDoc>,
+    /// The first invariant that an effect has broken.
+    pub broken: Option<Broken>,
+    pub ids: u64,
     /// The last reason for which a worker has waited or failed, or a plan was refused.
     pub obstacle: String,
     pub is_traced: bool,
     /// The number of nodes before the edit.
-    old: usize,
+    pub old: usize,
     /// A factor for the frequency of all faults.
-    severity: u64,
+    pub severity: u64,
     /// The voters at the last check.
     voters: BTreeSet<usize>,
-    counts: Counts,
+    pub counts: Counts,
 }
 
 impl World {
@@ -151,8 +158,7 @@ impl World {
                 is_forgotten: false,
                 boots_at: 0,
                 is_outdated: has_new_heap && kafka && node < old,
-                task: None,
-                worker: None,
+                boots: 0,
             });
         }
         (0..3).for_each(|_| cluster.create_topic(&mut rng));
@@ -175,10 +181,13 @@ impl World {
             voters: cluster.voters.clone(),
             cluster,
             machines,
-            config: files.config(),
+            config: files.config(0),
             files,
             doc: ApplyDoc::default(),
+            upgrade: UpgradeDoc::default(),
             roll: None,
+            broken: None,
+            ids: 0,
             obstacle: String::new(),
             is_traced: false,
             old,
@@ -186,46 +195,30 @@ impl World {
         }
     }
 
-    pub fn run(mut self) -> Result<Counts, Broken> {
-        let (settings, mut operator) = (self.cluster.settings.clone(), Operator::new(&mut self.rng));
-        self.note("files", |world| format!("{} old nodes, {:?}", world.old, world.files));
-        while !(operator.is_content && self.is_quiet()) {
-            self.now += 1;
-            self.add_faults();
-            (0..self.machines.len()).for_each(|node| self.boot(node));
-            if self.cluster.is_available() {
-                self.cluster.tick(&mut self.rng);
-                if self.fault(10) {
-                    self.note("new topic", |_| String::new());
-                    operator.has_new_topic = true;
-                    self.cluster.create_topic(&mut self.rng);
-                }
-                operator.act(&mut self)?;
+    /// One second of the machines and of Kafka.
+    pub fn tick(&mut self) -> Result<(), Broken> {
+        self.now += 1;
+        self.add_faults();
+        (0..self.machines.len()).for_each(|node| self.boot(node));
+        if self.cluster.is_available() {
+            self.cluster.tick(&mut self.rng);
+            if self.fault(10) {
+                self.note("new topic", |_| String::new());
+                self.cluster.create_topic(&mut self.rng);
             }
-            self.check()?;
-            for node in 0..self.machines.len() {
-                self.supervise(node)?;
-            }
-            if self.now == END {
-                let lines = self.doc.change.iter().flat_map(|change| change.lines(self.roll.as_ref(), ""));
-                let lines: Vec<String> = lines.chain([format!("last obstacle: {}", self.obstacle)]).collect();
-                hold!(the_cluster_follows_the_files_after_the_last_fault(&lines));
-            }
+            (0..self.machines.len()).for_each(|node| self.follow_roll(node));
         }
-        hold!(only_the_settings_of_the_operator_are_left(&self.cluster.settings, &settings));
-        hold!(the_cluster_follows_the_files_after_the_last_fault(&self.differences()));
-        Ok(self.counts)
+        self.check()
     }
 
     /// Whether no node has work, or is about to boot.
     pub fn is_quiet(&self) -> bool {
-        let rests =
-            |(it, servers): (&Machine, &Servers)| it.worker.is_none() && (servers.is_up || it.is_dead || it.has_left);
+        let rests = |(it, servers): (&Machine, &Servers)| servers.is_up || it.is_dead || it.has_left;
         let is_active = self.doc.change.as_ref().is_some_and(|change| change.is_active(self.roll.as_ref()));
         !is_active && self.machines.iter().zip(&self.cluster.nodes).all(rests)
     }
 
-    fn differences(&self) -> Vec<String> {
+    pub fn differences(&self) -> Vec<String> {
         let mut found: Vec<String> = self.cluster.is_moving().then(|| "a move runs".to_owned()).into_iter().collect();
         for (node, (entry, servers)) in self.files.entries.iter().zip(&self.cluster.nodes).enumerate() {
             let (report, stays) = (self.report(node), !entry.leaves);
@@ -242,7 +235,12 @@ impl World {
         found
     }
 
-    fn check(&mut self) -> Result<(), Broken> {
+    pub fn check(&mut self) -> Result<(), Broken> {
+        self.broken.take().map_or(Ok(()), Err)?;
+        let roll = self.roll.as_ref();
+        let change = self.doc.flow().is_some_and(|flow| !flow.is_tentative && !flow.is_over(roll));
+        let upgrade = self.upgrade.flow().is_some_and(|flow| !flow.is_tentative && !flow.is_over(roll));
+        hold!(a_change_and_an_upgrade_never_run_together(change, upgrade));
         let (voters, running) = (&self.cluster.voters, self.cluster.running_voters());
         if *voters != self.voters {
             hold!(the_voters_change_by_one_and_keep_a_running_majority(&self.voters, voters, running));
@@ -294,7 +292,7 @@ impl World {
 
     pub fn switch_off(&mut self, node: usize, seconds: u64) {
         let machine = &mut self.machines[node];
-        (machine.boots_at, machine.task, machine.worker) = (self.now + seconds, None, None);
+        (machine.boots_at, machine.boots) = (self.now + seconds, machine.boots + 1);
         self.cluster.nodes[node].is_up = false;
     }
 
@@ -314,7 +312,7 @@ impl World {
 
     pub fn mark_as_leaving(&mut self, node: usize) {
         self.files.entries[node].leaves = true;
-        self.config = self.files.config();
+        self.config = self.files.config(0);
     }
 
     pub fn report(&self, node: usize) -> NodeReport {
@@ -344,64 +342,14 @@ impl World {
         if self.fault(10) { Err("the reply was lost".to_owned()) } else { Ok(reply) }
     }
 
-    pub fn edit(&mut self, edit: impl FnOnce(&ApplyDoc) -> Result<ApplyDoc, String>) -> Result<(), String> {
-        self.request(|world| {
-            let doc = edit(&world.doc)?;
-            if doc != world.doc {
-                world.doc = ApplyDoc::parse(doc.render().as_bytes()).expect("a valid document");
-            }
-            Ok(())
-        })
-    }
-
-    /// One second of a supervisor: its step of a rolling restart, and the child process for its task.
-    fn supervise(&mut self, node: usize) -> Result<(), Broken> {
-        if self.cluster.nodes[node].is_up && self.cluster.is_available() {
-            let (now, machine) = (self.now, &mut self.machines[node]);
-            let task = self.doc.seen_by(&name(node), self.roll.as_ref()).and_then(|seen| seen.task);
-            let since = machine.task.take().filter(|(known, _)| Some(known) == task.as_ref()).map_or(now, |it| it.1);
-            machine.task = task.map(|task| (task, since));
-            let due = machine.task.as_ref().filter(|(task, _)| now - since >= task.after_seconds);
-            machine.worker = machine.worker.take().or_else(|| due.map(|(task, _)| Worker::new(node, task.clone())));
-            self.follow_roll(node);
-        }
-        let Some(mut worker) = self.machines[node].worker.take() else { return Ok(()) };
-        for _ in 0..between(&mut self.rng, 1, 10) {
-            if self.now < worker.sleeps_until {
-                break;
-            } else if self.fault(10) {
-                self.note("crash", |_| name(node).to_string());
-                return Ok(());
-            } else if self.fault(if worker.is_before_effect() { 30 } else { 3 }) {
-                self.note("stall", |_| name(node).to_string());
-                worker.sleeps_until = self.now + between(&mut self.rng, 30, 300);
-                break;
-            }
-            let result = worker.step(self);
-            self.check()?;
-            match result {
-                Ok(()) => {}
-                Err(Exit::Broken(broken)) => return Err(broken),
-                Err(Exit::Finished) => return Ok(()),
-                Err(Exit::Failed(error)) => {
-                    self.note("error", |_| format!("{}: {error}", name(node)));
-                    self.obstacle = error;
-                    return Ok(());
-                }
-            }
-        }
-        self.machines[node].worker = Some(worker);
-        Ok(())
-    }
-
-    /// A step restarts the whole machine, and fails while a removed directory has replicas.
+    /// A step restarts the whole machine.
     fn follow_roll(&mut self, node: usize) {
-        let Some(roll) = &self.roll else { return };
+        let Some(roll) = self.roll.as_ref().filter(|_| self.cluster.nodes[node].is_up) else { return };
         let is_safe = self.files.entries.iter().zip(&self.cluster.nodes).all(|(entry, it)| entry.leaves || it.is_up);
-        let loses = !self.files.has_second_directory && self.cluster.replicas_on(node, Some(SECOND)) > 0;
+        let change = self.doc.change.as_ref().filter(|change| change.flow.roll_id() == roll.id);
+        let refusal = change.and_then(|change| change.refusal_of_step(&self.config.fingerprint));
         let result = match roll.task_of(&name(node), "boot", "life") {
-            RollTask::Begin { .. } if loses => StepResult::Failed("a removed directory has replicas".to_owned()),
-            RollTask::Begin { .. } if is_safe => StepResult::Began,
+            RollTask::Begin { .. } if is_safe => refusal.map_or(StepResult::Began, StepResult::Failed),
             RollTask::Finish { .. } => StepResult::Done,
             _ => return,
         };

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use kafka_node::cluster::documents::roll::RollState;
+use kafka_node::membership::apply::document::Change;
 use kafka_node::membership::apply::stage::Stage;
 use kafka_node::membership::moves::Values;
 use kafka_node::membership::placement::Partition;
@@ -53,4 +55,19 @@ pub fn a_second_plan_is_empty(stages: &[Stage]) -> Verdict {
 /// `differences`: between the cluster and the files.
 pub fn the_cluster_follows_the_files_after_the_last_fault(differences: &[String]) -> Verdict {
     require(differences.is_empty(), || differences.join("\n"))
+}
+
+pub fn a_change_and_an_upgrade_never_run_together(change: bool, upgrade: bool) -> Verdict {
+    require(!(change && upgrade), || "both have been admitted".to_owned())
+}
+
+/// `before` and `after` a write of `apply --yes`.
+pub fn automation_undoes_no_pause_and_no_abort(before: &Change, after: &Change) -> Verdict {
+    let is_kept = after.flow.id == before.flow.id && after.flow.state == before.flow.state;
+    let holds = match before.flow.state {
+        RollState::Paused { .. } => is_kept,
+        RollState::Aborted { .. } => is_kept || before.flow.is_tentative || before.fingerprint != after.fingerprint,
+        RollState::Running | RollState::Stopped { .. } | RollState::Done => true,
+    };
+    require(holds, || format!("{:?} became {:?}", before.flow, after.flow))
 }

@@ -1,0 +1,48 @@
+//! Decides what a new `kafka-node apply` may do about the last change. Automation runs the command again and again, so
+//! it must neither undo an operator's order nor repeat a failure.
+
+use crate::cluster::documents::roll::{RollDoc, RollState};
+use crate::workflow::{CommandError, LongWork};
+
+use super::begin::refused;
+use super::document::{ApplyDoc, OUTDATED};
+use super::stage::Stage;
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Succession {
+    /// A new change may follow, or replace the last one.
+    Plans,
+    /// The last change is that to these files: watch it.
+    Joins,
+    /// It has failed with this fingerprint, which hides secrets: replace it only if a node's files have changed.
+    IfCorrected,
+    /// It was aborted: fail like this, unless nothing is left to do.
+    IfEmpty(CommandError),
+    Refused(CommandError),
+}
+
+/// `retries`: a person wants to repeat a change that has failed or was aborted.
+pub fn succession(doc: &ApplyDoc, roll: Option<&RollDoc>, fingerprint: &str, retries: bool) -> Succession {
+    let Some(last) = &doc.change else { return Succession::Plans };
+    let is_same = last.fingerprint == fingerprint;
+    let restarts = matches!(last.flow.stage(), Some(Stage::Restart { first: None, .. }));
+    match last.flow.current_state(roll) {
+        // Work that is still tentative was withdrawn by kafka-node.
+        RollState::Aborted { by } if is_same && !retries && !last.flow.is_tentative => {
+            Succession::IfEmpty(refused(&[format!(
+                "{by} has aborted the change to this configuration: undo the edit, or run kafka-node apply --retry"
+            )]))
+        }
+        RollState::Done | RollState::Aborted { .. } => Succession::Plans,
+        RollState::Stopped { reason, .. } if is_same && !retries && !reason.starts_with(OUTDATED) => {
+            Succession::IfCorrected
+        }
+        RollState::Stopped { .. } => Succession::Plans,
+        RollState::Running | RollState::Paused { .. } if is_same => Succession::Joins,
+        // With these files it would stop at its next node, and the present node may need them to return.
+        RollState::Running if restarts && last.flow.roll_in_progress(roll).is_some() => Succession::Plans,
+        RollState::Running | RollState::Paused { .. } => {
+            Succession::Refused(refused(&[ApplyDoc::IN_PROGRESS.to_owned()]))
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! What a node does for its duty in a change, as a list of tasks. `worker` carries the list out, in a cluster and in
+//! the simulation.
+//!
+//! The order of the tasks is the safety argument:
+//! - A stage begins only with the files for which it was planned.
+//! - A worker proves that it still is the worker directly before each effect on the cluster.
+//! - A node is marked and stopped only after it was seen without replicas and vote.
+
+use crate::cluster::documents::roll::RollDoc;
+use crate::membership::moves::Mode;
+use crate::membership::placement::{Goal, Layout};
+use crate::model::{BrokerId, Role};
+
+use super::document::{Change, Duty};
+use super::stage::Stage;
+
+/// The next task begins only if this one is done; otherwise the round ends, and the next round has the whole list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Task {
+    Do(Action),
+    /// Stops the change if the action has to wait, because then the plan is outdated.
+    Require(Action),
+    /// One round of the moves: the effects that `moves::decide` returns, each after a [`Task::Renew`].
+    Moves(Goal, Mode),
+    /// Writes as the worker if its last write is old. That fails if another process has become the worker.
+    Renew,
+    /// The same, whatever the age of the last write.
+    Save,
+    /// Finds the order of the rolling restart. If it adds or removes a ZooKeeper server, that one is `first`.
+    OrderNodes {
+        nodes: Vec<String>,
+        first: Option<String>,
+    },
+    BeginRoll(Vec<(String, Vec<Role>)>),
+    /// Gives the rolling restart the state of the change, or aborts that of a change which was replaced.
+    OrderRoll,
+    /// Gives the change the state of its rolling restart.
+    FollowRoll,
+    /// Records that no replica moves any more.
+    Rest,
+    /// Records that this node has done its own part.
+    FinishPart,
+    Complete,
+}
+
+/// What a node finds out or changes outside the shared documents.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// The files of this node are those of the change.
+    SameFiles,
+    /// No node that stays has the maintenance lock. Its permission to go down was for the present quorum.
+    AwaitNoLock,
+    MakeDynamic,
+    ChangeVoter {
+        id: i32,
+        adds: bool,
+    },
+    /// The brokers no longer use these directories.
+    AwaitDropped(Vec<(BrokerId, String)>),
+    AwaitStopped {
+        node: String,
+        broker: Option<BrokerId>,
+    },
+    ForgetBroker(BrokerId),
+    Unregister(i32),
+    ReleaseLock(String),
+
+    /// Stores the members of ZooKeeper's ensemble for this node.
+    ChooseMembers(Vec<String>),
+    /// Lets the supervisor reload. Its next child finds that nothing differs.
+    Reload,
+    RestartServers(Vec<String>),
+    StopMember(Role),
+    AwaitEmpty(BrokerId),
+    AwaitNoVote(i32),
+    /// Keeps this node down after a boot.
+    MarkLeft,
+    Stop,
+}
+
+/// The tasks of a duty. `leaving` are the brokers that leave, or have left.
+pub fn of_duty(change: &Change, duty: &Duty<'_>, roll: Option<&RollDoc>, leaving: &[BrokerId]) -> Vec<Task> {
+    let drain = Goal { drain: leaving.to_vec(), ..Goal::default() };
+    let goal = match change.flow.stage() {
+        Some(Stage::Move { goal }) => goal.clone(),
+        Some(Stage::Restart { drains, .. }) => Goal { directories: drains.clone(), ..drain },
+        _ => drain,
+    };
+    match duty {
+        Duty::Own(stage) => own_part(change, stage),
+        Duty::Work(stage) => [for_cluster(change, stage, roll, goal), vec![Task::Complete]].concat(),
+        Duty::Halt(mode) => vec![Task::Moves(goal, *mode), Task::Rest],
+        Duty::FollowOperator if change.flow.is_disobeyed(roll) || change.replaces(roll) => vec![Task::OrderRoll],
+        Duty::FollowOperator => vec![Task::FollowRoll],
+    }
+}
+
+/// Why [`Action::AwaitDropped`] has to wait. A broker keeps a directory that gets a replica just before its restart.
+pub fn kept_directory(layout: &Layout, directories: &[(BrokerId, String)]) -> Result<Option<String>, String> {
+    for (id, path) in directories {
+        let broker = layout.brokers.get(id).filter(|it| it.is_up).ok_or_else(|| format!("broker {} is down", id.0))?;
+        if broker.directories.iter().any(|directory| directory.path == *path) {
+            return Ok(Some(format!("broker {} still uses {path}, which got a partition during the restart", id.0)));
+        }
+    }
+    Ok(None)
+}
+
+/// The tasks that complete a stage. The last one of a new rolling restart ends the round.
+fn for_cluster(change: &Change, stage: &Stage, roll: Option<&RollDoc>, goal: Goal) -> Vec<Task> {
+    let (files, moves) = (Task::Require(Action::SameFiles), Task::Moves(goal, Mode::Run));
+    match stage {
+        Stage::DynamicQuorum => vec![files, Task::Renew, Task::Do(Action::MakeDynamic)],
+        Stage::AddVoter { id, .. } | Stage::RemoveVoter { id, .. } => {
+            let action = Action::ChangeVoter { id: *id, adds: matches!(stage, Stage::AddVoter { .. }) };
+            vec![files, Task::Do(Action::AwaitNoLock), Task::Renew, Task::Do(action)]
+        }
+        // Moves that have begun harm no JVM, whatever the files say.
+        Stage::Move { .. } if change.moving.progress.is_some() => vec![moves],
+        Stage::Move { .. } => vec![files, moves],
+        Stage::Restart { drains, .. } if change.flow.own_roll(roll).is_some() => {
+            (!drains.is_empty()).then(|| Task::Require(Action::AwaitDropped(drains.clone()))).into_iter().collect()
+        }
+        // Kafka prefers an empty directory for new partitions.
+        Stage::Restart { jvms, first, drains } => {
+            let order = Task::OrderNodes { nodes: jvms.iter().map(|it| it.0.clone()).collect(), first: first.clone() };
+            let begin = [order, Task::Save, Task::BeginRoll(jvms.clone())];
+            [files].into_iter().chain((!drains.is_empty()).then_some(moves)).chain(begin).collect()
+        }
+        // Without a cordon, new topics can have landed on the broker since the moves.
+        Stage::Remove { node, broker, controller } => [
+            Some(files),
+            broker.map(|_| moves),
+            Some(Task::Do(Action::AwaitStopped { node: node.clone(), broker: *broker })),
+            Some(Task::Renew),
+            broker.map(|broker| Task::Do(Action::ForgetBroker(broker))),
+            controller.map(|id| Task::Do(Action::Unregister(id))),
+            Some(Task::Do(Action::ReleaseLock(node.clone()))),
+        ]
+        .into_iter()
+        .flatten()
+        .collect(),
+        Stage::Reload { .. } | Stage::RestartServers { .. } | Stage::StopMember { .. } => Vec::new(),
+    }
+}
+
+fn own_part(change: &Change, stage: &Stage) -> Vec<Task> {
+    let actions = match stage {
+        Stage::Reload { servers, .. } => vec![servers.clone().map(Action::ChooseMembers), Some(Action::Reload)],
+        Stage::RestartServers { nodes } => vec![Some(Action::RestartServers(nodes.clone()))],
+        Stage::StopMember { role, .. } => vec![Some(Action::StopMember(*role))],
+        Stage::Remove { broker, controller, .. } => vec![
+            broker.map(Action::AwaitEmpty),
+            controller.map(Action::AwaitNoVote),
+            Some(Action::MarkLeft),
+            Some(Action::Stop),
+        ],
+        Stage::DynamicQuorum
+        | Stage::AddVoter { .. }
+        | Stage::RemoveVoter { .. }
+        | Stage::Move { .. }
+        | Stage::Restart { .. } => return Vec::new(),
+    };
+    // Once a server is ready to restart together with the others, all of them have to.
+    let files = change.parts.ready.is_empty().then_some(Task::Require(Action::SameFiles));
+    let finish = (!stage.own_parts().is_empty()).then_some(Task::FinishPart);
+    files.into_iter().chain(actions.into_iter().flatten().map(Task::Do)).chain(finish).collect()
+}

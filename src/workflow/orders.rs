@@ -1,0 +1,24 @@
+//! Passes an operator's pause, resume or abort on to long work and to its rolling restart.
+//!
+//! Effects: through `Documents`.
+
+use crate::cluster::documents::roll::RollDoc;
+use crate::cluster::documents::workflow::Order;
+
+use super::{CommandError, Documents, LongWork};
+
+/// `change` returns the document after the order. It is stored first: a worker writes a rolling restart first and then
+/// reads the document, so one of them sees what the other has written.
+pub async fn give<W: LongWork>(
+    documents: &impl Documents,
+    order: Order,
+    by: &str,
+    change: impl Fn(&W) -> Result<W, String>,
+) -> Result<(), CommandError> {
+    let unknown = |error| CommandError::unknown::<W>("the order was stored", &error);
+    let doc = documents.edit(change).await.map_err(unknown)?;
+    let (_, roll) = documents.read_with_roll::<W>().await.map_err(unknown)?;
+    let Some(flow) = doc.flow().filter(|flow| flow.roll_in_progress(roll.as_ref()).is_some()) else { return Ok(()) };
+    let follow = |roll: Option<&RollDoc>| Ok(order.change_roll(flow, roll.ok_or("there is no rolling restart")?, by));
+    documents.edit_roll(follow).await.map_err(unknown)
+}

@@ -1,0 +1,211 @@
+//! A command or a worker of the product as a future that the schedule polls, and the shared documents as it sees them.
+//! It yields before each request, so it can crash or stall between any two effects.
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use kafka_node::cluster::documents::identity::OnlineNode;
+use kafka_node::cluster::documents::roll::RollDoc;
+use kafka_node::cluster::store::{Procedure, StoreError};
+use kafka_node::membership::apply::document::ApplyDoc;
+use kafka_node::model::Moment;
+use kafka_node::workflow::Documents;
+
+use crate::invariants::{Broken, hold};
+use crate::schedule::between;
+
+use super::world::{World, name};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Worker,
+    /// `apply --yes`.
+    Automation,
+    /// Any command of a person.
+    Command,
+}
+
+/// What a process and its scheduler share.
+#[derive(Clone)]
+pub struct Link {
+    pub world: Rc<RefCell<World>>,
+    pub node: usize,
+    kind: Kind,
+    sleeps_until: Rc<Cell<u64>>,
+    is_before_effect: Rc<Cell<bool>>,
+    /// It has stored tentative work.
+    has_begun: Rc<Cell<bool>>,
+}
+
+pub struct Process<T> {
+    link: Link,
+    boot: u32,
+    future: Pin<Box<dyn Future<Output = Result<T, String>>>>,
+}
+
+impl<T> Process<T> {
+    pub fn new(
+        world: &Rc<RefCell<World>>,
+        node: usize,
+        kind: Kind,
+        main: impl AsyncFnOnce(Link) -> Result<T, String> + 'static,
+    ) -> Process<T> {
+        let (sleeps_until, is_before_effect, has_begun) = Default::default();
+        let link = Link { world: Rc::clone(world), node, kind, sleeps_until, is_before_effect, has_begun };
+        let (boot, own) = (world.borrow().machines[node].boots, link.clone());
+        Process { link, boot, future: Box::pin(async move { main(own).await }) }
+    }
+
+    /// Runs for one second. Returns the result if the process has exited.
+    pub fn run(&mut self) -> Result<Option<Result<T, String>>, Broken> {
+        let Link { world, node, sleeps_until, is_before_effect, .. } = &self.link;
+        let steps = between(&mut world.borrow_mut().rng, 1, 14);
+        for _ in 0..steps {
+            let mut it = world.borrow_mut();
+            if it.machines[*node].boots != self.boot {
+                return Ok(Some(Err("its machine went down".to_owned())));
+            } else if it.now < sleeps_until.get() {
+                break;
+            } else if it.fault(7) {
+                it.note("crash", |_| name(*node).to_string());
+                return Ok(Some(Err("it crashed".to_owned())));
+            } else if it.fault(if is_before_effect.get() { 30 } else { 2 }) {
+                it.note("stall", |_| name(*node).to_string());
+                sleeps_until.set(it.now + between(&mut it.rng, 30, 300));
+                break;
+            }
+            drop(it);
+            let poll = self.future.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            let mut it = world.borrow_mut();
+            it.check()?;
+            if let Poll::Ready(result) = poll {
+                if let Err(error) = &result {
+                    it.note("error", |_| format!("{}: {error}", name(*node)));
+                    it.obstacle.clone_from(error);
+                }
+                return Ok(Some(result));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Link {
+    /// Lets the other processes run.
+    pub async fn step(&self) {
+        let mut has_yielded = false;
+        poll_fn(|_| if std::mem::replace(&mut has_yielded, true) { Poll::Ready(()) } else { Poll::Pending }).await;
+    }
+
+    /// A request that may be lost, or whose reply may be lost.
+    pub async fn request<T>(&self, effect: impl FnOnce(&mut World) -> Result<T, String>) -> Result<T, String> {
+        self.step().await;
+        self.world.borrow_mut().request(effect)
+    }
+
+    /// A request to change the cluster, which is sent at once after the write that allows it. The process may stall
+    /// before its next one.
+    pub async fn effect<T>(&self, effect: impl FnOnce(&mut World) -> Result<T, String>) -> Result<T, String> {
+        let reply = self.world.borrow_mut().request(effect);
+        self.is_before_effect.set(true);
+        self.step().await;
+        self.is_before_effect.set(false);
+        reply
+    }
+
+    fn stored<P: Procedure>(&self, world: &World) -> P {
+        let of_apply = (&world.doc as &dyn Any).downcast_ref::<P>();
+        of_apply.or((&world.upgrade as &dyn Any).downcast_ref()).expect("a known document").clone()
+    }
+
+    /// Stores what a node reads of `doc`.
+    fn store<P: Procedure>(&self, world: &mut World, doc: &P) {
+        let doc: Box<dyn Any> = Box::new(P::parse(doc.render().as_bytes()).ok().expect("a valid document"));
+        match doc.downcast::<ApplyDoc>() {
+            Ok(doc) => {
+                let before = std::mem::replace(&mut world.doc, *doc);
+                world.broken = world.broken.take().or(self.observe_write(world, &before).err());
+            }
+            Err(doc) => {
+                world.upgrade = *doc.downcast().expect("the upgrade");
+                self.has_begun.set(world.upgrade.upgrade.as_ref().is_some_and(|it| it.is_tentative));
+            }
+        }
+    }
+
+    fn observe_write(&self, world: &mut World, before: &ApplyDoc) -> Result<(), Broken> {
+        let Some(after) = &world.doc.change else { return Ok(()) };
+        self.has_begun.set(after.flow.is_tentative);
+        let Some(before) = &before.change else { return Ok(()) };
+        if self.kind == Kind::Automation && !before.flow.is_tentative {
+            hold!(automation_undoes_no_pause_and_no_abort(before, after));
+        }
+        if before.flow.id == after.flow.id && before.workers[0] != after.workers[0] {
+            world.note("takeover", |_| name(self.node).to_string());
+        }
+        Ok(())
+    }
+}
+
+impl Documents for Link {
+    async fn read<P: Procedure>(&self) -> Result<P, StoreError> {
+        self.request(|world| Ok(self.stored(world))).await.map_err(StoreError::Failed)
+    }
+
+    async fn read_with_roll<P: Procedure>(&self) -> Result<(P, Option<RollDoc>), StoreError> {
+        let read = |world: &mut World| {
+            let is_blind = self.has_begun.get() && !world.decisions.looks_again;
+            Ok((if is_blind { P::default() } else { self.stored(world) }, world.roll.clone()))
+        };
+        self.request(read).await.map_err(StoreError::Failed)
+    }
+
+    async fn edit<P: Procedure>(&self, change: impl Fn(&P) -> Result<P, String>) -> Result<P, StoreError> {
+        let edit = |world: &mut World| {
+            let before = self.stored(world);
+            Ok(change(&before).inspect(|after| (*after != before).then(|| self.store(world, after)).unwrap_or(())))
+        };
+        self.request(edit).await.map_err(StoreError::Failed)?.map_err(StoreError::Refused)
+    }
+
+    async fn edit_roll(&self, change: impl Fn(Option<&RollDoc>) -> Result<RollDoc, String>) -> Result<(), StoreError> {
+        let edit = |world: &mut World| change(world.roll.as_ref()).map(|roll| world.roll = Some(roll));
+        self.request(edit).await.map_err(StoreError::Failed)
+    }
+
+    async fn online(&self) -> Result<Vec<OnlineNode>, StoreError> {
+        let presence = serde_json::json!({"machine": "m", "boot": "b", "version": "0.4.0", "well": true, "words": "", "config": ""});
+        let presence: OnlineNode = serde_json::from_value(presence).expect("a presence");
+        let online = |world: &mut World| {
+            let up = (0..world.machines.len()).filter(|node| world.cluster.nodes[*node].is_up);
+            Ok(up.map(|node| OnlineNode { node: name(node), ..presence.clone() }).collect())
+        };
+        self.request(online).await.map_err(StoreError::Failed)
+    }
+
+    async fn pause(&self, span: Duration) {
+        self.sleeps_until.set(self.world.borrow().now + span.as_secs().max(1));
+        self.step().await;
+    }
+
+    fn now(&self) -> Moment {
+        let world = self.world.borrow();
+        let is_frozen = self.kind == Kind::Worker && !world.decisions.renews;
+        Moment::from_origin(Duration::from_secs(if is_frozen { 0 } else { world.now }))
+    }
+
+    fn wall_clock(&self) -> String {
+        String::new()
+    }
+
+    fn new_id(&self) -> String {
+        let mut world = self.world.borrow_mut();
+        world.ids += 1;
+        format!("id{}", world.ids)
+    }
+}

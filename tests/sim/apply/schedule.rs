@@ -1,0 +1,158 @@
+//! Runs one schedule: each second the world, the commands, and the child process of each supervisor.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use kafka_node::cluster::documents::roll::RollDoc;
+use kafka_node::membership::apply::document::ApplyDoc;
+use kafka_node::membership::apply::planning::Request;
+use kafka_node::membership::apply::worker::ApplyWorker;
+use kafka_node::model::{WorkKind, WorkTask};
+use kafka_node::upgrade::stages::document::UpgradeDoc;
+use kafka_node::upgrade::stages::release_check::CheckAnswer;
+use kafka_node::workflow::LongWork;
+use kafka_node::workflow::worker::{Outcome, Turn, Worker, work};
+
+use crate::invariants::{Broken, hold};
+
+use super::cluster::node_of;
+use super::operator::{Operator, apply};
+use super::process::{Kind, Link, Process};
+use super::world::{Counts, END, World, name};
+
+pub struct Schedule {
+    world: Rc<RefCell<World>>,
+    supervisors: Vec<Supervisor>,
+}
+
+#[derive(Default)]
+struct Supervisor {
+    /// Its task, and since when it knows of that.
+    task: Option<(WorkTask, u64)>,
+    child: Option<Process<Outcome>>,
+}
+
+impl Schedule {
+    pub fn new(world: World) -> Schedule {
+        let supervisors = world.machines.iter().map(|_| Supervisor::default()).collect();
+        Schedule { world: Rc::new(RefCell::new(world)), supervisors }
+    }
+
+    pub fn run(mut self) -> Result<Counts, Broken> {
+        let mut operator = Operator::new(&mut self.world.borrow_mut().rng);
+        let settings = self.world.borrow().cluster.settings.clone();
+        self.world.borrow_mut().note("files", |world| format!("{} old nodes, {:?}", world.old, world.files));
+        while !(operator.is_content && self.is_quiet()) {
+            self.tick()?;
+            operator.act(&self.world)?;
+        }
+        let world = self.world.borrow();
+        hold!(only_the_settings_of_the_operator_are_left(&world.cluster.settings, &settings));
+        hold!(the_cluster_follows_the_files_after_the_last_fault(&world.differences()));
+        Ok(world.counts.clone())
+    }
+
+    /// Runs `apply --yes` on all nodes within some seconds, without any fault. Returns the number of the changes, and
+    /// the result of each command.
+    pub fn apply_everywhere(mut self) -> Result<(u64, Vec<Result<bool, String>>), Broken> {
+        self.world.borrow_mut().severity = 0;
+        self.tick()?;
+        let stays = |node: &usize| !self.world.borrow().files.entries[*node].leaves;
+        let mut nodes: Vec<usize> = (0..self.supervisors.len()).filter(stays).collect();
+        let (mut commands, mut results) = (Vec::new(), Vec::new());
+        while !(nodes.is_empty() && commands.is_empty()) {
+            while let Some(node) = nodes.pop_if(|_| self.world.borrow_mut().rng.chance(50)) {
+                commands.push(apply(&self.world, node, Kind::Automation, &Request::default()));
+            }
+            for mut command in std::mem::take(&mut commands) {
+                match command.run()? {
+                    Some(result) => results.push(result),
+                    None => commands.push(command),
+                }
+            }
+            self.tick()?;
+        }
+        Ok((self.world.borrow().counts.get("change").copied().unwrap_or_default(), results))
+    }
+
+    fn is_quiet(&self) -> bool {
+        self.world.borrow().is_quiet() && self.supervisors.iter().all(|it| it.child.is_none())
+    }
+
+    fn tick(&mut self) -> Result<(), Broken> {
+        let mut world = self.world.borrow_mut();
+        world.tick()?;
+        if world.now == END {
+            let lines = world.doc.change.iter().flat_map(|change| change.lines(world.roll.as_ref(), ""));
+            let lines: Vec<String> = lines.chain([format!("last obstacle: {}", world.obstacle)]).collect();
+            hold!(the_cluster_follows_the_files_after_the_last_fault(&lines));
+        }
+        drop(world);
+        self.supervisors.iter_mut().enumerate().try_for_each(|(node, it)| it.supervise(&self.world, node))
+    }
+}
+
+impl Supervisor {
+    fn supervise(&mut self, shared: &Rc<RefCell<World>>, node: usize) -> Result<(), Broken> {
+        let world = shared.borrow();
+        if !world.cluster.nodes[node].is_up {
+            *self = Supervisor::default();
+        } else if world.cluster.is_available() {
+            let of_upgrade = world.upgrade.flow().and_then(|flow| flow.admission());
+            let of_change = world.doc.task(&name(node), world.roll.as_ref());
+            // A question interrupts the wait for a silent worker, but does not prolong it.
+            let question = of_change.clone().filter(|task| task.work == WorkKind::Check);
+            if question.is_none() {
+                let task = of_upgrade.clone().or(of_change);
+                let known = self.task.take().filter(|(known, _)| Some(known) == task.as_ref());
+                self.task = known.or(task.map(|task| (task, world.now)));
+            }
+            let waited = self.task.clone().filter(|(task, since)| world.now - since >= task.after_seconds);
+            if let Some(due) = question.or(waited.map(|(task, _)| task)).filter(|_| self.child.is_none()) {
+                let main = async move |link| child(link, &due, Some(&due) == of_upgrade.as_ref()).await;
+                self.child = Some(Process::new(shared, node, Kind::Worker, main));
+            }
+        }
+        drop(world);
+        if self.child.as_mut().map(Process::run).transpose()?.flatten().is_some() {
+            self.child = None;
+        }
+        Ok(())
+    }
+}
+
+async fn child(link: Link, due: &WorkTask, is_of_upgrade: bool) -> Result<Outcome, String> {
+    let node = name(link.node);
+    if is_of_upgrade {
+        return work::<_, ApplyDoc>(&link, &node, Some(due), &mut NoStages).await;
+    }
+    let (tasks, loaded) = (link.world.borrow().decisions.tasks, link.world.borrow().machines[link.node].loaded.clone());
+    let leaving = loaded.brokers().into_iter().filter(|it| loaded.entries[node_of(*it)].leaves).collect();
+    let mut worker = ApplyWorker::new(&link, link.clone(), tasks, node.clone(), leaving);
+    work::<_, UpgradeDoc>(&link, &node, Some(due), &mut worker).await
+}
+
+/// The worker of an upgrade. Only its admission matters here; `upgrade.rs` simulates the stages.
+struct NoStages;
+
+impl Worker for NoStages {
+    type Doc = UpgradeDoc;
+
+    async fn answer(&mut self, _: &UpgradeDoc) -> Result<CheckAnswer, String> {
+        Err("no command asks".to_owned())
+    }
+
+    fn is_for_all(&self, _: &UpgradeDoc, _: Option<&RollDoc>, _: &WorkTask) -> bool {
+        true
+    }
+
+    async fn round(
+        &mut self,
+        _: &UpgradeDoc,
+        _: Option<&RollDoc>,
+        _: &WorkTask,
+        _: &mut Outcome,
+    ) -> Result<Turn, String> {
+        Ok(Turn::Obsolete)
+    }
+}

@@ -1,0 +1,234 @@
+//! What each effect of a worker or a command does to the model. Their order is that of the product.
+
+use kafka_node::client::kafka::settings::{Alteration, Resource};
+use kafka_node::cluster::documents::roll::RollState;
+use kafka_node::membership::apply::begin::Planner;
+use kafka_node::membership::apply::document::{ApplyDoc, Change, EDITED};
+use kafka_node::membership::apply::planning::{self, Known, Planned};
+use kafka_node::membership::apply::stage::Stage;
+use kafka_node::membership::apply::tasks::{Action, kept_directory};
+use kafka_node::membership::apply::worker::Site;
+use kafka_node::membership::moves::{Decision, Effect, Key, Mode, Moving};
+use kafka_node::membership::placement::Goal;
+use kafka_node::membership::report::NodeReport;
+use kafka_node::membership::voters::step::Request;
+use kafka_node::model::NodeName;
+use kafka_node::workflow::Round;
+use kafka_node::workflow::worker::Outcome;
+
+use crate::invariants::{Broken, hold};
+
+use super::cluster::{controller_id, node_of};
+use super::process::Link;
+use super::world::{World, name};
+
+impl Site for Link {
+    async fn examine(&mut self) -> Result<NodeReport, String> {
+        self.step().await;
+        Ok(self.world.borrow().report(self.node))
+    }
+
+    async fn look(&mut self, goal: &Goal, throttle: u64, mode: Mode, moving: &Moving) -> Result<Decision, String> {
+        let look = |world: &mut World| {
+            let brokers = world.machines[self.node].loaded.brokers();
+            let (observed, values) = (world.cluster.observe(&brokers), world.cluster.values(&brokers));
+            Ok((world.decisions.decide)(&observed, &values, goal, throttle, mode, moving))
+        };
+        let decision = self.request(look).await;
+        self.step().await;
+        decision
+    }
+
+    async fn move_replicas(&mut self, effect: Effect) -> Result<(), String> {
+        let is_optional = matches!(effect, Effect::Cordon(_));
+        let done = self.effect(|world| world.move_replicas(self.node, effect)).await;
+        if is_optional { Ok(()) } else { done }
+    }
+
+    async fn order(&mut self, nodes: &[NodeName], _: Option<&str>) -> Vec<NodeName> {
+        self.step().await;
+        nodes.to_vec()
+    }
+
+    async fn act(
+        &mut self,
+        action: &Action,
+        change: &Change,
+        moving: &mut Moving,
+        outcome: &mut Outcome,
+    ) -> Result<Round, String> {
+        let node = self.node;
+        let waits = |reason: Option<String>| reason.map_or(Round::Done, Round::Waits);
+        let local = |effect: &mut dyn FnMut(&mut World) -> Round| Ok(effect(&mut self.world.borrow_mut()));
+        match action {
+            Action::SameFiles => {
+                local(&mut |world| waits((world.config.fingerprint != change.fingerprint).then(|| EDITED.to_owned())))
+            }
+            Action::Reload => local(&mut |world| {
+                outcome.reloads = world.machines[node].loaded != world.files;
+                world.machines[node].loaded = world.files.clone();
+                if outcome.reloads { Round::Continues } else { Round::Done }
+            }),
+            Action::StopMember(_) => local(&mut |world| {
+                world.check_stop(node, 0);
+                world.cluster.nodes[node].has_controller = false;
+                Round::Done
+            }),
+            Action::MarkLeft => local(&mut |world| {
+                world.check_stop(node, world.cluster.replicas_on(node, None));
+                world.note("node leaves", |_| name(node).to_string());
+                world.machines[node].has_left = true;
+                Round::Done
+            }),
+            Action::Stop => local(&mut |world| {
+                world.switch_off(node, 0);
+                Round::Continues
+            }),
+            // A plan that depends on the look at the vote would wait forever.
+            Action::AwaitNoVote(_) | Action::AwaitNoLock | Action::ReleaseLock(_) | Action::Unregister(_) => {
+                Ok(Round::Done)
+            }
+            Action::AwaitEmpty(broker) => {
+                let is_empty = self.request(|world| Ok(world.cluster.replicas_on(node_of(*broker), None) == 0)).await?;
+                Ok(if is_empty { Round::Done } else { Round::Continues })
+            }
+            Action::AwaitDropped(directories) => {
+                let layout = self.request(|world| Ok(world.cluster.observe(&world.files.brokers()).layout)).await?;
+                kept_directory(&layout, directories).map(waits)
+            }
+            Action::AwaitStopped { node, .. } => {
+                let look = |world: &mut World| {
+                    let node = world.index(node);
+                    world.machines[node].is_forgotten |= !world.cluster.nodes[node].is_up;
+                    Ok(world.cluster.nodes[node].is_up)
+                };
+                let runs = self.request(look).await?;
+                Ok(waits(runs.then(|| format!("{node} has not stopped yet"))))
+            }
+            Action::ForgetBroker(broker) => {
+                self.effect(|world| world.forget(node_of(*broker))).await?;
+                moving.saved.retain(|it| it.on != Resource::Broker(*broker));
+                Ok(Round::Done)
+            }
+            Action::ChangeVoter { id, adds } => self.effect(|world| Ok(world.change_voter(*id, *adds))).await,
+            Action::MakeDynamic | Action::ChooseMembers(_) | Action::RestartServers(_) => {
+                panic!("the quorum is dynamic, and there is no ZooKeeper: {action:?}")
+            }
+        }
+    }
+}
+
+impl Planner for Link {
+    async fn plan(
+        &self,
+        request: &planning::Request,
+        reports: Vec<NodeReport>,
+        doc: ApplyDoc,
+    ) -> Result<Planned, Vec<String>> {
+        self.request(|world| Ok(world.plan(request, reports, doc))).await.map_err(|error| vec![error])?
+    }
+
+    fn wake_supervisor(&self) {}
+
+    fn tell(&self, _: &str) {}
+}
+
+impl World {
+    fn index(&self, node: &str) -> usize {
+        (0..self.machines.len()).find(|it| name(*it).as_str() == node).expect("a node of the files")
+    }
+
+    fn plan(
+        &mut self,
+        request: &planning::Request,
+        reports: Vec<NodeReport>,
+        doc: ApplyDoc,
+    ) -> Result<Planned, Vec<String>> {
+        let observed = self.cluster.observe(&self.files.brokers());
+        let (is_reassigning, quorum) = (observed.is_reassigning(), Some(self.cluster.describe(false)));
+        let is_current = reports.iter().all(|report| *report == self.report(self.index(&report.node)));
+        let known =
+            Known { reports, quorum, layout: Ok(observed.layout), is_reassigning, doc, seen: Default::default() };
+        let planned = (self.decisions.plan)(&self.config, request, &known)?;
+        let stages: Vec<Stage> = planned.stages.iter().map(|(stage, _)| stage.clone()).collect();
+        self.note("plan", |_| format!("{stages:?}"));
+        let is_done = |last: &Change| last.flow.state == RollState::Done && last.fingerprint == self.config.fingerprint;
+        if is_current
+            && known.doc == self.doc
+            && known.doc.change.as_ref().is_some_and(is_done)
+            && !self.expects_stages()
+        {
+            let check = || Ok(hold!(a_second_plan_is_empty(&stages)));
+            self.fail(check());
+        }
+        Ok(planned)
+    }
+
+    /// Whether something has happened that the last plan could not know.
+    fn expects_stages(&self) -> bool {
+        let is_empty = |node: usize| !self.files.entries[node].leaves && self.cluster.replicas_on(node, None) == 0;
+        let can_fill =
+            self.counts.contains_key("new topic") && self.files.brokers().into_iter().map(node_of).any(is_empty);
+        can_fill || self.has_returning_node()
+    }
+
+    /// Whether a node was removed while it was down. It has no mark, so it registers again when it boots.
+    pub fn has_returning_node(&self) -> bool {
+        self.machines.iter().any(|it| it.is_forgotten && !it.has_left && !it.is_dead)
+    }
+
+    fn fail(&mut self, verdict: Result<(), Broken>) {
+        self.broken = self.broken.take().or(verdict.err());
+    }
+
+    fn check_stop(&mut self, node: usize, replicas: usize) {
+        let has_vote = self.cluster.voters.contains(&node);
+        let check = || Ok(hold!(a_node_stops_only_without_replicas_and_vote(name(node).as_str(), replicas, has_vote)));
+        self.fail(check());
+    }
+
+    fn move_replicas(&mut self, node: usize, effect: Effect) -> Result<(), String> {
+        let event = match &effect {
+            Effect::Reassign(_) => "reassignment",
+            Effect::MoveLog { .. } => "directory move",
+            _ => "other effect",
+        };
+        self.note(event, |_| format!("{}: {effect:?}", name(node)));
+        match effect {
+            Effect::Save(_) => panic!("the worker stores that"),
+            Effect::Alter(alteration) | Effect::Cordon(alteration) => self.cluster.alter(alteration),
+            Effect::Reassign(targets) => {
+                let each = targets.into_iter().map(|(of, to)| self.cluster.reassign(&of, to, &mut self.rng));
+                return each.collect::<Vec<_>>().into_iter().collect();
+            }
+            Effect::MoveLog { of, broker, to } => self.cluster.move_log(&of, broker, &to)?,
+            Effect::Elect(partitions) => partitions.iter().for_each(|(of, _)| self.cluster.elect(of)),
+        }
+        Ok(())
+    }
+
+    fn forget(&mut self, node: usize) -> Result<(), String> {
+        if self.cluster.is_up(crate::broker_id(node)) || self.cluster.replicas_on(node, None) > 0 {
+            return Err(format!("{} still runs or has a replica", name(node)));
+        }
+        self.check_stop(node, 0);
+        let (resource, values) = (Resource::Broker(crate::broker_id(node)), [(Key::Cordon.name(), None)].into());
+        self.cluster.alter(Alteration { resource, values });
+        self.cluster.nodes[node].is_registered = false;
+        self.note("removal", |_| name(node).to_string());
+        Ok(())
+    }
+
+    fn change_voter(&mut self, id: i32, adds: bool) -> Round {
+        let node = (0..self.machines.len()).find(|node| controller_id(*node) == id).expect("a controller");
+        let quorum = self.cluster.describe(self.rng.chance(30));
+        match (self.decisions.next_request)(&quorum, id, adds) {
+            Request::Done => return Round::Done,
+            Request::Wait(reason) => return Round::Waits(reason),
+            Request::Add(_) => self.cluster.voters.insert(node),
+            Request::Remove(_) => self.cluster.voters.remove(&node),
+        };
+        self.note("change of the voters", |world| format!("{:?}", world.cluster.voters));
+        Round::Continues
+    }
+}
