@@ -6,4 +6,5 @@ pub mod left;
 pub mod moves;
 pub mod placement;
 pub mod report;
+pub mod used;
 pub mod voters;

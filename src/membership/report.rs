@@ -52,6 +52,9 @@ pub struct NodeReport {
     /// The ids with which the JVMs run; for a JVM that is down, the id in its data.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub ids: BTreeMap<Role, i32>,
+    /// Its broker has had replicas, whether it still has any or not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub had_replicas: bool,
     /// The release that runs, such as `4.4.0`.
     pub kafka: String,
     /// The version of ZooKeeper; empty without ZooKeeper.
@@ -163,6 +166,7 @@ impl NodeReport {
             node: node.name.to_string(),
             runs: Role::ALL.into_iter().filter(runs).collect(),
             ids,
+            had_replicas: super::used::is_marked(state_dir),
             server_lines: lines
                 .filter_map(|(key, it)| Some((key.strip_prefix("server.")?.into(), it.clone())))
                 .collect(),

@@ -23,6 +23,7 @@ use crate::jvm::children::{Children, find_runs};
 use crate::jvm::{Order, remove_stale_pipes, started};
 use crate::machine::node_lock::{StartError, mark_stop, unmark_stop};
 use crate::machine::reboot::{self, wall};
+use crate::membership::used;
 use crate::membership::voters::replace;
 use crate::model::clock::rfc3339_millis;
 use crate::model::{
@@ -98,6 +99,8 @@ pub(super) struct Node {
     /// The result of the last safety check for the metrics, and when that check started.
     gate: Arc<Mutex<Option<SafetyFigures>>>,
     safety_queried: Option<Instant>,
+    /// This supervisor has seen a replica on its broker.
+    had_replicas: bool,
 }
 
 /// What woke the loop.
@@ -191,6 +194,7 @@ impl Node {
             facts: Facts::default(),
             gate: Arc::default(),
             safety_queried: None,
+            had_replicas: false,
         })
     }
 
@@ -492,6 +496,9 @@ impl Node {
         let now = self.reporter.clock.now();
         let view = self.view(now);
         self.reporter.show(&view);
+        if view.partitions.is_some_and(|it| it.replicas > 0) && !std::mem::replace(&mut self.had_replicas, true) {
+            self.write(used::mark);
+        }
         // An upgrade creates the class data archives of the next release. Creating those of the current one would block
         // that work and replace its result.
         let soaks = |upgrade: UpgradeSeen| upgrade.task.is_some_and(|task| task.after_seconds > 0);

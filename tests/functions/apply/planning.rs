@@ -237,6 +237,16 @@ fn a_broker_that_was_left_empty_stays_so_until_it_is_named() {
 }
 
 #[test]
+fn a_broker_that_an_operator_has_emptied_is_not_new() {
+    let mut case = three_nodes().replicas_on(&[1, 2]).all(|report| report.had_replicas = true);
+    assert_eq!(case.stages(), NOTHING);
+    assert_eq!(case.planned().notes, ["n3 has no replica any more; to fill it again, add --fill n3"]);
+    case.request.fill = vec![BrokerId(3)];
+    assert_eq!(case.stages(), ["fill 3"]);
+    assert_eq!(three_nodes().replicas_on(&[1, 2]).stages(), ["fill 3"], "it has never had a replica");
+}
+
+#[test]
 fn a_removed_directory_is_drained_before_its_broker_restarts() {
     let directory = |path: &str, partitions| Directory { path: path.to_owned(), space: None, partitions };
     let broker =
