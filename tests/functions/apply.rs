@@ -4,5 +4,7 @@
 mod document;
 #[path = "apply/planning.rs"]
 mod planning;
+#[path = "apply/succession.rs"]
+mod succession;
 #[path = "apply/voters.rs"]
 mod voters;

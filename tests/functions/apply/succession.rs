@@ -1,0 +1,82 @@
+//! What a new `kafka-node apply` does about the last change, and which tasks a duty has.
+
+use kafka_node::cluster::documents::roll::{RollDoc, RollState};
+use kafka_node::cluster::documents::workflow::Order;
+use kafka_node::membership::apply::document::{ApplyDoc, Change, Duty};
+use kafka_node::membership::apply::stage::Stage;
+use kafka_node::membership::apply::succession::{Succession, succession};
+use kafka_node::membership::apply::tasks::{Action, Task, of_duty};
+use kafka_node::membership::moves::Mode;
+use kafka_node::membership::placement::Goal;
+use kafka_node::model::{BrokerId, NodeName, Role, RollVerb};
+
+use super::document::change;
+
+fn restart(drains: &[&str]) -> Stage {
+    let drains = drains.iter().map(|path| (BrokerId(1), (*path).to_owned())).collect();
+    Stage::Restart { jvms: vec![("n1".to_owned(), vec![Role::Kafka])], first: None, drains }
+}
+
+fn roll(state: RollState) -> RollDoc {
+    let roll = RollDoc::plan("c1.1", RollVerb::Restart, "root", "apply, step 1 of 1", "", vec![NodeName::new("n1")]);
+    RollDoc { state, ..roll }
+}
+
+fn stopped(reason: &str) -> RollState {
+    RollState::Stopped { node: "n1".to_owned(), reason: reason.to_owned() }
+}
+
+/// What follows `last`: for `--yes` with the same files, for `--retry` with them, and for `--yes` with other files.
+fn successions(last: Change, roll: Option<RollDoc>) -> [&'static str; 3] {
+    let doc = ApplyDoc { change: Some(last), ..ApplyDoc::default() };
+    [("f1", false), ("f1", true), ("f2", false)].map(|(files, retries)| {
+        match succession(&doc, roll.as_ref(), files, retries) {
+            Succession::Plans => "plans",
+            Succession::Joins => "joins",
+            Succession::IfCorrected => "if corrected",
+            Succession::IfEmpty(_) => "if empty",
+            Succession::Refused(_) => "refused",
+        }
+    })
+}
+
+#[test]
+fn automation_repeats_no_failure_and_undoes_no_order() {
+    let of_roll = |state| successions(change(&[restart(&[])]), Some(roll(state)));
+    assert_eq!(of_roll(stopped("it does not start")), ["if corrected", "plans", "plans"]);
+    assert_eq!(of_roll(Order::Abort.state("root")), ["if empty", "plans", "plans"]);
+    assert_eq!(of_roll(Order::Pause.state("root")), ["joins", "joins", "refused"]);
+    assert_eq!(of_roll(RollState::Running), ["joins", "joins", "plans"]);
+    assert_eq!(successions(change(&[Stage::Move { goal: Goal::default() }]), None), ["joins", "joins", "refused"]);
+}
+
+#[test]
+fn a_change_that_has_stopped_for_an_edit_is_planned_again() {
+    let mut last = change(&[restart(&[])]);
+    assert_eq!(last.refusal_of_step("f1"), None);
+    let refusal = last.refusal_of_step("f2").expect("the files differ");
+    assert_eq!(successions(last.clone(), Some(roll(stopped(&refusal)))), ["plans"; 3]);
+    last.stop_as_outdated(&NodeName::new("n1"), "edited");
+    assert_eq!(successions(last, None), ["plans"; 3]);
+}
+
+#[test]
+fn a_new_change_first_ends_the_rolling_restart_of_the_one_that_it_replaces() {
+    let mut new = change(&[Stage::Reload { nodes: vec!["n1".to_owned()], servers: None }]);
+    new.flow.id = "c2".to_owned();
+    let (old, n1) = (roll(stopped("it does not start")), NodeName::new("n1"));
+    assert_eq!(new.duty(&n1, Some(&old)), Some((Duty::FollowOperator, 0)));
+    assert_eq!(of_duty(&new, &Duty::FollowOperator, Some(&old), &[]), [Task::OrderRoll]);
+    let of_operator = RollDoc { because: "new kernel".to_owned(), ..old };
+    assert!(matches!(new.duty(&n1, Some(&of_operator)), Some((Duty::Own(_), 0))));
+}
+
+#[test]
+fn a_removed_directory_is_drained_again_before_the_restart_and_is_gone_after_it() {
+    let (stage, directories) = (restart(&["/b"]), vec![(BrokerId(1), "/b".to_owned())]);
+    let tasks = |roll| of_duty(&change(std::slice::from_ref(&stage)), &Duty::Work(&stage), roll, &[]);
+    let drain = Task::Moves(Goal { directories: directories.clone(), ..Goal::default() }, Mode::Run);
+    assert_eq!(tasks(None)[..2], [Task::Require(Action::SameFiles), drain]);
+    let done = roll(RollState::Done);
+    assert_eq!(tasks(Some(&done)), [Task::Require(Action::AwaitDropped(directories)), Task::Complete]);
+}
