@@ -56,6 +56,7 @@ const STARTED: [&[u8]; 2] = [b"] started", b"] Transition from STARTING to START
 const STOPPED: &[u8] = b"] shut down completed";
 /// "Shutdown complete. (kafka.log.LogManager)". Since Kafka 4 LogManager is in another package.
 static CLOSED: LazyLock<SearchText> = LazyLock::new(|| SearchText::new("Shutdown complete."));
+static EXCEPTION: LazyLock<[SearchText; 2]> = LazyLock::new(|| ["Exception: ", "Error: "].map(SearchText::new));
 const BY_LOG_MANAGER: &[u8] = b"log.LogManager)";
 
 /// Watches the output of one run, both stdout and stderr.
@@ -85,6 +86,8 @@ struct Suspect {
     row: &'static Row,
     /// The class that the first line about the trouble names.
     class: Option<String>,
+    /// See [`Evidence::sentence`], and the number of its record.
+    sentence: (String, u64),
     /// Value of `info_lines` when the trouble was last named.
     last: u64,
     /// Only warnings name this trouble.
@@ -156,6 +159,10 @@ impl EvidenceWatch {
         self.search(line, &TABLE.at_any_level, level);
         if level <= Priority::Warning {
             self.search(line, &TABLE.others, level);
+            let of_record = self.suspects.iter_mut().filter(|suspect| suspect.sentence.1 == self.records);
+            of_record
+                .filter(|_| EXCEPTION.iter().any(|it| it.is_in(line)))
+                .for_each(|it| it.sentence.0 = sentence(line));
         }
     }
 
@@ -168,6 +175,7 @@ impl EvidenceWatch {
         Evidence {
             signature: weightiest.map(|suspect| &suspect.row.signature),
             class: weightiest.and_then(|suspect| suspect.class.clone()),
+            sentence: weightiest.map(|suspect| suspect.sentence.0.clone()),
             said_stopped: self.said_stopped,
             last_lines: self.last.iter().map(|line| text(line)).collect(),
             ..Evidence::default()
@@ -246,7 +254,10 @@ impl EvidenceWatch {
         suspects.retain(|suspect| self.is_near(suspect));
         match suspects.iter_mut().find(|suspect| suspect.row.signature == row.signature) {
             Some(suspect) => (suspect.last, suspect.warned) = (self.info_lines, suspect.warned && warned),
-            None => suspects.push(Suspect { row, class: row.class_in(line), last: self.info_lines, warned }),
+            None => {
+                let sentence = (sentence(line), self.records);
+                suspects.push(Suspect { row, class: row.class_in(line), sentence, last: self.info_lines, warned })
+            }
         }
         self.suspects = suspects;
     }
@@ -254,6 +265,10 @@ impl EvidenceWatch {
     fn is_near(&self, suspect: &Suspect) -> bool {
         suspect.row.reach == Reach::Fatal || self.info_lines.saturating_sub(suspect.last) < NEAR
     }
+}
+
+fn sentence(line: &[u8]) -> String {
+    text(line.strip_prefix(b"Caused by: ").unwrap_or(line).trim_ascii())
 }
 
 /// Each invalid UTF-8 byte, or half a character, becomes three bytes, so the text must be cut again.

@@ -449,6 +449,8 @@ pub struct Evidence {
     pub signature: Option<&'static Signature>,
     /// The Java class that this problem is about, if the output names one.
     pub class: Option<String>,
+    /// The line that names this problem, or the innermost exception that was logged with it.
+    pub sentence: Option<String>,
     pub oom_killed: bool,
     /// The path of the JVM's report about its own crash (`hs_err_pidN.log`).
     pub hs_err: Option<String>,
@@ -475,6 +477,7 @@ mod tests {
         Evidence {
             signature: Some(&FULL),
             class: None,
+            sentence: None,
             oom_killed: true,
             hs_err: Some("/data/hs_err_pid9.log".to_owned()),
             recovering: true,
