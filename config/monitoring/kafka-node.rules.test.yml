@@ -167,6 +167,16 @@ tests:
             exp_annotations: {summary: "a document that the nodes share is damaged; run kafka-node why on any node for the command that repairs it"}
   - interval: 1m
     input_series:
+      - {series: "kafka_node_former_settings{instance=\"a:9645\",service=\"kafka\"}", values: "0 0 1+0x9"}
+    alert_rule_test:
+      - {alertname: KafkaNodeFormerSettings, eval_time: 0m}
+      - alertname: KafkaNodeFormerSettings
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {"instance": "a:9645", "service": "kafka", "severity": "warning"}
+            exp_annotations: {summary: "kafka on a:9645 did not start with its new settings, and uses the former ones; run kafka-node why on that node for the cause"}
+  - interval: 1m
+    input_series:
       - {series: "kafka_node_watchdog_budget_exhausted{instance=\"a:9645\",action=\"fence\"}", values: "_ _ 1+0x9"}
     alert_rule_test:
       - {alertname: KafkaNodeBudgetExhausted, eval_time: 0m}

@@ -24,6 +24,10 @@ groups:
         expr: increase(kafka_node_hangs_total[10m]) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.service }} on {{ $labels.instance }} was hung; run kafka-node history on that node for the cause"}
+      - alert: KafkaNodeFormerSettings
+        expr: kafka_node_former_settings == 1
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.service }} on {{ $labels.instance }} did not start with its new settings, and uses the former ones; run kafka-node why on that node for the cause"}
       - alert: KafkaNodeBudgetExhausted
         expr: kafka_node_watchdog_budget_exhausted == 1
         labels: {severity: critical}

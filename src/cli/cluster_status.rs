@@ -239,6 +239,9 @@ impl ClusterStatus<'_> {
         text.extend(self.apply.as_ref().err().map(|error| format!("apply: cannot be read: {error}\n")));
         let pending = self.config.nodes.iter().filter_map(|node| Some((node, self.presence(node)?.facts.pending()?)));
         text.extend(pending.map(|(node, what)| format!("pending: {} {what} (kafka-node apply)\n", node.name)));
+        for (name, online) in self.config.nodes.iter().filter_map(|node| Some((&node.name, self.presence(node)?))) {
+            text.extend(online.facts.gone_back().map(|what| format!("former-settings: {name}: {what}\n")));
+        }
         if let Some(order) = &self.view.cluster_stop {
             text.push_str(&format!("all nodes are stopping: {order}\n"));
         }
@@ -382,6 +385,7 @@ impl ClusterStatus<'_> {
             "kafka_release": self.presence(node).map(|online| &online.facts.kafka_release),
             "disk_free_percent": self.presence(node).map(|online| online.facts.disk_free_percent),
             "needs_restart": self.presence(node).map_or(&[][..], |online| &online.facts.needs_restart),
+            "former_settings": self.presence(node).map_or(&[][..], |online| &online.facts.former_settings),
             "needs_reload": self.presence(node).is_some_and(|online| online.facts.needs_reload),
             "presence": self.presence(node).map(|online| json!({
                 "well": online.seen.healthy,

@@ -96,8 +96,11 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
         if !refusals.is_empty() {
             return Err(fail(Exit::BadConfig, &refusals.join("\n")));
         }
-        for finding in option_findings(jvm_options::check_jvm_options(&plan)) {
-            if finding.weight == Weight::Refuse {
+        let options = jvm_options::check_jvm_options(&plan);
+        // Such a JVM exits at once, and the supervisor starts it with its former settings.
+        let goes_back = options.as_ref().is_err_and(|refused| crate::jvm::former::has_way_back(&plan, refused.role));
+        for finding in option_findings(options) {
+            if finding.weight == Weight::Refuse && !goes_back {
                 return Err(fail(Exit::BadConfig, &finding.to_string()));
             }
             print_remark(Priority::Warning, &finding.to_string());

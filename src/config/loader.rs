@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use super::file::LARGEST_FILE;
 use super::secret_files::{self, Content};
-use super::{Config, ConfigError, read};
+use super::{Config, ConfigError, Origin, Texts, read};
 
 /// Where the configuration is, and which node this machine may be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +45,12 @@ pub fn load_with_id(source: &Source, id: &str) -> Result<Config, ConfigError> {
     let mut files = files(source)?;
     files.push(("kafka-node setup".to_owned(), format!("cluster.id = {id:?}").into_bytes()));
     read(&files, source.node.as_deref(), &source.host_names).map(with_secrets)
+}
+
+/// The configuration of stored `texts`, for the node and the phase of `present`, with the secrets as they are now.
+pub fn load_texts(texts: &Texts, present: &Origin) -> Result<Config, ConfigError> {
+    let origin = with_secrets(read(&texts.files, Some(&present.node), &[])?).origin;
+    Origin { members: texts.members.clone(), migration: present.migration.clone(), ..origin }.config()
 }
 
 /// Whether the files describe a KRaft cluster, but have no `[cluster] id`.

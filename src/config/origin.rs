@@ -28,6 +28,13 @@ pub struct Origin {
     pub running: Running,
 }
 
+/// What is stored of an [`Origin`]: nothing from a secret file or a credential.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Texts {
+    pub(super) files: Vec<(String, String)>,
+    pub(super) members: Option<Vec<String>>,
+}
+
 impl fmt::Debug for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Origin")
@@ -69,6 +76,10 @@ impl Origin {
     /// The same texts for a node in this phase of the migration to the KRaft cluster with this id.
     pub fn in_phase(&self, migration: Option<(MigrationPhase, String)>) -> Origin {
         Origin { migration, ..self.clone() }
+    }
+
+    pub fn texts(&self) -> Texts {
+        Texts { files: self.files.clone(), members: self.members.clone() }
     }
 
     /// The path of each file.

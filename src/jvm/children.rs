@@ -31,6 +31,7 @@ use crate::plan::{Plan, ServiceSpec};
 use crate::supervisor::{Event, FoundRun, FoundRuns, Liveness, RunFact};
 
 use super::archive::Archive;
+use super::former::Record;
 use super::reader::Watches;
 use super::run_file::RunWriter;
 use super::run_task::RunTask;
@@ -109,10 +110,11 @@ impl Children {
         }
     }
 
-    /// Starts the process of `run`.
-    pub fn spawn(&mut self, role: Role, run: RunId) {
-        let Some(spec) = self.plan.service(role).cloned() else { return };
-        self.start_task(spec, run, Watches::new(role), |task, orders| tokio::spawn(task.start(orders)));
+    /// Starts the process of `run` as `plan` says.
+    pub fn spawn(&mut self, plan: Arc<Plan>, role: Role, run: RunId) {
+        let Some(spec) = plan.service(role).cloned() else { return };
+        self.hide_secrets_of(&plan);
+        self.start_task(plan, spec, run, Watches::new(role), |task, orders| tokio::spawn(task.start(orders)));
     }
 
     /// Adopts the process of `record`, which an earlier supervisor started. `running` is the plan as the JVMs run with
@@ -122,13 +124,20 @@ impl Children {
         // If nothing is known about the JVM, its output must still be read.
         let any = || running.services.first().map(|spec| ServiceSpec { roles: Roles::only(role), ..spec.clone() });
         let Some(spec) = running.service(role).cloned().or_else(any) else { return };
-        // The files may no longer contain the secrets that this JVM knows.
-        let known = running.config.secret_values().into_iter().map(String::into_bytes);
+        self.hide_secrets_of(running);
+        let plan = Arc::clone(&self.plan);
+        self.start_task(plan, spec, run, Watches::adopted(role), |task, orders| {
+            tokio::spawn(task.adopt(record, orders))
+        });
+    }
+
+    /// The files may no longer contain the secrets that a JVM with `plan` knows.
+    fn hide_secrets_of(&mut self, plan: &Plan) {
+        let known = plan.config.secret_values().into_iter().map(String::into_bytes);
         let mut secrets: Vec<Vec<u8>> = known.chain(self.secrets.iter().cloned()).collect();
         secrets.sort_by(|one, other| other.len().cmp(&one.len()).then_with(|| one.cmp(other)));
         secrets.dedup();
         self.secrets = secrets.into();
-        self.start_task(spec, run, Watches::adopted(role), |task, orders| tokio::spawn(task.adopt(record, orders)));
     }
 
     /// Stops the process of `record`, because this node does not have its service any more.
@@ -154,6 +163,7 @@ impl Children {
 
     fn start_task(
         &mut self,
+        plan: Arc<Plan>,
         spec: ServiceSpec,
         run: RunId,
         watches: Watches,
@@ -165,7 +175,7 @@ impl Children {
         let task = RunTask {
             role,
             run,
-            plan: Arc::clone(&self.plan),
+            plan,
             spec,
             pid: sender,
             events: self.events.clone(),
@@ -210,6 +220,21 @@ impl Children {
     /// Records a fact about `run`.
     pub fn record_fact(&self, role: Role, run: RunId, fact: RunFact) {
         self.writer.write(move |runs| runs.add(role, run, fact));
+    }
+
+    /// Stores the former settings of `role`, in order with the writes of the run file.
+    pub fn record_settings(&self, role: Role, record: Record) {
+        let journal = self.journal.clone();
+        self.writer.write(move |runs| {
+            if Record::read(runs.state_dir(), role).as_ref() != Some(&record)
+                && let Err(error) = record.write(runs.state_dir(), role)
+            {
+                let text =
+                    format!("failed to save the settings of {role} in [paths] state_dir: {error}; check that disk");
+                journal.say(Priority::Warning, text);
+            }
+            Ok(())
+        });
     }
 
     /// Creates missing class data archives once the node has been healthy for a while. When the node becomes unhealthy,
@@ -391,7 +416,7 @@ mod tests {
             let script =
                 format!("setsid sh -c 'while [ -e {} ]; do sleep 0.02; done' & sleep 0.1; exit 3", held.display());
             let (mut children, mut events) = shells(dir.path(), "exit 0", &script);
-            children.spawn(Role::Kafka, RUN);
+            children.spawn(Arc::clone(&children.plan), Role::Kafka, RUN);
             assert!(matches!(next(&mut events).await, Event::Spawned { .. }));
             assert_eq!(next(&mut events).await, Event::Died { role: Role::Kafka, run: RUN });
             assert!(events.try_recv().is_err(), "it still waits for the last lines");
@@ -416,7 +441,7 @@ mod tests {
             let (mut children, mut events) = shells(dir.path(), "exit 0", &script);
             // Whether the exit or the end of the output is noticed first is random, so the test runs twenty times.
             for run in (0..20).map(RunId) {
-                children.spawn(Role::Kafka, run);
+                children.spawn(Arc::clone(&children.plan), Role::Kafka, run);
                 assert!(matches!(next(&mut events).await, Event::Spawned { role: Role::Kafka, .. }));
                 let end = end(&mut events).await;
                 let Event::Exited { run: ended, status, evidence, .. } = &end else { panic!("{end:?}") };
@@ -435,7 +460,7 @@ mod tests {
         on_a_loop(async {
             let path = dir.path().display();
             let (mut children, mut events) = shells(dir.path(), &format!("cp {path}/runs {path}/seen"), "exit 0");
-            children.spawn(Role::ZooKeeper, RUN);
+            children.spawn(Arc::clone(&children.plan), Role::ZooKeeper, RUN);
             assert!(matches!(next(&mut events).await, Event::Spawned { .. }));
             assert!(matches!(end(&mut events).await, Event::Exited { .. }));
             let seen = std::fs::read_to_string(dir.path().join("seen")).expect("what the child saw");
@@ -449,7 +474,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         on_a_loop(async {
             let (mut children, mut events) = shells(dir.path(), "exec sleep 600", "exit 0");
-            children.spawn(Role::ZooKeeper, RUN);
+            children.spawn(Arc::clone(&children.plan), Role::ZooKeeper, RUN);
             children.order(Role::ZooKeeper, RunId(6), Order::Terminate); // an earlier run: the order has no effect
             children.order(Role::ZooKeeper, RUN, Order::Terminate);
             assert!(matches!(next(&mut events).await, Event::Spawned { .. }));
@@ -463,7 +488,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         on_a_loop(async {
             let (mut children, mut events) = shells(dir.path(), "exec sleep 600", "exit 0");
-            children.spawn(Role::ZooKeeper, RUN);
+            children.spawn(Arc::clone(&children.plan), Role::ZooKeeper, RUN);
             assert!(matches!(next(&mut events).await, Event::Spawned { .. }));
             let record = children.writer.runs.all().pop().expect("a record");
             children.hand_over().await;
@@ -490,7 +515,7 @@ mod tests {
             let mut plan = (*children.plan).clone();
             plan.services.iter_mut().for_each(|service| service.program = "/nowhere/bin/java".into());
             children.plan = Arc::new(plan);
-            children.spawn(Role::Kafka, RUN);
+            children.spawn(Arc::clone(&children.plan), Role::Kafka, RUN);
             let failure = SpawnFailure::Missing("/nowhere/bin/java".to_owned());
             assert_eq!(next(&mut events).await, Event::SpawnFailed { role: Role::Kafka, run: RUN, failure });
         });

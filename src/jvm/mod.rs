@@ -9,6 +9,7 @@ pub mod archive;
 pub(crate) mod children;
 mod exit_evidence;
 pub(crate) mod files;
+pub(crate) mod former;
 pub mod hsperf;
 mod inputs;
 mod inter_broker;

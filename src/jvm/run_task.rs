@@ -20,7 +20,6 @@ use crate::logs::entries::Journal;
 use crate::machine::host::HostRoot;
 use crate::machine::proc::ProcessTag;
 use crate::model::{Evidence, ExitStatus, Priority, Role, RunId, SpawnFailure};
-use crate::plan::properties::parse;
 use crate::plan::{Plan, ServiceSpec};
 use crate::supervisor::Event;
 
@@ -29,7 +28,7 @@ use super::exit_evidence::Baseline;
 use super::inputs::Inputs;
 use super::reader::{Reader, Stage, Watches};
 use super::run_file::{RunWriter, unwritten};
-use super::{RunProcess, RunRecord, Stream, adopt, inter_broker, started};
+use super::{RunProcess, RunRecord, Stream, adopt, former, inter_broker, started};
 
 /// Maximum delay of the report of an exit, so that the last log lines come first. A pipe stays open longer only if
 /// another process that the JVM started still holds it; then it is read for a while longer, but the report does not
@@ -172,9 +171,8 @@ impl RunTask {
             // Record the run before its process exists. If the supervisor died right after the start, the next one
             // would otherwise not search for the process.
             log_failed_write(runs.intend(role, run));
-            let properties = spec.files.first().map(|file| parse(file.text.as_bytes())).unwrap_or_default();
             // A disk that refuses this has refused the run file too, which was logged.
-            let _ = started::record(runs.state_dir(), role, run, properties);
+            let _ = started::record(runs.state_dir(), role, run, former::properties(&spec));
             let process = super::spawn(&spec, tag)?;
             log_failed_write(runs.started(role, run, process.id));
             let baseline = Baseline::take(&HostRoot::machine(), &spec, process.id.pid);

@@ -69,12 +69,21 @@ pub struct NodeFacts {
     /// The JVMs that a restart would change or stop.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub needs_restart: Vec<Role>,
+    /// The JVMs that use their former settings, because they did not start with the configured ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub former_settings: Vec<Role>,
     /// The configuration files or their secrets have changed since the supervisor loaded them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub needs_reload: bool,
 }
 
 impl NodeFacts {
+    /// A sentence for each JVM that has gone back.
+    pub fn gone_back(&self) -> impl Iterator<Item = String> {
+        let text = "uses its former settings, because it did not start with the new ones; see kafka-node why there";
+        self.former_settings.iter().map(move |role| format!("{role} {text}"))
+    }
+
     /// What `kafka-node apply` would do on this node, in words.
     pub fn pending(&self) -> Option<String> {
         let roles: Vec<&str> = self.needs_restart.iter().map(|role| role.as_str()).collect();

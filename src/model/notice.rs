@@ -102,6 +102,7 @@ impl EventId {
     pub const RECORDS_DROPPED: EventId = EventId(0xb1532a03_888a42e6_8e2ecee8_0e1b5322);
     pub const TROUBLE: EventId = EventId(0x5c6b7038_ecbcb0b2_5603dcd4_8daa0cc2);
     pub const WITHHELD: EventId = EventId(0xb0ab330a_31294dfb_820bf069_a72983e8);
+    pub const FORMER_SETTINGS: EventId = EventId(0x7c41e9d2_5b0a4f36_9e8d13a7_c2f6604b);
     pub const WATCHDOG: EventId = EventId(0x12de5b6e_c9a44249_ab68052b_7e6a40d6);
     pub const BUDGET_EXHAUSTED: EventId = EventId(0xea5aef95_d6644ddb_8ecb3ca4_dec2bfc8);
     pub const DISK_STALLED: EventId = EventId(0x505e6867_9fc145fb_be46a3aa_868e1352);
@@ -198,6 +199,10 @@ pub enum Notice {
     TokenReleased,
     #[error("{}", WaitReason::Withheld { remedy: remedy.clone(), why: why.clone() })]
     Withheld { remedy: Remedy, why: Restraint },
+    #[error("{role} did not start with the new settings, and starts with its former ones now: {cause}")]
+    GoesBack { role: Role, cause: String },
+    #[error("{role} did not start with its former settings either; the next start uses the configured ones")]
+    FormerSettingsFail { role: Role },
     #[error("{}", WaitReason::WatchdogOff(off.clone()))]
     WatchdogOff { off: WatchdogOff },
     #[error("the watchdog is on again")]
@@ -253,6 +258,7 @@ impl Notice {
             Notice::Terminates { reason, .. } | Notice::Kills { reason, .. } => Some(reason.code()),
             Notice::Exited { cause, .. } => Some(cause.code()),
             Notice::Hangs { kind, .. } => Some(kind.code()),
+            Notice::GoesBack { .. } | Notice::FormerSettingsFail { .. } => Some("former-settings"),
             Notice::Withheld { .. } => Some("withheld"),
             Notice::WatchdogOff { .. } => Some("watchdog-off"),
             Notice::BudgetExhausted { .. } => Some("budget-exhausted"),
@@ -337,6 +343,9 @@ impl Notice {
             Notice::TokenAcquired => (Info, None, EventId::TOKEN_TAKEN),
             Notice::TokenReleased => (Info, None, EventId::TOKEN_RETURNED),
             Notice::Withheld { remedy, .. } => (Warning, Some(remedy.role()), EventId::WITHHELD),
+            Notice::GoesBack { role, .. } | Notice::FormerSettingsFail { role } => {
+                (Error, Some(*role), EventId::FORMER_SETTINGS)
+            }
             Notice::WatchdogOff { .. } => (Warning, None, EventId::WATCHDOG),
             Notice::WatchdogOn => (Info, None, EventId::WATCHDOG),
             Notice::BudgetExhausted { .. } => (Error, None, EventId::BUDGET_EXHAUSTED),

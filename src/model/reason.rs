@@ -110,6 +110,10 @@ pub enum WaitReason {
     /// Without a quorum a restart would not help.
     #[error("{kind}; the service is not restarted while there is no {} quorum; check the other nodes with kafka-node status --cluster", quorum_of(*.role))]
     HungWithoutQuorum { role: Role, kind: HangKind },
+    #[error(
+        "{role} uses its former settings, because it did not start with the new ones: {cause}; correct the configuration, and run kafka-node apply"
+    )]
+    FormerSettings { role: Role, cause: String },
     #[error("kafka-node would {remedy}, but {why}")]
     Withheld { remedy: Remedy, why: Restraint },
     #[error("{0}; kafka-node neither fences nor restarts a running JVM")]
@@ -238,6 +242,7 @@ impl WaitReason {
             WaitReason::Hung { .. } => "hung",
             WaitReason::RestartToken { .. } => "restart-token",
             WaitReason::HungWithoutQuorum { .. } => "hung-without-quorum",
+            WaitReason::FormerSettings { .. } => "former-settings",
             WaitReason::Withheld { .. } => "withheld",
             WaitReason::WatchdogOff(_) => "watchdog-off",
             WaitReason::BudgetExhausted { .. } => "budget-exhausted",

@@ -128,6 +128,7 @@ impl Intervention {
             Intervention::Fence => "fence".to_owned(),
             Intervention::Restart(role) => format!("restart-{role}"),
             Intervention::ReplaceVoter => "replace-voter".to_owned(),
+            Intervention::GoBack(role) => format!("former-settings-{role}"),
         }
     }
 }

@@ -51,6 +51,8 @@ pub enum Intervention {
     Restart(Role),
     #[error("asked the quorum to make this controller a voter")]
     ReplaceVoter,
+    #[error("started {0} with its former settings in vain")]
+    GoBack(Role),
 }
 
 impl Intervention {
@@ -59,13 +61,14 @@ impl Intervention {
             .into_iter()
             .chain(Role::ALL.map(Intervention::Restart))
             .chain([Intervention::ReplaceVoter])
+            .chain(Role::ALL.map(Intervention::GoBack))
     }
 
     /// The service that it concerns.
     pub fn role(self) -> Role {
         match self {
             Intervention::Fence => Role::Kafka,
-            Intervention::Restart(role) => role,
+            Intervention::Restart(role) | Intervention::GoBack(role) => role,
             Intervention::ReplaceVoter => Role::Controller,
         }
     }
@@ -80,6 +83,8 @@ pub enum Remedy {
     Restart { role: Role, kind: HangKind },
     #[error("make this controller a voter in place of the one with its old disk")]
     ReplaceVoter,
+    #[error("start {role} with its former settings, because it fails with the new ones ({cause})")]
+    GoBack { role: Role, cause: String },
 }
 
 impl Remedy {
@@ -88,6 +93,7 @@ impl Remedy {
             Remedy::Fence(_) => Intervention::Fence,
             Remedy::Restart { role, .. } => Intervention::Restart(*role),
             Remedy::ReplaceVoter => Intervention::ReplaceVoter,
+            Remedy::GoBack { role, .. } => Intervention::GoBack(*role),
         }
     }
 

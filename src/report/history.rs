@@ -385,6 +385,8 @@ pub fn entry_of(at: &str, notice: &Notice) -> Option<Entry> {
         Notice::NewSession { .. } => ("fence", "new-session"),
         Notice::Hangs { kind, .. } => ("health", kind.code()),
         Notice::HangPassed { .. } => ("health", "passed"),
+        Notice::GoesBack { .. } => ("settings", "former"),
+        Notice::FormerSettingsFail { .. } => ("settings", "configured"),
         Notice::Withheld { .. } => ("health", "withheld"),
         Notice::WatchdogOff { .. } => ("health", "watchdog-off"),
         Notice::WatchdogOn => ("health", "watchdog-on"),

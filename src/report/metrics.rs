@@ -47,7 +47,7 @@ pub const RESPONSE_TIMES: (&str, &str) =
     ("kafka_node_answer_seconds", "Response time of each service to the health checks of kafka-node");
 
 /// All other metrics, in the order of the text.
-pub static METRICS: [Metric; 50] = [
+pub static METRICS: [Metric; 51] = [
     gauge(
         "kafka_node_info",
         "Always 1; labels: node, kafka-node's version, the configuration's fingerprint",
@@ -75,6 +75,15 @@ pub static METRICS: [Metric; 50] = [
         };
         services(report).map(|(name, ..)| (service_label(name), count(name))).collect()
     }),
+    gauge(
+        "kafka_node_former_settings",
+        "1 if the service uses its former settings, because the new ones failed",
+        |report| {
+            let uses =
+                |name: &str| report.waiting_for.iter().any(|it| it.service == name && it.code == "former-settings");
+            services(report).map(|(name, ..)| (service_label(name), f64::from(uses(name)))).collect()
+        },
+    ),
     gauge("kafka_node_watchdog_off", "1 if the watchdog is off on this node", |report| {
         unlabelled(f64::from(report.watchdog.off.is_some()))
     }),

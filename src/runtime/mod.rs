@@ -12,6 +12,7 @@ mod directories;
 mod disks;
 mod facts;
 mod follower;
+mod former;
 mod node;
 mod notices;
 mod orphans;

@@ -27,8 +27,8 @@ use crate::membership::used;
 use crate::membership::voters::replace;
 use crate::model::clock::rfc3339_millis;
 use crate::model::{
-    DownKind, Moment, Notice, Priority, Progress, Rng, Role, RollVerb, RunId, SafetyOutcome, SharedOutcome, StopCause,
-    UpgradeSeen,
+    DownKind, Moment, NodeFacts, Notice, Priority, Progress, Rng, Role, RollVerb, RunId, SafetyOutcome, SharedOutcome,
+    StopCause, UpgradeSeen,
 };
 use crate::plan::{self, Plan};
 use crate::report::ask::ControlRequest;
@@ -40,6 +40,7 @@ use super::adoption::{adopt, controller_is_of_earlier_phase};
 use super::begin;
 use super::damaged::DamagedDocuments;
 use super::facts::{Facts, own_directories};
+use super::former::FormerSettings;
 use super::probes::Probes;
 use super::reporter::Reporter;
 use super::signal::SignalRequest;
@@ -87,6 +88,7 @@ pub(super) struct Node {
     reporter: Reporter,
     supervisor: Supervisor,
     children: Children,
+    settings: FormerSettings,
     probes: Probes,
     damaged: DamagedDocuments,
     watchdog: WatchdogState,
@@ -129,11 +131,11 @@ impl Node {
             error,
         })?;
         let runs = Arc::new(reporter.open_record(&state_dir)?);
-        let ((found, running), started) = {
+        let ((found, running), started, settings) = {
             let (runs, plan) = (Arc::clone(&runs), Arc::clone(&plan));
             let found = spawn_blocking(move || {
                 let started = started::running(&plan.config);
-                (find_runs(&runs), started)
+                (find_runs(&runs), started, FormerSettings::load(plan))
             })
             .await;
             found.map_err(|error| StartError::System {
@@ -165,7 +167,7 @@ impl Node {
         let policy = adopted.policy(first_run);
         let mut supervisor = Supervisor::new(policy, &found, reporter.clock.now(), rng);
         adopted.mark_removed(&mut supervisor);
-        for event in watchdog.poll().into_iter().chain([watchdog.recall()]) {
+        for event in watchdog.poll().into_iter().chain([watchdog.recall()]).chain(settings.events()) {
             supervisor.handle_event(reporter.clock.now(), event);
         }
         if controller_is_of_earlier_phase(&plan) {
@@ -182,6 +184,7 @@ impl Node {
         Ok(Node {
             supervisor,
             children,
+            settings,
             probes,
             plan,
             reporter,
@@ -376,11 +379,15 @@ impl Node {
     fn perform(&mut self, action: Action) {
         match action {
             Action::Spawn { role, run } => {
-                // The new JVM gets the settings of the configuration.
-                let running = self.reporter.child.change_running(|it| it.jvms.retain(|jvm| jvm.role != role));
+                // A JVM without an entry has the settings of the configuration.
+                let running = self.reporter.child.change_running(|it| {
+                    it.jvms.retain(|jvm| jvm.role != role);
+                    it.jvms.extend(self.settings.start(role));
+                });
                 self.probes.follow(plan::as_running(&self.plan, &running));
-                self.children.spawn(role, run);
+                self.children.spawn(self.settings.plan(role), role, run);
             }
+            Action::UseSettings { role, failure } => self.settings.choose(role, failure, &self.children),
             Action::Terminate { role, run } => {
                 let epoch = self.children.session(run).filter(|_| role == Role::Kafka);
                 let stop = self.children.deferred_order(role, run, Order::Terminate);
@@ -409,6 +416,7 @@ impl Node {
             Action::ReleaseToken | Action::OrderClusterStop | Action::WithdrawClusterStop => {
                 self.probes.notify_nodes(action)
             }
+            Action::Probe(Probe::Preflight { role }) => self.probes.preflight(self.settings.plan(role), role),
             Action::Probe(Probe::Disks) => {
                 self.probes
                     .probe_disks(Role::ALL.into_iter().filter(|role| self.children.pid(*role).is_some()).collect());
@@ -416,7 +424,8 @@ impl Node {
             Action::Probe(mut probe) => {
                 self.watchdog.before_probe(&mut probe);
                 if let Probe::SharedState { presence, .. } = &mut probe {
-                    presence.facts = Some(Box::new(self.facts.current(self.main_jvm())));
+                    let facts = self.facts.current(self.main_jvm());
+                    presence.facts = Some(Box::new(NodeFacts { former_settings: self.settings.roles(), ..facts }));
                 }
                 let (pid, reported) = match &probe {
                     Probe::Progress { role, run } => self.children.progress(*role, *run),
@@ -430,6 +439,12 @@ impl Node {
                 }
             }
             Action::Announce(notice) => {
+                match notice {
+                    // A combined JVM is ready with its broker.
+                    Notice::MemberReady { member, .. } => self.settings.note_ready(member, &self.children),
+                    Notice::BrokerReady { .. } => self.settings.note_ready(Role::Kafka, &self.children),
+                    _ => {}
+                }
                 let steps = match notice {
                     Notice::MemberReady { .. } | Notice::BrokerReady { .. } | Notice::Exited { .. } => {
                         notice.role().map_or_else(Vec::new, |role| self.children.take_steps(role))

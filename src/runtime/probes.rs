@@ -69,8 +69,6 @@ const REPLY_LIMIT: Duration = Duration::from_secs(4);
 pub struct Probes {
     /// The plan as the JVMs run with it.
     pub(super) plan: Arc<Plan>,
-    /// The plan for their next start.
-    planned: Arc<Plan>,
     /// Name and `host:port` of every other voting member of the ensemble.
     other_voters: Vec<(NodeName, String)>,
     to_zookeeper: Connector,
@@ -152,7 +150,6 @@ impl Probes {
             )),
             tasks: JoinSet::new(),
             in_progress: HashMap::new(),
-            planned: Arc::clone(&plan),
             plan,
         }
     }
@@ -182,20 +179,13 @@ impl Probes {
     /// its process.
     pub fn start(&mut self, probe: Probe, pid: Option<i32>, reported: Progress) {
         let role = match probe {
-            Probe::Preflight { role } | Probe::Progress { role, .. } | Probe::QuorumMember { role, .. } => Some(role),
+            Probe::Progress { role, .. } | Probe::QuorumMember { role, .. } => Some(role),
             _ => None, // one at a time, whatever it carries
         };
         let kind = (discriminant(&probe), role);
         let late = probe.unanswered("no response in time");
         match probe {
-            Probe::Preflight { role } => {
-                let (plan, member) =
-                    (Arc::clone(&self.planned), Arc::clone(self.empty_members.entry(role).or_default()));
-                self.begin_blocking(kind, move || {
-                    let outcome = before_start(&plan, role, &mut member.lock().unwrap_or_else(PoisonError::into_inner));
-                    Event::Preflight { role, outcome }
-                });
-            }
+            Probe::Preflight { .. } => {} // `preflight` needs the plan of the start
             Probe::QuorumMember { role, run } => {
                 let (address, response_times) = (self.address(Role::ZooKeeper), Arc::clone(&self.response_times));
                 let controllers = self.controllers.clone().or(self.new_controllers.clone());
@@ -353,6 +343,15 @@ impl Probes {
                 self.begin(kind, late.filter(|_| documents.session.is_some()), documents.answer(probe));
             }
         }
+    }
+
+    /// Starts [`Probe::Preflight`] for a start with `plan`.
+    pub fn preflight(&mut self, plan: Arc<Plan>, role: Role) {
+        let member = Arc::clone(self.empty_members.entry(role).or_default());
+        self.begin_blocking((discriminant(&Probe::Preflight { role }), Some(role)), move || {
+            let outcome = before_start(&plan, role, &mut member.lock().unwrap_or_else(PoisonError::into_inner));
+            Event::Preflight { role, outcome }
+        });
     }
 
     /// Starts [`Probe::Disks`] for the services that are `running`.

@@ -166,7 +166,9 @@ impl SharedDocuments {
         let now = since_1970();
         let outcome = match remedy {
             Remedy::Restart { .. } if RESTARTS.wait(config, now).is_zero() => TokenOutcome::Held,
-            Remedy::Restart { .. } | Remedy::ReplaceVoter => TokenOutcome::Taken(RESTARTS.holder(config, now)),
+            Remedy::Restart { .. } | Remedy::ReplaceVoter | Remedy::GoBack { .. } => {
+                TokenOutcome::Taken(RESTARTS.holder(config, now))
+            }
             Remedy::Fence(_) => {
                 // The request in this node's turn must not wait for the topic again: the turn would be over by then.
                 let wait = FENCINGS.wait(config, now) + TURN_MARGIN;

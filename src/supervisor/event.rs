@@ -81,6 +81,9 @@ pub enum Event {
     Watchdog { off: Option<WatchdogOff> },
     /// The automatic actions of earlier supervisors, each with its age. Sent once, at the start.
     Recalled { spent: Vec<(Intervention, Duration)> },
+    /// The JVM has former settings to which it may go back. With a `failure`, an earlier supervisor has done so for
+    /// this cause. `is_on_trial`: the adopted run has the configured settings. Sent at the start.
+    Former { role: Role, failure: Option<String>, is_on_trial: bool },
     /// A user requests a reboot of the machine, if the cluster can do without this node now: answered by
     /// [`Action::AnswerReboot`].
     Reboot,
@@ -95,6 +98,9 @@ pub enum Event {
 pub enum Action {
     /// Write the service's files and create its process: answered by `Spawned` or `SpawnFailed`.
     Spawn { role: Role, run: RunId },
+    /// From now on, also for later supervisors: start the JVM with its former settings because of this `failure`, or
+    /// with the configured ones if there is none.
+    UseSettings { role: Role, failure: Option<String> },
     /// Answer a request to reboot: whether the cluster can do without this node. If so, this node holds the lock, and
     /// the machine is expected to go down within [`super::policy::REBOOT_PATIENCE`].
     AnswerReboot(SafetyOutcome),

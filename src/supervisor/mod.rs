@@ -15,6 +15,7 @@ mod cluster_sync;
 mod combined;
 mod down_request;
 mod event;
+mod fallback;
 mod fencing;
 mod jvms;
 mod kill_timer;
@@ -38,6 +39,7 @@ pub use event::{
     Action, Event, FoundRun, FoundRuns, Liveness, NodeView, PROBE_LIMIT, Probe, RunFact, SAFETY_LIMIT, ServiceView,
     Waiting, WatchdogView,
 };
+pub use fallback::{Change, may_go_back};
 pub use kill_timer::{KillTimer, KillVerdict};
 pub use node::Supervisor;
 pub use policy::Policy;

@@ -223,6 +223,7 @@ impl Supervisor {
                 self.watchdog.switch(off, &mut self.out);
             }
             Event::Recalled { spent } => self.watchdog.recall(now, &spent, &self.out.policy),
+            Event::Former { role, failure, is_on_trial } => self.handle_former(role, failure, is_on_trial),
             Event::Reboot => self.handle_reboot(now),
             Event::RestartZooKeeper => self.restart_zookeeper(now),
             Event::Stop { cause } => self.handle_stop(now, cause),
@@ -294,6 +295,7 @@ impl Supervisor {
         let uses_zookeeper = self.jvms.quorum() != Role::Controller;
         let closed = uses_zookeeper && !expired && matches!(&end, Ok((_, evidence)) if evidence.said_stopped);
         let wanted = self.wanted(role);
+        let sentence = end.as_ref().ok().and_then(|(_, evidence)| evidence.sentence.clone());
         let (service, out) = self.service_mut(role);
         let Some(mut ended) = service.handle_end(now, run, end, wanted, out) else { return };
         let clean = closed && matches!(&service.last_exit, Some((_, ExitCause::Stopped)));
@@ -306,6 +308,9 @@ impl Supervisor {
             }
             Role::ZooKeeper | Role::Controller => {}
             Role::Kafka => self.fencing.note_end(now, run, if clean { &[] } else { &ended.sessions }, &mut self.out),
+        }
+        if std::mem::take(&mut self.jvms[role].is_on_trial) {
+            self.note_failed_start(now, role, sentence);
         }
     }
 
@@ -376,6 +381,8 @@ impl Supervisor {
         self.advance_stop(now);
         if !self.has_stopped() {
             self.watch_shutdown(now);
+            self.watchdog.begin_round();
+            self.choose_settings(now);
             self.jvms.members_mut().for_each(|member| member.tick(now, true, false, &mut self.out));
             let serves = self.jvms.member().is_in_quorum();
             self.local_unready = if serves { None } else { self.local_unready.or(Some(now)) };
@@ -386,7 +393,6 @@ impl Supervisor {
             self.jvms.broker_mut().tick(now, may_start, is_fencing, &mut self.out);
             self.note_registration(now);
             self.watch_machines(now);
-            self.watchdog.begin_round();
             let runs = self.jvms.iter().any(|service| service.run().is_some());
             self.disks.tick(now, runs, &mut self.out);
             self.watch(now);

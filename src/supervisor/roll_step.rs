@@ -139,6 +139,8 @@ impl Supervisor {
                     )))
                 } else if has_not_happened {
                     None
+                } else if let Some(failure) = self.failed_settings(verb, &services) {
+                    Some(StepResult::Failed(failure))
                 } else if self.is_back(now) {
                     Some(StepResult::Done)
                 } else if now.since(self.comeback.progressed) >= RETURN_LIMIT && !self.reaches(ReadinessLevel::InSync) {
@@ -231,7 +233,10 @@ impl Supervisor {
             (MarkOutcome::Marked, StepResult::Began) => {
                 *stage = Stage::Ordered { since: now };
                 return match verb {
-                    RollVerb::Restart => self.begin_stop(now, After::Restart(services)),
+                    RollVerb::Restart => {
+                        self.retry_settings(&services);
+                        self.begin_stop(now, After::Restart(services))
+                    }
                     RollVerb::Reload => self.out.act(Action::RestartInPlace),
                     RollVerb::Reboot => self.out.act(Action::Reboot),
                 };

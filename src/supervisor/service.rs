@@ -22,6 +22,7 @@ use crate::model::{
 
 use super::combined::SharedController;
 use super::event::{Action, FoundRuns, Probe};
+use super::fallback::Fallback;
 use super::living::LiveRun;
 use super::policy::{EAGER_INTERVAL, ELECTION_PAUSE, Policy};
 use super::poll_timer::{Backoff, earliest};
@@ -141,6 +142,9 @@ pub(super) struct Service {
     pub(super) is_removed: bool,
     /// The next start follows a requested stop, so it has no backoff, and does not count in `starts`.
     pub(super) restarts_on_request: bool,
+    pub(super) fallback: Fallback,
+    /// The present run was not ready yet, and this supervisor knows its settings.
+    pub(super) is_on_trial: bool,
     backoff: Backoff,
 }
 
@@ -185,6 +189,8 @@ impl Service {
             clean: true,
             is_removed: false,
             restarts_on_request: false,
+            fallback: Fallback::Impossible,
+            is_on_trial: false,
             backoff: Backoff::default(),
         };
         if !out.policy.roles.has(role) && out.policy.other_member != Some(role) {
@@ -286,6 +292,7 @@ impl Service {
     pub(super) fn spawn(&mut self, now: Moment, previous_session: Option<SessionId>, out: &mut Context) {
         let (role, run) = (self.role(), out.next_run);
         out.next_run = run.next();
+        self.is_on_trial = true;
         self.starts = self.starts.saturating_add(u32::from(!std::mem::take(&mut self.restarts_on_request)));
         let new_run = Run {
             id: run,

@@ -72,7 +72,8 @@ impl Supervisor {
                 let reason = live.controller_silence(now).unwrap_or_else(|| self.missing_vote(live));
                 list.push(Waiting { role: Role::Controller, reason });
             }
-            let reasons = self.disks.reasons(service.role()).chain(self.waits(service, now));
+            let reasons =
+                self.disks.reasons(service.role()).chain(self.waits(service, now)).chain(service.former_settings());
             list.extend(reasons.map(|reason| Waiting { role: service.role(), reason }));
         }
         // The node's own reasons are shown with the service that the cluster would miss first.

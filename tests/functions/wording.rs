@@ -45,6 +45,7 @@ fn reasons(role: Role) -> Vec<WaitReason> {
         Hung { kind: kind() },
         RestartToken { kind: kind(), holder: None },
         HungWithoutQuorum { role, kind: kind() },
+        FormerSettings { role, cause: text() },
         Withheld { remedy: Remedy::Restart { role, kind: kind() }, why: Restraint::Off },
         WaitReason::WatchdogOff(off),
         BudgetExhausted { action: Intervention::Restart(role), times: 2, period: since, left: since },

@@ -5,6 +5,7 @@
 
 mod data_loss;
 mod findings;
+mod former;
 mod left;
 mod pending;
 mod watchdog;

@@ -40,6 +40,7 @@
 //!   ZooKeeper session that cannot be opened; brokers that log their session late or never.
 //! - Operators, in maintenance schedules: stops, reboots, reloads, rolling restarts, cluster stops, reassignments,
 //!   deleted documents.
+//! - Edits of the settings, with some of which no JVM starts: `settings.rs` runs schedules with them.
 //!
 //! # Invariants
 //! Each invariant is a function in `invariants/` whose name is the sentence. The invariants use records that are
@@ -82,6 +83,7 @@ mod processes;
 mod record;
 mod requests;
 mod schedule;
+mod settings;
 mod sites;
 mod stages;
 mod store;

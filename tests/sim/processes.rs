@@ -50,6 +50,9 @@ impl World {
             Role::ZooKeeper | Role::Controller => between(&mut self.rng, 200 * MS, 1500 * MS),
             Role::Kafka => between(&mut self.rng, 400 * MS, 2 * SEC),
         };
+        if self.nodes[node].settings[slot(role)].fails() {
+            return self.exit_within(node, role, ExitStatus::Code(1), loads);
+        }
         self.enter(node, role, Phase::Loads, Some(loads));
     }
 

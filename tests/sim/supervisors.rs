@@ -45,6 +45,7 @@ impl World {
         self.log(node, || format!("a supervisor starts, and finds {:?}", found.runs));
         self.expect_fence_of_found_runs(node, &found);
         self.restore_watchdog(node);
+        self.load_settings(node);
         for (run, session) in std::mem::take(&mut self.nodes[node].unread) {
             let soon = between(&mut self.rng, MS, 100 * MS);
             self.send(node, soon, Event::Session { run, session: SessionId(session) });

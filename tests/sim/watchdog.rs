@@ -33,6 +33,12 @@ pub struct Restraints {
     done: Vec<(Intervention, Time, i64)>,
 }
 
+impl Restraints {
+    pub fn count(&self, action: Intervention) -> usize {
+        self.recorded.iter().filter(|(recorded, _)| *recorded == action).count()
+    }
+}
+
 impl World {
     pub fn switch_watchdog_off(&mut self, node: usize, lasts: Time) {
         if self.now >= self.nodes[node].restraints.off_until {

@@ -24,6 +24,7 @@ use crate::operator::Machine;
 use crate::record::Record;
 use crate::requests::{Fence, Restarting, TokenZnode};
 use crate::schedule::{End, Fault, Kind, NodePlan, ReplyFaults, RequestFaults, Schedule, between};
+use crate::settings::Settings;
 use crate::slot;
 use crate::stages::Stage;
 use crate::store::{Request, Store};
@@ -47,6 +48,8 @@ pub struct Counts {
     /// How often the safety check let a node go down.
     pub permissions: u64,
     pub roll_steps: u64,
+    /// Starts with former settings.
+    pub fallbacks: u64,
     /// The virtual time that passed, in seconds.
     pub lasted: u64,
 }
@@ -169,6 +172,7 @@ pub struct Node {
     pub plan: NodePlan,
     pub machine: Machine,
     pub restraints: Restraints,
+    pub settings: [Settings; 2],
     pub alive: Option<Alive>,
     /// The machine is powered on.
     pub powered: bool,
@@ -226,6 +230,8 @@ pub struct World {
     pub schedule: Schedule,
     /// The flaw of every supervisor.
     pub flaw: Option<Flaw>,
+    /// Decides the edits of the settings; `None` in a schedule without edits.
+    pub edits: Option<Rng>,
     pub reply_faults: ReplyFaults,
     pub request_faults: RequestFaults,
     pub request_faults_since: Time,
@@ -260,6 +266,7 @@ impl World {
         let mut world = World {
             now: 0,
             flaw,
+            edits: None,
             rng,
             reply_faults: schedule.reply_faults,
             request_faults: RequestFaults::default(),
@@ -553,6 +560,7 @@ impl World {
                 self.check_cluster_action(node, &action)?;
             }
             self.check_intervention(node, &action)?;
+            self.follow_settings(node, &action)?;
             self.check(node, &action, kafka_failed)?;
             self.perform(node, action);
         }
@@ -653,6 +661,7 @@ impl World {
                 hold!(a_broker_is_back_only_with_a_new_registration(session.0, authorizers));
             }
             Action::Announce(_) | Action::Ready | Action::Stopping | Action::ReleaseToken => {}
+            Action::UseSettings { .. } => {}
             Action::RecordIntervention(_) | Action::KeepFenced { .. } | Action::ForgetReplacement => {}
             Action::RecordFact { fact: RunFact::Served | RunFact::ShutdownAnnounced, .. } | Action::SyncSnapshots => {}
             Action::RestartInPlace if observer.stopping && self.is_maintenance() => {
@@ -740,6 +749,8 @@ impl World {
             Action::EndEpoch => alive.observer.epoch_is_open = false,
             Action::ReleaseToken => self.ask_release(node),
             Action::Dump { .. } | Action::SyncSnapshots | Action::KeepFenced { .. } => {}
+            Action::UseSettings { role, failure: Some(_) } => alive.observer.service_mut(role).not_before = now,
+            Action::UseSettings { failure: None, .. } => {}
             Action::RecordIntervention(_) | Action::ForgetReplacement => {}
             Action::RestartInPlace => self.end_supervisor(node, End::Reload),
             // A reboot may fail to start, and the command that requested one may have been interrupted.
@@ -886,6 +897,7 @@ impl Node {
             plan,
             machine: Machine::default(),
             restraints: Restraints::default(),
+            settings: Default::default(),
             alive: None,
             powered: false,
             instance: 1,

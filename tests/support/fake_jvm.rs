@@ -18,6 +18,7 @@
 //! - `fork`: leaves a grandchild in its process group that holds its pipes. `fork-away`: leaves one in another group.
 //! - `flood LINES [LEVEL]`: first writes that many numbered records to stdout, at INFO or at this level.
 //! - `say TEXT`, `say-stderr TEXT`: writes one line.
+//! - `if TEXT then BEHAVIOUR`: only if an argument or the properties contain TEXT.
 
 use std::fs;
 use std::io::{BufWriter, Read, Write};
@@ -40,7 +41,7 @@ fn main() -> ExitCode {
         std::thread::sleep(LIFE);
         return ExitCode::SUCCESS;
     }
-    if args.iter().any(|arg| arg == "-version") {
+    if args.iter().any(|arg| arg == "-version" || arg.contains("FakeRefuses")) {
         return version(&args);
     }
     match Fake::from_args(&args) {
@@ -136,7 +137,13 @@ impl Fake {
         let home = Path::new(args.first()?).parent().and_then(Path::parent).map(Path::to_owned).unwrap_or_default();
         let name = format!("script-{role}");
         let text = fs::read_to_string(place.join(&name)).or_else(|_| fs::read_to_string(home.join(&name)));
-        Some(Fake { role, place, properties, script: Script::parse(&text.unwrap_or_default()) })
+        let (text, settings) = (text.unwrap_or_default(), args.join(" ") + &properties);
+        let lines =
+            text.lines().filter_map(|line| match line.strip_prefix("if ").and_then(|it| it.split_once(" then ")) {
+                Some((wanted, behaviour)) => settings.contains(wanted).then_some(behaviour),
+                None => Some(line),
+            });
+        Some(Fake { role, place, properties, script: Script::parse(&lines.collect::<Vec<_>>().join("\n")) })
     }
 
     fn live(self) -> ExitCode {

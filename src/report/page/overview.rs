@@ -351,7 +351,7 @@ fn reasons(node: &NodeSeen, local: &StatusReport, is_read: bool) -> Vec<SafetyMe
             waits.chain(troubles).collect()
         }
         (None, Some(presence)) if presence.healthy || ["", Presence::STOPPING].contains(&presence.status.as_str()) => {
-            Vec::new()
+            node.facts.gone_back().map(|text| message("former-settings", text)).collect()
         }
         (None, Some(presence)) => vec![message("node-unwell", presence.status.clone())],
         (None, None) => {

@@ -1,5 +1,5 @@
 //! What restrains every automatic action on a running JVM: the operator's off switch, and a budget for each kind of
-//! action. A JVM that has exited is restarted and fenced regardless.
+//! action. A JVM that has exited is restarted and fenced regardless, but not with other settings (`fallback`).
 //!
 //! # Invariants
 //! - While the watchdog is off, no running JVM is fenced or restarted. What would have been done is announced once.

@@ -60,7 +60,7 @@ fn objections(outcome: &FailoverOutcome, remedy: &Remedy) -> Option<Vec<SafetyMe
     match (outcome, remedy) {
         (FailoverOutcome::Safe, _)
         | (FailoverOutcome::Unneeded, Remedy::Restart { .. })
-        | (_, Remedy::ReplaceVoter) => None,
+        | (_, Remedy::ReplaceVoter | Remedy::GoBack { .. }) => None,
         (FailoverOutcome::Unneeded, Remedy::Fence(_)) => Some(Vec::new()),
         // Other replicas cannot get in sync before this very broker has restarted.
         (FailoverOutcome::Unsafe(denials), Remedy::Restart { kind: HangKind::IsrFrozen, .. }) => {

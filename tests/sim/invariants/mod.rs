@@ -21,6 +21,7 @@ use crate::health::{HANG_AFTER, JvmHealth, SLOW_AFTER};
 use crate::jvm::Hang;
 use crate::observer::{Backoff, ObservedRun, Observer};
 use crate::requests::{Restarting, TokenZnode};
+use crate::settings::Settings;
 
 /// `Ok` if the invariant holds, else what was found.
 pub type Verdict = Result<(), String>;
@@ -123,6 +124,18 @@ pub fn backoff_follows_its_table(role: Role, pause: Backoff) -> Verdict {
         format!("{role} pauses {}, not {} to {}", s(announced), s(least), s(most))
     })?;
     require(said.abs_diff(lived) <= 5 * SEC, || format!("{role} lived {}, but announced {}", s(lived), s(said)))
+}
+
+pub fn a_jvm_goes_back_only_after_a_failed_start_with_changed_settings(settings: &Settings) -> Verdict {
+    require(settings.has_way_back() && settings.is_unproven, || format!("{settings:?}"))
+}
+
+pub fn a_failed_change_is_not_tried_again_unless_the_watchdog_is_restrained(settings: &Settings) -> Verdict {
+    require(settings.tries <= 1, || format!("{settings:?}"))
+}
+
+pub fn no_restart_is_done_with_former_settings(settings: &Settings) -> Verdict {
+    require(!settings.went_back_in_step, || format!("{settings:?}"))
 }
 
 // Signals.

@@ -1,0 +1,115 @@
+//! The former settings of each JVM: the configuration with which it was last ready, in `state_dir/ROLE.ready`.
+//! `supervisor::fallback` decides when a JVM starts with them; `runtime::former` keeps the record.
+//!
+//! The record has the texts of the configuration files, so only its owner can read it. It has no secret from a
+//! credential or a secret file: those are read again.
+//!
+//! Effects: reads and writes the records; reads secrets and the facts of the machine.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::{Texts, load_texts};
+use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::host::{self, HostRoot};
+use crate::machine::last_broker::release_text;
+use crate::machine::proc::NODE_TAG;
+use crate::model::Role;
+use crate::plan::properties::parse;
+use crate::plan::{Plan, ServiceSpec, make};
+use crate::security::providers::provided;
+use crate::supervisor::{Change, may_go_back};
+
+const MODE: u32 = 0o600;
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Record {
+    texts: Texts,
+    /// The texts name directories, whose releases can change.
+    release: String,
+    /// The fingerprint of the configuration with which the JVM has failed since, and the cause.
+    #[serde(default)]
+    pub failed: Option<(String, String)>,
+}
+
+impl Record {
+    pub fn of(plan: &Plan) -> Record {
+        Record { texts: plan.config.origin.texts(), release: release(plan), failed: None }
+    }
+
+    /// `None` if there is no usable record. Blocks.
+    pub fn read(state_dir: &Path, role: Role) -> Option<Record> {
+        serde_json::from_slice(&fs::read(file(state_dir, role)).ok()?).ok()
+    }
+
+    /// Blocks.
+    pub fn write(&self, state_dir: &Path, role: Role) -> io::Result<()> {
+        write_whole(&file(state_dir, role), &serde_json::to_vec(self)?, MODE, Durability::PowerCut)
+    }
+
+    /// The plan of these settings, if the JVM of `role` may go back to it from the `configured` one. Blocks.
+    pub fn way_back(&self, configured: &Plan, role: Role) -> Option<Plan> {
+        if self.texts == configured.config.origin.texts() {
+            return None;
+        }
+        let mut config = load_texts(&self.texts, &configured.config.origin).ok()?;
+        config.require_secrets().ok()?;
+        config.secrets.provided = provided(&config).values;
+        let facts = host::facts(&config, &HostRoot::machine()).ok()?;
+        let (mut former, new) = (make(config, facts), configured.service(role)?);
+        let tag = new.environment.iter().filter(|(name, _)| name == NODE_TAG);
+        former.services.iter_mut().for_each(|service| service.environment.extend(tag.clone().cloned()));
+        let mut changes = changes(former.service(role)?, new);
+        let has_other_release = [&former, configured].into_iter().any(|plan| release(plan) != self.release);
+        changes.extend(has_other_release.then_some(Change::Release));
+        may_go_back(&changes).then_some(former)
+    }
+}
+
+/// Whether the JVM of `role` has former settings to which it may go back. Blocks.
+pub fn has_way_back(configured: &Plan, role: Role) -> bool {
+    Record::read(&configured.config.paths.state_dir, role).is_some_and(|it| it.way_back(configured, role).is_some())
+}
+
+fn changes(former: &ServiceSpec, new: &ServiceSpec) -> Vec<Change> {
+    let command = |spec: &ServiceSpec| {
+        let arguments: Vec<String> = spec.args.iter().map(|arg| arg.text.clone()).collect();
+        (spec.program.clone(), arguments, spec.environment.clone())
+    };
+    let has_other_paths = (&former.directory, former.properties_path()) != (&new.directory, new.properties_path());
+    let of_spec = [
+        (command(former) != command(new), Change::Setting),
+        (former.roles != new.roles, Change::Roles),
+        (former.identity != new.identity, Change::Id),
+        (has_other_paths, Change::Directories),
+    ];
+    let [old, new] = [former, new].map(|spec| BTreeMap::from_iter(properties(spec)));
+    let of_properties = old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key)).map(|key| {
+        let [from, to] = [&old, &new].map(|all| all.get(key).map_or("", String::as_str));
+        Change::of_property(key, from, to)
+    });
+    of_spec.into_iter().filter_map(|(differs, change)| differs.then_some(change)).chain(of_properties).collect()
+}
+
+/// The rendered properties of a JVM.
+pub fn properties(spec: &ServiceSpec) -> Vec<(String, String)> {
+    spec.files.first().map(|file| parse(file.text.as_bytes())).unwrap_or_default()
+}
+
+/// The versions of Kafka and ZooKeeper, and what an upgrade has chosen.
+fn release(plan: &Plan) -> String {
+    let install = &plan.facts.kafka;
+    let chosen = install.chosen.as_ref().map(release_text).unwrap_or_default();
+    let versions = install.kafka.iter().chain(&install.zookeeper).map(String::as_str);
+    versions.chain(chosen.lines().filter(|line| !line.starts_with('#'))).collect::<Vec<_>>().join(" ")
+}
+
+fn file(state_dir: &Path, role: Role) -> PathBuf {
+    state_dir.join(format!("{role}.ready"))
+}

@@ -1,0 +1,89 @@
+//! Knows with which plan each JVM starts: the configured one, or the former one if `supervisor::fallback` has gone
+//! back. Also records the settings with which a JVM becomes ready (`jvm::former`). `node` owns it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::config::StartedWith;
+use crate::jvm::children::Children;
+use crate::jvm::former::{Record, properties};
+use crate::jvm::pending::compare;
+use crate::model::Role;
+use crate::plan::Plan;
+use crate::supervisor::Event;
+
+pub(super) struct FormerSettings {
+    configured: Arc<Plan>,
+    /// The JVMs that may go back. One whose record has a failure has done so.
+    former: BTreeMap<Role, (Record, Arc<Plan>)>,
+    /// The JVMs that run with the configured settings, and were not ready yet.
+    unproven: Vec<Role>,
+}
+
+impl FormerSettings {
+    /// Blocks.
+    pub(super) fn load(configured: Arc<Plan>) -> FormerSettings {
+        let (config, mut former) = (&configured.config, BTreeMap::new());
+        for role in configured.services.iter().map(|service| service.role()) {
+            let Some(mut record) = Record::read(&config.paths.state_dir, role) else { continue };
+            if record.failed.take_if(|(fingerprint, _)| *fingerprint != config.fingerprint).is_some() {
+                // If this fails, the configuration that failed is not tried again when it returns.
+                let _ = record.write(&config.paths.state_dir, role);
+            }
+            former.extend(record.way_back(&configured, role).map(|plan| (role, (record, Arc::new(plan)))));
+        }
+        // The settings of an adopted JVM are known only if they are the configured ones.
+        let found = compare(&configured).unwrap_or_default();
+        let unproven = found.running.iter().copied().filter(|role| !found.restarts().contains(role)).collect();
+        FormerSettings { configured, former, unproven }
+    }
+
+    /// What the supervisor must know at its start.
+    pub(super) fn events(&self) -> impl Iterator<Item = Event> {
+        self.former.iter().map(|(role, (record, _))| {
+            let failure = self.in_use(*role).and(record.failed.clone()).map(|(_, cause)| cause);
+            Event::Former { role: *role, failure, is_on_trial: self.unproven.contains(role) }
+        })
+    }
+
+    /// The JVMs that have gone back.
+    pub(super) fn roles(&self) -> Vec<Role> {
+        Role::ALL.into_iter().filter(|role| self.in_use(*role).is_some()).collect()
+    }
+
+    /// The plan for the next start of `role`.
+    pub(super) fn plan(&self, role: Role) -> Arc<Plan> {
+        Arc::clone(self.in_use(role).unwrap_or(&self.configured))
+    }
+
+    fn in_use(&self, role: Role) -> Option<&Arc<Plan>> {
+        let (record, plan) = self.former.get(&role).filter(|_| !self.unproven.contains(&role))?;
+        record.failed.as_ref().map(|_| plan)
+    }
+
+    /// Notes a start of `role`. Returns its settings, unless they are the configured ones.
+    pub(super) fn start(&mut self, role: Role) -> Option<StartedWith> {
+        let Some(spec) = self.in_use(role).and_then(|plan| plan.service(role)) else {
+            self.unproven.extend((!self.unproven.contains(&role)).then_some(role));
+            return None;
+        };
+        let options = spec.args.iter().map(|arg| arg.text.clone()).filter(|arg| arg.starts_with("-D")).collect();
+        Some(StartedWith { role, properties: properties(spec), options })
+    }
+
+    /// Performs [`crate::supervisor::Action::UseSettings`].
+    pub(super) fn choose(&mut self, role: Role, failure: Option<String>, children: &Children) {
+        let Some((record, _)) = self.former.get_mut(&role) else { return };
+        self.unproven.retain(|it| *it != role);
+        record.failed = failure.map(|cause| (self.configured.config.fingerprint.clone(), cause));
+        children.record_settings(role, record.clone());
+    }
+
+    pub(super) fn note_ready(&mut self, role: Role, children: &Children) {
+        if self.unproven.contains(&role) {
+            self.unproven.retain(|it| *it != role);
+            self.former.remove(&role);
+            children.record_settings(role, Record::of(&self.configured));
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Starts a JVM with its former settings, those with which it was last ready, if it fails to start with changed ones.
+//! `jvm::former` stores the settings; `Supervisor::advance` and `roll_step` call this file.
+//!
+//! ```text
+//! Possible --a start fails--> Wanted --the watchdog allows it--> Back --a rolling restart, or it fails too--> Possible
+//! Possible, Wanted --ready with the configured settings--> Impossible
+//! ```
+//! # Invariants
+//! - Only a JVM that exits before it is ready, without a signal from outside, has failed. A slow one has not.
+//! - The budget counts the attempts that the former settings failed too. One that helps costs nothing.
+
+use crate::model::{Cure, ExitCause, Intervention, Moment, Notice, Remedy, Role, RollVerb, Signature, WaitReason};
+
+use super::event::Action;
+use super::node::Supervisor;
+use super::service::{Service, State};
+use super::waiting::Wait;
+
+/// One difference between the former settings of a JVM and the configured ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// A heap, an option, or a property that none of the other variants covers.
+    Setting,
+    Id,
+    Directories,
+    /// The members of the quorum.
+    Members,
+    Roles,
+    /// The release, its protocol, or the phase of a migration.
+    Release,
+}
+
+/// Whether a JVM may start with its former settings. The cluster or the disks may have followed any change other than
+/// that of a setting, even if the JVM was never ready with it.
+pub fn may_go_back(changes: &[Change]) -> bool {
+    !changes.is_empty() && changes.iter().all(|change| *change == Change::Setting)
+}
+
+impl Change {
+    /// The change of a rendered property. A value is empty if the property is not set.
+    pub fn of_property(key: &str, former: &str, configured: &str) -> Change {
+        match key {
+            "broker.id" | "node.id" => Change::Id,
+            "log.dirs" | "metadata.log.dir" | "dataDir" | "dataLogDir" => Change::Directories,
+            "process.roles" => Change::Roles,
+            "inter.broker.protocol.version" | "log.message.format.version" => Change::Release,
+            "zookeeper.metadata.migration.enable" => Change::Release,
+            "controller.quorum.voters" | "peerType" => Change::Members,
+            // These lists only say where to find the quorum.
+            "zookeeper.connect" | "controller.quorum.bootstrap.servers" if !overlap(former, configured) => {
+                Change::Members
+            }
+            _ if key.starts_with("server.") => Change::Members,
+            _ => Change::Setting,
+        }
+    }
+}
+
+/// Whether two lists such as `a:2181,b:2181/chroot` lead to the same quorum.
+fn overlap(one: &str, other: &str) -> bool {
+    let [(one, root), (other, other_root)] = [one, other].map(|list| list.split_once('/').unwrap_or((list, "")));
+    root == other_root && one.split(',').any(|server| other.split(',').any(|it| it == server))
+}
+
+/// Which settings a JVM uses. `cause` says how it failed with the configured ones.
+#[derive(Debug)]
+pub(super) enum Fallback {
+    /// There are no former settings to which it may go back.
+    Impossible,
+    /// `doubted`: the last start failed for a cause that usually passes.
+    Possible {
+        doubted: bool,
+    },
+    Wanted {
+        cause: String,
+    },
+    /// `is_new`: this supervisor has gone back, not an earlier one. `helped`: the JVM was ready since.
+    Back {
+        cause: String,
+        is_new: bool,
+        helped: bool,
+    },
+}
+
+/// What the exit of a JVM that was not ready says about its settings.
+#[derive(PartialEq, Eq)]
+enum Blame {
+    None,
+    /// It usually passes, as a port in use does; but a setting can cause it too.
+    IfRepeated,
+    Settings,
+}
+
+fn blame(cause: &ExitCause) -> Blame {
+    match cause {
+        ExitCause::Known { signature, .. } if signature.code == Signature::SIGTERM => Blame::None,
+        ExitCause::Known { signature, .. } if signature.cure == Cure::Time => Blame::IfRepeated,
+        ExitCause::NotSpawned(failure) if failure.restart_may_help() => Blame::IfRepeated,
+        // A JVM exits with 128 plus the number of a signal that it has handled.
+        ExitCause::Code(_, code) if *code > 128 => Blame::None,
+        ExitCause::Known { .. } | ExitCause::NotSpawned(_) | ExitCause::Code(..) => Blame::Settings,
+        ExitCause::OutOfMemory | ExitCause::Crashed { .. } => Blame::Settings,
+        ExitCause::Stopped | ExitCause::StoppedUncleanly(_) | ExitCause::StoppedInRecovery(_) => Blame::None,
+        ExitCause::Killed(_) | ExitCause::Health(_) | ExitCause::Signal(_) | ExitCause::Unseen => Blame::None,
+    }
+}
+
+impl Service {
+    /// The remark that the JVM does not use the configured settings.
+    pub(super) fn former_settings(&self) -> Option<WaitReason> {
+        let Fallback::Back { cause, .. } = &self.fallback else { return None };
+        Some(WaitReason::FormerSettings { role: self.role(), cause: cause.clone() })
+    }
+}
+
+impl Supervisor {
+    /// Handles [`super::Event::Former`].
+    pub(super) fn handle_former(&mut self, role: Role, failure: Option<String>, is_on_trial: bool) {
+        self.jvms[role].is_on_trial = is_on_trial;
+        let back = |cause| Fallback::Back { cause, is_new: false, helped: false };
+        self.jvms[role].fallback = failure.map_or(Fallback::Possible { doubted: false }, back);
+    }
+
+    /// A JVM has exited before it was ready. `sentence` is its own explanation.
+    pub(super) fn note_failed_start(&mut self, now: Moment, role: Role, sentence: Option<String>) {
+        // A node with its own quorum member knows whether the broker had a quorum.
+        let has_member = self.out.policy.roles.member() && !self.out.policy.combined;
+        let lacked_quorum = role == Role::Kafka && has_member && !self.quorum(now);
+        let Service { last_exit: Some((_, exit)), fallback, .. } = &mut self.jvms[role] else { return };
+        let blame = if lacked_quorum && exit.restart_may_help() { Blame::None } else { blame(exit) };
+        match fallback {
+            Fallback::Impossible | Fallback::Wanted { .. } => {}
+            Fallback::Possible { doubted } if blame == Blame::Settings || (blame == Blame::IfRepeated && *doubted) => {
+                let sentence = sentence.map(|sentence| format!(" ({sentence})")).unwrap_or_default();
+                *fallback = Fallback::Wanted { cause: format!("{exit}{sentence}") };
+            }
+            Fallback::Possible { doubted } => *doubted = blame == Blame::IfRepeated,
+            Fallback::Back { helped, .. } if blame == Blame::None || (blame == Blame::IfRepeated && *helped) => {}
+            Fallback::Back { .. } => {
+                *fallback = Fallback::Possible { doubted: false };
+                self.watchdog.spend(now, Intervention::GoBack(role), &mut self.out);
+                self.out.act(Action::UseSettings { role, failure: None });
+                self.out.say(Notice::FormerSettingsFail { role });
+            }
+        }
+    }
+
+    /// Goes back where that is wanted and allowed, and notes with which settings each JVM has become ready.
+    pub(super) fn choose_settings(&mut self, now: Moment) {
+        for service in self.jvms.iter_mut() {
+            let (role, is_ready) = (service.role(), service.ready().is_some());
+            let has_started = is_ready && std::mem::take(&mut service.is_on_trial);
+            match &mut service.fallback {
+                Fallback::Back { helped, .. } => *helped |= is_ready,
+                Fallback::Possible { .. } | Fallback::Wanted { .. } if has_started => {
+                    service.fallback = Fallback::Impossible
+                }
+                Fallback::Impossible | Fallback::Possible { .. } => {}
+                Fallback::Wanted { cause } => {
+                    let cause = cause.clone();
+                    if let Some(why) = self.watchdog.restraint(now, Intervention::GoBack(role), &self.out.policy) {
+                        self.watchdog.withhold(&Remedy::GoBack { role, cause }, why, &mut self.out);
+                    } else if matches!(service.state, State::Backoff { .. }) && self.leaving.stop().is_none() {
+                        self.out.act(Action::UseSettings { role, failure: Some(cause.clone()) });
+                        self.out.say(Notice::GoesBack { role, cause: cause.clone() });
+                        service.fallback = Fallback::Back { cause, is_new: true, helped: false };
+                        service.enter(now, State::Waiting(Wait::new(now)));
+                    }
+                }
+            }
+        }
+    }
+
+    /// A rolling restart of `services` tries the configured settings again.
+    pub(super) fn retry_settings(&mut self, services: &[Role]) {
+        for service in self.jvms.iter_mut().filter(|it| restarts(services, it) && it.former_settings().is_some()) {
+            service.fallback = Fallback::Possible { doubted: false };
+            self.out.act(Action::UseSettings { role: service.role(), failure: None });
+        }
+    }
+
+    /// Why this node's step has failed, if a JVM did not start with the configured settings in it. The step waits until
+    /// the former settings have worked, which proves the cause.
+    pub(super) fn failed_settings(&self, verb: RollVerb, services: &[Role]) -> Option<String> {
+        self.jvms.iter().filter(|_| verb != RollVerb::Reload).find_map(|service| match &service.fallback {
+            Fallback::Wanted { cause } => {
+                Some(format!("{} does not start with the new settings: {cause}", service.role()))
+            }
+            Fallback::Back { is_new, helped, .. } => {
+                let is_of_step = *is_new || (verb == RollVerb::Restart && restarts(services, service));
+                service.former_settings().filter(|_| *helped && is_of_step).map(|reason| reason.to_string())
+            }
+            Fallback::Impossible | Fallback::Possible { .. } => None,
+        })
+    }
+}
+
+fn restarts(services: &[Role], service: &Service) -> bool {
+    services.is_empty() || services.iter().any(|role| service.roles.has(*role))
+}

@@ -1,0 +1,176 @@
+//! Edits of the settings in the usual schedules. A supervisor may load an edit when it starts, and with half of the
+//! edits no JVM starts. Only its former settings then let the node become ready, which every schedule requires.
+
+use kafka_node::model::{ExitCause, Intervention, Notice, Rng, Role, StepResult};
+use kafka_node::model::{RollTask, RollVerb, SharedOutcome};
+use kafka_node::supervisor::{Action, Event, Probe};
+
+use crate::driver::{CORRECT, Flaw, Memory};
+use crate::invariants::{Broken, hold};
+use crate::schedule::{FIRST_COMBINED_SEED, FIRST_MAINTENANCE_SEED};
+use crate::stages::Stage;
+use crate::watchdog::BUDGET;
+use crate::world::{Counts, Trace, World};
+use crate::{from_environment, scaled, slot};
+
+/// The versions of the settings of one JVM. No JVM starts with an odd one.
+#[derive(Debug, Default)]
+pub struct Settings {
+    configured: u32,
+    /// On disk: the version that was last ready, and whether the JVM has gone back to it.
+    ready: Option<u32>,
+    is_back: bool,
+    /// The version of the last start.
+    started: u32,
+    /// The last start had the configured settings, and was not ready.
+    pub is_unproven: bool,
+    /// Exits in a row for which this supervisor should have gone back.
+    pub tries: u32,
+    /// This supervisor has gone back.
+    pub went_back_in_step: bool,
+}
+
+impl Settings {
+    pub fn fails(&self) -> bool {
+        self.started % 2 == 1
+    }
+
+    pub fn has_way_back(&self) -> bool {
+        self.ready.is_some_and(|ready| ready != self.configured)
+    }
+}
+
+impl World {
+    /// A new supervisor loads the files and the former settings.
+    pub fn load_settings(&mut self, node: usize) {
+        let Some(rng) = &mut self.edits else { return };
+        let edit = (self.stage == Stage::Faults && rng.chance(50)).then(|| 2 + u32::from(rng.chance(50)));
+        for role in self.roles().into_iter().skip(usize::from(self.nodes[node].plan.combined)) {
+            let runs = self.jvm(node, role).is_some();
+            let settings = &mut self.nodes[node].settings[slot(role)];
+            (settings.tries, settings.went_back_in_step) = (0, false);
+            if let Some(edit) = edit.filter(|_| settings.ready.is_some()) {
+                (settings.configured, settings.is_back) = (settings.configured / 2 * 2 + edit, false);
+            }
+            settings.is_unproven = runs && settings.started == settings.configured;
+            if settings.has_way_back() {
+                let (failure, is_on_trial) = (settings.is_back.then(String::new), settings.is_unproven);
+                let now = self.local(node);
+                if let Some(alive) = &mut self.nodes[node].alive {
+                    alive.supervisor.handle_event(now, Event::Former { role, failure, is_on_trial });
+                }
+            }
+        }
+    }
+
+    /// Checks an action, and keeps the record as `runtime::former` does.
+    pub fn follow_settings(&mut self, node: usize, action: &Action) -> Result<(), Broken> {
+        let this = &mut self.nodes[node];
+        let Some(alive) = this.alive.as_ref().filter(|_| self.edits.is_some()) else { return Ok(()) };
+        match *action {
+            Action::Spawn { role, .. } => {
+                let settings = &mut this.settings[slot(role)];
+                settings.started = settings.ready.filter(|_| settings.is_back).unwrap_or(settings.configured);
+                settings.is_unproven = !settings.is_back;
+                self.counts.fallbacks += u64::from(settings.is_back);
+            }
+            Action::UseSettings { role, ref failure } => {
+                let settings = &mut this.settings[slot(role)];
+                if failure.is_some() {
+                    hold!(no_action_while_the_watchdog_is_off(Intervention::GoBack(role), alive.observer.watchdog_off));
+                    hold!(a_jvm_goes_back_only_after_a_failed_start_with_changed_settings(settings));
+                }
+                (settings.is_back, settings.went_back_in_step) = (failure.is_some(), failure.is_some());
+                (settings.is_unproven, settings.tries) = (false, 0);
+            }
+            Action::Announce(Notice::Exited { role, cause: ExitCause::Code(_, 1), again_in: Some(_), .. }) => {
+                // Without a quorum, the exit of a broker says nothing about its settings.
+                let counts = role != Role::Kafka || this.plan.combined || !this.plan.roles.member();
+                let is_free = !alive.observer.watchdog_off
+                    && !alive.observer.stopping
+                    && this.restraints.count(Intervention::GoBack(role)) < BUDGET as usize;
+                let settings = &mut this.settings[slot(role)];
+                settings.tries =
+                    if counts && is_free && settings.fails() && settings.is_unproven { settings.tries + 1 } else { 0 };
+                hold!(a_failed_change_is_not_tried_again_unless_the_watchdog_is_restrained(settings));
+            }
+            Action::Announce(ref notice @ (Notice::MemberReady { .. } | Notice::BrokerReady { .. })) => {
+                let role = notice.role().filter(|role| *role == Role::Kafka || !this.plan.combined);
+                if let Some(settings) = role.map(|role| &mut this.settings[slot(role)])
+                    && std::mem::take(&mut settings.is_unproven)
+                {
+                    settings.ready = Some(settings.configured);
+                }
+            }
+            Action::Probe(Probe::RecordStep { result: StepResult::Done, .. })
+                if self.store.roll.as_ref().is_some_and(|it| it.verb != RollVerb::Reload) =>
+            {
+                for settings in &this.settings {
+                    hold!(no_restart_is_done_with_former_settings(settings));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+fn run(seed: u64, flaw: Option<Flaw>, trace: Trace) -> Result<Counts, Broken> {
+    let mut world = World::new(seed, flaw, trace);
+    world.edits = Some(Rng::new(seed));
+    world.run()
+}
+
+#[test]
+fn schedules_with_edits() {
+    if let Some(seed) = from_environment("KAFKA_NODE_SIM_EDITS_SEED") {
+        return assert_eq!(run(seed, None, Trace::Printed).err(), None);
+    }
+    let number = from_environment("KAFKA_NODE_SIM_EDITS").unwrap_or(scaled(1000).max(40));
+    let seeds = [0, FIRST_MAINTENANCE_SEED, FIRST_COMBINED_SEED].into_iter().flat_map(|first| first..first + number);
+    let (mut fallbacks, mut broken) = (0, Vec::new());
+    for seed in seeds {
+        match run(seed, None, Trace::Off) {
+            Ok(counts) => fallbacks += counts.fallbacks,
+            Err(failure) => broken.push(format!("KAFKA_NODE_SIM_EDITS_SEED={seed} {failure:?}")),
+        }
+    }
+    assert!(broken.is_empty(), "{}", broken.join("\n"));
+    assert!(fallbacks > number / 4, "only {fallbacks} JVMs went back");
+}
+
+fn expect_caught(flaw: Flaw, first: u64, invariant: &str) {
+    let mut broken = (first..first + 2000).filter_map(|seed| run(seed, Some(flaw), Trace::Off).err());
+    assert!(broken.any(|broken| broken.invariant == invariant), "`{invariant}` always held");
+}
+
+#[test]
+fn caught_never_going_back() {
+    let flaw = Flaw { drop_event: |event| matches!(event, Event::Former { .. }), ..CORRECT };
+    expect_caught(flaw, 0, "a_failed_change_is_not_tried_again_unless_the_watchdog_is_restrained");
+}
+
+#[test]
+fn caught_going_back_after_any_exit() {
+    let after_action = |action: &Action| {
+        let Action::Announce(Notice::Exited { role, .. }) = *action else { return None };
+        Some(Action::UseSettings { role, failure: Some(String::new()) })
+    };
+    expect_caught(
+        Flaw { after_action, ..CORRECT },
+        0,
+        "a_jvm_goes_back_only_after_a_failed_start_with_changed_settings",
+    );
+}
+
+#[test]
+fn caught_continuing_a_restart_after_going_back() {
+    let change_event = |_: &mut Memory, event: &mut Event| {
+        if let Event::SharedState { outcome: SharedOutcome::Seen(shared), .. } = event
+            && let RollTask::Finish { verb, .. } = &mut shared.roll
+        {
+            *verb = RollVerb::Reload;
+        }
+    };
+    expect_caught(Flaw { change_event, ..CORRECT }, FIRST_MAINTENANCE_SEED, "no_restart_is_done_with_former_settings");
+}
