@@ -282,12 +282,13 @@ async fn record_step(
     if *result != StepResult::Began {
         return store.mark_roll(me, id, result, limit).await;
     }
-    let release = match store.read_roll(limit).await {
-        Ok(roll) => roll.filter(|roll| roll.id == id).and_then(|roll| roll.release_of(&me.node).cloned()),
+    let roll = match store.read_roll(limit).await {
+        Ok(Some(roll)) if roll.id == id => roll,
+        Ok(_) => return store.mark_roll(me, id, result, limit).await,
         Err(error) => return MarkOutcome::Unread(error.to_string()),
     };
-    let Some(release) = release else {
-        return match refusal_of_step(config, store, id).await {
+    let Some(release) = roll.release_of(&me.node).cloned() else {
+        return match refusal_of_step(config, store, &roll).await {
             Ok(None) => store.mark_roll(me, id, result, limit).await,
             Ok(Some(reason)) => MarkOutcome::Refused(reason),
             Err(error) => MarkOutcome::Unread(error.to_string()),

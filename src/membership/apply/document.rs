@@ -196,6 +196,12 @@ impl ApplyDoc {
         one == other
     }
 
+    /// Why a node whose files have this `fingerprint` must not begin its step in `roll`, the stage of a change.
+    pub fn refusal_of_step(&self, roll: &RollDoc, fingerprint: &str) -> Option<String> {
+        let is_planned = |change: &Change| change.flow.roll_id() == roll.id && change.fingerprint == fingerprint;
+        (!self.change.as_ref().is_none_or(is_planned)).then(|| format!("{OUTDATED}: {EDITED}"))
+    }
+
     /// Whether `roll` is a stage of any change.
     pub fn is_own(roll: &RollDoc) -> bool {
         roll.because.starts_with(ROLL_REASON)
@@ -245,11 +251,6 @@ impl Change {
     /// Whether `roll` is the unfinished rolling restart of an earlier change.
     pub fn replaces(&self, roll: Option<&RollDoc>) -> bool {
         roll.is_some_and(|roll| !roll.is_over() && ApplyDoc::is_own(roll) && self.flow.own_roll(Some(roll)).is_none())
-    }
-
-    /// Why a node whose files have this `fingerprint` must not begin its step in the rolling restart of the next stage.
-    pub fn refusal_of_step(&self, fingerprint: &str) -> Option<String> {
-        (fingerprint != self.fingerprint).then(|| format!("{OUTDATED}: {EDITED}"))
     }
 
     /// Stops the change, unless an operator has paused or aborted it. Always returns `true`.

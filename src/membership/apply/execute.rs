@@ -6,6 +6,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::order;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
@@ -36,16 +37,13 @@ pub async fn work(config: &Config, store: &Store, due: &WorkTask) -> Result<Outc
 }
 
 /// Why this node must not begin its step in the rolling restart `roll`. The restart would load the files.
-pub async fn refusal_of_step(config: &Config, store: &Store, roll: &str) -> Result<Option<String>, StoreError> {
-    let change = match store.read::<ApplyDoc>(REQUEST_TIMEOUT).await {
-        Ok(doc) => doc.change.filter(|change| change.flow.roll_id() == roll),
-        // A damaged plan must not block the restart that an operator has started.
-        Err(StoreError::Invalid(..)) => None,
-        Err(error) => return Err(error),
-    };
-    let (Some(change), config) = (change, config.clone()) else { return Ok(None) };
+pub async fn refusal_of_step(config: &Config, store: &Store, roll: &RollDoc) -> Result<Option<String>, StoreError> {
+    if !ApplyDoc::is_own(roll) {
+        return Ok(None);
+    }
+    let (doc, config) = (store.read::<ApplyDoc>(REQUEST_TIMEOUT).await?, config.clone());
     let files = tokio::task::spawn_blocking(move || files(&config)).await.unwrap_or_else(|it| Err(it.to_string()));
-    Ok(files.map_or_else(Some, |files| change.refusal_of_step(&files.fingerprint)))
+    Ok(files.map_or_else(Some, |files| doc.refusal_of_step(roll, &files.fingerprint)))
 }
 
 pub(super) struct RealSite<'a> {

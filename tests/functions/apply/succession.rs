@@ -53,8 +53,10 @@ fn automation_repeats_no_failure_and_undoes_no_order() {
 #[test]
 fn a_change_that_has_stopped_for_an_edit_is_planned_again() {
     let mut last = change(&[restart(&[])]);
-    assert_eq!(last.refusal_of_step("f1"), None);
-    let refusal = last.refusal_of_step("f2").expect("the files differ");
+    let (doc, running) = (ApplyDoc { change: Some(last.clone()), ..ApplyDoc::default() }, roll(RollState::Running));
+    assert_eq!(doc.refusal_of_step(&running, "f1"), None);
+    let refusal = doc.refusal_of_step(&running, "f2").expect("the files differ");
+    assert!(doc.refusal_of_step(&RollDoc { id: "c0.1".to_owned(), ..running }, "f1").is_some(), "it was replaced");
     assert_eq!(successions(last.clone(), Some(roll(stopped(&refusal)))), ["plans"; 3]);
     last.stop_as_outdated(&NodeName::new("n1"), "edited");
     assert_eq!(successions(last, None), ["plans"; 3]);
