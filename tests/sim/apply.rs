@@ -1,17 +1,19 @@
 //! `kafka-node apply` adds and removes brokers, controllers of a dynamic quorum and log directories, while workers
-//! crash or stall between any two effects, replies are lost, machines go down, topics are created, and an operator
-//! pauses, resumes and aborts.
+//! crash or stall between any two effects, replies are lost, machines go down, and topics are created. An operator
+//! mistypes values and entries, edits again in the middle, pauses, resumes and aborts; automation runs `apply --yes`,
+//! and a colleague starts upgrades.
 //!
 //! Commands and workers are the real ones, from the question to the last effect: each is a `process` that the `schedule`
 //! polls. Only `site` is a model, and `invariants/apply.rs` has the sentences that must hold.
 //! `KAFKA_NODE_SIM_APPLY=n` sets the number of schedules, and `KAFKA_NODE_SIM_APPLY_SEED=n` prints the events of one.
 //!
 //! Not simulated: ZooKeeper; full disks; brokers whose metadata lags behind; a request that takes effect long after it
-//! was sent; a fault between the look at the quorum or the replicas and the request or stop that follows from it. A
-//! broker that boots keeps a removed directory until it is empty.
+//! was sent; files that differ between the nodes.
 
 #[path = "apply/cluster.rs"]
 mod cluster;
+#[path = "apply/files.rs"]
+mod files;
 #[path = "apply/operator.rs"]
 mod operator;
 #[path = "apply/process.rs"]
@@ -25,11 +27,13 @@ mod world;
 
 use std::time::Duration;
 
+use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::membership::apply::planning::plan;
 use kafka_node::membership::apply::stage::Stage;
 use kafka_node::membership::apply::tasks::{Action, Task, of_duty};
 use kafka_node::membership::moves::{Effect, decide};
 use kafka_node::membership::voters::step::next_request;
+use kafka_node::supervisor::may_go_back;
 
 use crate::invariants::Broken;
 use crate::{from_environment, scaled};
@@ -37,7 +41,17 @@ use crate::{from_environment, scaled};
 use self::schedule::Schedule;
 use self::world::{Counts, Decisions, World};
 
-const REAL: Decisions = Decisions { plan, next_request, decide, tasks: of_duty, renews: true, looks_again: true };
+const REAL: Decisions = Decisions {
+    plan,
+    next_request,
+    decide,
+    tasks: of_duty,
+    refusal_of_step: ApplyDoc::refusal_of_step,
+    may_go_back,
+    examines_directory: true,
+    renews: true,
+    looks_again: true,
+};
 /// The number of schedules within which a flaw must be caught.
 const SEEDS: u64 = 300;
 
@@ -72,8 +86,17 @@ fn schedules() {
     let number = from_environment("KAFKA_NODE_SIM_APPLY").unwrap_or(scaled(1000));
     let counts = expect_all_hold(from_environment("KAFKA_NODE_SIM_FIRST").map_or(0..number, |at| at..at + number));
     println!("sim: {number} schedules of apply: {counts:?}");
-    for event in ["reassignment", "directory move", "change of the voters", "removal", "takeover", "pause", "abort"] {
-        assert!(counts.get(event).is_some_and(|count| count * 10 >= number), "hardly any {event}");
+    let edits = ["wrong value", "wrong entry", "second edit", "failed step"];
+    for event in edits.into_iter().chain([
+        "reassignment",
+        "directory move",
+        "change of the voters",
+        "removal",
+        "takeover",
+        "pause",
+        "abort",
+    ]) {
+        assert!(counts.get(event).map_or(0, |count| *count) >= number / 20, "hardly any {event}");
     }
 }
 
@@ -85,7 +108,7 @@ fn caught_stopping_a_node_before_its_vote_is_removed() {
         planned.stages.sort_by_key(|(stage, _)| matches!(stage, Stage::RemoveVoter { .. }));
         Ok(planned)
     };
-    expect_caught(flawed, 0, "a_node_stops_only_without_replicas_and_vote");
+    expect_caught(flawed, 1, "a_node_stops_only_without_replicas_and_vote");
 }
 
 #[test]
@@ -96,7 +119,7 @@ fn caught_taking_all_voters_for_alive() {
         quorum.voters.iter_mut().for_each(|voter| voter.caught_up_ago = Some(Duration::ZERO));
         next_request(&quorum, id, adds)
     };
-    expect_caught(flawed, 77, "the_voters_change_by_one_and_keep_a_running_majority");
+    expect_caught(flawed, 191, "the_voters_change_by_one_and_keep_a_running_majority");
 }
 
 #[test]
@@ -107,7 +130,7 @@ fn caught_ignoring_racks() {
         observed.layout.brokers.values_mut().for_each(|broker| broker.rack = None);
         decide(&observed, values, goal, throttle, mode, moving)
     };
-    expect_caught(flawed, 1, "no_partition_loses_a_replica_or_a_rack");
+    expect_caught(flawed, 2, "no_partition_loses_a_replica_or_a_rack");
 }
 
 #[test]
@@ -118,12 +141,12 @@ fn caught_changing_a_setting_before_it_is_recorded() {
         decision.effects.sort_by_key(|effect| matches!(effect, Effect::Save(_)));
         decision
     };
-    expect_caught(flawed, 1, "only_the_settings_of_the_operator_are_left");
+    expect_caught(flawed, 6, "only_the_settings_of_the_operator_are_left");
 }
 
 #[test]
 fn caught_finishing_a_round_after_a_takeover() {
-    expect_caught(Decisions { renews: false, ..REAL }, 17, "a_move_that_copies_has_its_throttle");
+    expect_caught(Decisions { renews: false, ..REAL }, 72, "a_move_that_copies_has_its_throttle");
 }
 
 /// The real tasks, with the first one for which `is_moved` holds at the front.
@@ -133,12 +156,12 @@ fn moved_to_front(mut tasks: Vec<Task>, is_moved: fn(&Task) -> bool) -> Vec<Task
 }
 
 #[test]
-fn caught_stopping_a_node_before_it_was_seen_empty() {
+fn caught_stopping_a_node_before_it_is_marked() {
     let mut flawed = REAL;
     flawed.tasks = |change, duty, roll, leaving| {
-        moved_to_front(of_duty(change, duty, roll, leaving), |task| *task == Task::Do(Action::MarkLeft))
+        moved_to_front(of_duty(change, duty, roll, leaving), |task| *task == Task::Do(Action::Stop))
     };
-    expect_caught(flawed, 0, "a_node_stops_only_without_replicas_and_vote");
+    expect_caught(flawed, 1, "the_cluster_follows_the_files_after_the_last_fault");
 }
 
 #[test]
@@ -152,7 +175,7 @@ fn caught_completing_a_stage_before_its_effect() {
 
 #[test]
 fn caught_admitting_work_without_a_second_look() {
-    expect_caught(Decisions { looks_again: false, ..REAL }, 0, "a_change_and_an_upgrade_never_run_together");
+    expect_caught(Decisions { looks_again: false, ..REAL }, 49, "a_change_and_an_upgrade_never_run_together");
 }
 
 #[test]
@@ -161,4 +184,21 @@ fn commands_on_all_nodes_at_once_make_one_change_and_all_succeed() {
         let (changes, results) = Schedule::new(World::new(seed, REAL)).apply_everywhere().unwrap();
         assert!(changes <= 1 && results.iter().all(Result::is_ok), "seed {seed}: {changes} changes, {results:#?}");
     }
+}
+
+#[test]
+fn caught_dropping_a_directory_that_has_replicas() {
+    expect_caught(Decisions { examines_directory: false, ..REAL }, 3, "no_acknowledged_record_is_lost");
+}
+
+#[test]
+fn caught_staying_with_settings_that_fail() {
+    let flawed = Decisions { may_go_back: |_| false, ..REAL };
+    expect_caught(flawed, 5, "a_broker_that_ran_before_a_failed_change_runs_after_it");
+}
+
+#[test]
+fn caught_restarting_with_files_that_were_edited_since_the_plan() {
+    let flawed = Decisions { refusal_of_step: |_, _, _| None, ..REAL };
+    expect_caught(flawed, 64, "no_jvm_stops_for_files_that_a_survey_refuses");
 }

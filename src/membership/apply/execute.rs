@@ -87,6 +87,11 @@ impl Site for RealSite<'_> {
         let (config, store) = (self.config, self.store);
         let waits = match action {
             Action::SameFiles => (files(config)?.fingerprint != change.fingerprint).then(|| EDITED.to_owned()),
+            Action::SameLoaded if config.fingerprint == change.fingerprint => None,
+            Action::SameLoaded => {
+                outcome.reloads = files(config)?.fingerprint == change.fingerprint;
+                return Ok(if outcome.reloads { Round::Continues } else { Round::Waits(EDITED.to_owned()) });
+            }
             Action::AwaitNoLock => self.lock_holder(change).await?,
             Action::MakeDynamic => change::make_dynamic(config).await.map(|()| None)?,
             Action::ChangeVoter { id, adds } => change::change_voter(config, *id, *adds).await?,

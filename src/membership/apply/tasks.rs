@@ -48,6 +48,8 @@ pub enum Task {
 pub enum Action {
     /// The files of this node are those of the change.
     SameFiles,
+    /// So is the configuration of its supervisor, which may have booted with other files. It reloads if that helps.
+    SameLoaded,
     /// No node that stays has the maintenance lock. Its permission to go down was for the present quorum.
     AwaitNoLock,
     MakeDynamic,
@@ -87,8 +89,10 @@ pub fn of_duty(change: &Change, duty: &Duty<'_>, roll: Option<&RollDoc>, leaving
         _ => drain,
     };
     match duty {
-        Duty::Own(stage) => own_part(change, stage),
-        Duty::Work(stage) => [for_cluster(change, stage, roll, goal), vec![Task::Complete]].concat(),
+        Duty::Own(stage) => [guards(change, stage, roll), own_part(stage)].concat(),
+        Duty::Work(stage) => {
+            [guards(change, stage, roll), for_cluster(change, stage, roll, goal), vec![Task::Complete]].concat()
+        }
         Duty::Halt(mode) => vec![Task::Moves(goal, *mode), Task::Rest],
         Duty::FollowOperator if change.flow.is_disobeyed(roll) || change.replaces(roll) => vec![Task::OrderRoll],
         Duty::FollowOperator => vec![Task::FollowRoll],
@@ -106,18 +110,30 @@ pub fn kept_directory(layout: &Layout, directories: &[(BrokerId, String)]) -> Re
     Ok(None)
 }
 
+/// The proof that the node works with the configuration of the plan.
+fn guards(change: &Change, stage: &Stage, roll: Option<&RollDoc>) -> Vec<Task> {
+    // Once a server is ready to restart together with the others, all of them have to.
+    if change.flow.own_roll(roll).is_some() || !change.parts.ready.is_empty() {
+        return Vec::new();
+    }
+    // Moves that have begun harm no JVM, whatever the files say.
+    let is_moving = matches!(stage, Stage::Move { .. }) && change.moving.progress.is_some();
+    let first_reload = change.flow.stages.iter().position(|stage| matches!(stage, Stage::Reload { .. }));
+    let has_reloaded = first_reload.is_none_or(|index| index < change.flow.done);
+    let actions = [(!is_moving).then_some(Action::SameFiles), has_reloaded.then_some(Action::SameLoaded)];
+    actions.into_iter().flatten().map(Task::Require).collect()
+}
+
 /// The tasks that complete a stage. The last one of a new rolling restart ends the round.
 fn for_cluster(change: &Change, stage: &Stage, roll: Option<&RollDoc>, goal: Goal) -> Vec<Task> {
-    let (files, moves) = (Task::Require(Action::SameFiles), Task::Moves(goal, Mode::Run));
+    let moves = Task::Moves(goal, Mode::Run);
     match stage {
-        Stage::DynamicQuorum => vec![files, Task::Renew, Task::Do(Action::MakeDynamic)],
+        Stage::DynamicQuorum => vec![Task::Renew, Task::Do(Action::MakeDynamic)],
         Stage::AddVoter { id, .. } | Stage::RemoveVoter { id, .. } => {
             let action = Action::ChangeVoter { id: *id, adds: matches!(stage, Stage::AddVoter { .. }) };
-            vec![files, Task::Do(Action::AwaitNoLock), Task::Renew, Task::Do(action)]
+            vec![Task::Do(Action::AwaitNoLock), Task::Renew, Task::Do(action)]
         }
-        // Moves that have begun harm no JVM, whatever the files say.
-        Stage::Move { .. } if change.moving.progress.is_some() => vec![moves],
-        Stage::Move { .. } => vec![files, moves],
+        Stage::Move { .. } => vec![moves],
         Stage::Restart { drains, .. } if change.flow.own_roll(roll).is_some() => {
             (!drains.is_empty()).then(|| Task::Require(Action::AwaitDropped(drains.clone()))).into_iter().collect()
         }
@@ -125,11 +141,10 @@ fn for_cluster(change: &Change, stage: &Stage, roll: Option<&RollDoc>, goal: Goa
         Stage::Restart { jvms, first, drains } => {
             let order = Task::OrderNodes { nodes: jvms.iter().map(|it| it.0.clone()).collect(), first: first.clone() };
             let begin = [order, Task::Save, Task::BeginRoll(jvms.clone())];
-            [files].into_iter().chain((!drains.is_empty()).then_some(moves)).chain(begin).collect()
+            (!drains.is_empty()).then_some(moves).into_iter().chain(begin).collect()
         }
         // Without a cordon, new topics can have landed on the broker since the moves.
         Stage::Remove { node, broker, controller } => [
-            Some(files),
             broker.map(|_| moves),
             Some(Task::Do(Action::AwaitStopped { node: node.clone(), broker: *broker })),
             Some(Task::Renew),
@@ -144,7 +159,7 @@ fn for_cluster(change: &Change, stage: &Stage, roll: Option<&RollDoc>, goal: Goa
     }
 }
 
-fn own_part(change: &Change, stage: &Stage) -> Vec<Task> {
+fn own_part(stage: &Stage) -> Vec<Task> {
     let actions = match stage {
         Stage::Reload { servers, .. } => vec![servers.clone().map(Action::ChooseMembers), Some(Action::Reload)],
         Stage::RestartServers { nodes } => vec![Some(Action::RestartServers(nodes.clone()))],
@@ -161,8 +176,6 @@ fn own_part(change: &Change, stage: &Stage) -> Vec<Task> {
         | Stage::Move { .. }
         | Stage::Restart { .. } => return Vec::new(),
     };
-    // Once a server is ready to restart together with the others, all of them have to.
-    let files = change.parts.ready.is_empty().then_some(Task::Require(Action::SameFiles));
     let finish = (!stage.own_parts().is_empty()).then_some(Task::FinishPart);
-    files.into_iter().chain(actions.into_iter().flatten().map(Task::Do)).chain(finish).collect()
+    actions.into_iter().flatten().map(Task::Do).chain(finish).collect()
 }

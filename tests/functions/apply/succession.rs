@@ -78,7 +78,7 @@ fn a_removed_directory_is_drained_again_before_the_restart_and_is_gone_after_it(
     let (stage, directories) = (restart(&["/b"]), vec![(BrokerId(1), "/b".to_owned())]);
     let tasks = |roll| of_duty(&change(std::slice::from_ref(&stage)), &Duty::Work(&stage), roll, &[]);
     let drain = Task::Moves(Goal { directories: directories.clone(), ..Goal::default() }, Mode::Run);
-    assert_eq!(tasks(None)[..2], [Task::Require(Action::SameFiles), drain]);
+    assert_eq!(tasks(None)[..3], [Task::Require(Action::SameFiles), Task::Require(Action::SameLoaded), drain]);
     let done = roll(RollState::Done);
     assert_eq!(tasks(Some(&done)), [Task::Require(Action::AwaitDropped(directories)), Task::Complete]);
 }

@@ -36,6 +36,8 @@ pub struct Servers {
     pub is_up: bool,
     pub has_controller: bool,
     pub is_registered: bool,
+    /// Its broker exits at each start.
+    pub has_failed: bool,
     pub rack: Option<&'static str>,
     /// Empty without a broker.
     pub directories: Vec<&'static str>,
@@ -47,6 +49,9 @@ pub struct Replicated {
     reassignment: Option<(Vec<BrokerId>, Vec<BrokerId>)>,
     logs: BTreeMap<BrokerId, &'static str>,
     future_logs: BTreeMap<BrokerId, &'static str>,
+    /// How many records each replica has, and how many were acknowledged.
+    records: BTreeMap<BrokerId, u64>,
+    acknowledged: u64,
     /// The numbers of its replicas and of their racks.
     at_start: (usize, usize),
 }
@@ -71,7 +76,7 @@ impl Cluster {
     }
 
     pub fn is_up(&self, broker: BrokerId) -> bool {
-        self.nodes[node_of(broker)].is_up && self.nodes[node_of(broker)].is_registered
+        self.nodes.get(node_of(broker)).is_some_and(|it| it.is_up && it.is_registered && !it.has_failed)
     }
 
     /// Whether requests succeed, also those for the shared documents.
@@ -89,15 +94,18 @@ impl Cluster {
         self.partitions.iter().any(|it| it.reassignment.is_some() || !it.future_logs.is_empty())
     }
 
-    /// One second: replicas fall behind and catch up, leaders are elected, and moves end.
+    /// One second: replicas fall behind and catch up, leaders are elected, moves end, and a record is written.
     pub fn tick(&mut self, rng: &mut Rng) {
         let up: Vec<BrokerId> = (0..self.nodes.len()).map(broker_id).filter(|it| self.is_up(*it)).collect();
-        for Replicated { partition, reassignment, logs, future_logs, .. } in &mut self.partitions {
+        for Replicated { partition, reassignment, logs, future_logs, records, acknowledged, .. } in &mut self.partitions
+        {
             if !partition.in_sync.iter().any(|it| up.contains(it)) {
                 partition.leader = None;
                 continue;
             }
             partition.in_sync.retain(|it| up.contains(it));
+            let leader = partition.leader.filter(|it| partition.in_sync.contains(it)).unwrap_or(partition.in_sync[0]);
+            let end = records.get(&leader).copied().unwrap_or_default() + 1;
             for broker in &partition.replicas {
                 if up.contains(broker) && !partition.in_sync.contains(broker) && rng.chance(20) {
                     partition.in_sync.push(*broker);
@@ -115,6 +123,10 @@ impl Cluster {
             });
             let leader = partition.leader.filter(|it| partition.in_sync.contains(it));
             partition.leader = leader.or(partition.in_sync.first().copied());
+            // Followers copy the log of their leader, or truncate to it.
+            records.extend(partition.in_sync.iter().map(|broker| (*broker, end)));
+            records.retain(|broker, _| partition.replicas.contains(broker));
+            *acknowledged = end.max(*acknowledged);
         }
     }
 
@@ -136,8 +148,9 @@ impl Cluster {
             let (bytes, at_start) = (pick(rng, &[0, 20, 80, 200]) * MIB, (factor, self.racks(&replicas)));
             let (in_sync, leader) = (replicas.clone(), Some(replicas[0]));
             let partition = Partition { topic: topic.clone(), index, bytes, replicas, in_sync, leader };
-            let future_logs = BTreeMap::new();
-            self.partitions.push(Replicated { partition, reassignment: None, logs, future_logs, at_start });
+            let (reassignment, future_logs, records, acknowledged) = Default::default();
+            let partition = Replicated { partition, reassignment, logs, future_logs, records, acknowledged, at_start };
+            self.partitions.push(partition);
         }
     }
 
@@ -187,7 +200,10 @@ impl Cluster {
                     (0..self.partitions.len()).filter(|at| self.partitions[*at].logs.get(id) == Some(path));
                 Directory { path: (*path).to_owned(), space: None, partitions: partitions.collect() }
             };
-            let Servers { rack, directories, .. } = &self.nodes[node_of(*id)];
+            let Some(Servers { rack, directories, .. }) = self.nodes.get(node_of(*id)) else {
+                observed.layout.brokers.insert(*id, Broker::default());
+                continue;
+            };
             let (rack, directories) = (rack.map(str::to_owned), directories.iter().map(directory).collect());
             let broker = if self.is_up(*id) { Broker { is_up: true, rack, directories } } else { Broker::default() };
             observed.layout.brokers.insert(*id, broker);
@@ -203,7 +219,8 @@ impl Cluster {
     }
 
     pub fn alter(&mut self, Alteration { resource, values }: Alteration) {
-        if matches!(resource, Resource::Broker(broker) if !self.nodes[node_of(broker)].is_registered) {
+        if matches!(resource, Resource::Broker(broker) if !self.nodes.get(node_of(broker)).is_some_and(|it| it.is_registered))
+        {
             return;
         }
         let settings = self.settings.entry(resource).or_default();
@@ -257,10 +274,15 @@ impl Cluster {
         Ok(())
     }
 
-    /// Drops the second directory of a broker that starts, if it has no replica.
+    /// A broker starts without its second directory. It creates the logs that were there again, empty.
     pub fn drop_second_directory(&mut self, node: usize) {
-        if self.replicas_on(node, Some(SECOND)) == 0 {
-            self.nodes[node].directories.retain(|path| *path != SECOND);
+        self.nodes[node].directories.retain(|path| *path != SECOND);
+        for Replicated { logs, future_logs, records, .. } in &mut self.partitions {
+            if let Some(path) = logs.get_mut(&broker_id(node)).filter(|path| **path == SECOND) {
+                *path = KEPT;
+                records.remove(&broker_id(node));
+            }
+            future_logs.retain(|broker, to| *broker != broker_id(node) || (*to != SECOND && logs[broker] != *to));
         }
     }
 
@@ -279,6 +301,8 @@ impl Cluster {
             if it.reassignment.is_none() {
                 hold!(no_partition_keeps_a_further_replica(&it.partition, it.at_start.0));
             }
+            let held = it.partition.in_sync.iter().filter_map(|broker| it.records.get(broker)).max();
+            hold!(no_acknowledged_record_is_lost(&it.partition, it.acknowledged, held.copied().unwrap_or_default()));
             hold!(a_move_that_copies_has_its_throttle(&it.partition, self.missing_throttle(it)));
         }
         Ok(())

@@ -36,12 +36,14 @@ pub struct Operator {
     command: Option<Process<bool>>,
     others: Vec<Process<bool>>,
     acts_at: u64,
+    /// How many plans there were a second ago.
+    plans: Option<u64>,
 }
 
 impl Operator {
     pub fn new(rng: &mut Rng) -> Operator {
         let request = Request { leave_empty: rng.chance(10), ..Request::default() };
-        Operator { is_content: false, request, command: None, others: Vec::new(), acts_at: 0 }
+        Operator { is_content: false, request, command: None, others: Vec::new(), acts_at: 0, plans: None }
     }
 
     pub fn act(&mut self, shared: &Rc<RefCell<World>>) -> Result<(), Broken> {
@@ -50,7 +52,10 @@ impl Operator {
         if let Some(command) = &mut self.command {
             let Some(result) = command.run()? else { return Ok(()) };
             let mut world = shared.borrow_mut();
-            self.is_content = result == Ok(true) && self.others.is_empty() && !world.has_returning_node();
+            self.is_content = result == Ok(true)
+                && self.others.is_empty()
+                && !world.has_returning_node()
+                && world.differences().is_empty();
             let pause = if result.is_ok() { pick(&mut world.rng, &[1, 1, 10, 60]) } else { RETRY_SECONDS };
             (self.command, self.acts_at) = (None, world.now + pause);
             return Ok(());
@@ -61,10 +66,12 @@ impl Operator {
         let roll = world.roll.clone();
         let change = world.doc.change.as_ref().filter(|change| !change.flow.is_over(roll.as_ref()));
         let standing = change.map(|it| (it.flow.current_state(roll.as_ref()).clone(), is_stuck(&world, it)));
+        let is_outdated = change.is_some_and(|change| change.fingerprint != world.config.fingerprint);
         let order = match standing {
             None | Some((RollState::Stopped { .. }, _)) => None,
             Some((_, is_stuck)) if died.is_some() || is_stuck || world.fault(8) => Some(Order::Abort),
             Some((RollState::Paused { .. }, _)) => Some(Order::Resume { agrees: false }),
+            Some(_) if is_outdated => None,
             Some(_) if world.fault(12) => Some(Order::Pause),
             Some(_) => return Ok(()),
         };
@@ -83,7 +90,8 @@ impl Operator {
         let mut world = shared.borrow_mut();
         let (node, automates) = (any_node(&mut world), world.fault(10));
         // The race is about the moment at which a change is stored.
-        let per_mille = if world.doc.survey.is_some() { 40 } else { 1 };
+        let plans = world.counts.get("plan").copied();
+        let per_mille = if std::mem::replace(&mut self.plans, plans) == plans { 1 } else { 200 };
         let upgrades = world.fault(per_mille);
         if world.rng.chance(10) && world.upgrade.upgrade.as_ref().is_some_and(|it| !it.is_tentative) {
             world.upgrade = UpgradeDoc::default();
@@ -105,7 +113,7 @@ impl Operator {
 /// A node that runs and stays.
 fn any_node(world: &mut World) -> Option<usize> {
     let node = world.rng.below(world.machines.len() as u64) as usize;
-    (world.cluster.nodes[node].is_up && !world.files.entries[node].leaves).then_some(node)
+    (world.cluster.nodes[node].is_up && !world.files.entries[node].leaves && world.files.has(node)).then_some(node)
 }
 
 /// `kafka-node apply --detach`. The result says that there was nothing to do.

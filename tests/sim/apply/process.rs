@@ -112,10 +112,15 @@ impl Link {
     /// before its next one.
     pub async fn effect<T>(&self, effect: impl FnOnce(&mut World) -> Result<T, String>) -> Result<T, String> {
         let reply = self.world.borrow_mut().request(effect);
+        self.step_before_effect().await;
+        reply
+    }
+
+    /// A stall does most harm here, so it is more frequent.
+    pub async fn step_before_effect(&self) {
         self.is_before_effect.set(true);
         self.step().await;
         self.is_before_effect.set(false);
-        reply
     }
 
     fn stored<P: Procedure>(&self, world: &World) -> P {
@@ -166,6 +171,10 @@ impl Documents for Link {
     }
 
     async fn edit<P: Procedure>(&self, change: impl Fn(&P) -> Result<P, String>) -> Result<P, StoreError> {
+        // Commands that race need time between what they read and what they write.
+        if self.kind != Kind::Worker && self.world.borrow_mut().rng.chance(30) {
+            self.pause(Duration::from_secs(2)).await;
+        }
         let edit = |world: &mut World| {
             let before = self.stored(world);
             Ok(change(&before).inspect(|after| (*after != before).then(|| self.store(world, after)).unwrap_or(())))

@@ -15,7 +15,6 @@ use kafka_node::workflow::worker::{Outcome, Turn, Worker, work};
 
 use crate::invariants::{Broken, hold};
 
-use super::cluster::node_of;
 use super::operator::{Operator, apply};
 use super::process::{Kind, Link, Process};
 use super::world::{Counts, END, World, name};
@@ -55,7 +54,7 @@ impl Schedule {
     /// Runs `apply --yes` on all nodes within some seconds, without any fault. Returns the number of the changes, and
     /// the result of each command.
     pub fn apply_everywhere(mut self) -> Result<(u64, Vec<Result<bool, String>>), Broken> {
-        self.world.borrow_mut().severity = 0;
+        self.world.borrow_mut().calm_down();
         self.tick()?;
         let stays = |node: &usize| !self.world.borrow().files.entries[*node].leaves;
         let mut nodes: Vec<usize> = (0..self.supervisors.len()).filter(stays).collect();
@@ -127,7 +126,7 @@ async fn child(link: Link, due: &WorkTask, is_of_upgrade: bool) -> Result<Outcom
         return work::<_, ApplyDoc>(&link, &node, Some(due), &mut NoStages).await;
     }
     let (tasks, loaded) = (link.world.borrow().decisions.tasks, link.world.borrow().machines[link.node].loaded.clone());
-    let leaving = loaded.brokers().into_iter().filter(|it| loaded.entries[node_of(*it)].leaves).collect();
+    let leaving = loaded.brokers_that(|entry| entry.leaves);
     let mut worker = ApplyWorker::new(&link, link.clone(), tasks, node.clone(), leaving);
     work::<_, UpgradeDoc>(&link, &node, Some(due), &mut worker).await
 }

@@ -5,6 +5,7 @@ use kafka_node::cluster::documents::roll::RollState;
 use kafka_node::membership::apply::begin::Planner;
 use kafka_node::membership::apply::document::{ApplyDoc, Change, EDITED};
 use kafka_node::membership::apply::planning::{self, Known, Planned};
+use kafka_node::membership::apply::seen::Seen;
 use kafka_node::membership::apply::stage::Stage;
 use kafka_node::membership::apply::tasks::{Action, kept_directory};
 use kafka_node::membership::apply::worker::Site;
@@ -19,6 +20,7 @@ use kafka_node::workflow::worker::Outcome;
 use crate::invariants::{Broken, hold};
 
 use super::cluster::{controller_id, node_of};
+use super::files::Files;
 use super::process::Link;
 use super::world::{World, name};
 
@@ -35,7 +37,7 @@ impl Site for Link {
             Ok((world.decisions.decide)(&observed, &values, goal, throttle, mode, moving))
         };
         let decision = self.request(look).await;
-        self.step().await;
+        self.step_before_effect().await;
         decision
     }
 
@@ -64,6 +66,18 @@ impl Site for Link {
             Action::SameFiles => {
                 local(&mut |world| waits((world.config.fingerprint != change.fingerprint).then(|| EDITED.to_owned())))
             }
+            Action::SameLoaded => local(&mut |world| {
+                let is_planned = |files: &Files| world.fingerprints[files] == change.fingerprint;
+                if is_planned(&world.machines[node].loaded) {
+                    return Round::Done;
+                }
+                outcome.reloads = is_planned(&world.files);
+                if !outcome.reloads {
+                    return Round::Waits(EDITED.to_owned());
+                }
+                world.machines[node].loaded = world.files.clone();
+                Round::Continues
+            }),
             Action::Reload => local(&mut |world| {
                 outcome.reloads = world.machines[node].loaded != world.files;
                 world.machines[node].loaded = world.files.clone();
@@ -77,7 +91,7 @@ impl Site for Link {
             Action::MarkLeft => local(&mut |world| {
                 world.check_stop(node, world.cluster.replicas_on(node, None));
                 world.note("node leaves", |_| name(node).to_string());
-                world.machines[node].has_left = true;
+                (world.machines[node].has_left, world.machines[node].had_replicas) = (true, false);
                 Round::Done
             }),
             Action::Stop => local(&mut |world| {
@@ -106,7 +120,11 @@ impl Site for Link {
                 Ok(waits(runs.then(|| format!("{node} has not stopped yet"))))
             }
             Action::ForgetBroker(broker) => {
-                self.effect(|world| world.forget(node_of(*broker))).await?;
+                let forget = |world: &mut World| match node_of(*broker) {
+                    node if node < world.machines.len() => world.forget(node),
+                    _ => Ok(()),
+                };
+                self.effect(forget).await?;
                 moving.saved.retain(|it| it.on != Resource::Broker(*broker));
                 Ok(Round::Done)
             }
@@ -147,8 +165,11 @@ impl World {
         let observed = self.cluster.observe(&self.files.brokers());
         let (is_reassigning, quorum) = (observed.is_reassigning(), Some(self.cluster.describe(false)));
         let is_current = reports.iter().all(|report| *report == self.report(self.index(&report.node)));
-        let known =
-            Known { reports, quorum, layout: Ok(observed.layout), is_reassigning, doc, seen: Default::default() };
+        let up = || (0..self.machines.len()).filter(|node| self.cluster.nodes[*node].is_up);
+        let brokers = up().map(crate::broker_id).filter(|it| self.cluster.is_up(*it)).map(|it| (it, String::new()));
+        let supervisors = up().map(|node| name(node).to_string()).collect();
+        let seen = Seen { brokers: brokers.collect(), supervisors, ..Seen::default() };
+        let known = Known { reports, quorum, layout: Ok(observed.layout), is_reassigning, doc, seen };
         let planned = (self.decisions.plan)(&self.config, request, &known)?;
         let stages: Vec<Stage> = planned.stages.iter().map(|(stage, _)| stage.clone()).collect();
         self.note("plan", |_| format!("{stages:?}"));
@@ -166,10 +187,8 @@ impl World {
 
     /// Whether something has happened that the last plan could not know.
     fn expects_stages(&self) -> bool {
-        let is_empty = |node: usize| !self.files.entries[node].leaves && self.cluster.replicas_on(node, None) == 0;
-        let can_fill =
-            self.counts.contains_key("new topic") && self.files.brokers().into_iter().map(node_of).any(is_empty);
-        can_fill || self.has_returning_node()
+        ["new topic", "second edit", "correction"].iter().any(|event| self.counts.contains_key(event))
+            || self.has_returning_node()
     }
 
     /// Whether a node was removed while it was down. It has no mark, so it registers again when it boots.

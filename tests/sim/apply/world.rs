@@ -2,11 +2,12 @@
 //! faults. Time advances in seconds.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use kafka_node::client::kafka::quorum::QuorumSeen;
 use kafka_node::client::kafka::settings::{Alteration, Resource};
-use kafka_node::cluster::documents::roll::RollDoc;
-use kafka_node::config::{self, Config};
+use kafka_node::cluster::documents::roll::{RollDoc, RollState};
+use kafka_node::config::Config;
 use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::membership::apply::planning::{self, Known, Planned};
 use kafka_node::membership::apply::worker::TasksOfDuty;
@@ -15,6 +16,8 @@ use kafka_node::membership::placement::Goal;
 use kafka_node::membership::report::{NodeReport, Restart};
 use kafka_node::membership::voters::step::Request;
 use kafka_node::model::{BrokerId, NodeName, Rng, Role, RollTask, StepResult};
+use kafka_node::plan::log_dirs::{Removed, for_start};
+use kafka_node::supervisor::Change;
 use kafka_node::upgrade::stages::document::UpgradeDoc;
 use kafka_node::workflow::LongWork;
 
@@ -22,7 +25,8 @@ use crate::broker_id;
 use crate::invariants::{Broken, hold};
 use crate::schedule::{between, pick};
 
-use super::cluster::{Cluster, KEPT, SECOND, Servers, node_of};
+use super::cluster::{Cluster, KEPT, SECOND, Servers, controller_id, node_of};
+use super::files::{Entry, Files, Mistake, PROPERTY, Value};
 
 pub const LAST_FAULT: u64 = 600;
 pub const END: u64 = LAST_FAULT + 1800;
@@ -39,42 +43,14 @@ pub struct Decisions {
     pub next_request: fn(&QuorumSeen, i32, bool) -> Request,
     pub decide: fn(&Observed, &Values, &Goal, u64, Mode, &Moving) -> Decision,
     pub tasks: TasksOfDuty,
+    pub refusal_of_step: fn(&ApplyDoc, &RollDoc, &str) -> Option<String>,
+    pub may_go_back: fn(&[Change]) -> bool,
+    /// A start looks at what a removed directory has.
+    pub examines_directory: bool,
     /// The clock of a worker advances, so that it writes a beat that is due before each effect.
     pub renews: bool,
     /// A command sees the document of the other kind of work once it has stored its own.
     pub looks_again: bool,
-}
-
-/// A `[[node]]`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Entry {
-    pub kafka: bool,
-    pub controller: bool,
-    pub leaves: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Files {
-    pub entries: Vec<Entry>,
-    pub has_second_directory: bool,
-}
-
-impl Files {
-    pub fn brokers(&self) -> Vec<BrokerId> {
-        (0..self.entries.len()).filter(|node| self.entries[*node].kafka).map(broker_id).collect()
-    }
-
-    pub fn config(&self, own: usize) -> Config {
-        let mut text = "[cluster]\nid = \"MkU3OEVBNTcwNTJENDM2Qg\"\n[controller]\nquorum = \"dynamic\"\n".to_owned();
-        for (node, Entry { kafka, controller, leaves }) in self.entries.iter().enumerate() {
-            let roles: Vec<&str> =
-                kafka.then_some("kafka").into_iter().chain(controller.then_some("controller")).collect();
-            text += &format!("[[node]]\nname = \"{}\"\nid = {}\n", name(node), node + 1);
-            text += &format!("roles = {roles:?}\nleaves = {leaves}\n");
-        }
-        config::read(&[("kafka-node.toml".into(), &text)], Some(name(own).as_str()), &[])
-            .unwrap_or_else(|it| panic!("{it}"))
-    }
 }
 
 pub fn name(node: usize) -> NodeName {
@@ -90,8 +66,10 @@ pub struct Machine {
     /// A worker has removed it from the cluster, with or without that mark.
     pub is_forgotten: bool,
     boots_at: u64,
-    /// Its broker runs with an earlier heap.
-    is_outdated: bool,
+    /// The value with which its broker was last ready. It runs with that, unless it has failed.
+    last_ready: Option<Value>,
+    /// Its supervisor has seen a replica on its broker.
+    pub had_replicas: bool,
     /// Counts the starts of its supervisor. A child process does not outlive the machine.
     pub boots: u32,
 }
@@ -104,6 +82,8 @@ pub struct World {
     pub machines: Vec<Machine>,
     pub files: Files,
     pub config: Config,
+    /// Of all files so far.
+    pub fingerprints: BTreeMap<Files, String>,
     pub doc: ApplyDoc,
     pub upgrade: UpgradeDoc,
     pub roll: Option<RollDoc>,
@@ -116,7 +96,7 @@ pub struct World {
     /// The number of nodes before the edit.
     pub old: usize,
     /// A factor for the frequency of all faults.
-    pub severity: u64,
+    severity: u64,
     /// The voters at the last check.
     voters: BTreeSet<usize>,
     pub counts: Counts,
@@ -130,15 +110,17 @@ impl World {
         let (old, new) = (RACKS.len() + rng.below(3) as usize, rng.below(3) as usize);
         let entries: Vec<Entry> =
             (0..old + new).map(|node| if node < RACKS.len() { both } else { pick(&mut rng, &any) }).collect();
-        let before = Files { entries: entries[..old].to_vec(), has_second_directory: rng.chance(40) };
-        let mut files = Files { entries, has_second_directory: before.has_second_directory && rng.chance(25) };
+        let (has_second_directory, value) = (rng.chance(40), Value::Good(0));
+        let before = Files { entries: entries[..old].to_vec(), has_second_directory, value, mistake: None };
+        let (has_second_directory, value) = (has_second_directory && rng.chance(25), Value::Good(rng.below(2)));
+        let mut files = Files { entries, has_second_directory, value, mistake: None };
         files.entries[RACKS.len()..old].iter_mut().for_each(|entry| entry.leaves = rng.chance(70));
         let dead = (0..old).rfind(|node| files.entries[*node].leaves).filter(|_| rng.chance(40));
         // A controller whose role is gone does not return from a reboot, so it could be a second dead voter.
         files.entries[2].controller = dead.is_some() || rng.chance(70);
 
         let mut cluster = Cluster { can_cordon: rng.chance(50), ..Cluster::default() };
-        let (has_racks, has_new_heap, mut machines) = (rng.chance(60), rng.chance(40), Vec::new());
+        let (has_racks, mut machines) = (rng.chance(60), Vec::new());
         for node in 0..old + new {
             let loaded = if node < old { before.clone() } else { files.clone() };
             let Entry { kafka, controller, .. } = loaded.entries[node];
@@ -146,6 +128,7 @@ impl World {
             cluster.nodes.push(Servers {
                 is_up: node < old,
                 has_controller: controller,
+                has_failed: false,
                 is_registered: kafka,
                 rack: has_racks.then(|| RACKS.get(node).copied().unwrap_or_else(|| pick(&mut rng, &RACKS))),
                 directories: [KEPT, SECOND][..count].to_vec(),
@@ -157,7 +140,8 @@ impl World {
                 has_left: false,
                 is_forgotten: false,
                 boots_at: 0,
-                is_outdated: has_new_heap && kafka && node < old,
+                last_ready: (kafka && node < old).then_some(before.value),
+                had_replicas: false,
                 boots: 0,
             });
         }
@@ -173,7 +157,7 @@ impl World {
                 cluster.alter(Alteration { resource, values: [(key.name(), Some(value.to_owned()))].into() });
             }
         }
-        World {
+        let mut world = World {
             decisions,
             severity: pick(&mut rng, &[0, 1, 1, 2, 2, 3]),
             rng,
@@ -182,6 +166,7 @@ impl World {
             cluster,
             machines,
             config: files.config(0),
+            fingerprints: [before, files.clone()].map(|it| (it.clone(), it.config(0).fingerprint)).into(),
             files,
             doc: ApplyDoc::default(),
             upgrade: UpgradeDoc::default(),
@@ -192,7 +177,11 @@ impl World {
             is_traced: false,
             old,
             counts: Counts::new(),
+        };
+        if world.severity > 0 && world.rng.chance(30) {
+            world.edit_at_random();
         }
+        world
     }
 
     /// One second of the machines and of Kafka.
@@ -206,7 +195,10 @@ impl World {
                 self.note("new topic", |_| String::new());
                 self.cluster.create_topic(&mut self.rng);
             }
-            (0..self.machines.len()).for_each(|node| self.follow_roll(node));
+            for node in 0..self.machines.len() {
+                self.follow_roll(node)?;
+                self.machines[node].had_replicas |= self.cluster.replicas_on(node, None) > 0;
+            }
         }
         self.check()
     }
@@ -246,6 +238,10 @@ impl World {
             hold!(the_voters_change_by_one_and_keep_a_running_majority(&self.voters, voters, running));
             self.voters = voters.clone();
         }
+        for (node, (machine, servers)) in self.machines.iter().zip(&self.cluster.nodes).enumerate() {
+            let has_run = machine.last_ready.is_some();
+            hold!(a_broker_that_ran_before_a_failed_change_runs_after_it(node, has_run, servers.has_failed));
+        }
         self.cluster.check_partitions()
     }
 
@@ -271,6 +267,17 @@ impl World {
                 let seconds = between(&mut self.rng, 5, 100);
                 self.switch_off(node, seconds);
             }
+        }
+        // Only a failed change shows the operator that a value fails at the start.
+        let state = self.roll.as_ref().map(|roll| &roll.state);
+        let is_noticed = self.files.value != Value::FailsAtStart || matches!(state, Some(RollState::Stopped { .. }));
+        let per_mille = if state == Some(&RollState::Running) { 40 } else { 3 };
+        if self.files.are_wrong() && (self.now >= LAST_FAULT || (is_noticed && self.rng.below(100) == 0)) {
+            let value =
+                if let Value::Good(_) = self.files.value { self.files.value } else { Value::Good(self.now % 2) };
+            self.edit("correction", |files| (files.value, files.mistake) = (value, None));
+        } else if !self.files.are_wrong() && self.fault(per_mille) {
+            self.edit_at_random();
         }
         if node >= self.old && self.fault(10) && self.can_lose(node) {
             self.note("new machine dies", |_| name(node).to_string());
@@ -298,33 +305,101 @@ impl World {
 
     fn boot(&mut self, node: usize) {
         let (machine, servers) = (&mut self.machines[node], &mut self.cluster.nodes[node]);
-        if servers.is_up || machine.is_dead || machine.has_left || self.now < machine.boots_at {
+        machine.has_left &= self.files.entries[node].leaves;
+        let is_off = machine.is_dead || machine.has_left || self.now < machine.boots_at;
+        // The checks of a start refuse other ids than those of the data.
+        if is_off || self.files.are_wrong_for(node) || (servers.is_up && !servers.has_failed) {
             return;
         }
-        let Entry { kafka, controller, .. } = self.files.entries[node];
-        (machine.loaded, machine.is_outdated) = (self.files.clone(), false);
-        (servers.is_up, servers.is_registered, servers.has_controller) = (true, kafka, controller);
-        if !self.files.has_second_directory {
+        let Entry { kafka, controller, leaves } = self.files.entries[node];
+        machine.is_forgotten &= leaves;
+        let was_up = std::mem::replace(&mut servers.is_up, true);
+        (machine.loaded, servers.is_registered, servers.has_controller) = (self.files.clone(), kafka, controller);
+        if kafka {
+            self.start_broker(node);
+        }
+        if !was_up {
+            self.note("boot", |_| name(node).to_string());
+        }
+    }
+
+    fn start_broker(&mut self, node: usize) {
+        let (files, machine) = (&self.files, &mut self.machines[node]);
+        let goes_back = (self.decisions.may_go_back)(&[Change::of_property(PROPERTY, "former", "new")]);
+        let starts = matches!(files.value, Value::Good(_));
+        self.cluster.nodes[node].has_failed = !(starts || (goes_back && machine.last_ready.is_some()));
+        machine.last_ready = starts.then_some(files.value).or(machine.last_ready);
+        if files.has_second_directory {
+            return;
+        }
+        let has_replicas = self.cluster.replicas_on(node, Some(SECOND)) > 0 && self.decisions.examines_directory;
+        let last: Vec<PathBuf> = self.cluster.nodes[node].directories.iter().map(PathBuf::from).collect();
+        let examine = |_: &PathBuf| if has_replicas { Removed::HasReplicas } else { Removed::Drained };
+        if !for_start(&[KEPT.into()], &last, examine).contains(&SECOND.into()) {
             self.cluster.drop_second_directory(node);
         }
-        self.note("boot", |_| name(node).to_string());
+    }
+
+    fn edit(&mut self, event: &'static str, edit: impl FnOnce(&mut Files)) {
+        edit(&mut self.files);
+        self.config = self.files.config(usize::from(!self.files.has(0)));
+        self.fingerprints.insert(self.files.clone(), self.config.fingerprint.clone());
+        self.note(event, |world| format!("{:?}", world.files));
+    }
+
+    /// An edit, right or wrong, whatever `apply` is doing.
+    fn edit_at_random(&mut self) {
+        let [node, other] = [(); 2].map(|()| self.rng.below(self.machines.len() as u64) as usize);
+        let (entry, is_new, good) = (self.files.entries[node], node >= self.old, Value::Good(self.now));
+        match self.rng.below(9) {
+            0 => self.edit("wrong value", |files| files.value = Value::Refused),
+            1 | 8 => self.edit("wrong value", |files| files.value = Value::FailsAtStart),
+            // A machine without data takes any id.
+            2..5 if is_new || other >= self.old => {}
+            2 if node != other => self.edit("wrong entry", |it| it.mistake = Some(Mistake::SwappedIds(node, other))),
+            3 => self.edit("wrong entry", |files| files.mistake = Some(Mistake::Deleted(node))),
+            4 if entry.kafka => self.edit("wrong entry", |it| it.mistake = Some(Mistake::WrongBrokerId(node))),
+            5 => self.edit("second edit", |files| files.has_second_directory = false),
+            6 if node >= RACKS.len() && !self.machines[node].is_dead => {
+                self.edit("second edit", |files| files.entries[node].leaves = !entry.leaves);
+            }
+            _ => self.edit("second edit", |files| files.value = good),
+        }
+    }
+
+    /// No fault happens from now on, and the files are right.
+    pub fn calm_down(&mut self) {
+        self.severity = 0;
+        self.edit("correction", |files| (files.value, files.mistake) = (Value::Good(1), None));
     }
 
     pub fn mark_as_leaving(&mut self, node: usize) {
-        self.files.entries[node].leaves = true;
-        self.config = self.files.config(0);
+        self.edit("dead node leaves", |files| files.entries[node].leaves = true);
     }
 
     pub fn report(&self, node: usize) -> NodeReport {
         let (machine, servers) = (&self.machines[node], &self.cluster.nodes[node]);
         let is_removed = servers.directories.contains(&SECOND) && !self.files.has_second_directory;
-        let restart = (machine.is_outdated || is_removed).then(|| Restart { role: Role::Kafka, reasons: Vec::new() });
+        let is_outdated = machine.last_ready.is_some_and(|value| value != self.files.value);
+        let restart = (is_outdated || is_removed).then(|| Restart { role: Role::Kafka, reasons: Vec::new() });
         let (kafka, controller) = (!servers.directories.is_empty(), servers.has_controller);
+        let ids = [(kafka, Role::Kafka, broker_id(node).0), (controller, Role::Controller, controller_id(node))];
+        let problem = match self.files.value {
+            _ if !self.files.has(node) => Some("no [[node]] has the name of this machine"),
+            Value::Refused if kafka && !self.files.entries[node].leaves => Some("Kafka does not accept the value"),
+            _ => None,
+        };
         NodeReport {
             node: name(node).to_string(),
-            fingerprint: self.config.fingerprint.clone(),
+            fingerprint: if self.files.has(node) { self.config.fingerprint.clone() } else { String::new() },
+            ids: ids.into_iter().filter(|it| it.0).map(|(_, role, id)| (role, id)).collect(),
+            had_replicas: machine.had_replicas,
+            problems: problem.into_iter().map(str::to_owned).collect(),
             needs_reload: machine.loaded != self.files,
-            new_nodes: (machine.loaded.entries.len()..self.machines.len()).map(|it| name(it).to_string()).collect(),
+            new_nodes: (0..self.machines.len())
+                .filter(|it| !machine.loaded.has(*it))
+                .map(|it| name(it).to_string())
+                .collect(),
             runs: controller.then_some(Role::Controller).into_iter().chain(kafka.then_some(Role::Kafka)).collect(),
             kafka: "4.4.0".to_owned(),
             restarts: restart.into_iter().collect(),
@@ -343,20 +418,25 @@ impl World {
     }
 
     /// A step restarts the whole machine.
-    fn follow_roll(&mut self, node: usize) {
-        let Some(roll) = self.roll.as_ref().filter(|_| self.cluster.nodes[node].is_up) else { return };
+    fn follow_roll(&mut self, node: usize) -> Result<(), Broken> {
+        let Some(roll) = self.roll.as_ref().filter(|_| self.cluster.nodes[node].is_up) else { return Ok(()) };
         let is_safe = self.files.entries.iter().zip(&self.cluster.nodes).all(|(entry, it)| entry.leaves || it.is_up);
-        let change = self.doc.change.as_ref().filter(|change| change.flow.roll_id() == roll.id);
-        let refusal = change.and_then(|change| change.refusal_of_step(&self.config.fingerprint));
+        let refusal = (self.decisions.refusal_of_step)(&self.doc, roll, &self.config.fingerprint);
+        let has_started = self.machines[node].last_ready == Some(self.machines[node].loaded.value);
         let result = match roll.task_of(&name(node), "boot", "life") {
             RollTask::Begin { .. } if is_safe => refusal.map_or(StepResult::Began, StepResult::Failed),
-            RollTask::Finish { .. } => StepResult::Done,
-            _ => return,
+            RollTask::Finish { .. } if has_started => StepResult::Done,
+            RollTask::Finish { .. } => StepResult::Failed("the broker runs with its former settings".to_owned()),
+            _ => return Ok(()),
         };
         self.roll = Some(roll.record(&name(node), &roll.id, &result, "boot", "life", "").expect("its turn"));
-        self.note("step of a roll", |_| format!("{}: {result:?}", name(node)));
+        let event = if matches!(result, StepResult::Failed(_)) { "failed step" } else { "step of a roll" };
+        self.note(event, |_| format!("{}: {result:?}", name(node)));
         if result == StepResult::Began {
+            let would_be_refused = self.files.value == Value::Refused || self.files.are_wrong_for(node);
+            hold!(no_jvm_stops_for_files_that_a_survey_refuses(node, would_be_refused));
             self.switch_off(node, 3);
         }
+        Ok(())
     }
 }

@@ -71,3 +71,16 @@ pub fn automation_undoes_no_pause_and_no_abort(before: &Change, after: &Change) 
     };
     require(holds, || format!("{:?} became {:?}", before.flow, after.flow))
 }
+
+/// `held`: the most records that an in-sync replica has.
+pub fn no_acknowledged_record_is_lost(partition: &Partition, acknowledged: u64, held: u64) -> Verdict {
+    require(held >= acknowledged, || format!("{held} of {acknowledged} records are left: {partition:?}"))
+}
+
+pub fn a_broker_that_ran_before_a_failed_change_runs_after_it(node: usize, has_run: bool, has_failed: bool) -> Verdict {
+    require(!(has_run && has_failed), || format!("the broker of node{} exits at each start", node + 1))
+}
+
+pub fn no_jvm_stops_for_files_that_a_survey_refuses(node: usize, would_be_refused: bool) -> Verdict {
+    require(!would_be_refused, || format!("node{} has begun its restart", node + 1))
+}
