@@ -1,0 +1,139 @@
+//! `apply --yes` from automation on three nodes, beside an operator who pauses, aborts, edits again and upgrades.
+
+use std::fs;
+use std::process::{Child, Stdio};
+
+use kafka_node::client::kafka::broker::BrokerClient;
+use kafka_node::client::kafka::requests::NewTopic;
+use kafka_node::model::BrokerId;
+use serde_json::Value;
+
+use crate::cluster::bed::{Bed, pid_of};
+use crate::cluster::claims::say;
+use crate::cluster::{JAVA_11, START, STOP, ready};
+use crate::quorum::until;
+
+const NODES: [usize; 3] = [1, 2, 3];
+const NET: &str = "127.0.75";
+
+fn edit(bed: &Bed, text: &str) {
+    fs::write(bed.config().with_file_name("conf.d/edit.toml"), text).expect("a drop-in");
+}
+
+fn spawn(bed: &Bed, n: usize, words: &str) -> Child {
+    bed.command(n).args(words.split(' ')).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("kafka-node")
+}
+
+/// The exit code and the output of a command that must end by itself.
+fn end_of(bed: &Bed, command: Child) -> (Option<i32>, String) {
+    let command = std::cell::RefCell::new(Killed(Some(command)));
+    let has_ended =
+        |_: &Value| command.borrow_mut().0.as_mut().is_some_and(|it| it.try_wait().expect("ours").is_some());
+    bed.until(1, "at the end of a command", START, has_ended);
+    let output = command.into_inner().0.take().expect("the command").wait_with_output().expect("its output");
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    println!("{said}");
+    (output.status.code(), said)
+}
+
+struct Killed(Option<Child>);
+
+impl Drop for Killed {
+    fn drop(&mut self) {
+        self.0.iter_mut().for_each(|command| drop((command.kill(), command.wait())));
+    }
+}
+
+fn expect(bed: &Bed, words: &str, code: i32, text: &str) {
+    let (found, said) = end_of(bed, spawn(bed, 2, words));
+    assert!(found == Some(code) && said.contains(text), "{words}: {found:?}, {said}");
+}
+
+fn change(bed: &Bed) -> Value {
+    serde_json::from_str::<Value>(&say(bed, 1, &["apply", "status", "--json"]).1).expect("JSON")["change"].clone()
+}
+
+fn brokers(bed: &Bed) -> [Option<u64>; 3] {
+    NODES.map(|n| pid_of(&bed.status(n), "kafka"))
+}
+
+/// Gives each broker a replica, and then moves those of the third away, as an operator's own tool would.
+#[tokio::main(flavor = "current_thread")]
+async fn empty_third_broker(bed: &Bed) {
+    let client = |id: i32| BrokerClient::new(format!("{NET}.{id}:9092"));
+    let controller = async || Some(client(client(1).metadata(Some(&[]), STOP).await.ok()?.controller?.0));
+    let topic = NewTopic { name: "t", partitions: 1, replicas: 3, configs: &[] };
+    until("a topic", async || controller().await?.create_topic(&topic, STOP).await.ok()).await;
+    let replicas = |status: &Value| status["figures"]["partitions"]["replicas"].clone();
+    bed.until(3, "with a replica", START, |status| replicas(status) == 1);
+    let targets = [(("t".to_owned(), 0), Some(vec![BrokerId(1), BrokerId(2)]))];
+    until("a reassignment", async || controller().await?.reassign(&targets, STOP).await.ok()).await;
+    bed.until(3, "empty", START, |status| replicas(status) == 0);
+}
+
+#[test]
+fn automation_makes_one_change_and_undoes_nothing() {
+    let mut bed = Bed::new(NET, 3, JAVA_11, "[reboot]\nsettle = '1s'\n");
+    fs::create_dir(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
+    NODES.iter().for_each(|n| bed.start(*n));
+    NODES.iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
+    let before = brokers(&bed);
+
+    edit(&bed, "reboot.settle = '2s'");
+    let mut commands = NODES.map(|n| Killed(Some(spawn(&bed, n, "apply --yes"))));
+    let ends = commands.each_mut().map(|command| end_of(&bed, command.0.take().expect("a command")));
+    assert!(ends.iter().all(|(code, _)| *code == Some(0)), "{ends:#?}");
+    assert_eq!((&change(&bed)["beat"], &change(&bed)["done"]), (&0.into(), &1.into()), "one change");
+
+    empty_third_broker(&bed);
+    expect(&bed, "apply --yes", 0, "add --fill kafkanode3");
+
+    // The order to wait comes before the first restart, because another machine has the lock.
+    lock::take(&bed);
+    edit(&bed, "reboot.settle = '2s'\nkafka.properties.'num.io.threads' = 5");
+    expect(&bed, "apply --yes --detach", 0, "has started");
+    bed.until_printed(1, "apply status", "0 of 3 done");
+    expect(&bed, "upgrade --to 3.9.1 --yes", 1, "a change is in progress");
+    expect(&bed, "apply pause", 0, "paused");
+    expect(&bed, "apply --yes", 75, "has paused the change");
+    expect(&bed, "apply abort", 0, "aborted");
+    expect(&bed, "apply --yes", 1, "kafka-node apply --retry");
+    expect(&bed, "apply --yes --retry --detach", 0, "has started");
+    bed.until_printed(1, "apply status", "0 of 3 done");
+
+    // A second edit arrives, which no survey has seen.
+    edit(&bed, "reboot.settle = '2s'");
+    lock::release(&bed);
+    bed.until_printed(1, "apply status", "has been edited since");
+    expect(&bed, "apply --yes", 0, "the change is done");
+    expect(&bed, "apply --yes", 0, "nothing to do");
+    assert_eq!(brokers(&bed), before, "no broker has restarted");
+}
+
+mod lock {
+    use kafka_node::cluster::documents::identity::NodeIdentity;
+    use kafka_node::cluster::store::Store;
+    use kafka_node::config::{self, Source};
+    use kafka_node::model::{NodeName, TokenOutcome};
+
+    use super::{Bed, STOP};
+
+    fn rival(bed: &Bed) -> (Store, NodeIdentity) {
+        let source = Source { path: bed.config(), node: Some("kafkanode1".to_owned()), host_names: Vec::new() };
+        let [machine, boot, life, version, config] = ["rival"; 5].map(str::to_owned);
+        let identity = NodeIdentity { node: NodeName::new("rival"), machine, boot, life, version, config };
+        (Store::of(&config::load(&source).unwrap_or_else(|errors| panic!("{errors}"))), identity)
+    }
+
+    #[tokio::main(flavor = "current_thread")]
+    pub async fn take(bed: &Bed) {
+        let (store, identity) = rival(bed);
+        assert_eq!(store.take_lock(&identity, "test", "", STOP).await, TokenOutcome::Held);
+    }
+
+    #[tokio::main(flavor = "current_thread")]
+    pub async fn release(bed: &Bed) {
+        let (store, identity) = rival(bed);
+        store.release_lock(&identity, STOP).await.expect("released");
+    }
+}
