@@ -58,6 +58,7 @@ pub fn compare(plan: &Plan) -> Result<Comparison, String> {
     // same one.
     let planned = inter_broker::planned(plan).map(|run| run.protocol.to_string());
     found.differences.retain(|it| !(it.what == inter_broker::KEY && it.to.is_none() && it.from == planned));
+    found.differences.retain(|difference| !difference.can_wait());
     Ok(found)
 }
 

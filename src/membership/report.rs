@@ -23,7 +23,7 @@ use crate::machine::installed::successor_runs;
 use crate::machine::last_broker::{load_in_phase, release_of};
 use crate::machine::programs::SystemPrograms;
 use crate::model::Role;
-use crate::plan::diff::{Difference, OPTION};
+use crate::plan::diff::{BOOTSTRAP, Difference, OPTION};
 use crate::plan::make;
 use crate::plan::properties::parse;
 
@@ -306,6 +306,8 @@ fn reasons<'a>(differences: impl Iterator<Item = &'a Difference>) -> Vec<String>
         if text.len() > REASON_LENGTH { format!("{} has changed", difference.what) } else { text.to_owned() }
     };
     let mut reasons: Vec<String> = differences.map(short).collect();
+    // The planner looks for this one.
+    reasons.sort_by_key(|reason| !reason.starts_with(BOOTSTRAP));
     if reasons.len() > REASONS + 1 {
         let more = reasons.drain(REASONS..).count();
         reasons.push(format!("and {more} more"));

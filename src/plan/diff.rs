@@ -16,6 +16,9 @@ use super::{OFFLINE, ServiceSpec};
 /// The name of a difference in the command line.
 pub const OPTION: &str = "command line";
 
+/// The addresses at which a JVM looks for the leader of a dynamic quorum. Any controller names the leader.
+pub const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
+
 /// The command line and the files that a running JVM was started with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Started {
@@ -38,6 +41,14 @@ pub struct Difference {
     pub to: Option<String>,
     /// What is needed for the change to take effect.
     pub mode: UpdateMode,
+}
+
+impl Difference {
+    /// Whether the JVM works as well without it, so that it can wait for the next start.
+    pub fn can_wait(&self) -> bool {
+        let (Some(from), Some(to)) = (&self.from, &self.to) else { return false };
+        self.what == BOOTSTRAP && from.split(',').any(|address| to.split(',').any(|stays| stays == address))
+    }
 }
 
 /// All differences: program and arguments first, then each file.

@@ -6,8 +6,8 @@
 
 mod controller;
 mod describe;
-pub(crate) mod diff;
-pub(crate) mod dynamic;
+pub mod diff;
+pub mod dynamic;
 pub mod features;
 pub mod firewall;
 pub mod inter_broker;

@@ -3,7 +3,8 @@
 //! # Invariants
 //! - The quorum changes by one member at a time. Dead members go first, and members that run leave last.
 //! - A node stops only after its replicas have moved and its vote was removed.
-//! - JVMs restart last: before that, a dead node that leaves would keep the safety check from allowing it.
+//! - JVMs restart last: before that, a dead node that leaves would keep the safety check from allowing it. But they
+//!   restart before the last controller that one of them knows leaves.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +15,7 @@ use crate::membership::moves::Transfer;
 use crate::membership::placement::{self, Goal, Layout, Move};
 use crate::membership::report::NodeReport;
 use crate::model::{BrokerId, Role, Version, size};
+use crate::plan::diff::BOOTSTRAP;
 
 use super::document::ApplyDoc;
 use super::entries::{self, doubtful_id, strangers, unknown_entry};
@@ -151,6 +153,13 @@ impl<'a> Planner<'a> {
         }
         self.moves(request);
         let mut restarted = Vec::new();
+        let staying = config.nodes.iter().filter(|node| !node.leaves).filter_map(|node| self.report(node));
+        let mut reasons = staying.flat_map(|report| &report.restarts).flat_map(|restart| &restart.reasons);
+        let restarts_early = !late.is_empty() && reasons.any(|reason| reason.starts_with(BOOTSTRAP));
+        if restarts_early {
+            config.nodes.iter().filter(|node| !late.contains(node)).for_each(|node| self.remove(node));
+            self.restarts(&[]);
+        }
         if let Some(servers) = &mut servers {
             let (dead, running): (Vec<&Node>, Vec<&Node>) = members.removed.iter().partition(|node| self.is_down(node));
             for node in dead.into_iter().chain(members.added).chain(running) {
@@ -167,7 +176,9 @@ impl<'a> Planner<'a> {
             }
         }
         config.nodes.iter().for_each(|node| self.remove(node));
-        self.restarts(&restarted);
+        if !restarts_early {
+            self.restarts(&restarted);
+        }
     }
 
     /// Shows each note once, however many nodes have it.

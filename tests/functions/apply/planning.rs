@@ -10,6 +10,8 @@ use kafka_node::membership::moves::Transfer;
 use kafka_node::membership::placement::{Broker, Directory, Layout, Partition};
 use kafka_node::membership::report::{NodeReport, Restart};
 use kafka_node::model::{BrokerId, Role};
+use kafka_node::plan::diff::{BOOTSTRAP, Difference};
+use kafka_node::plan::dynamic::UpdateMode;
 
 use crate::builder::{MIB, read};
 
@@ -502,4 +504,27 @@ fn no_moves_are_planned_until_those_of_an_aborted_change_are_cancelled() {
     let (of, from, to) = (("orders".to_owned(), 3), "/b".to_owned(), "/a".to_owned());
     aborted.moving.batch = vec![Transfer::Directory { of, broker: BrokerId(4), from, to }];
     assert_eq!(leaving_broker().dead(4).with(|known| known.doc.change = Some(aborted)).stages()[0], "drain 4");
+}
+
+#[test]
+fn a_jvm_restarts_for_other_controllers_only_before_the_last_one_that_it_knows_leaves() {
+    let difference = |what: &str, from: &str| {
+        let (what, from, to) = (what.to_owned(), Some(from.to_owned()), Some("n1:9093,n2:9093".to_owned()));
+        Difference { role: Role::Kafka, what, from, to, mode: UpdateMode::Restart }
+    };
+    assert!(difference(BOOTSTRAP, "n3:9093,n2:9093").can_wait());
+    assert!(!difference(BOOTSTRAP, "n1:9193,n2:9193").can_wait() && !difference("other", "n1:9093").can_wait());
+    let cut_off = difference(BOOTSTRAP, "n3:9093");
+    assert!(!cut_off.can_wait());
+    let restarts = vec![Restart { role: Role::Kafka, reasons: vec![cut_off.to_string()] }];
+    let case = Case::new(DYNAMIC, &[BOTH, BOTH, BOTH_LEAVE, BROKER, BROKER_LEAVES], 3).dead(5);
+    assert_eq!(
+        case.on("n4", |report| report.restarts = restarts.clone()).stages()[1..],
+        [
+            "stop n5 and remove it from the cluster",
+            "restart kafka on n4",
+            "remove the vote of the controller of n3",
+            "stop n3 and remove it from the cluster",
+        ]
+    );
 }
