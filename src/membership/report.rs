@@ -27,6 +27,7 @@ use crate::plan::diff::{BOOTSTRAP, Difference, OPTION};
 use crate::plan::make;
 use crate::plan::properties::parse;
 
+use super::apply::irreversible::is_retention;
 use super::ensemble::{ServerData, server_data};
 
 /// The time limit for a port of another node, and for a program of the system. It allows for one lost packet.
@@ -68,6 +69,9 @@ pub struct NodeReport {
     pub server_data: Option<ServerData>,
     /// The JVMs that differ from the files, also one whose role is gone.
     pub restarts: Vec<Restart>,
+    /// The properties of the running broker that decide what it deletes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention: Option<BTreeMap<String, String>>,
     /// The log directories of the running broker that the files lack.
     pub removed_directories: Vec<String>,
     /// Why `kafka-node setup` must run on this node first.
@@ -146,7 +150,8 @@ impl NodeReport {
         })
     }
 
-    fn of_running(loaded: &Config, running: &Running) -> NodeReport {
+    /// What runs, without a look at the files. Blocks.
+    pub fn of_running(loaded: &Config, running: &Running) -> NodeReport {
         let (node, state_dir) = (loaded.this_node(), &loaded.paths.state_dir);
         let installed = facts(loaded, &HostRoot::machine()).map(|facts| facts.kafka).unwrap_or_default();
         let mut records = RunFile::read(state_dir).unwrap_or_default().runs;
@@ -167,6 +172,8 @@ impl NodeReport {
             runs: Role::ALL.into_iter().filter(runs).collect(),
             ids,
             had_replicas: super::used::is_marked(state_dir),
+            retention: (running.jvm(Role::Kafka))
+                .map(|broker| broker.properties.iter().filter(|(key, _)| is_retention(key)).cloned().collect()),
             server_lines: lines
                 .filter_map(|(key, it)| Some((key.strip_prefix("server.")?.into(), it.clone())))
                 .collect(),

@@ -19,6 +19,7 @@ use crate::plan::diff::BOOTSTRAP;
 
 use super::document::ApplyDoc;
 use super::entries::{self, doubtful_id, strangers, unknown_entry};
+use super::irreversible;
 use super::seen::Seen;
 use super::server_changes::{self, former_lines};
 use super::stage::{Stage, named};
@@ -50,6 +51,8 @@ pub struct Planned {
     /// Each with its reason.
     pub stages: Vec<(Stage, String)>,
     pub notes: Vec<String>,
+    /// What no later change can undo, in sentences.
+    pub irreversible: Vec<String>,
     /// For [`ApplyDoc::left_empty`].
     pub left_empty: Vec<BrokerId>,
 }
@@ -59,6 +62,8 @@ pub fn plan(config: &Config, request: &Request, known: &Known) -> Result<Planned
     let mut planner = Planner { config, known, planned: Planned::default(), refusals: refusals(config, known) };
     if planner.refusals.is_empty() {
         planner.node_notes();
+        planner.planned.irreversible =
+            irreversible::sentences(config, &known.reports, &known.seen, known.layout.as_ref().ok());
         planner.all_stages(request);
     }
     if planner.refusals.is_empty() {
@@ -276,7 +281,10 @@ impl<'a> Planner<'a> {
             Some(NodeReport { node, kafka, .. }) => self.refusals.push(format!(
                 "a static quorum can become dynamic with Kafka 4.1 or later, but {node} runs {kafka}: upgrade first"
             )),
-            None => self.add(Stage::DynamicQuorum, "[controller] quorum is \"dynamic\"; THERE IS NO WAY BACK"),
+            None => {
+                self.add(Stage::DynamicQuorum, "[controller] quorum is \"dynamic\"; THERE IS NO WAY BACK");
+                self.planned.irreversible.push(irreversible::DYNAMIC_QUORUM.to_owned());
+            }
         }
         let is_before_4_4 = self.known.reports.iter().any(|it| Version::of(&it.kafka) < Version::new(&[4, 4]));
         if is_before_4_4 && !members.removed.is_empty() {

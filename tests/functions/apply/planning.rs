@@ -20,6 +20,8 @@ use super::voters::{make_static, quorum};
 
 #[path = "planning/entries.rs"]
 mod entries;
+#[path = "planning/irreversible.rs"]
+mod irreversible;
 #[path = "planning/servers.rs"]
 mod servers;
 
