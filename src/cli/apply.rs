@@ -15,6 +15,7 @@ use crate::membership::apply::begin::{Command, Comparison, Start};
 use crate::membership::apply::command::RealPlanner;
 use crate::membership::apply::document::{ApplyDoc, Change};
 use crate::membership::apply::planning::{Planned, Request};
+use crate::membership::apply::seen;
 use crate::membership::apply::stage::Stage;
 use crate::model::{MIB, Role, parse_size, size};
 use crate::workflow::CommandError;
@@ -39,6 +40,9 @@ pub(super) struct ApplyArgs {
     /// Do not ask for confirmation
     #[arg(long, short = 'y')]
     yes: bool,
+    /// Refuse a change that cannot be undone, such as a shorter retention
+    #[arg(long)]
+    reversible: bool,
     /// Do not wait for the end
     #[arg(long)]
     detach: bool,
@@ -61,6 +65,10 @@ pub(super) struct ApplyArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum ApplyVerb {
+    /// Print what a change to these files could not undo
+    ///
+    /// The other nodes need not have the files yet. Exits with 1 if there is something, and with 69 if no broker runs.
+    Preview,
     /// Show the last change
     Status(StatusArgs),
     /// Pause after the current node or batch of moves
@@ -93,6 +101,7 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
         let command = Command { config, documents: store, planner: &planner, by: user_and_node(config) };
         let (order, throttle) = match &args.verb {
             None => return begin(&command, args).await.unwrap_or_else(|error| failed(&error)),
+            Some(ApplyVerb::Preview) => return preview(config, store).await,
             Some(ApplyVerb::Status(args)) if args.watch => return follow(store, None, false, Screen::new()).await,
             Some(ApplyVerb::Status(args)) => return status(store, args.json).await,
             Some(ApplyVerb::Reset(args)) => return reset(config, store, Resettable::Apply, args).await,
@@ -134,6 +143,10 @@ async fn begin(command: &Command<'_, Store, RealPlanner<'_>>, args: &ApplyArgs) 
                 break (Planned { stages, ..Planned::default() }, Some((change.flow.id, Some(state))));
             }
         };
+        if args.reversible && !planned.irreversible.is_empty() {
+            let losses = irreversible(&planned.irreversible);
+            return Ok(fail(Exit::No, &format!("nothing was changed: --reversible\n{losses}")));
+        }
         tell(&describe(config, &planned, throttle));
         if args.dry_run {
             break (planned, None);
@@ -168,7 +181,10 @@ async fn begin(command: &Command<'_, Store, RealPlanner<'_>>, args: &ApplyArgs) 
     if args.json {
         let steps = planned.stages.iter().map(|(stage, reason)| json!({"step": stage.to_string(), "reason": reason}));
         let (changed, steps) = (!planned.stages.is_empty(), steps.collect::<Vec<_>>());
-        print(&format!("{:#}", json!({"changed": changed, "steps": steps, "notes": planned.notes})));
+        print(&format!(
+            "{:#}",
+            json!({"changed": changed, "steps": steps, "notes": planned.notes, "irreversible": planned.irreversible})
+        ));
     }
     Ok(exit)
 }
@@ -182,11 +198,28 @@ fn describe(config: &Config, planned: &Planned, throttle: u64) -> String {
             lines.push(format!("    each broker copies at most {} a second (--throttle)", size(throttle)));
         }
     }
+    lines.extend((!planned.irreversible.is_empty()).then(|| irreversible(&planned.irreversible)));
     if planned.stages.is_empty() {
         lines.push("nothing to do: all nodes run as the configuration says".to_owned());
         lines.extend(config.nodes.iter().filter(|node| node.leaves).map(|node| has_left(node.name.as_str())));
     }
     lines.join("\n")
+}
+
+fn irreversible(sentences: &[String]) -> String {
+    format!("THIS CANNOT BE UNDONE:\n    {}", sentences.join("\n    "))
+}
+
+async fn preview(config: &Config, store: &Store) -> Exit {
+    let Some(found) = seen::preview(config, store).await else {
+        return fail(Exit::Unavailable, "cannot compare the retention: no broker tells its settings");
+    };
+    print(&if found.is_empty() {
+        "no shorter retention, other cleanup policy or dynamic quorum".to_owned()
+    } else {
+        irreversible(&found)
+    });
+    if found.is_empty() { Exit::Yes } else { Exit::No }
 }
 
 fn has_left(node: &str) -> String {

@@ -37,6 +37,7 @@ roll abort
 roll reset --because "damaged plan"
 apply --dry-run
 apply --yes --throttle 100m
+apply preview
 apply status --watch
 apply pause
 apply resume --throttle 200m
