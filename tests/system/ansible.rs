@@ -3,9 +3,10 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use serde_json::json;
+use tempfile::TempDir;
 
 use crate::output;
 
@@ -66,14 +67,26 @@ fn any_text_of_the_inventory_arrives_in_the_configuration() {
 /// A fake of both kafka-node and systemctl. It notes each command that matters with its host.
 const FAKE: &str = r#"#!/bin/sh
 case $* in
-*show*) printf 'LoadState=loaded\nActiveState=%s\n' "$STATE" ;;
+*show*) printf 'LoadState=loaded\nActiveState=%s\nMainPID=1\n' "$STATE" ;;
 *is-enabled*) echo enabled ;;
-*) echo "$HOST $*" >>"$(dirname "$0")/calls"; echo '{"changed": true, "steps": [{}]}' ;;
+*preview) grep -q retention "$2" && [ "$HOST" = k3 ] && echo 'it deletes orders' && exit 1; exit 0 ;;
+*) echo "$HOST $*" >>"$(dirname "$0")/calls"; echo "{\"changed\": true, \"steps\": [{}], \"irreversible\": [$LOSS]}" ;;
 esac
 "#;
 
 /// Runs the role's last tasks on the hosts k1 to k3, of which k1 leaves. Returns their commands in order.
 fn commands(running: &[&str], options: &[&str]) -> Vec<String> {
+    let (dir, failure) = play("apply", running, options);
+    assert_eq!(failure, "");
+    calls(&dir)
+}
+
+fn calls(dir: &TempDir) -> Vec<String> {
+    fs::read_to_string(dir.path().join("calls")).unwrap_or_default().lines().map(str::to_owned).collect()
+}
+
+/// Runs one file of the role's `tasks`. Returns the directory of the hosts' files, and the output of a failure.
+fn play(tasks: &str, running: &[&str], options: &[&str]) -> (TempDir, String) {
     let dir = tempfile::tempdir().expect("a directory");
     let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).expect("written");
     for program in ["kafka-node", "systemctl"] {
@@ -86,30 +99,49 @@ fn commands(running: &[&str], options: &[&str]) -> Vec<String> {
         "k2": host("k2", json!({ "leaves": false })),
         "k3": { "kafka_node_runs": running.contains(&"k3") },
     });
-    let variables = json!({ "ansible_python_interpreter": "{{ ansible_playbook_python }}" });
+    let variables = json!({ "ansible_python_interpreter": "{{ ansible_playbook_python }}", "kafka_node_id": 1 });
     write("inventory.json", &json!({ "kafka": { "hosts": hosts, "vars": variables } }).to_string());
     let environment = json!({
         "PATH": "{{ playbook_dir }}:/usr/bin:/bin",
         "HOST": "{{ inventory_hostname }}",
+        "LOSS": "{{ loss | default('') }}",
         "STATE": "{{ 'active' if kafka_node_runs else 'inactive' }}",
     });
-    let tasks = json!([{ "import_role": { "name": "kafka_node", "tasks_from": "apply" } }]);
-    let play = json!([{ "hosts": "kafka", "gather_facts": false, "environment": environment, "tasks": tasks }]);
+    let tasks = json!([{ "import_role": { "name": "kafka_node", "tasks_from": tasks } }]);
+    let play = json!([{ "hosts": "kafka", "any_errors_fatal": true, "gather_facts": false, "environment": environment, "tasks": tasks }]);
     write("play.yml", &play.to_string());
     let mut ansible = Command::new("ansible-playbook");
     ansible.args(["--connection=local", "--forks=1", "--inventory=inventory.json", "play.yml"]).args(options);
     ansible.env("ANSIBLE_ROLES_PATH", format!("{ANSIBLE}/roles")).env("ANSIBLE_REMOTE_TMP", dir.path());
-    output(ansible.current_dir(dir.path()).env("HOME", dir.path()));
-    fs::read_to_string(dir.path().join("calls")).unwrap_or_default().lines().map(str::to_owned).collect()
+    ansible.args(["--extra-vars", r#"{"kafka_node_file": "{{ playbook_dir }}/{{ inventory_hostname }}.toml"}"#]);
+    let said = ansible.current_dir(dir.path()).env("HOME", dir.path()).stdin(Stdio::null()).output().expect("Ansible");
+    let failure = if said.status.success() { Vec::new() } else { [said.stdout, said.stderr].concat() };
+    (dir, String::from_utf8_lossy(&failure).into_owned())
 }
 
 #[test]
 fn one_host_applies_and_a_host_that_leaves_is_not_started() {
     let [start2, start3] = ["k2 --no-block start kafka-node", "k3 --no-block start kafka-node"];
     let [wait2, wait3] = ["k2 status --wait 15m", "k3 status --wait 15m"];
-    let [ask, apply, verify] = ["k2 apply --dry-run --json", "k2 apply --yes --json", "k2 verify"];
+    let [ask, apply, verify] = ["k2 apply --dry-run --json", "k2 apply --yes --json --reversible", "k2 verify"];
     assert_eq!(commands(&[], &[]), [start2, start3, wait2, wait3, ask, apply, verify]);
     assert_eq!(commands(&["k2"], &["--limit=!k1"]), [start3, ask, apply, wait3, verify]);
     assert_eq!(commands(&["k2", "k3"], &["--check"]), [ask]);
     assert_eq!(commands(&["k2"], &["--limit=k3"]), [start3, wait3]);
+}
+
+#[test]
+fn what_cannot_be_undone_needs_a_variable_and_reaches_no_host_without_it() {
+    let (all, allowed) = (["k1", "k2", "k3"], "--extra-vars=kafka_node_allow_irreversible=true");
+    let shorter = r#"--extra-vars={"kafka_node_config": {"kafka": {"properties": {"log.retention.hours": 1}}}}"#;
+    let (dir, failure) = play("configure", &all, &[shorter]);
+    assert!(failure.contains("No host got the new configuration. it deletes orders."), "{failure}");
+    let files = fs::read_dir(dir.path()).expect("a directory").flatten().map(|file| file.file_name());
+    assert_eq!(files.filter(|name| name.to_string_lossy().contains(".toml")).count(), 0);
+
+    let pending = r#"--extra-vars={"loss": "\"it deletes orders\""}"#;
+    let (dir, failure) = play("apply", &all, &[pending]);
+    assert!(failure.contains("This cannot be undone: it deletes orders."), "{failure}");
+    assert_eq!(calls(&dir), ["k2 apply --dry-run --json"]);
+    assert_eq!(commands(&all, &[pending, allowed])[1], "k2 apply --yes --json");
 }

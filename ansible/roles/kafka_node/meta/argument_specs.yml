@@ -37,3 +37,7 @@ argument_specs:
         description: How long to wait until a node is healthy after its start.
         type: str
         default: 15m
+      kafka_node_allow_irreversible:
+        description: Apply also what cannot be undone, such as a shorter retention. Set it for one run, not in the inventory.
+        type: bool
+        default: false

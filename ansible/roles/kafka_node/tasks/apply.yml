@@ -33,8 +33,21 @@
       delay: 5
       when: not ansible_check_mode and applies | bool
 
+    - name: Stop before steps that cannot be undone
+      ansible.builtin.assert:
+        that: not (kafka_node_accepted.stdout | from_json).irreversible | default([])
+        fail_msg: >-
+          This cannot be undone: {{ (kafka_node_accepted.stdout | from_json).irreversible | default([]) | join('; ') }}.
+          The hosts have this configuration already, and load it at their next boot. Undo the edit and run the role
+          again, or run it with --extra-vars kafka_node_allow_irreversible=true.
+        quiet: true
+      when: not ansible_check_mode and applies | bool and not kafka_node_allow_irreversible | bool
+
+    # The cluster can change between the two plans. kafka-node 0.3.0 has neither the field nor the option.
     - name: Let kafka-node apply the configuration
-      ansible.builtin.command: kafka-node apply --yes --json
+      ansible.builtin.command: kafka-node apply --yes --json {{ '--reversible' if is_guarded | bool else '' }}
+      vars:
+        is_guarded: "{{ not kafka_node_allow_irreversible | bool and 'irreversible' in kafka_node_accepted.stdout | from_json }}"
       register: kafka_node_applied
       changed_when: kafka_node_applied.rc == 0 and (kafka_node_applied.stdout | from_json).changed
       when: not ansible_check_mode and applies | bool

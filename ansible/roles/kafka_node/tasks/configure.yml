@@ -28,6 +28,13 @@
     quiet: true
   when: kafka_node_runs | bool
 
+# A node loads the file at its next boot, so the question comes before any host has it.
+- name: Check that the change can be undone
+  ansible.builtin.import_tasks: preview.yml
+  when:
+    - not ansible_check_mode and not kafka_node_allow_irreversible | bool
+    - kafka_node_runs | bool and kafka_node_present.stat.checksum | default('') != kafka_node_digest
+
 - name: Write the configuration
   ansible.builtin.template:
     src: kafka-node.toml.j2
