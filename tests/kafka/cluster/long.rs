@@ -5,6 +5,7 @@ mod automation;
 mod combined;
 mod edits;
 mod ensemble;
+mod entries;
 mod faults;
 mod loopback;
 mod migration;
