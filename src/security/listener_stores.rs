@@ -13,6 +13,7 @@ use crate::model::Role;
 
 use super::access::{AccessError, Settings, StoreContent, StoreSettings};
 use super::chain::{self, Side};
+use super::file::is_missing;
 use super::keystore::{Certificates, Format, Identity, KeystoreError};
 use super::{keystore_cache, tls};
 
@@ -143,8 +144,11 @@ impl ListenerStores<'_> {
         let is_certain = !matches!(&store.content, StoreContent::File(path) if path.is_relative());
         let mut note = |problem, harm| verdict.note(problem, if is_certain { harm } else { Harm::Unproven });
         let refused = |problem: String| AccessError::Store { file: store.name(), problem };
-        // The user of `check` may lack the permission that the service has.
-        let bytes = store.bytes(&mut |file| (self.read)(file)).map_err(|it| note(it, Harm::Connections)).ok()?;
+        // The user of `check` may lack the permission that the service has. A credential exists only while the unit runs.
+        let is_gone =
+            matches!(&store.content, StoreContent::File(it) if is_missing(it) && !it.starts_with("/run/credentials"));
+        let harm = if is_gone { Harm::Start } else { Harm::Connections };
+        let bytes = store.bytes(&mut |file| (self.read)(file)).map_err(|it| note(it, harm)).ok()?;
         // A password that is not in the file may be a dynamic setting.
         let has_password = self.get(&format!("ssl.{kind}.password")).is_some();
         let mut failed = |error: KeystoreError| match error {
