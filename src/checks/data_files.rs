@@ -10,6 +10,7 @@ use std::io::{ErrorKind, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
 
 use crate::machine::Fact;
@@ -41,7 +42,8 @@ pub(crate) fn file_defects(path: &Path, role: Role) -> Vec<(Defect, Vec<PathBuf>
     let (mut denied, mut damaged) = (Vec::new(), Vec::new());
     for DataFile { path, is_written } in opened_files(path, role) {
         let needed = if is_written { AccessFlags::R_OK | AccessFlags::W_OK } else { AccessFlags::R_OK };
-        if access(&path, needed).is_err() {
+        // A running service deletes old files.
+        if access(&path, needed).is_err_and(|error| error != Errno::ENOENT) {
             denied.push(path);
         } else if crashed && name(&path).ends_with("-checkpoint") && has_zeros(&path) {
             damaged.push(path);
