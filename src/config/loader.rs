@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use super::file::LARGEST_FILE;
 use super::secret_files::{self, Content};
-use super::{Config, ConfigError, Origin, Texts, read};
+use super::{Config, ConfigError, ConfigWarning, Origin, Texts, read};
 
 /// Where the configuration is, and which node this machine may be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +30,16 @@ pub struct Source {
 
 /// Reads and validates the main file and its drop-ins. The error is the complete text for the operator.
 pub fn load(source: &Source) -> Result<Config, ConfigError> {
-    read(&files(source)?, source.node.as_deref(), &source.host_names).map(with_secrets)
+    let mut config = read(&files(source)?, source.node.as_deref(), &source.host_names).map(with_secrets)?;
+    // Copies such as `heap.toml.rpmsave` are meant to be ignored.
+    let ignored = in_conf_d(&source.path)?
+        .into_iter()
+        .filter(|path| !path.file_name().unwrap_or_default().to_string_lossy().contains(".toml"));
+    config.warnings.extend(ignored.map(|path| ConfigWarning {
+        place: path.display().to_string(),
+        text: "this file has no effect, because its name does not end with .toml".to_owned(),
+    }));
+    Ok(config)
 }
 
 /// As [`load`], as if the main file had this text.
@@ -89,15 +98,16 @@ fn secret(name: &str) -> Content {
 /// The names and contents of the main file and its drop-ins.
 fn files(source: &Source) -> Result<Vec<(String, Vec<u8>)>, ConfigError> {
     let mut files = Vec::new();
-    for path in std::iter::once(source.path.clone()).chain(drop_ins(&source.path)?) {
+    let drop_ins = in_conf_d(&source.path)?.into_iter().filter(|path| path.extension().is_some_and(|it| it == "toml"));
+    for path in std::iter::once(source.path.clone()).chain(drop_ins) {
         files.push((path.display().to_string(), bytes_of(&path)?));
     }
     Ok(files)
 }
 
-/// `conf.d/*.toml` in the directory of the main file, sorted by name. Hidden files are ignored, because editors keep
-/// backup copies in them.
-fn drop_ins(main: &Path) -> Result<Vec<PathBuf>, ConfigError> {
+/// `conf.d/*` in the directory of the main file, sorted by name. Hidden files are ignored, because editors keep backup
+/// copies in them.
+fn in_conf_d(main: &Path) -> Result<Vec<PathBuf>, ConfigError> {
     let directory = main.parent().unwrap_or(Path::new("")).join("conf.d");
     let names = fs::read_dir(&directory).and_then(|entries| {
         let names: io::Result<Vec<_>> = entries.map(|entry| Ok(entry?.file_name())).collect();
@@ -107,7 +117,7 @@ fn drop_ins(main: &Path) -> Result<Vec<PathBuf>, ConfigError> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         names => names.map_err(|error| refused(&directory, "cannot be listed", &error))?,
     };
-    names.retain(|name| name.as_encoded_bytes().ends_with(b".toml") && !name.as_encoded_bytes().starts_with(b"."));
+    names.retain(|name| !name.as_encoded_bytes().starts_with(b"."));
     names.sort();
     Ok(names.into_iter().map(|name| directory.join(name)).collect())
 }
