@@ -1,6 +1,7 @@
 //! Findings about memory, the kernel, limits, the clock, heap dumps and logs, the versions in `libs/`, and topics.
 //! `checks::judge` and `judge_survey` call it.
 
+use crate::machine::jvm_options::JvmOptionsError;
 use crate::model::{MIB, Role, Version, size};
 use crate::plan::memory::jvm_memory;
 use crate::plan::{Plan, ServiceSpec};
@@ -56,6 +57,21 @@ pub(super) fn heaps_and_paths(plan: &Plan, found: &mut Findings) {
         if path.contains(':') {
             let text = format!("{key} {path} contains a colon, which Java reads as the end of a path");
             found.add(Refuse, "path-colon", text, "choose a path without a colon");
+        }
+    }
+}
+
+/// Converts the JVMs' warnings and errors about their options to findings.
+pub fn option_findings(result: Result<Vec<(Role, String)>, JvmOptionsError>) -> Vec<Finding> {
+    match result {
+        Ok(warnings) => {
+            let warning = |(role, text)| Finding::new(Warn, "jvm-options", format!("{role}: {text}"), "");
+            warnings.into_iter().map(warning).collect()
+        }
+        Err(error) => {
+            let remedy =
+                format!("fix [{}] heap or jvm_options; kafka-node plan shows the source of each option", error.role);
+            vec![Finding::new(Refuse, "jvm-refuses", error.to_string(), remedy)]
         }
     }
 }

@@ -22,6 +22,7 @@ pub mod preflight;
 mod release;
 mod rights;
 mod sandbox;
+pub mod settings;
 mod start;
 pub mod survey;
 mod unit;
@@ -33,6 +34,7 @@ use std::fmt;
 
 use serde::Serialize;
 
+use crate::config::ConfigWarning;
 use crate::machine::Fact;
 use crate::model::{PreflightOutcome, Role, WaitReason};
 use crate::plan::Plan;
@@ -43,7 +45,9 @@ pub(crate) use data::{
 };
 pub use facts::*;
 pub(crate) use identity::{identity_file, is_blank};
+pub(crate) use machine::option_findings;
 pub(crate) use native::{native_libraries, tmpdir_option};
+pub(crate) use network::LOOPBACK_CODE;
 pub use network::binds;
 pub use plugins::missing_classes;
 pub(crate) use release::protocol_unknown;
@@ -101,6 +105,13 @@ impl Finding {
 
     fn waits_for(self, reason: WaitReason) -> Finding {
         Finding { wait: Some(reason), ..self }
+    }
+}
+
+impl From<&ConfigWarning> for Finding {
+    fn from(ConfigWarning { place, text }: &ConfigWarning) -> Finding {
+        let text = if place.is_empty() { text.clone() } else { format!("{place}: {text}") };
+        Finding::new(Weight::Warn, "configuration", text, "")
     }
 }
 

@@ -12,6 +12,7 @@ use crate::plan::{Plan, ServiceSpec, firewall};
 use super::Weight::{Advise, Note, Refuse, Wait, Warn};
 use super::{Finding, Findings, OwnAddress, PeerPort, PortState, ServiceFacts, Survey};
 
+pub const LOOPBACK_CODE: &str = "own-name-loopback";
 /// Maximum number of characters that are shown of another process's command line.
 const SHOWN: usize = 80;
 
@@ -183,7 +184,7 @@ fn own_name(plan: &Plan, key: &str, host: &str, addresses: &Fact<Vec<IpAddr>>, f
         let remedy = format!(
             "run kafka-node setup as root, which corrects /etc/hosts; or set the configuration key {key} to the address that other nodes use"
         );
-        found.add(Warn, "own-name-loopback", text, remedy);
+        found.add(Warn, LOOPBACK_CODE, text, remedy);
     } else if !plan.config.nodes.iter().all(|node| literal(&node.address)) {
         // If the whole cluster uses the loopback interface, this is intended.
         let text = format!(
@@ -191,7 +192,7 @@ fn own_name(plan: &Plan, key: &str, host: &str, addresses: &Fact<Vec<IpAddr>>, f
         );
         found.add(
             Warn,
-            "own-name-loopback",
+            LOOPBACK_CODE,
             text,
             format!("set the configuration key {key} to the address that other nodes use"),
         );

@@ -1,5 +1,5 @@
-//! Finds classes that the properties of a broker or controller name, but that are not on its class path. Only
-//! `kafka-node check` and `takeover` use it: a start leaves the verdict to the JVM.
+//! Finds classes that the properties of a broker or controller name, but that are not on its class path. `check`,
+//! `takeover` and `jvm::next_settings` use it: a start leaves the verdict to the JVM.
 //!
 //! A class counts as missing only if every place in which the JVM would search could be read. Absent on purpose:
 //! classes that a plugin needs, login modules, and plugins with a class path of their own (tiered storage).
@@ -18,6 +18,7 @@ use crate::model::Role;
 use crate::plan::{Plan, ServiceSpec, properties};
 
 use super::data_files::entries;
+use super::settings::operator_properties;
 use super::{Finding, Weight};
 
 /// Properties whose classes Kafka 2.6 to 4.4 loads during its start.
@@ -52,7 +53,9 @@ pub fn missing_classes(plan: &Plan) -> Vec<Finding> {
             continue;
         }
         found.extend(classes.into_iter().map(|(key, class)| {
-            let text = format!("{key} names the class {class}, which is not on the class path");
+            let written = operator_properties(plan, service.role()).iter().find(|it| it.key == key);
+            let place = written.map_or(String::new(), |it| format!("{}: ", it.place));
+            let text = format!("{place}{key} names the class {class}, which is not on the class path");
             let remedy = "add the jar of this class to [kafka] class_path, or correct the property";
             Finding { role: Some(service.role()), ..Finding::new(Weight::Refuse, "plugin-class-missing", text, remedy) }
         }));

@@ -30,8 +30,8 @@ use crate::plan::{Plan, properties};
 use super::data_files::{ZooKeeperFiles, damaged_epochs, entries, file_defects, is_partition, name, not_partitions};
 use super::directory_check::DirectoryCheck;
 use super::{
-    Defect, DirectoryFacts, DirectoryState, METADATA_LOG_DIR, MOUNTS, OwnAddress, ServiceFacts, Space, VOTERS, binds,
-    data_directories, data_log_dir, identity_file, is_blank, is_safe_change, voters,
+    Defect, DirectoryFacts, DirectoryState, Finding, LOOPBACK_CODE, METADATA_LOG_DIR, MOUNTS, OwnAddress, ServiceFacts,
+    Space, VOTERS, Weight, binds, data_directories, data_log_dir, identity_file, is_blank, is_safe_change, voters,
 };
 
 pub(crate) use crate::machine::mounts::unmounted;
@@ -215,6 +215,23 @@ fn own_address(host: &str) -> OwnAddress {
         // The service itself reports any other error, such as no IPv6 or no free port.
         Ok(_) | Err(_) => OwnAddress::Up(address),
     }
+}
+
+/// The refusal if the broker could be reached only on this machine, although another node is elsewhere. A name that is
+/// a loopback address only here does no harm if the broker binds another one. Blocks while it resolves names.
+pub(crate) fn on_loopback(config: &Config) -> Option<Finding> {
+    let is_local = |host: &str| Some(first(&resolve(host).ok()?)?.to_canonical().is_loopback());
+    let listener = config.this_node().listeners_for_nodes().find(|listener| {
+        let host = listener.advertised.host.as_str();
+        let is_local_everywhere = host == "localhost" || host.parse::<IpAddr>().is_ok();
+        is_local(host) == Some(true) && (is_local_everywhere || is_local(&listener.bind.host) == Some(true))
+    })?;
+    let mut others = config.nodes.iter().filter(|node| node.name != config.this_node().name);
+    let other = &others.find(|node| is_local(&node.address) == Some(false))?.name;
+    let text = format!("the broker advertises {}, a loopback address: {other} cannot connect", listener.advertised);
+    let remedy =
+        "set bind and advertised to the address that other nodes use; if /etc/hosts is wrong, run kafka-node setup";
+    Some(Finding::new(Weight::Refuse, LOOPBACK_CODE, text, remedy))
 }
 
 /// IPv4 before IPv6, as Java prefers it.

@@ -32,8 +32,8 @@ use crate::model::{NodeName, Role};
 use super::data_files::{entries, is_partition, name, opened_files};
 use super::preflight::{self, first, resolve, space};
 use super::{
-    ClosedPath, DiskFacts, Finding, PeerPort, PortState, Survey, UnitFacts, data_directories, data_log_dir, firewall,
-    forbidden_paths, service_user, to_resolve,
+    ClosedPath, DiskFacts, Finding, PeerPort, PortState, Survey, UnitFacts, Weight, data_directories, data_log_dir,
+    firewall, forbidden_paths, service_user, to_resolve,
 };
 
 /// Time limit for one connection; a machine in the same network responds faster. Four connections in sequence stay
@@ -261,20 +261,47 @@ fn user_name(uid: u32) -> String {
     User::from_uid(Uid::from_raw(uid)).ok().flatten().map_or(uid.to_string(), |user| user.name)
 }
 
+const ENTER: u32 = 0o1;
+const READ: u32 = 0o4;
+const WRITE: u32 = 0o2;
+
+/// `None` for root, which may do everything.
+fn uid_of(user: &str) -> Option<u32> {
+    User::from_name(user).ok().flatten().map(|user| user.uid.as_raw()).filter(|uid| *uid != 0)
+}
+
+/// `path` and its owner, if its mode denies `uid` one of the `needed` permissions.
+fn denied(uid: u32, path: &Path, needed: u32) -> Option<(PathBuf, String)> {
+    let meta = fs::metadata(path).ok()?;
+    let allowed = if meta.uid() == uid { meta.mode() >> 6 } else { meta.mode() >> 3 | meta.mode() };
+    (allowed & needed != needed).then(|| (path.to_owned(), user_name(meta.uid())))
+}
+
+/// The finding about the first configuration file that `user` cannot read. One that only the group root may read gets a
+/// warning, because it may have an ACL.
+pub fn closed_configuration(config: &Config, user: &str) -> Option<Finding> {
+    let uid = uid_of(user)?;
+    config.origin.paths().map(Path::new).find_map(|file| {
+        let closed = denied(uid, file, READ).or_else(|| file.ancestors().skip(1).find_map(|it| denied(uid, it, ENTER)));
+        let is_roots = fs::metadata(file).is_ok_and(|it| (it.uid(), it.gid(), it.mode() & READ) == (0, 0, 0));
+        let (weight, obstacle) =
+            closed.map(|it| (Weight::Refuse, it.0)).or(is_roots.then(|| (Weight::Warn, file.into())))?;
+        let (file, obstacle) = (file.display(), obstacle.display());
+        let text = format!("the service runs as {user}, but the mode of {obstacle} does not let that user read {file}");
+        Some(Finding::new(
+            weight,
+            "configuration-unreadable",
+            text,
+            format!("chgrp {user} {obstacle} && chmod g+rX {obstacle}"),
+        ))
+    })
+}
+
 /// The directories of a start that `user` certainly cannot use, judged by owners and modes because root can use all of
 /// them. Whatever a group may do counts as allowed: those bits also stand for the entries of an ACL.
 pub fn closed_paths(config: &Config, user: &str) -> Vec<ClosedPath> {
-    const ENTER: u32 = 0o1;
-    const READ: u32 = 0o4;
-    const WRITE: u32 = 0o2;
-    let Some(uid) = User::from_name(user).ok().flatten().map(|user| user.uid.as_raw()).filter(|uid| *uid != 0) else {
-        return Vec::new();
-    };
-    let denied = |path: &Path, needed: u32| {
-        let meta = fs::metadata(path).ok()?;
-        let allowed = if meta.uid() == uid { meta.mode() >> 6 } else { meta.mode() >> 3 | meta.mode() };
-        (allowed & needed != needed).then(|| (path.to_owned(), user_name(meta.uid())))
-    };
+    let Some(uid) = uid_of(user) else { return Vec::new() };
+    let denied = |path: &Path, needed: u32| denied(uid, path, needed);
     let roles = config.this_node().roles.iter();
     let data = roles.flat_map(|role| data_directories(config, role).into_iter().map(move |it| (Some(role), it)));
     let log = data_log_dir(config).filter(|_| config.this_node().roles.zookeeper).map(|it| (Some(Role::ZooKeeper), it));

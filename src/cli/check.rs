@@ -4,19 +4,17 @@
 //! All queries run at the same time and have a timeout, so that an unreachable node, name server or disk delays the
 //! report only by a few seconds.
 //!
-//! Effects: a temporary directory for the JVM's check of its options.
+//! Effects: the clock; queries to the cluster; Java, which checks its options and the properties.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::os::unix::fs::DirBuilderExt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
 
 use crate::checks::survey::{self, HostAccess};
 use crate::checks::{
-    CLUSTER_DEFAULTS, Finding, ListedTopic, Survey, Weight, judge_cluster_defaults, judge_features, judge_release,
-    judge_survey, missing_classes, native_libraries, service_user, sorted,
+    CLUSTER_DEFAULTS, Finding, LOOPBACK_CODE, ListedTopic, Survey, Weight, judge_cluster_defaults, judge_features,
+    judge_release, judge_survey, missing_classes, native_libraries, service_user, sorted,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::inter_broker::ask_others;
@@ -26,14 +24,14 @@ use crate::cluster::safety::snapshot::min_insync;
 use crate::cluster::watch::certificates::{self, ListenerCertificate, StoreSource};
 use crate::cluster::watch::{empty_member, removed_directories};
 use crate::config::Config;
+use crate::jvm::next_settings::{Occasion, judge_settings};
 use crate::jvm::started;
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostError, HostRoot, as_root};
 use crate::machine::java;
-use crate::machine::jvm_options::{JvmOptionsError, check_jvm_options};
 use crate::machine::programs::SystemPrograms;
-use crate::model::{NodeName, Priority, Role, Version, WaitReason};
+use crate::model::{NodeName, Priority, Version, WaitReason};
 use crate::plan::inter_broker::BrokerProtocol;
 use crate::plan::{self, Java, KafkaInstall, Plan};
 use crate::report::ask;
@@ -61,7 +59,10 @@ pub(super) fn check(config: Config, json: bool) -> Exit {
     let running = ask::status(&config.paths.runtime_dir).ok();
     let (mut findings, plan) = examine(config, &access(), running.as_ref());
     let losses = plan.clone().map(|plan| spawn(move || data_loss_findings(&plan)));
-    findings.extend(plan.into_iter().flat_map(jvm_option_findings));
+    let judged = plan.map(|plan| judge_settings(&plan, Occasion::Check)).unwrap_or_default();
+    // A proof replaces the warning about the same address.
+    findings.retain(|it| it.code != LOOPBACK_CODE || judged.iter().all(|proof| proof.code != LOOPBACK_CODE));
+    findings.splice(..0, judged);
     findings.extend(losses.and_then(|losses| losses.wait(Deadline::after(LIMIT * 2))).unwrap_or_default());
     let findings = sorted(findings);
     if json {
@@ -167,6 +168,7 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
             findings.retain(|finding| finding.code != RIGHTS_CODE);
             findings.push(Finding::new(Weight::Advise, RIGHTS_CODE, denied.text(), denied.remedy()));
         }
+        findings.extend(survey::closed_configuration(&plan.config, &plan.facts.user));
         findings.extend(judge_features(plan, &features));
         findings.extend(judge_cluster_defaults(plan, &defaults));
         findings.extend(certificates.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
@@ -178,10 +180,7 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
             warnings.clone_from(&plan.warnings);
         }
     }
-    findings.extend(warnings.into_iter().map(|warning| {
-        let place = if warning.place.is_empty() { String::new() } else { format!("{}: ", warning.place) };
-        Finding::new(Weight::Warn, "configuration", place + &warning.text, "")
-    }));
+    findings.extend(warnings.iter().map(Finding::from));
     (sorted(findings), plan.filter(|_| usable))
 }
 
@@ -347,41 +346,6 @@ fn is_about_our_jvm(finding: &Finding, running: Option<&StatusReport>) -> bool {
             holder.starts_with(&format!("pid {} ", report.node.supervisor_pid))
         }
         _ => false,
-    }
-}
-
-/// Lets the JVMs check their options. A start stores the result in `cache_dir`. This command must not change that
-/// directory, and its user may not be able to, so it uses a temporary one.
-pub(super) fn jvm_option_findings(mut plan: Plan) -> Vec<Finding> {
-    let scratch = std::env::temp_dir().join(format!("kafka-node-check-{}", std::process::id()));
-    // Fails if the directory exists, so that no other directory is ever used or deleted.
-    if let Err(error) = fs::DirBuilder::new().mode(0o700).create(&scratch) {
-        let text = format!("the JVM options were not checked: cannot create {}: {error}", scratch.display());
-        return vec![Finding::new(Weight::Note, "jvm-not-asked", text, "")];
-    }
-    let (from, to) = (plan.config.paths.cache_dir.display().to_string(), scratch.display().to_string());
-    for arg in plan.services.iter_mut().flat_map(|service| &mut service.proof_args) {
-        *arg = arg.replace(&from, &to);
-    }
-    plan.config.paths.cache_dir.clone_from(&scratch);
-    let result = check_jvm_options(&plan);
-    // If this fails, an empty directory is left in /tmp.
-    let _ = fs::remove_dir_all(&scratch);
-    option_findings(result)
-}
-
-/// Converts the JVMs' warnings and errors about their options to findings.
-pub(super) fn option_findings(result: Result<Vec<(Role, String)>, JvmOptionsError>) -> Vec<Finding> {
-    match result {
-        Ok(warnings) => {
-            let warning = |(role, text)| Finding::new(Weight::Warn, "jvm-options", format!("{role}: {text}"), "");
-            warnings.into_iter().map(warning).collect()
-        }
-        Err(error) => {
-            let remedy =
-                format!("fix [{}] heap or jvm_options; kafka-node plan shows the source of each option", error.role);
-            vec![Finding::new(Weight::Refuse, "jvm-refuses", error.to_string(), remedy)]
-        }
     }
 }
 

@@ -5,6 +5,7 @@
 //! Effects: ZooKeeper, brokers, the clock, signals, the terminal.
 
 use clap::{Args, Subcommand};
+use tokio::task::spawn_blocking;
 
 use crate::cluster::documents::identity::{OnlineNode, new_id};
 use crate::cluster::documents::roll::{RollDoc, RollState, StepState};
@@ -13,15 +14,17 @@ use crate::cluster::safety::verdict::order;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
-use crate::jvm::restart_check::check_restart;
+use crate::jvm::next_settings::Occasion;
+use crate::jvm::restart_check::{check_restart, check_settings};
 use crate::machine::host::{HostRoot, facts};
-use crate::model::{NodeName, RollVerb, Span};
+use crate::model::{NodeName, Priority, RollVerb, Span};
+use crate::plan::make;
 use crate::report::progress::WorkProgress;
 use crate::supervisor::SAFETY_LIMIT;
 use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::Exit;
-use super::common::{confirm, fail, is_interactive, now, print, user_and_node, with_store};
+use super::common::{confirm, fail, is_interactive, now, print, print_remark, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
 use super::reset::{ResetArgs, reset};
 
@@ -135,9 +138,12 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
         Err(error) => obstacles.push(format!("cannot read which nodes run kafka-node: {error}")),
     }
     obstacles.extend(in_upgrade(config, store).await);
-    if verb != RollVerb::Reload {
-        let check = |next: Config| check_restart(&next, facts(&next, &HostRoot::machine()).ok().as_ref()).err();
-        obstacles.extend(config.origin.config().ok().and_then(check));
+    if let Ok(next) = config.origin.config() {
+        // The session with the cluster must stay alive meanwhile.
+        match spawn_blocking(move || check_this_node(next, verb)).await.unwrap_or_else(|error| Err(error.to_string())) {
+            Ok(warnings) => warnings.iter().for_each(|it| print_remark(Priority::Warning, &format!("warning: {it}"))),
+            Err(obstacle) => obstacles.push(obstacle),
+        }
     }
     if !obstacles.is_empty() {
         return fail(Exit::No, &format!("cannot start the rolling restart:\n  {}", obstacles.join("\n  ")));
@@ -173,6 +179,16 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
     }
     print("the rolling restart has started; to see its progress, run on any node: kafka-node roll status");
     Exit::Yes
+}
+
+/// Each node checks the same before its step. Returns the warnings. Blocks.
+fn check_this_node(next: Config, verb: RollVerb) -> Result<Vec<String>, String> {
+    let facts = facts(&next, &HostRoot::machine()).ok();
+    if verb != RollVerb::Reload {
+        check_restart(&next, facts.as_ref())?;
+    }
+    let occasion = if verb == RollVerb::Reload { Occasion::Reload } else { Occasion::Restart };
+    facts.map_or(Ok(Vec::new()), |facts| check_settings(&make(next, facts), occasion))
 }
 
 /// Why a stage of an upgrade forbids another rolling restart now; `None` during the soak time.

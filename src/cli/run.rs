@@ -5,9 +5,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, preflight, waits_for_fix};
+use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, option_findings, preflight, waits_for_fix};
 use crate::config::Config;
-use crate::jvm::restart_check::{check_credentials, check_jvms, check_restart, check_state_dir};
+use crate::jvm::next_settings::Occasion;
+use crate::jvm::restart_check::{check_credentials, check_jvms, check_restart, check_settings, check_state_dir};
 use crate::jvm::{RunFile, alive};
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
@@ -22,7 +23,6 @@ use crate::security::providers;
 use crate::upgrade::kraft::copies;
 use crate::upgrade::work::recall::recall;
 
-use super::check::option_findings;
 use super::common::{fail, print_error, print_remark, shortened};
 use super::{Exit, SourceArgs, load};
 
@@ -138,29 +138,46 @@ fn has_running_jvm(config: &Config) -> bool {
     RunFile::read(state_dir).is_ok_and(|records| records.runs.iter().any(|record| alive(state_dir, record)))
 }
 
-/// Checks whether a reload would succeed: the installed program runs, and its configuration is valid. A rolling restart
-/// checks the same before a node goes down, so a change of the quorum that the next start would refuse is refused here
-/// too. `state_dir` is that of the running supervisor; other callers take it from the running JVMs.
+/// Checks whether a reload would succeed: the installed program runs, its configuration is valid, and the JVMs would
+/// start with it. A rolling restart checks the same before a node goes down.
+/// `state_dir` is that of the running supervisor; other callers take it from the running JVMs.
 fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> SuccessorCheck {
     let source = source.clone();
     Arc::new(move |before| {
         installed::successor_runs()?;
-        let config = last_broker::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string())?;
-        config.require_secrets()?;
-        let facts = host::facts(&config, &host::HostRoot::machine());
-        if matches!(before, Before::RollStep(RollVerb::Restart | RollVerb::Reboot)) {
-            check_restart(&config, facts.as_ref().ok())?;
+        let load = || last_broker::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string());
+        let in_use = state_dir.clone().map_or_else(|| tagged_state_dirs(&source.tag()), |own| vec![own]);
+        // Java takes some seconds. The result must be about the files as they are afterwards.
+        loop {
+            let config = load()?;
+            let (origin, checked) = (config.origin.clone(), check_files(config, before, &in_use));
+            if before == Before::HandOver || load()?.origin.has_same_content(&origin) {
+                return checked;
+            }
         }
-        if before != Before::Reload {
-            check_credentials(&config)?;
-        }
-        if preflight::changed_voters(&config, config.quorum()).is_some() {
-            return Err(TOO_MANY_VOTERS.to_owned());
-        }
-        check_jvms(&config)?;
-        facts.map_err(|error| error.to_string())?;
-        check_state_dir(&config, &state_dir.clone().map_or_else(|| tagged_state_dirs(&source.tag()), |own| vec![own]))
     })
+}
+
+fn check_files(config: Config, before: Before, state_dirs: &[PathBuf]) -> Result<(), String> {
+    config.require_secrets()?;
+    let facts = host::facts(&config, &host::HostRoot::machine());
+    let occasion = match before {
+        Before::HandOver => None,
+        Before::Reload => Some(Occasion::Reload),
+        Before::RollStep(RollVerb::Reload) => check_credentials(&config).map(|()| Some(Occasion::Reload))?,
+        Before::RollStep(RollVerb::Restart | RollVerb::Reboot) => {
+            check_restart(&config, facts.as_ref().ok()).map(|()| Some(Occasion::Restart))?
+        }
+    };
+    if preflight::changed_voters(&config, config.quorum()).is_some() {
+        return Err(TOO_MANY_VOTERS.to_owned());
+    }
+    check_jvms(&config)?;
+    let facts = facts.map_err(|error| error.to_string())?;
+    check_state_dir(&config, state_dirs)?;
+    let warnings = occasion.map_or(Ok(Vec::new()), |occasion| check_settings(&plan::make(config, facts), occasion))?;
+    warnings.iter().for_each(|warning| print_remark(Priority::Warning, warning));
+    Ok(())
 }
 
 /// `check --reload`, which systemd runs before a reload. Systemd only reports "Job failed", so the reason is also sent

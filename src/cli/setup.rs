@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::checks::{Finding, Weight, service_user, survey};
 use crate::config::{self, Config, Source};
 use crate::machine::host::{HostRoot, as_root, releases};
 use crate::machine::last_broker::chosen_release;
 use crate::machine::programs::SystemPrograms;
-use crate::model::{MigrationPhase, Version};
+use crate::model::{MigrationPhase, Priority, Version};
 use crate::setup::{IdOffer, Machine, Outcome, Request, SetupStep, State, checksum, lock, offer_id, own_program};
 
-use super::common::{confirm, fail};
+use super::common::{confirm, fail, print_remark};
 use super::{Exit, SourceArgs, print, with_config};
 
 /// Timeout of one program. Unpacking a release takes 5 s, but minutes on a slow disk.
@@ -156,6 +157,11 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
         progress(message);
     } else if !args.json {
         return fail(end, message);
+    }
+    if let Some(finding) =
+        service_user(&survey::unit(&root)).and_then(|user| survey::closed_configuration(config, &user))
+    {
+        print_remark(Priority::Warning, &Finding { weight: Weight::Warn, ..finding }.to_string());
     }
     if args.json {
         print(&serde_json::to_string_pretty(&report).unwrap_or_default());

@@ -19,6 +19,7 @@ use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::SafetyPolicy;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
+use crate::jvm::next_settings::judge_options;
 use crate::machine::deadline::{Deadline, poll, poll_forever};
 use crate::machine::host::{HostRoot, as_root};
 use crate::machine::programs::{Programs, SystemPrograms};
@@ -33,7 +34,7 @@ use crate::takeover::switch::{
 
 use super::Exit;
 use super::can_reboot::help;
-use super::check::{access, examine, jvm_option_findings};
+use super::check::{access, examine};
 use super::common::{block_on, confirm, fail, print, print_error, signalled, with_store};
 
 /// Interval between two safety checks.
@@ -177,7 +178,7 @@ fn can_start(config: &Config, running: &[OldService], user: &str) -> bool {
             let lines: String = lines.iter().map(|line| format!("\n  {line}")).collect();
             print(&format!("changes for {}:{lines}", service.jvm));
         }
-        findings.extend(jvm_option_findings(plan));
+        findings.extend(judge_options(&plan));
     }
     // Root has read them. A failure of runuser itself has a message, and proves nothing.
     let is_closed = |path: &&str| {

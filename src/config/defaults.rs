@@ -88,7 +88,8 @@ heap = \"3g\"
 ```
 
 A node finds its `[[node]]` by its host name, `--node NAME` or `KAFKA_NODE_NAME`. With an invalid configuration
-kafka-node does not start, and a running one keeps its old configuration.
+kafka-node does not start, and a running one keeps its old configuration. `kafka-node check`
+[tests an edit](maintenance.md#checks-of-an-edit).
 
 - Durations have a unit: `\"500ms\"`, `\"2s\"`, `\"5m\"`, `\"1h\"`. So do sizes: `\"512m\"`, `\"2g\"`.
 - Data directories must exist and belong to the service's user; `kafka-node setup` creates them.

@@ -57,6 +57,7 @@ pub use notation::WindowTimes;
 pub(crate) use notation::window_times;
 pub use origin::{Origin, Texts};
 pub(crate) use rolling::{has_vote, keeps_stale_members};
+pub(crate) use rules::SHARED_ADDRESS;
 pub use rules::SHUTDOWN_LIMIT;
 pub(crate) use running::OFFLINE;
 pub use running::{Running, StartedWith};

@@ -24,6 +24,9 @@ const BROKER_SHARE: Duration = Duration::from_secs(10 * 60);
 /// bytes.
 const LONGEST_RUNTIME_DIR: usize = 90;
 
+/// In the warning about two brokers with one address, before that address.
+pub const SHARED_ADDRESS: &str = "both advertise";
+
 type Checked = Result<(), ConfigError>;
 
 /// The index of this machine's node: the node called `requested`, else the node with one of `host_names`.
@@ -335,6 +338,17 @@ fn times(files: &Files<'_>, config: &Config) -> Checked {
 /// Variables from which the JVM reads additional options, so that they would bypass `jvm_options`.
 const OPTION_VARIABLES: [&str; 3] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"];
 
+/// Variables that only the start scripts of Kafka and ZooKeeper read, and the key that replaces them.
+const OF_SCRIPTS: [(&str, &str); 4] = [
+    ("heap", "KAFKA_HEAP_OPTS ZK_SERVER_HEAP"),
+    ("class_path", "CLASSPATH"),
+    ("log4j", "KAFKA_LOG4J_OPTS"),
+    (
+        "jvm_options",
+        "EXTRA_ARGS JAVA_OPTS JMX_PORT JVMFLAGS KAFKA_GC_LOG_OPTS KAFKA_JMX_OPTS KAFKA_JVM_PERFORMANCE_OPTS KAFKA_OPTS SERVER_JVMFLAGS",
+    ),
+];
+
 fn environment(files: &Files<'_>, service: &str, variables: &mut [Property]) -> Checked {
     for Property { key, place, .. } in variables {
         let path = [service, "environment", key];
@@ -475,7 +489,7 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
     for (at, (name, place)) in places.iter().enumerate() {
         if let Some((first, _)) = places.iter().take(at).find(|(_, other)| other == place) {
             let text = format!(
-                "according to this configuration, the brokers of {first} and {name} both advertise {place}: in advertised.listeners, write the placeholder {{name}} or {{address}} instead of the host, or set that property for each [[node]]"
+                "according to this configuration, the brokers of {first} and {name} {SHARED_ADDRESS} {place}: in advertised.listeners, write the placeholder {{name}} or {{address}} instead of the host, or set that property for each [[node]]"
             );
             warn(&[&["kafka", "properties", "advertised.listeners"], &["kafka", "advertised"]], text);
         }
@@ -488,11 +502,18 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
         1 => warn(&[], "the cluster has only one broker: partitions have no second replica; add brokers if the data must survive the loss of a node".to_owned()),
         _ => {}
     }
-    for (table, options) in [
-        ("zookeeper", &config.zookeeper.jvm_options),
-        ("controller", &config.controller.jvm_options),
-        ("kafka", &config.kafka.jvm_options),
+    for (table, options, variables) in [
+        ("zookeeper", &config.zookeeper.jvm_options, &config.zookeeper.environment),
+        ("controller", &config.controller.jvm_options, &config.controller.environment),
+        ("kafka", &config.kafka.jvm_options, &config.kafka.environment),
     ] {
+        for (key, names) in OF_SCRIPTS {
+            for name in names.split(' ').filter(|name| variables.iter().any(|variable| variable.key == *name)) {
+                let owner = if (table, key) == ("controller", "class_path") { "kafka" } else { table };
+                let text = format!("{name} has no effect, because no start script runs: set [{owner}] {key} instead");
+                warn(&[&[table, "environment", name]], text);
+            }
+        }
         // kafka-node sets these properties after the operator's options.
         let is_set = |option: &&JvmOption| {
             ["-Dlog4j.configuration=", "-Dlog4j2.configurationFile="]

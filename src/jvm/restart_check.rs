@@ -3,14 +3,17 @@
 
 use std::path::PathBuf;
 
-use crate::checks::{MOVED_CONTROLLER, preflight};
+use crate::checks::{Finding, MOVED_CONTROLLER, Weight, preflight};
 use crate::cluster::watch::logins::check_logins;
 use crate::cluster::watch::{next_start, removed_directories};
 use crate::config::Config;
-use crate::machine::jvm_options::check_jvm_options;
 use crate::plan::{HostFacts, Plan};
 
+use super::next_settings::{Occasion, judge_settings};
 use super::started;
+
+/// The answers of all nodes to `apply` share one document. `kafka-node check` shows all findings.
+const MOST_FINDINGS: usize = 5;
 
 /// Fails if `config` divides the roles between the JVMs in another way than the data or the running JVMs do.
 pub fn check_jvms(config: &Config) -> Result<(), String> {
@@ -34,11 +37,28 @@ pub fn check_credentials(config: &Config) -> Result<(), String> {
     check_logins(config)
 }
 
-/// Fails if a JVM would not start with `plan`. Returns what the operator should know about that start.
+/// For the survey of `apply`: fails if a JVM would not start with `plan`. Returns what the operator should know.
 pub fn check_next_start(plan: &Plan) -> Result<Vec<String>, String> {
-    check_credentials(&plan.config)?;
-    let warnings = check_jvm_options(plan).map_err(|error| error.to_string())?;
-    Ok(warnings.into_iter().map(|(role, warning)| format!("{role}: {warning}")).collect())
+    // A node that leaves is only reloaded.
+    let mut notes =
+        check_settings(plan, if plan.config.this_node().leaves { Occasion::Reload } else { Occasion::Apply })?;
+    let ignored = plan.config.warnings.iter().filter(|warning| warning.text.contains("has no effect"));
+    notes.extend(ignored.take(MOST_FINDINGS).map(|warning| Finding::from(warning).text));
+    Ok(notes)
+}
+
+/// Fails if the settings of `plan` forbid `occasion`. Returns the warnings about them.
+pub fn check_settings(plan: &Plan, occasion: Occasion) -> Result<Vec<String>, String> {
+    let findings = judge_settings(plan, occasion);
+    let lines = |weight: Weight| -> Vec<String> {
+        let line = |Finding { code, text, remedy, .. }: &Finding| match remedy.is_empty() {
+            true => format!("{code}: {text}"),
+            false => format!("{code}: {text}; {remedy}"),
+        };
+        findings.iter().filter(|finding| finding.weight == weight).take(MOST_FINDINGS).map(line).collect()
+    };
+    let refusals = lines(Weight::Refuse);
+    if refusals.is_empty() { Ok(lines(Weight::Warn)) } else { Err(refusals.join(". ")) }
 }
 
 /// Fails if a rolling restart must not apply `config` to this node.

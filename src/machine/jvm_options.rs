@@ -1,5 +1,5 @@
 //! Checks with the JVM itself whether it accepts the options of the plan:
-//! `java <options> -XX:+PrintFlagsFinal -version`. `run`, `check` and `upgrade::work::next_release` call it.
+//! `java <options> -XX:+PrintFlagsFinal -version`. `run`, `jvm::next_settings` and `upgrade` call it.
 //!
 //! The check runs once for each Java, version and set of options. A successful result is stored in `cache_dir`, so that
 //! later starts need no check.
@@ -70,6 +70,16 @@ pub fn check_jvm_options(plan: &Plan) -> Result<Vec<(Role, String)>, JvmOptionsE
         found.extend(warnings.into_iter().map(|message| (service.role(), message)));
     }
     Ok(found)
+}
+
+/// As [`check_jvm_options`], with `scratch` in place of `cache_dir`.
+pub fn check_jvm_options_in(mut plan: Plan, scratch: &Path) -> Result<Vec<(Role, String)>, JvmOptionsError> {
+    let (from, to) = (plan.config.paths.cache_dir.display().to_string(), scratch.display().to_string());
+    for arg in plan.services.iter_mut().flat_map(|service| &mut service.proof_args) {
+        *arg = arg.replace(&from, &to);
+    }
+    scratch.clone_into(&mut plan.config.paths.cache_dir);
+    check_jvm_options(&plan)
 }
 
 /// What the answer of the JVM depends on, as text. The names of the class data archives depend on it too.

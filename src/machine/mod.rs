@@ -24,6 +24,7 @@ pub mod programs;
 pub(crate) mod progress;
 pub(crate) mod reboot;
 pub(crate) mod reboot_needed;
+pub(crate) mod scratch;
 pub mod sockets;
 pub(crate) mod window;
 

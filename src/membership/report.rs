@@ -242,10 +242,9 @@ impl NodeReport {
         }
         // A reload starts the JVM of a new role.
         let has_new_role = files.this_node().roles.iter().any(|role| !loaded.this_node().roles.has(role));
-        if files.this_node().leaves || (self.restarts.is_empty() && !has_new_role) {
-            return Ok(());
+        if !files.this_node().leaves && (!self.restarts.is_empty() || has_new_role) {
+            config.check_rolling(running)?;
         }
-        config.check_rolling(running)?;
         self.notes.extend(check_next_start(&plan)?);
         Ok(())
     }

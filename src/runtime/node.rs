@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep_until;
 
 use crate::config::Gate;
@@ -63,6 +63,8 @@ pub type SuccessorCheck = Arc<dyn Fn(Before) -> Result<(), String> + Send + Sync
 pub enum Before {
     /// Only the supervisor restarts.
     Reload,
+    /// The last moment of a reload, or the return to JVMs without a supervisor. This check starts no Java.
+    HandOver,
     /// This node's step in a rolling restart, in which the broker may restart too.
     RollStep(RollVerb),
 }
@@ -94,6 +96,8 @@ pub(super) struct Node {
     watchdog: WatchdogState,
     events: mpsc::Receiver<Event>,
     check: SuccessorCheck,
+    /// The check of a requested reload. Java takes seconds for it, and a crashed JVM must not wait that long.
+    reload: Option<JoinHandle<Result<(), String>>>,
     /// The client that requested a reboot of the machine and is waiting for the answer.
     reboot: Option<oneshot::Sender<SafetyOutcome>>,
     measure: Measure,
@@ -109,6 +113,7 @@ pub(super) struct Node {
 enum Wakeup {
     Event(Event),
     Signal(SignalRequest),
+    ReloadChecked(Result<(), String>),
     Request(ControlRequest),
     /// A task of long work has changed the shared documents.
     Advanced,
@@ -190,6 +195,7 @@ impl Node {
             reporter,
             events,
             check,
+            reload: None,
             damaged: DamagedDocuments::default(),
             watchdog,
             reboot: None,
@@ -213,7 +219,7 @@ impl Node {
                         self.children.hand_over().await;
                         return self.end(&action);
                     }
-                    Action::RestartInPlace if self.may_hand_over().await => {
+                    Action::RestartInPlace if self.may_hand_over(Ok(())).await => {
                         self.children.hand_over().await;
                         return NodeEnd::HandedOver;
                     }
@@ -233,7 +239,12 @@ impl Node {
                 Wakeup::Event(event) => self.handle_event(event),
                 Wakeup::Signal(SignalRequest::Stop(cause)) => self.handle_event(Event::Stop { cause }),
                 Wakeup::Signal(SignalRequest::Reload) => {
-                    if self.may_hand_over().await {
+                    let check = Arc::clone(&self.check);
+                    self.reload.get_or_insert_with(|| spawn_blocking(move || check(Before::Reload)));
+                }
+                Wakeup::ReloadChecked(checked) => {
+                    self.reload = None;
+                    if self.may_hand_over(checked).await {
                         self.children.hand_over().await;
                         return NodeEnd::HandedOver;
                     }
@@ -327,7 +338,7 @@ impl Node {
     }
 
     /// Checks whether the next program version can run with the present configuration.
-    async fn may_hand_over(&mut self) -> bool {
+    async fn may_hand_over(&mut self, settings: Result<(), String>) -> bool {
         if self.supervisor.is_stopping() {
             self.reporter.log(Priority::Warning, None, "reload failed: the node is stopping");
             return false;
@@ -336,7 +347,11 @@ impl Node {
         // `exec` waits for all threads, and nothing would read the output of the JVMs meanwhile.
         let is_stalled =
             |path: PathBuf| format!("a write to {} does not finish; reload when its disk works", path.display());
-        let check = move || check(Before::Reload).and_then(|()| disks.finish(WRITES_LIMIT).map_err(is_stalled));
+        let check = move || {
+            settings
+                .and_then(|()| check(Before::HandOver))
+                .and_then(|()| disks.finish(WRITES_LIMIT).map_err(is_stalled))
+        };
         let checked = spawn_blocking(check).await.unwrap_or_else(|error| Err(error.to_string()));
         let (severity, text) = match &checked {
             Ok(()) => {
@@ -363,6 +378,9 @@ impl Node {
             Some(event) = self.events.recv() => Wakeup::Event(event),
             event = self.probes.next() => Wakeup::Event(event),
             asked = self.reporter.signals.next() => Wakeup::Signal(asked),
+            Some(checked) = async { Some(self.reload.as_mut()?.await) } => {
+                Wakeup::ReloadChecked(checked.unwrap_or_else(|error| Err(error.to_string())))
+            }
             Some(request) = self.reporter.requests.recv() => Wakeup::Request(request),
             _ = self.reporter.tick.tick() => Wakeup::Tick,
             () = until(due) => Wakeup::Time,

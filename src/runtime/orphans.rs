@@ -129,7 +129,7 @@ async fn wait_for_config(orphans: &[Orphans], obstacle: Obstacle, check: &Succes
             },
             () = sleep(interval) => {
                 let check = Arc::clone(check);
-                let Ok(checked) = spawn_blocking(move || check(Before::Reload)).await else { continue };
+                let Ok(checked) = spawn_blocking(move || check(Before::HandOver)).await else { continue };
                 let Err(error) = checked else { return OrphansEnd::ConfigValid };
                 if last_error.replace(error.clone()).is_none_or(|last| last != error) {
                     print_stderr(&format!("kafka-node: the JVMs still run unsupervised: {error}"));

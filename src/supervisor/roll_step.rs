@@ -18,6 +18,8 @@
 //!   once.
 //! - A step that has happened is not repeated, however often the supervisor is replaced afterwards.
 
+use std::time::Duration;
+
 use crate::model::{
     Denial, MarkOutcome, Moment, Notice, ProcessState, Progress, ReadinessLevel, Role, Roles, RollTask, RollVerb,
     RunId, SafetyOutcome, StepResult,
@@ -31,6 +33,9 @@ use super::policy::{LOCK_AGAIN, PROGRESS_BYTES, REBOOT_PATIENCE, RETURN_LIMIT};
 use super::poll_timer::PollTimer;
 use super::service::Service;
 use super::stop::After;
+
+/// The time for the check before a step, in which Java judges the settings.
+const CHECK_LIMIT: Duration = Duration::from_secs(60);
 
 /// This node's step, as far as this supervisor is working on it. While the node asks the gate, the step is the purpose
 /// of a [`DownRequest`].
@@ -169,6 +174,7 @@ impl Supervisor {
         match stage {
             Stage::Check(timer) => {
                 if let Some(ask) = timer.ask(now, &mut self.out) {
+                    timer.allow(CHECK_LIMIT);
                     self.out.probe(Probe::Successor { ask, verb: *verb });
                 }
             }

@@ -16,4 +16,5 @@ mod secured;
 mod server_jvm;
 mod settings;
 mod stores;
+mod verdicts;
 mod zookeeper;

@@ -3,13 +3,15 @@
 
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use kafka_node::config::JavaHome;
+use kafka_node::jvm::rehearsal::property_names;
 use kafka_node::machine::host::{HostRoot, facts};
 use kafka_node::machine::jvm_options::check_jvm_options;
 use kafka_node::model::Release;
 use kafka_node::plan::{make, properties};
-use kafka_node::upgrade::work::next_release::{examine, property_names};
+use kafka_node::upgrade::work::next_release::examine;
 
 use crate::builder::read;
 
@@ -79,7 +81,7 @@ fn each_release_has_every_property_that_is_written_for_it() {
         let facts = facts(&config, &HostRoot::machine()).expect("a release and a Java");
         let plan = make(config, facts);
         check_jvm_options(&plan).expect("valid options");
-        let known = property_names(&plan).expect("the documentation of the release");
+        let known = property_names(&plan, Duration::from_secs(60)).expect("the documentation of the release");
         assert!(known.contains("log.dirs") && known.len() > 150, "{known:?}");
         let files = plan.services.iter().filter(|it| it.role() != kafka_node::model::Role::ZooKeeper);
         let files = files.flat_map(|it| it.files.iter().filter(|file| it.properties_path() == file.path.to_str()));

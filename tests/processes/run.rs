@@ -8,6 +8,7 @@ mod findings;
 mod former;
 mod left;
 mod pending;
+mod settings;
 mod watchdog;
 
 use std::io::{BufRead, BufReader, Read, Write};

@@ -44,6 +44,9 @@ fn main() -> ExitCode {
     if args.iter().any(|arg| arg == "-version" || arg.contains("FakeRefuses")) {
         return version(&args);
     }
+    if args.last().is_some_and(|arg| arg == "/dev/stdin") {
+        return rehearsal(&args);
+    }
     match Fake::from_args(&args) {
         Some(fake) => fake.live(),
         None => {
@@ -72,6 +75,23 @@ fn version(args: &[String]) -> ExitCode {
     eprintln!("openjdk version \"11.0.99\" 2026-01-20\nOpenJDK Runtime Environment (build 11.0.99+1)");
     eprintln!("OpenJDK 64-Bit Server VM (build 11.0.99+1, mixed mode, sharing)");
     ExitCode::SUCCESS
+}
+
+/// The check of the properties on stdin. The value `FakeRefuses` is refused, `FakeCrashes` gets no verdict, and with
+/// `FakeWaits` the verdict comes when `<fake home>/go` exists. Each run adds a line to `<fake home>/rehearsals`.
+fn rehearsal(args: &[String]) -> ExitCode {
+    let (properties, begun) = (std::io::read_to_string(std::io::stdin()).unwrap_or_default(), Instant::now());
+    let home = Path::new(&args[0]).ancestors().nth(2).unwrap_or(Path::new("/dev/null"));
+    let _ = fs::File::options().create(true).append(true).open(home.join("rehearsals")).map(|mut it| writeln!(it));
+    while properties.contains("FakeWaits") && !home.join("go").exists() && begun.elapsed() < LIFE {
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    match properties.lines().find_map(|line| line.strip_suffix("=FakeRefuses")) {
+        Some(key) => println!("ConfigException: Invalid value FakeRefuses for configuration {key}"),
+        None if properties.contains("FakeCrashes") => println!("Segmentation fault"),
+        None => println!("myid file is missing"),
+    }
+    ExitCode::FAILURE
 }
 
 fn bytes(text: &str) -> Option<u64> {

@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt, fchown};
 use std::time::Duration;
 
 use kafka_node::checks::Weight;
-use kafka_node::checks::survey::HostAccess;
+use kafka_node::checks::survey::{HostAccess, closed_configuration};
 use kafka_node::cli::check::examine;
 use kafka_node::client::connection::connector::Connector;
 use kafka_node::machine::host::HostRoot;
@@ -58,4 +58,20 @@ fn check_refuses_a_start_for_which_the_service_cannot_read_a_file() {
         let found = findings.iter().find(|finding| finding.text.starts_with(words));
         assert_eq!(found.map(|finding| finding.weight), Some(Weight::Refuse), "{words}: {findings:#?}");
     }
+}
+
+#[test]
+fn a_configuration_that_the_service_cannot_read_is_refused() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("kafka-node.toml");
+    fs::write(&file, NODE).expect("written");
+    let config = kafka_node::config::read(&[(file.display().to_string(), NODE)], Some("a"), &[]).expect("valid");
+    let weight = |modes: [u32; 2]| {
+        for (path, mode) in [dir.path(), &file].into_iter().zip(modes) {
+            fs::set_permissions(path, PermissionsExt::from_mode(mode)).expect("a mode");
+        }
+        closed_configuration(&config, "daemon").map(|finding| finding.weight)
+    };
+    let expected = [Some(Weight::Refuse), Some(Weight::Refuse), Some(Weight::Warn), None];
+    assert_eq!([[0o755, 0o600], [0o700, 0o644], [0o755, 0o640], [0o755, 0o644]].map(weight), expected);
 }

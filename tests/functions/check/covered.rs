@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{before_a_start, release, survey, unit};
+use super::{before_a_start, release, settings, survey, unit};
 use crate::codes::of_check;
 
 /// Codes that only the command itself reports, and those of `versions`, which have their own tests.
@@ -43,6 +43,7 @@ fn every_code_has_a_case() {
     given.extend(before_a_start::CASES.iter().map(|case| case.0));
     given.extend(unit::BROKEN.iter().map(|case| case.1));
     given.extend(release::CODES);
+    given.extend(settings::CODES);
     given.extend(ELSEWHERE);
     let all = of_check();
     assert_eq!(given, all.iter().map(String::as_str).collect::<BTreeSet<_>>());

@@ -387,7 +387,7 @@ fn a_configured_class_is_missing_only_if_no_readable_jar_has_it() {
     ]);
     let missing = |machine: &Machine| {
         let found = missing_classes(&machine.plan());
-        found.iter().filter_map(|finding| finding.text.split([' ', ',']).nth(4).map(str::to_owned)).collect::<Vec<_>>()
+        found.iter().filter_map(|finding| finding.text.split([' ', ',']).nth(5).map(str::to_owned)).collect::<Vec<_>>()
     };
     assert_eq!(missing(&machine), ["com.example.A", "com.example.B"]);
     machine.config.kafka.class_path = ["nowhere.jar", "plugins/*"].map(|path| machine.path(path)).to_vec();

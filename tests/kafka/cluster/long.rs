@@ -9,6 +9,7 @@ mod entries;
 mod faults;
 mod loopback;
 mod migration;
+mod refused;
 mod secured;
 mod upgrade;
 mod view;

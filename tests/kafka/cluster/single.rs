@@ -1,7 +1,7 @@
 //! One node with ZooKeeper 3.5.8: what its commands say about changes that only a running cluster can judge.
 
 use std::fs;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use kafka_node::client::kafka::broker::BrokerClient;
@@ -49,10 +49,14 @@ fn changes_that_would_do_harm_or_nothing_are_named_before_a_restart() {
         unsaid.extend((!say(&bed, 1, command).1.contains(words)).then_some((command, words)));
     }
 
-    // The node itself checks its logins before its step.
+    // The node itself checks its logins before its step. The command reads a copy without the drop-in.
     fs::write(&drop_in, "kafka.jvm_options = ['-Djava.security.auth.login.config=/nowhere/jaas.conf']")
         .expect("a drop-in");
-    let mut roll = bed.command(1).args(["roll", "restart"]).stdout(Stdio::null()).spawn().expect("a rolling restart");
+    let copy = bed.node_dir(1).join("kafka-node.toml");
+    fs::copy(bed.config(), &copy).expect("a copy");
+    let mut roll = Command::new(bed.command(1).get_program());
+    roll.arg("--config").arg(copy).args(["--node", "kafkanode1", "roll", "restart"]);
+    let mut roll = roll.stdout(Stdio::null()).spawn().expect("a rolling restart");
     let is_refused = || bed.log_text(1).contains("Java refuses the JAAS file");
     bed.until(1, "a refusal or a restart", START, |status| is_refused() || pid_of(status, "kafka") != broker);
     roll.kill().and_then(|()| roll.wait()).expect("the end of the command");

@@ -1,0 +1,241 @@
+//! Judges the settings with which the JVMs of this node would start next, before `check`, a reload, a rolling restart
+//! or `apply`. A start itself never asks: it must not wait for Java.
+//!
+//! Only what an edit changes is judged, except in `check`. So a reload for a package update starts no Java, and is not
+//! refused for a setting with which a JVM already runs.
+//!
+//! Effects: runs Java; reads the data directories; resolves names; asks a broker; as the service's user, writes to
+//! `cache_dir`, and a digest of accepted settings to `runtime_dir`.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::time::Duration;
+
+use nix::unistd::geteuid;
+use ring::digest::{SHA256, digest};
+
+use crate::checks::preflight::{self, METADATA_LOG};
+use crate::checks::settings::{self, Caused, operator_properties};
+use crate::checks::{Finding, Weight, judge, missing_classes, option_findings, sorted};
+use crate::client::kafka::bootstrap::connect;
+use crate::cluster::watch::removed_directories::with_kept;
+use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::background::{block_on, spawn};
+use crate::machine::deadline::Deadline;
+use crate::machine::host::as_root;
+use crate::machine::jvm_options::{check_jvm_options, check_jvm_options_in};
+use crate::machine::scratch::Scratch;
+use crate::model::Role;
+use crate::plan::diff::{Difference, OPTION};
+use crate::plan::{self, Plan, ServiceSpec};
+
+use super::inputs::Inputs;
+use super::pending::{Comparison, compare};
+use super::rehearsal::{Verdict, property_names, rehearse};
+use super::restart_check::check_credentials;
+use super::started;
+
+/// Time limit for a disk, a name server or the cluster.
+const QUERY_LIMIT: Duration = Duration::from_secs(3);
+/// Time limit for one Java process. It needs 2 s, but more on a busy node. A node has 60 s for its answer to `apply`.
+const JAVA_LIMIT: Duration = Duration::from_secs(40);
+/// Parts of the names of the settings with which a JVM loads other stores or logins.
+const CREDENTIALS: [&str; 5] = ["ssl.", "sasl.", "listener", "config.providers", "login"];
+
+/// What follows the judgement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occasion {
+    /// Nothing. `kafka-node check` examines the machine, the stores and the classes itself.
+    Check,
+    /// The JVMs keep running, but would return from a crash with the new settings.
+    Reload,
+    /// The JVMs whose settings have changed restart.
+    Apply,
+    /// All JVMs restart.
+    Restart,
+}
+
+struct Change<'a> {
+    plan: &'a Plan,
+    occasion: Occasion,
+    compared: Comparison,
+    /// This process has the service's user. Any other must leave no files.
+    is_service: bool,
+}
+
+/// The findings about `plan`, the most severe first. A refusal forbids `occasion`. Blocks for some seconds.
+pub fn judge_settings(plan: &Plan, occasion: Occasion) -> Vec<Finding> {
+    let is_service = fs::metadata(&plan.config.paths.runtime_dir).is_ok_and(|it| it.uid() == geteuid().as_raw());
+    let change = Change { plan, occasion, compared: compare(plan).unwrap_or_default(), is_service };
+    let (deadline, is_check) = (Deadline::after(JAVA_LIMIT + QUERY_LIMIT), occasion == Occasion::Check);
+    let roles = || plan.services.iter().map(ServiceSpec::role);
+    let is_edited =
+        |role| operator_properties(plan, role).iter().any(|it| is_check || change.touches(role, &[&it.key]));
+    let edited: Vec<Role> = roles().filter(|role| occasion != Occasion::Reload && is_edited(*role)).collect();
+    let for_names = plan.clone();
+    let unknown = spawn(move || {
+        // `rehearse` reports a Java that does not run.
+        let Some(known) = edited.first().and_then(|_| property_names(&for_names, JAVA_LIMIT).ok()) else {
+            return Vec::new();
+        };
+        edited.iter().flat_map(|role| settings::unknown_properties(&for_names, *role, &known)).collect()
+    });
+    let asked = plan.services.iter().filter(|it| is_check || change.needs_verdict(it.role())).map(|service| {
+        let (plan, own, stores) = (plan.clone(), service.clone(), is_service && !is_check);
+        (service.role(), spawn(move || verdict(&plan, &own, stores)))
+    });
+    let asked: Vec<_> = asked.collect();
+    let mut found = change.of_broker();
+    found.extend(change.of_machine());
+    for (role, verdict) in asked {
+        let changed: Vec<&str> = change.differences(role).map(|it| it.what.as_str()).collect();
+        found.extend(match verdict.wait(deadline) {
+            Some(Verdict::Accepted) => None,
+            Some(Verdict::Refused(sentence)) => Some(settings::refused_setting(plan, role, &sentence, &changed)),
+            Some(Verdict::Unknown(reason)) => Some(settings::unjudged(plan, role, &reason)),
+            None => Some(settings::unjudged(plan, role, "Java did not exit in time")),
+        });
+    }
+    found.extend(unknown.wait(deadline).unwrap_or_default());
+    sorted(found)
+}
+
+/// The release's verdict on `service`. One reload asks twice, and `apply` up to three times, so the digest of accepted
+/// settings is kept. Passwords could be guessed from it, so only the service can read it.
+fn verdict(plan: &Plan, service: &ServiceSpec, stores: bool) -> Verdict {
+    let arguments: Vec<&str> = service.args.iter().map(|arg| arg.text.as_str()).collect();
+    let settings = (arguments, service.files.first().map(|file| &file.text), Inputs::read(plan, service));
+    let digest = digest(&SHA256, &serde_json::to_vec(&settings).unwrap_or_default());
+    let record = plan.config.paths.runtime_dir.join(format!("{}.accepted", service.role()));
+    if fs::read(&record).is_ok_and(|accepted| accepted == digest.as_ref()) {
+        return Verdict::Accepted;
+    }
+    let verdict = rehearse(plan, service, "", None, JAVA_LIMIT);
+    if stores && verdict == Verdict::Accepted {
+        let _ = write_whole(&record, digest.as_ref(), 0o600, Durability::Process); // otherwise Java is asked again
+    }
+    verdict
+}
+
+/// Lets the JVMs check their options, without a change to `cache_dir`.
+pub fn judge_options(plan: &Plan) -> Vec<Finding> {
+    match Scratch::create() {
+        Ok(scratch) => option_findings(check_jvm_options_in(plan.clone(), &scratch.0)),
+        Err(error) => {
+            vec![Finding::new(Weight::Note, "jvm-not-asked", format!("the JVM options were not checked: {error}"), "")]
+        }
+    }
+}
+
+impl Change<'_> {
+    fn runs(&self, role: Role) -> bool {
+        self.compared.running.contains(&role)
+    }
+
+    fn differences(&self, role: Role) -> impl Iterator<Item = &Difference> {
+        self.compared.differences.iter().filter(move |difference| difference.role == role)
+    }
+
+    /// Whether no running JVM shows that the settings with one of `parts` in them work.
+    fn touches(&self, role: Role, parts: &[&str]) -> bool {
+        let mut texts = self.differences(role).flat_map(|it| it.to.iter().chain([&it.what]));
+        !self.runs(role) || texts.any(|text| parts.iter().any(|part| text.contains(part)))
+    }
+
+    fn is_changed(&self, role: Role) -> bool {
+        self.touches(role, &[""])
+    }
+
+    /// The heap and the collector make no difference to a rehearsal.
+    fn needs_verdict(&self, role: Role) -> bool {
+        let is_tuning =
+            |it: &Difference| it.what == OPTION && it.from.iter().chain(&it.to).all(|it| it.starts_with("-X"));
+        !self.runs(role) || !self.differences(role).all(is_tuning)
+    }
+
+    fn of_broker(&self) -> Vec<Finding> {
+        let (plan, config) = (self.plan, &self.plan.config);
+        if plan.service(Role::Kafka).is_none() {
+            return Vec::new();
+        }
+        let own = plan.clone();
+        let facts = spawn(move || {
+            let has_log = own.config.kafka.log_dirs.iter().filter(|path| path.join(METADATA_LOG).exists());
+            let moved = has_log.filter_map(|path| settings::misplaced_metadata(&own, path));
+            let moved = moved.map(|it| (it, &["log.dir"][..]));
+            moved.chain(preflight::on_loopback(&own.config).map(|it| (it, &["listeners"][..]))).collect()
+        });
+        let mut caused: Vec<Caused> = settings::unworkable(plan);
+        caused.extend::<Vec<Caused>>(facts.wait(Deadline::after(QUERY_LIMIT)).unwrap_or_default());
+        // Whatever runs, `min.insync.replicas` is too high for the brokers that stay.
+        let shrinks = self.occasion == Occasion::Apply && config.nodes.iter().any(|node| node.leaves);
+        let judged = caused.into_iter().filter_map(|(finding, causes)| {
+            let counts_brokers = causes == [settings::MIN_INSYNC] && (shrinks || self.occasion == Occasion::Check);
+            match counts_brokers || self.touches(Role::Kafka, causes) {
+                true => Some(finding),
+                false => (self.occasion != Occasion::Reload).then_some(Finding { weight: Weight::Warn, ..finding }),
+            }
+        });
+        let mut found: Vec<Finding> = judged.collect();
+        let last = started::last_log_dirs(config);
+        // A removed directory stays beside its successor while it has replicas.
+        let has_several = || config.kafka.log_dirs.len() > 1 || with_kept(plan, &last).is_some();
+        if config.uses_controllers() && last.len() < 2 && has_several() {
+            let (running, deadline) = (config.as_running(&started::running(config)), Deadline::after(QUERY_LIMIT));
+            let ask = async move || connect(&running, deadline).await.ok()?.features(deadline.left()).await.ok();
+            found.extend(settings::several_directories(plan, &block_on(deadline, ask).flatten().unwrap_or_default()));
+        }
+        found
+    }
+
+    /// The checks of a start, of the JVM options, the classes and the stores.
+    fn of_machine(&self) -> Vec<Finding> {
+        let plan = self.plan;
+        if self.occasion == Occasion::Check {
+            return judge_options(plan);
+        }
+        // What another user may not read says nothing about the service.
+        if !self.is_service && !as_root() {
+            return Vec::new();
+        }
+        let roles = || plan.services.iter().map(ServiceSpec::role);
+        let running = plan::as_running(plan, &started::running(&plan.config));
+        let mut found: Vec<Finding> = roles().flat_map(|role| self.of_start(&running, role)).collect();
+        if roles().any(|role| self.touches(role, &[OPTION, "Java"])) {
+            found.extend(if self.is_service { option_findings(check_jvm_options(plan)) } else { judge_options(plan) });
+        }
+        if roles().any(|role| self.is_changed(role)) {
+            found.extend(missing_classes(plan));
+        }
+        let loads_others = |role| self.runs(role) && self.touches(role, &CREDENTIALS);
+        let needs_credentials = match self.occasion {
+            Occasion::Check | Occasion::Reload => roles().any(loads_others),
+            Occasion::Apply => roles().any(|role| self.is_changed(role)),
+            Occasion::Restart => true,
+        };
+        let problem = needs_credentials.then(|| check_credentials(&plan.config).err()).flatten();
+        found.extend(problem.map(|text| Finding::new(Weight::Refuse, "credentials-unusable", text, "")));
+        found
+    }
+
+    /// The findings before a start of `role` that forbid the change. `running` is the plan as the JVMs run with it.
+    fn of_start(&self, running: &Plan, role: Role) -> Vec<Finding> {
+        let findings = |plan: &Plan| judge(plan, role, &preflight::examine(plan, role));
+        let is_changed = self.runs(role) && self.is_changed(role);
+        let restarts = match self.occasion {
+            Occasion::Check | Occasion::Reload => false,
+            Occasion::Apply => is_changed,
+            Occasion::Restart => self.runs(role),
+        };
+        let mut found = findings(self.plan);
+        found.retain(|finding| settings::forbids(finding, true, true));
+        let mut before = if is_changed && !found.is_empty() { findings(running) } else { found.clone() };
+        // `running` has the new heaps, and the new address of a quorum member.
+        before.retain(|it| !is_changed || !["heaps", "address-not-up"].contains(&it.code));
+        let is_new = |it: &Finding| !before.iter().any(|old| (old.code, &old.text) == (it.code, &it.text));
+        found.retain(|finding| settings::forbids(finding, is_new(finding), restarts));
+        found.into_iter().map(|finding| Finding { weight: Weight::Refuse, ..finding }).collect()
+    }
+}

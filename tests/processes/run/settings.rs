@@ -1,0 +1,106 @@
+//! What a reload and `check` do with the verdict of the JVM on its properties, and when they ask for it.
+
+use std::fs;
+
+use serde_json::Value;
+
+use crate::node::{Node, kill, until};
+
+const SERVES: &str = "serve standalone 0";
+
+fn ready(status: &Value) -> bool {
+    status["node"]["ready"] == true
+}
+
+fn edit(node: &Node, text: &str) {
+    fs::create_dir_all(node.path("conf.d"))
+        .and_then(|()| fs::write(node.path("conf.d/a.toml"), text))
+        .expect("written");
+}
+
+fn rehearsals(node: &Node) -> usize {
+    fs::read(node.path("java/rehearsals")).unwrap_or_default().len()
+}
+
+/// Waits until the log has `words` this many times.
+fn logged(node: &Node, words: &str, times: usize) {
+    until(words, || (node.log().matches(words).count() >= times).then_some(()), || node.log());
+}
+
+#[test]
+fn a_reload_is_refused_if_the_jvm_would_not_start_and_asks_java_only_about_new_settings() {
+    let mut node = Node::new(231, SERVES);
+    node.run();
+    let jvm = node.jvm(&node.status_with("ready", ready));
+    assert_eq!(
+        (node.cli(&["check", "--reload"]).2, rehearsals(&node)),
+        (0, 0),
+        "neither a start nor the same settings"
+    );
+
+    fs::create_dir(node.path("other")).and_then(|()| fs::write(node.path("other/myid"), "7")).expect("written");
+    let other_data = format!("zookeeper.data_dir = {:?}", node.path("other"));
+    let taken = std::net::TcpListener::bind("127.0.34.231:2999").expect("a free port");
+    for (number, (text, words)) in [
+        (
+            "\nzookeeper.properties.tickTime = 'FakeRefuses'",
+            "a.toml:2: ZooKeeper 3.5.8 refuses tickTime: Invalid value",
+        ),
+        (other_data.as_str(), "identity-myid: "),
+        ("zookeeper.data_dir = '/nowhere/data'", "directory-missing: "),
+        ("zookeeper.client_port = 2999", "port-held: "),
+        ("zookeeper.jvm_options = ['-XX:+FakeRefuses']", "jvm-refuses: "),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        edit(&node, text);
+        let (_, said, code) = node.cli(&["check", "--reload"]);
+        assert!(code == 78 && said.contains(words), "{text}: {said}");
+        kill(node.pid(), "HUP");
+        logged(&node, "reload failed", number + 1);
+    }
+    drop(taken);
+
+    edit(&node, "zookeeper.properties.tickTime = 'FakeCrashes'");
+    let (_, said, code) = node.cli(&["check", "--reload"]);
+    assert!(code == 0 && said.contains("settings-unchecked: "), "no verdict is no refusal: {said}");
+
+    edit(&node, "zookeeper.properties.tickTime = 3000");
+    let before = rehearsals(&node);
+    assert_eq!(node.cli(&["check", "--reload"]).2, 0);
+    kill(node.pid(), "HUP");
+    logged(&node, "reloading the configuration", 1);
+    assert_eq!((rehearsals(&node), node.jvm(&node.status_with("ready", ready))), (before + 1, jvm));
+}
+
+#[test]
+fn a_crashed_jvm_does_not_wait_for_the_check_of_a_reload_which_judges_the_last_edit() {
+    let mut node = Node::new(232, SERVES);
+    node.run();
+    let jvm = node.jvm(&node.status_with("ready", ready));
+    edit(&node, "zookeeper.properties.tickTime = 'FakeWaits'");
+    kill(node.pid(), "HUP");
+    until("the check has begun", || (rehearsals(&node) == 1).then_some(()), || node.log());
+    kill(jvm, "KILL");
+    node.status_with("a new JVM", |status| ready(status) && node.jvm(status) != jvm);
+    assert!(!node.log().contains("reload"), "{}", node.log());
+    edit(&node, "zookeeper.properties.tickTime = 'FakeRefuses'");
+    fs::write(node.path("java/go"), "").expect("written");
+    logged(&node, "still running with the old configuration: setting-refused", 1);
+}
+
+#[test]
+fn check_refuses_what_a_start_does_not_ask_about() {
+    let mut node = Node::new(233, SERVES);
+    edit(&node, "zookeeper.properties.tickTime = 'FakeRefuses'");
+    ["heap.conf", "a.toml.rpmsave"]
+        .iter()
+        .for_each(|name| fs::write(node.path("conf.d").join(name), "").expect("written"));
+    let (said, _, code) = node.cli(&["check"]);
+    assert!(code == 1 && said.contains("refused: zookeeper: setting-refused: "), "{said}");
+    assert!(said.contains("heap.conf: this file has no effect") && !said.contains("rpmsave"), "{said}");
+    node.run();
+    node.status_with("ready", ready);
+    assert_eq!(rehearsals(&node), 1);
+}
