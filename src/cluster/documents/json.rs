@@ -8,8 +8,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use thiserror::Error;
 
-/// The largest document that is parsed, in bytes. ZooKeeper itself refuses more than 1 MiB.
-const MAX_SIZE: usize = 512 * 1024;
+/// The largest document that is written or parsed, in bytes. ZooKeeper itself refuses more than 1 MiB.
+pub(crate) const MAX_SIZE: usize = 512 * 1024;
 const VERSION: u64 = 1;
 /// The maximum length of a text in bytes; longer texts are truncated. A host name has at most 253.
 const MAX_TEXT: usize = 500;

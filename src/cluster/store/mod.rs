@@ -43,7 +43,7 @@ use crate::model::{
 };
 
 use super::documents::identity::{NodeIdentity, OnlineNode, wall_clock, witness};
-use super::documents::json::ParseError;
+use super::documents::json::{MAX_SIZE, ParseError};
 use super::documents::lock::{Holder, LockDoc};
 use super::documents::roll::RollDoc;
 use repair::remedy;
@@ -497,6 +497,13 @@ impl Store {
         path: &'static str,
         edit: impl Fn(&Document) -> Result<(Option<String>, T), StoreError>,
     ) -> Result<T, StoreError> {
+        // No node could read a larger document again, and so none could repair it without a loss.
+        let edit = |current: &Document| match edit(current)? {
+            (Some(text), _) if text.len() > MAX_SIZE => {
+                Err(StoreError::Refused(format!("{path} would be larger than {} KiB", MAX_SIZE / 1024)))
+            }
+            edited => Ok(edited),
+        };
         match self {
             Store::ZooKeeper(session) => session.change(limit, path, edit).await,
             Store::Topic(topic) => topic.change(limit, path, edit).await,
