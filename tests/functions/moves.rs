@@ -1,11 +1,13 @@
 //! The decisions of `membership::moves`, against a model of a cluster.
 
+mod obstacles;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kafka_node::client::kafka::settings::Resource;
 use kafka_node::membership::moves::{
-    Effect, Key, Meter, Mode, Moving, Observed, Round, Stalls, Transfer, Values, decide,
+    Effect, Key, Meter, Mode, Moving, Observed, PartitionId, Round, Stalls, Transfer, Values, decide,
 };
 use kafka_node::membership::placement::{Broker, Directory, Goal, Partition};
 use kafka_node::model::{BrokerId, Moment, MoveProgress};
@@ -25,6 +27,8 @@ struct World {
     saves: usize,
     /// The process crashes after this many more effects.
     crash_after: Option<usize>,
+    /// Kafka refuses to change the settings of this resource.
+    refuses: Option<Resource>,
 }
 
 fn ids(ids: &[i32]) -> Vec<BrokerId> {
@@ -39,9 +43,19 @@ fn topic() -> Resource {
     Resource::Topic("t".to_owned())
 }
 
+fn refused() -> Round {
+    Round::Waits("Kafka refuses the request".to_owned())
+}
+
+#[track_caller]
+fn assert_waits(round: Round, text: &str) {
+    assert!(matches!(&round, Round::Waits(why) if why.contains(text)), "{round:?} does not wait for: {text}");
+}
+
 fn render(moving: &Moving) -> String {
     let text = serde_json::to_string(moving).expect("JSON");
     assert!(text.split('"').all(|piece| piece.len() <= 500), "a shared document would truncate a text of {text}");
+    assert!(text.len() < 400 * 1024, "a shared document has no room for {} bytes", text.len());
     text
 }
 
@@ -53,7 +67,7 @@ impl World {
         cluster.layout.brokers.extend(
             ids(&[1, 2, 3, 4])
                 .into_iter()
-                .map(|id| (id, Broker { is_up: true, rack: None, directories: directories.clone() })),
+                .map(|id| (id, Broker { is_up: true, directories: directories.clone(), ..Broker::default() })),
         );
         cluster.layout.partitions.extend((0..partitions).map(|index| {
             let replicas = ids(&[4, 1 + index % 3]);
@@ -79,6 +93,7 @@ impl World {
             stored,
             saves: 0,
             crash_after: None,
+            refuses: None,
         };
         world.set(broker(1), Key::LeaderRate, "777");
         world.set(topic(), Key::Leaders, &Vec::from_iter((100..300).map(|index| format!("{index}:1"))).join(", "));
@@ -103,7 +118,29 @@ impl World {
     }
 
     fn set_up(&mut self, id: i32, is_up: bool) {
-        self.cluster.layout.brokers.get_mut(&BrokerId(id)).expect("a broker").is_up = is_up;
+        self.broker(id).is_up = is_up;
+    }
+
+    /// A cluster before Kafka 4.3.
+    fn with_zookeeper(mut self) -> World {
+        (self.cluster.uses_zookeeper, self.cluster.can_cordon) = (true, false);
+        self
+    }
+
+    fn broker(&mut self, id: i32) -> &mut Broker {
+        self.cluster.layout.brokers.get_mut(&BrokerId(id)).expect("a broker")
+    }
+
+    /// The directory `/z` of this broker fails with all its replicas.
+    fn break_disk(&mut self, id: i32) {
+        self.broker(id).offline = vec!["/z".to_owned()];
+        self.cluster.layout.partitions.iter_mut().for_each(|it| it.in_sync.retain(|it| it.0 != id));
+    }
+
+    /// The last result of some rounds in which no move ends.
+    fn stuck(&mut self, mode: Mode) -> Round {
+        (0..10).for_each(|_| drop(self.round(mode)));
+        self.round(mode)
     }
 
     fn replicas(&self) -> Vec<Vec<BrokerId>> {
@@ -115,6 +152,11 @@ impl World {
         values.retain(|on, _| !matches!(on, Resource::Broker(id) if !self.cluster.layout.brokers[id].is_up));
         let decision = decide(&self.cluster, &values, &self.goal, self.throttle, mode, &self.moving);
         for effect in decision.effects {
+            match &effect {
+                Effect::Alter(it) if self.refuses.as_ref() == Some(&it.resource) => return refused(),
+                Effect::Restore(it) if self.refuses.as_ref() == Some(&it.resource) => continue,
+                _ => {}
+            }
             self.perform(effect);
             self.crash_after = self.crash_after.and_then(|left| left.checked_sub(1));
             if self.crash_after == Some(0) {
@@ -128,27 +170,44 @@ impl World {
 
     fn perform(&mut self, effect: Effect) {
         match effect {
-            Effect::Save(moving) => (self.stored, self.saves) = (render(&moving), self.saves + 1),
-            Effect::Alter(alteration) | Effect::Cordon(alteration) => {
+            Effect::Save(moving) => (self.stored, self.saves, self.moving) = (render(&moving), self.saves + 1, moving),
+            Effect::Alter(alteration) | Effect::Cordon(alteration) | Effect::Restore(alteration) => {
                 let settings = self.values.entry(alteration.resource).or_default();
                 for (key, value) in alteration.values {
                     settings.remove(key);
                     settings.extend(value.map(|value| (key.to_owned(), value)));
                 }
             }
-            Effect::Reassign(targets) => targets.into_iter().for_each(|((_, index), to)| self.reassign(index, to)),
+            Effect::Reassign(targets) => targets.into_iter().for_each(|(id, to)| self.reassign(id, to)),
             Effect::Elect(partitions) => {
-                for ((_, index), leader) in partitions {
-                    self.cluster.layout.partitions[index as usize].leader = Some(leader);
+                for (id, leader) in partitions {
+                    let at = self.position(&id);
+                    self.cluster.layout.partitions[at].leader = Some(leader);
                 }
             }
-            Effect::MoveLog { of, broker, to } if to == "/a" => drop(self.cluster.future_logs.remove(&(of, broker))),
+            Effect::MoveLog { of, broker, to } if to == "/a" => {
+                assert_eq!(
+                    self.get(&Resource::Broker(broker), Key::Cordon),
+                    None,
+                    "Kafka refuses a cordoned directory"
+                );
+                self.cluster.future_logs.remove(&(of, broker));
+            }
             Effect::MoveLog { of, broker, to } => drop(self.cluster.future_logs.insert((of, broker), (to, 0))),
         }
     }
 
-    fn reassign(&mut self, index: i32, to: Option<Vec<BrokerId>>) {
-        let (id, at) = (("t".to_owned(), index), index as usize);
+    fn position(&self, (topic, index): &PartitionId) -> usize {
+        self.cluster
+            .layout
+            .partitions
+            .iter()
+            .position(|it| it.topic == *topic && it.index == *index)
+            .expect("a partition")
+    }
+
+    fn reassign(&mut self, id: PartitionId, to: Option<Vec<BrokerId>>) {
+        let (index, at) = (id.1, self.position(&id));
         let from = self.cluster.layout.partitions[at].replicas.clone();
         let Some(to) = to else {
             self.cluster.reassignments.remove(&id);
@@ -158,7 +217,7 @@ impl World {
         assert_eq!(to.len(), 2, "the replication factor");
         assert!(to.iter().all(|it| self.get(&Resource::Broker(*it), Key::Cordon).is_none()), "cordoned: {to:?}");
         for new in to.iter().filter(|it| !from.contains(it)) {
-            let list = self.get(&topic(), Key::Followers).expect("a list");
+            let list = self.get(&Resource::Topic(id.0.clone()), Key::Followers).expect("a list");
             assert!(list.split(',').any(|it| it == format!("{index}:{}", new.0)), "{list}");
             assert_eq!(self.get(&Resource::Broker(*new), Key::FollowerRate), Some(&*self.throttle.to_string()));
             self.cluster.reassignments.insert(id.clone(), to.clone());
@@ -170,8 +229,9 @@ impl World {
 
     /// Completes all reassignments. The last replica leads if the leader was removed.
     fn copy(&mut self) {
-        for ((_, index), to) in std::mem::take(&mut self.cluster.reassignments) {
-            let it = &mut self.cluster.layout.partitions[index as usize];
+        for (id, to) in std::mem::take(&mut self.cluster.reassignments) {
+            let at = self.position(&id);
+            let it = &mut self.cluster.layout.partitions[at];
             it.leader = it.leader.filter(|leader| to.contains(leader)).or(to.last().copied());
             (it.replicas, it.in_sync) = (to.clone(), to);
         }
@@ -317,7 +377,7 @@ fn old_metadata_after_a_move_makes_no_new_plan() {
     let mut world = World::new(6, MIB);
     world.start();
     let (batch, targets) = (world.moving.batch.clone(), std::mem::take(&mut world.cluster.reassignments));
-    (0..5).for_each(|_| assert_eq!(world.round(Mode::Run), Round::Continues));
+    (0..5).for_each(|_| assert_waits(world.round(Mode::Run), "Kafka has not shown yet how the move has ended"));
     assert_eq!(world.moving.batch, batch);
     world.cluster.reassignments = targets;
     assert_eq!(world.settle(Mode::Run), Round::Done);
@@ -332,7 +392,7 @@ fn a_broker_that_stays_is_awaited_but_not_one_that_leaves() {
     world.set_up(2, true);
     world.start();
     [2, 4].into_iter().for_each(|id| world.set_up(id, false));
-    assert_eq!(world.round(Mode::Run), Round::Waits("broker 2 is down".to_owned()));
+    assert_waits(world.round(Mode::Run), "waits for its replica on broker 2: the broker is down");
     let waits = Round::Waits("broker 2 is down, so its settings cannot be restored yet".to_owned());
     assert_eq!(world.settle(Mode::Abort), waits);
     world.set_up(2, true);
@@ -405,19 +465,45 @@ fn a_broker_has_stalled_once_none_of_its_copies_changes() {
 }
 
 #[test]
+fn a_broker_is_behind_once_its_new_replicas_come_no_closer() {
+    let (mut world, mut stalls) = (World::new(1, MIB), Stalls::default());
+    world.start();
+    let mut behind_at = |second, leader: u64, copy: u64| {
+        world.cluster.layout.partitions[0].bytes = leader;
+        world.cluster.sizes.insert((("t".to_owned(), 0), BrokerId(2)), copy);
+        Vec::from_iter(stalls.behind(Moment::from_origin(Duration::from_secs(second)), &world.cluster))
+    };
+    assert_eq!([behind_at(0, 100, 0), behind_at(30, 100, 10), behind_at(69, 200, 50)], [[], [], []]);
+    assert_eq!(behind_at(70, 200, 60), ids(&[2]));
+    assert_eq!(behind_at(72, 200, 190), []);
+}
+
+#[test]
 fn the_progress_has_the_rate_or_the_throttle_that_would_finish() {
-    let after = |seconds: u64, left: &dyn Fn(u64) -> u64| {
-        let batch = vec![Transfer::Replicas { of: ("t".to_owned(), 0), from: ids(&[1]), to: ids(&[2]) }];
+    let with = |from: &[i32], round: &Round, seconds: u64, left: &dyn Fn(u64) -> u64| {
+        let batch = vec![Transfer::Replicas { of: ("t".to_owned(), 0), from: ids(from), to: ids(&[4]) }];
         let (mut meter, mut moving) = (Meter::default(), Moving { batch, ..Moving::default() });
         for second in (0..=seconds).step_by(2) {
             moving.progress = Some(MoveProgress { bytes_left: left(second) * MIB, ..MoveProgress::default() });
-            meter.measure(Moment::from_origin(Duration::from_secs(second)), 5 * MIB, &Round::Continues, &mut moving);
+            meter.measure(Moment::from_origin(Duration::from_secs(second)), 5 * MIB, round, &mut moving);
         }
         moving.progress.map(|it| (it.rate, it.seconds_left, it.needed_throttle)).expect("the progress")
     };
+    let after = |seconds, left: &dyn Fn(u64) -> u64| with(&[1], &Round::Continues, seconds, left);
     assert_eq!(after(2, &|second| 1000 - 4 * second), (None, None, None));
     assert_eq!(after(100, &|second| 1000 - 4 * second), (Some(4 * MIB), Some(150), None));
     assert_eq!(after(20, &|second| 1000 + 3 * second), (Some(0), None, None));
     assert_eq!(after(30, &|second| 1000 + 3 * second), (Some(0), None, Some(16 * MIB)));
     assert_eq!(after(60, &|_| 1000), (Some(0), None, None), "no producer writes");
+
+    // Two followers in sync use up 5 MiB a second if producers write 3, and leave 1 if they write 2.
+    let mut world = World::new(1, MIB);
+    world.start();
+    world.cluster.behind.insert(BrokerId(2));
+    for round in [Round::Continues, world.round(Mode::Run)] {
+        assert_eq!(with(&[1, 2, 3], &round, 30, &|second| 1000 + 3 * second).2, Some(12 * MIB));
+        assert_eq!(with(&[1, 2, 3], &round, 30, &|second| 1000 + second).2, Some(8 * MIB));
+    }
+    world.set_up(2, false);
+    assert_eq!(with(&[1, 2, 3], &world.round(Mode::Run), 30, &|second| 1000 + second).2, None);
 }

@@ -83,8 +83,8 @@ fn what_cannot_move_is_named_with_a_remedy() {
     );
     assert_eq!(
         refusal(&Cluster::new(2).with(GB, &[1]).stop(1), &drain(&[1])),
-        "t0-0 cannot move: there is no leader to copy from; start the broker that had the last in-sync replica, or \
-         delete the topic"
+        "t0-0 cannot move: there is no leader to copy from; start or replace the broker that had the last in-sync \
+         replica, or delete the topic; with ZooKeeper, a deletion waits for that broker too"
     );
     assert_eq!(
         refusal(&Cluster::new(1).disks(1, &[100]).with(9 * GB, &[1]).disks(1, &[10]), &without(1, "/d0")),

@@ -80,6 +80,11 @@ impl KafkaError {
         matches!(self.kind, KafkaErrorKind::Refused { .. } | KafkaErrorKind::Version(_))
     }
 
+    /// Whether the broker has refused the request, and would do so again.
+    pub fn is_refusal(&self) -> bool {
+        matches!(self.kind, KafkaErrorKind::Refused { .. }) && !self.is_retriable()
+    }
+
     pub fn is(&self, reason: ResponseError) -> bool {
         matches!(&self.kind, KafkaErrorKind::Refused { code, .. } if *code == reason)
     }

@@ -30,6 +30,7 @@ pub type PartitionId = (String, i32);
 #[derive(Debug)]
 pub(crate) struct LogDir {
     pub path: String,
+    pub is_offline: bool,
     /// The total and the free bytes of its file system.
     pub space: Option<(u64, u64)>,
     pub logs: Vec<Log>,
@@ -44,7 +45,7 @@ pub(crate) struct Log {
 }
 
 impl BrokerClient {
-    /// The log directories of this broker that are online.
+    /// The log directories of this broker.
     pub(crate) async fn log_dirs(&mut self, limit: Duration) -> Result<Vec<LogDir>, KafkaError> {
         let request = api::DescribeLogDirsRequest::default().with_topics(None);
         let answer: api::DescribeLogDirsResponse = self.call(LOG_DIRS, limit, &request).await?;
@@ -53,7 +54,9 @@ impl BrokerClient {
         if answer.results.is_empty() {
             self.check_code(LOG_DIRS, Reason::ClusterAuthorizationFailed.code(), None)?;
         }
-        let online = answer.results.iter().filter(|directory| directory.error_code == 0).map(|directory| {
+        let is_offline = |code| code == Reason::KafkaStorageError.code();
+        let known = answer.results.iter().filter(|it| it.error_code == 0 || is_offline(it.error_code));
+        let directories = known.map(|directory| {
             let logs = directory.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|log| Log {
                     partition: (topic.name.as_str().to_owned(), log.partition_index),
@@ -62,9 +65,14 @@ impl BrokerClient {
                 })
             });
             let space = u64::try_from(directory.total_bytes).ok().zip(u64::try_from(directory.usable_bytes).ok());
-            LogDir { path: directory.log_dir.as_str().to_owned(), space, logs: logs.collect() }
+            LogDir {
+                path: directory.log_dir.as_str().to_owned(),
+                is_offline: is_offline(directory.error_code),
+                space,
+                logs: logs.collect(),
+            }
         });
-        Ok(online.collect())
+        Ok(directories.collect())
     }
 
     /// Gives partitions new replicas, or cancels their reassignment (`None`). Only the controller can do this. Kafka

@@ -128,6 +128,20 @@ impl BrokerClient {
 
     /// Changes settings. A topic that does not exist is left out.
     pub async fn alter(&mut self, alterations: &[Alteration], limit: Duration) -> Result<(), KafkaError> {
+        self.send_alterations(alterations, false, limit).await
+    }
+
+    /// Asks whether Kafka would accept these changes, and makes none.
+    pub(crate) async fn validate(&mut self, alterations: &[Alteration], limit: Duration) -> Result<(), KafkaError> {
+        self.send_alterations(alterations, true, limit).await
+    }
+
+    async fn send_alterations(
+        &mut self,
+        alterations: &[Alteration],
+        only_validates: bool,
+        limit: Duration,
+    ) -> Result<(), KafkaError> {
         let config = |(key, value): (&&'static str, &Option<String>)| {
             AlterableConfig::default()
                 .with_name(StrBytes::from_static_str(key))
@@ -139,8 +153,9 @@ impl BrokerClient {
             let resource = AlterConfigsResource::default().with_resource_type(kind).with_resource_name(name);
             resource.with_configs(alteration.values.iter().map(config).collect())
         };
-        let request =
-            api::IncrementalAlterConfigsRequest::default().with_resources(alterations.iter().map(resource).collect());
+        let request = api::IncrementalAlterConfigsRequest::default()
+            .with_validate_only(only_validates)
+            .with_resources(alterations.iter().map(resource).collect());
         let answer: api::IncrementalAlterConfigsResponse = self.call(ALTER_CONFIGS, limit, &request).await?;
         alterations.iter().try_for_each(|Alteration { resource, .. }| {
             let (kind, name) = resource.encoded();

@@ -344,6 +344,11 @@ impl Change {
             let reason = self.flow.obstacle.iter().map(|it| format!(": {}", it.reason)).collect::<String>();
             lines.push(format!("the throttles of its moves have not been removed yet{reason}"));
         }
+        if let (RollState::Paused { .. }, Some(obstacle), false) = (&self.flow.state, &self.flow.obstacle, self.rests)
+            && !self.moving.is_clean()
+        {
+            lines.push(format!("the moves have not paused yet: {}", obstacle.reason));
+        }
         // Kafka pauses the cleaning of a log for such a move, and resumes it only if the move completes.
         if let (RollState::Aborted { .. }, Some(Stage::Move { goal })) =
             (self.flow.current_state(roll), self.flow.stage())

@@ -36,7 +36,7 @@ pub(super) enum Phase {
 
 impl Transfer {
     /// `None` for a move that would change the replication factor, or whose replica does not exist yet.
-    fn of(planned: &Move, observed: &Observed) -> Option<Transfer> {
+    pub(super) fn of(planned: &Move, observed: &Observed) -> Option<Transfer> {
         let (Move::Replicas { partition: position, .. } | Move::Directory { partition: position, .. }) = planned;
         let partition = observed.layout.partitions.get(*position)?;
         let (of, from) = ((partition.topic.clone(), partition.index), partition.replicas.clone());

@@ -3,12 +3,16 @@
 //! A batch takes several rounds: it is chosen; it is stored and its throttles are set; its moves start once the
 //! throttles have been read back; its leaders are elected; it ends. Only a round without a batch needs all topics.
 
+use std::collections::BTreeSet;
+
 use crate::client::kafka::settings::{Alteration, Resource};
+use crate::cluster::documents::json::MAX_SIZE;
 use crate::membership::placement::{Goal, Partition, plan};
 use crate::model::{BrokerId, MoveProgress};
 use crate::workflow::Round;
 
 use super::batch::{Phase, choose, set};
+use super::hindrance::Cause;
 use super::settings::{Wanted, alterations, claim, cordons, is_cordoned, throttles};
 use super::{Key, Moving, Observed, PartitionId, Transfer, Values};
 
@@ -16,11 +20,13 @@ use super::{Key, Moving, Observed, PartitionId, Transfer, Values};
 const MOST_ELECTIONS: usize = 52;
 /// For one batch. Each change of a leader can stall a copy.
 const MOST_RESTARTS: u8 = 5;
+/// The bytes of the shared document for the operator's lists. The rest is for the plan and the answers of the nodes.
+const MOST_SAVED: usize = MAX_SIZE / 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     Run,
-    /// Lets the moves that have started end.
+    /// Lets the moves that have started end, and cancels those that are stuck.
     Pause,
     /// Cancels the moves that have started.
     Abort,
@@ -34,6 +40,8 @@ pub enum Effect {
     Alter(Alteration),
     /// As `Alter`, but the moves continue if it fails: the next plan has the partitions that were created meanwhile.
     Cordon(Alteration),
+    /// As `Alter`, but the round continues if Kafka refuses it. Only reading the value back proves that it is restored.
+    Restore(Alteration),
     /// `None` cancels the reassignment.
     Reassign(Vec<(PartitionId, Option<Vec<BrokerId>>)>),
     /// If the replica is in the directory `to`, this cancels its move.
@@ -61,15 +69,24 @@ pub fn decide(
     mode: Mode,
     moving: &Moving,
 ) -> Decision {
-    let mut it = Decider { observed, values, goal, mode, next: moving.clone(), actions: Vec::new(), waits: None };
-    let wanted = if mode == Mode::Abort { Wanted::new() } else { throttles(&moving.batch, observed, throttle) };
+    let (next, actions, reopened) = (moving.clone(), Vec::new(), BTreeSet::new());
+    let mut it = Decider { observed, values, goal, mode, next, actions, reopened, waits: None };
+    if mode == Mode::Run && !moving.is_begun {
+        it.fit_batch();
+    }
+    let is_throttled = |transfer: &&Transfer| match mode {
+        Mode::Run => true,
+        Mode::Pause => matches!(transfer.phase(observed), Phase::Running | Phase::Unknown),
+        Mode::Abort => false,
+    };
+    let wanted = throttles(&Vec::from_iter(it.next.batch.iter().filter(is_throttled).cloned()), observed, throttle);
     match (moving.has_batch(), mode) {
         (true, _) => it.follow_batch(&wanted),
         (false, Mode::Run) => it.choose_batch(throttle),
         (false, Mode::Pause | Mode::Abort) => {}
     }
     // The next round reads what the new state needs. Most throttles stay from one batch to the next.
-    if it.next.has_batch() != moving.has_batch() {
+    if it.next.has_batch() != moving.has_batch() && it.waits.is_none() {
         return Decision { effects: Vec::new(), moving: it.next, round: Round::Continues };
     }
     let is_idle = !moving.has_batch() && it.actions.is_empty() && it.waits.is_none();
@@ -91,6 +108,8 @@ struct Decider<'a> {
     next: Moving,
     /// The effects on partitions. They follow those on settings.
     actions: Vec<Effect>,
+    /// The brokers whose cordon keeps a move from being cancelled.
+    reopened: BTreeSet<BrokerId>,
     waits: Option<String>,
 }
 
@@ -115,8 +134,37 @@ impl Decider<'_> {
         if !placement.unplaced.is_empty() {
             self.waits = Some(placement.unplaced.join("; "));
         } else if !placement.moves.is_empty() {
-            self.waits = Some("the remaining partitions have replicas on brokers that are down or leave".to_owned());
+            let hindrance =
+                placement.moves.iter().find_map(|it| Transfer::of(it, observed)?.cannot_start(observed, goal));
+            self.waits = Some(hindrance.map_or("no remaining move is valid".to_owned(), |it| it.to_string()));
         }
+    }
+
+    /// Leaves those topics to later batches whose lists would make the shared document too large. A batch is chosen
+    /// before their settings are read.
+    fn fit_batch(&mut self) {
+        let Moving { batch, saved, later, .. } = &mut self.next;
+        let mut used: usize = saved.iter().filter_map(|it| it.theirs()).map(|it| it.len()).sum();
+        let mut topics: BTreeSet<Resource> = saved.iter().map(|it| it.on.clone()).collect();
+        let first = batch.first().map(|it| it.id().0.clone());
+        batch.retain(|transfer| {
+            let on = Resource::Topic(transfer.id().0.clone());
+            let lists = [Key::Leaders, Key::Followers].map(|key| self.values.get(&on)?.get(key.name()));
+            let size: usize = lists.into_iter().flatten().map(String::len).sum();
+            if topics.contains(&on) || matches!(transfer, Transfer::Directory { .. }) {
+                return true;
+            } else if used + size > MOST_SAVED {
+                *later = (later.0 + 1, later.1 + transfer.bytes_left(self.observed));
+                return false;
+            }
+            used += size;
+            topics.insert(on)
+        });
+        self.waits = first.filter(|_| batch.is_empty()).map(|topic| {
+            format!(
+                "the throttled replicas of topic {topic} do not fit into the stored plan; if that lasts, delete them"
+            )
+        });
     }
 
     /// Why no move may start, apart from the moves that are `running`.
@@ -125,14 +173,12 @@ impl Decider<'_> {
         let mut moving = observed.reassignments.keys().chain(observed.future_logs.keys().map(|(id, _)| id));
         let foreign = moving.find(|id| running.iter().all(|transfer| transfer.id() != *id));
         let mut staying = observed.layout.brokers.keys().filter(|broker| !self.goal.drain.contains(broker));
-        let down = staying.find(|broker| !observed.is_up(**broker)).map(|broker| is_down(*broker));
+        let down = staying.find(|broker| !observed.is_up(**broker)).map(|broker| is_down(observed, *broker));
         down.or(foreign.map(|(topic, index)| format!("another program is moving {topic}-{index}")))
     }
 
-    /// Kafka refuses a list with a cordoned broker, and cannot complete one with a broker that is down.
     fn is_possible(&self, transfer: &Transfer) -> bool {
-        let is_cordoned = |broker| self.observed.can_cordon && self.goal.drain.contains(broker);
-        transfer.targets().iter().all(|broker| self.observed.is_up(*broker) && !is_cordoned(broker))
+        transfer.cannot_start(self.observed, self.goal).is_none()
     }
 
     fn follow_batch(&mut self, wanted: &Wanted) {
@@ -152,12 +198,22 @@ impl Decider<'_> {
         let copying = || running.iter().chain(&pending);
         self.report(copying().count(), copying().map(|transfer| transfer.bytes_left(observed)).sum());
         let mut is_open = !(running.is_empty() && unknown.is_empty() && pending.is_empty());
-        let awaited: Vec<_> = running.iter().filter(|_| self.mode != Mode::Abort).chain(&unknown).copied().collect();
-        self.waits = awaited.iter().find_map(|transfer| self.blocker(transfer));
+        let (cancelled, awaited): (Vec<_>, Vec<_>) = running.iter().copied().partition(|it| self.gives_up(it));
+        let awaited = [awaited, unknown].concat();
+        let hindrance = awaited.iter().find_map(|transfer| transfer.cannot_end(observed));
+        self.waits = self.waits.take().or(hindrance.map(|it| it.to_string()));
         self.discard_stalled(&awaited);
+        // While replicas are copied for the goal, the progress says enough.
+        if let Some(first) = awaited.first().filter(|_| self.mode != Mode::Run || copying().count() == 0) {
+            let cause = if running.contains(first) { Cause::Copying } else { Cause::Unknown };
+            self.waits = self.waits.take().or(first.waits(cause).map(|it| it.to_string()));
+        }
+        if self.mode == Mode::Pause {
+            self.cancel(&cancelled, &in_phase(Phase::Obsolete));
+        }
         if self.mode == Mode::Abort {
             let ended = [in_phase(Phase::Complete), in_phase(Phase::Obsolete)].concat();
-            is_open |= self.cancel(&running, &ended);
+            is_open |= self.cancel(&cancelled, &ended);
         } else {
             let complete = in_phase(Phase::Complete).into_iter().filter(|it| matches!(it, Transfer::Replicas { .. }));
             self.elect(complete.filter_map(|transfer| transfer.partition(observed)).collect());
@@ -183,11 +239,19 @@ impl Decider<'_> {
         }
     }
 
-    /// Why a move that has started cannot end.
-    fn blocker(&self, transfer: &Transfer) -> Option<String> {
-        let down = transfer.targets().iter().find(|broker| !self.observed.is_up(**broker));
-        let offline = transfer.partition(self.observed).filter(|partition| partition.leader.is_none());
-        down.map(|broker| is_down(*broker)).or(offline.map(|it| format!("{}-{} has no leader", it.topic, it.index)))
+    /// Whether to cancel a move that runs. A pause cancels a stuck one, unless its new replica is in sync in place of
+    /// an old one.
+    fn gives_up(&self, transfer: &Transfer) -> bool {
+        let observed = self.observed;
+        match (self.mode, transfer, transfer.partition(observed)) {
+            (Mode::Pause, Transfer::Directory { broker, .. }, _) => observed.stalled.contains(broker),
+            (Mode::Pause, Transfer::Replicas { from, to, .. }, Some(it)) => {
+                let in_sync = |brokers: &[BrokerId]| brokers.iter().filter(|id| it.in_sync.contains(id)).count();
+                let hindrance = transfer.cannot_end(observed).filter(|_| in_sync(from) >= in_sync(to));
+                hindrance.is_some_and(|it| it.cause != Cause::Silent || observed.behind.contains(&it.broker))
+            }
+            (mode, ..) => mode == Mode::Abort,
+        }
     }
 
     /// Kafka 2.6 gives up a copy between directories that is still empty when its partition gets a new leader
@@ -231,21 +295,24 @@ impl Decider<'_> {
     fn cancel(&mut self, running: &[&Transfer], ended: &[&Transfer]) -> bool {
         let (observed, mut targets, mut is_open) = (self.observed, Vec::new(), false);
         // Nothing may return to a broker or directory before its cordon is removed.
-        let has_cordons = self.next.saved.iter().any(|it| match it.on {
-            Resource::Broker(broker) => it.key == Key::Cordon && observed.is_up(broker),
-            Resource::Topic(_) | Resource::Cluster => false,
-        });
+        let has_cordon = |id: &BrokerId| {
+            observed.is_up(*id)
+                && self.next.saved.iter().any(|it| it.key == Key::Cordon && it.on == Resource::Broker(*id))
+        };
         for transfer in running {
             match ((*transfer).clone(), transfer.partition(observed)) {
                 (Transfer::Replicas { of: (topic, index), from, .. }, Some(it))
                     if set(&from).is_disjoint(&set(&it.in_sync)) =>
                 {
+                    // With an empty ISR too, KRaft refuses or elects uncleanly (`PartitionReassignmentRevert`).
+                    let old = Vec::from_iter(from.iter().map(BrokerId::to_string)).join(", ");
                     self.waits = Some(format!(
-                        "cancelling the move of {topic}-{index} would lose records, because none of its old replicas is in sync"
+                        "cancelling the move of {topic}-{index} would lose records, because none of its old replicas \
+                         (brokers {old}) is in sync; start one, or reassign the partition with Kafka's tool"
                     ));
                 }
                 (Transfer::Replicas { of, .. }, _) => targets.push((of, None)),
-                (Transfer::Directory { .. }, _) if has_cordons => {}
+                (Transfer::Directory { broker, .. }, _) if has_cordon(&broker) => _ = self.reopened.insert(broker),
                 (Transfer::Directory { of, broker, from, .. }, _) => {
                     self.actions.push(Effect::MoveLog { of, broker, to: from });
                 }
@@ -258,6 +325,7 @@ impl Decider<'_> {
             if it.replicas == *from || set(&it.replicas) != set(from) || !from.iter().all(|it| observed.is_up(*it)) {
                 continue;
             }
+            let has_cordons = from.iter().any(has_cordon);
             is_open |= has_cordons;
             if !has_cordons && !from.iter().any(|broker| is_cordoned(self.values, *broker)) {
                 targets.push((of.clone(), Some(from.clone())));
@@ -299,17 +367,18 @@ impl Decider<'_> {
         save.into_iter().chain(cordons).chain(throttles).collect()
     }
 
-    /// Restores the settings that are no longer needed. Returns whether all of them have been read back.
+    /// Restores the settings that are no longer needed. Returns whether all of them have been read back, but a pause
+    /// does not wait for a broker: without the lists of the batch, its rate limits no move.
     fn restore(&mut self, wanted: &Wanted, is_idle: bool, effects: &mut Vec<Effect>) -> bool {
         let (observed, has_batch) = (self.observed, self.next.has_batch());
-        let (mut changes, mut is_restored) = (Vec::new(), true);
+        let (mut changes, mut open, mut is_restored) = (Vec::new(), BTreeSet::new(), true);
         self.next.saved.retain(|record| {
             let broker = if let Resource::Broker(broker) = record.on { Some(broker) } else { None };
             let leaves =
                 broker.is_some_and(|it| self.goal.drain.contains(&it) || !observed.layout.brokers.contains_key(&it));
             let is_needed = match (record.key == Key::Cordon, self.mode) {
-                (true, Mode::Run) => leaves || !is_idle,
-                (true, Mode::Pause) => true,
+                (true, Mode::Run) => leaves || !is_idle && self.goal.directories.iter().any(|it| Some(it.0) == broker),
+                (true, Mode::Pause) => broker.is_none_or(|it| !self.reopened.contains(&it)),
                 (true, Mode::Abort) => false,
                 (false, Mode::Run | Mode::Pause) => wanted.contains_key(&(record.on.clone(), record.key)),
                 (false, Mode::Abort) => has_batch,
@@ -319,10 +388,13 @@ impl Decider<'_> {
             }
             let is_finished = match (self.values.get(&record.on), broker.filter(|it| !observed.is_up(*it))) {
                 // It may never return, so its settings cannot be read back.
-                (_, Some(_)) if leaves && is_idle => true,
-                (None, _) | (_, Some(_)) => {
-                    if let Some(broker) = broker.filter(|_| is_idle) {
-                        self.waits = Some(format!("{}, so its settings cannot be restored yet", is_down(broker)));
+                (_, Some(it)) if leaves && is_idle && !observed.silent.contains(&it) => true,
+                (_, Some(_)) if self.mode == Mode::Pause => return true,
+                (None, down) | (_, down @ Some(_)) => {
+                    let disputed = || format!("the brokers report different throttles for {}", record.on);
+                    if is_idle {
+                        let why = down.map_or_else(disputed, |broker| is_down(observed, broker));
+                        self.waits = Some(format!("{why}, so its settings cannot be restored yet"));
                     }
                     is_restored = false;
                     return true;
@@ -335,14 +407,17 @@ impl Decider<'_> {
             if !(is_finished && is_deleted) {
                 changes.push((record.on.clone(), record.key, record.theirs()));
             }
-            is_restored &= is_finished;
+            open.extend((!is_finished).then(|| record.on.clone()));
             !is_finished
         });
-        effects.extend(alterations(changes).into_iter().map(Effect::Alter));
-        is_restored
+        // One is repeated last, so that a refusal is reported, but blocks nothing else.
+        let alterations = alterations(changes);
+        self.actions.extend(alterations.iter().find(|it| open.contains(&it.resource)).cloned().map(Effect::Alter));
+        effects.extend(alterations.into_iter().map(Effect::Restore));
+        is_restored && open.is_empty()
     }
 }
 
-fn is_down(broker: BrokerId) -> String {
-    format!("broker {} is down", broker.0)
+fn is_down(observed: &Observed, broker: BrokerId) -> String {
+    format!("broker {broker} {}", if observed.silent.contains(&broker) { "does not respond" } else { "is down" })
 }

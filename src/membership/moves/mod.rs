@@ -5,6 +5,7 @@
 
 mod batch;
 mod decision;
+mod hindrance;
 mod mover;
 mod observe;
 mod progress;

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use crate::client::kafka::broker::BrokerClient;
+use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::requests::Reason;
 use crate::client::kafka::settings::{Alteration, Resource};
 use crate::client::zookeeper::session::ZooKeeperError;
@@ -57,6 +57,7 @@ impl Mover {
         let (cluster, mut observed) = read(config, store, only.as_deref(), deadline).await?;
         let now = Moment::from_origin(self.origin.get_or_insert_with(Instant::now).elapsed());
         observed.stalled = self.stalls.notice(now, &observed);
+        observed.behind = self.stalls.behind(now, &observed);
         let values = self.cluster.insert(cluster).values(config, store, &observed, &topics, deadline).await?;
         let mut decision = decide(&observed, &values, goal, throttle, mode, moving);
         self.meter.measure(now, throttle, &decision.round, &mut decision.moving);
@@ -88,7 +89,7 @@ pub async fn forget_broker(
     let saved = moving.saved.iter().filter(|it| it.on == resource).map(|it| (it.key.name(), it.theirs()));
     let values = saved.chain(observed.can_cordon.then_some((Key::Cordon.name(), None))).collect();
     // First, because the controller changes only the settings of a registered broker.
-    alter_stopped(config, store, Alteration { resource: resource.clone(), values }).await?;
+    alter_stopped(config, store, Alteration { resource: resource.clone(), values }, |_| false).await?;
     if config.uses_controllers() {
         let unregistered = active_controller(config).await?.unregister(broker, REQUEST_TIMEOUT).await;
         unregistered.map_err(|error| error.to_string())?;
@@ -102,9 +103,10 @@ impl Cluster {
         let deadline = Deadline::after(CLUSTER_TIMEOUT);
         match effect {
             Effect::Save(_) => Ok(()),
-            Effect::Alter(alteration) => self.alter(config, store, alteration).await,
+            Effect::Alter(alteration) => self.alter(config, store, alteration, |_| false).await,
+            Effect::Restore(alteration) => self.alter(config, store, alteration, KafkaError::is_refusal).await,
             Effect::Cordon(alteration) => {
-                if let Err(error) = self.alter(config, store, alteration).await {
+                if let Err(error) = self.alter(config, store, alteration, |_| false).await {
                     tracing::debug!(error, "cannot cordon log directories");
                 }
                 Ok(())
@@ -129,30 +131,41 @@ impl Cluster {
         }
     }
 
-    async fn alter(&mut self, config: &Config, store: &Store, alteration: Alteration) -> Result<(), String> {
+    async fn alter(
+        &mut self,
+        config: &Config,
+        store: &Store,
+        alteration: Alteration,
+        is_ignored: fn(&KafkaError) -> bool,
+    ) -> Result<(), String> {
         let altered = match alteration.resource {
             Resource::Broker(broker) => match self.broker(broker) {
                 Some(mut client) => client.alter(&[alteration], REQUEST_TIMEOUT).await,
-                None => return alter_stopped(config, store, alteration).await,
+                None => return alter_stopped(config, store, alteration, is_ignored).await,
             },
             Resource::Topic(_) | Resource::Cluster => self.client.alter(&[alteration], REQUEST_TIMEOUT).await,
         };
-        altered.map_err(|error| error.to_string())
+        altered.or_else(|error| if is_ignored(&error) { Ok(()) } else { Err(error.to_string()) })
     }
 
-    fn broker(&self, id: BrokerId) -> Option<BrokerClient> {
+    pub(super) fn broker(&self, id: BrokerId) -> Option<BrokerClient> {
         Some(self.client.connector().client(self.metadata.brokers.get(&id)?.clone()))
     }
 }
 
 /// Changes the settings of a broker that is down. It reads them at its next start.
-async fn alter_stopped(config: &Config, store: &Store, alteration: Alteration) -> Result<(), String> {
+async fn alter_stopped(
+    config: &Config,
+    store: &Store,
+    alteration: Alteration,
+    is_ignored: fn(&KafkaError) -> bool,
+) -> Result<(), String> {
     if alteration.values.is_empty() {
         return Ok(());
     }
     let Store::ZooKeeper(session) = store else {
         return match active_controller(config).await?.alter(&[alteration], REQUEST_TIMEOUT).await {
-            Err(error) if !error.is(Reason::BrokerIdNotRegistered) => Err(error.to_string()),
+            Err(error) if !error.is(Reason::BrokerIdNotRegistered) && !is_ignored(&error) => Err(error.to_string()),
             Ok(()) | Err(_) => Ok(()),
         };
     };

@@ -1,6 +1,7 @@
 //! Reads where the replicas are, which of them are moving, and the settings that the moves change.
 //!
-//! Whatever cannot be read is an error, because a plan for a part of the cluster would leave replicas behind.
+//! Whatever cannot be read is an error, because a plan for a part of the cluster would leave replicas behind. Only a
+//! round that makes no plan continues without a broker that does not respond.
 //!
 //! Effects: sends requests to brokers and controllers, and reads ZooKeeper; the clock for time limits.
 
@@ -30,6 +31,8 @@ use super::{Key, Observed, Values};
 
 /// The `metadata.version` 4.3-IV0.
 const CORDONS_SINCE: i16 = 30;
+/// ZooKeeper has a znode here for each topic that is being deleted.
+const DELETIONS: &str = "/admin/delete_topics";
 
 /// Reads the whole cluster, within `limit`.
 pub async fn observe(config: &Config, store: &Store, limit: Duration) -> Result<Observed, String> {
@@ -60,6 +63,15 @@ pub(super) async fn read(
     // begins meanwhile.
     let mut reassignments = ask_controller(&connector, controller.clone(), deadline, list).await?;
     let mut metadata = client.metadata(topics, deadline.left()).await.map_err(text)?;
+    // A broker that the controller cannot reach keeps answering with old replicas.
+    let mut assigned = assignments(store, Some(metadata.topics.keys().cloned().collect()), deadline).await?;
+    for (name, topic) in &mut metadata.topics {
+        let mut replicas = assigned.remove(name).unwrap_or_default();
+        topic
+            .partitions
+            .iter_mut()
+            .for_each(|it| it.replicas = replicas.remove(&it.index).unwrap_or(it.replicas.clone()));
+    }
     reassignments.extend(ask_controller(&connector, controller, deadline, list).await?);
     if let Some((topic, error)) = metadata.refused.iter().find(|(_, it)| !it.is(Reason::UnknownTopicOrPartition)) {
         return Err(format!("the metadata of the topic {topic} could not be read: {error}"));
@@ -73,9 +85,11 @@ pub(super) async fn read(
     let each = metadata.topics.iter_mut().map(|(name, topic)| (name.as_str(), &mut topic.partitions));
     correct_isrs(store, each.flat_map(|(name, list)| list.iter_mut().map(move |it| (name, it))), deadline).await?;
     let features = if config.uses_controllers() { client.features(deadline.left()).await } else { Ok(BTreeMap::new()) };
-    let can_cordon = features.map_err(text)?.get("metadata.version").is_some_and(|level| *level >= CORDONS_SINCE);
+    let level = features.map_err(text)?.get("metadata.version").copied().unwrap_or(0);
+    let (can_cordon, refuses_cordoned) = (level >= CORDONS_SINCE, level > CORDONS_SINCE);
 
-    let mut observed = Observed { reassignments, can_cordon, ..Observed::default() };
+    let uses_zookeeper = config.uses_zookeeper();
+    let mut observed = Observed { reassignments, uses_zookeeper, can_cordon, refuses_cordoned, ..Observed::default() };
     for (name, topic) in std::mem::take(&mut metadata.topics) {
         observed.layout.partitions.extend(topic.partitions.into_iter().map(|it| Partition {
             topic: name.clone(),
@@ -88,17 +102,67 @@ pub(super) async fn read(
     }
     observed.layout.brokers = config.nodes_with(Role::Kafka).map(|node| (node.broker, Broker::default())).collect();
     let cluster = Cluster { client, metadata };
-    let log_dirs = |_, mut client: BrokerClient| async move { client.log_dirs(deadline.left()).await };
-    for (id, directories) in cluster.ask_each(&observed, log_dirs).await? {
-        let directories = directories.into_iter().map(|directory| add_logs(&mut observed, id, directory)).collect();
-        let rack = cluster.metadata.racks.get(&id).cloned();
-        observed.layout.brokers.insert(id, Broker { is_up: true, rack, directories });
+    let limit = if topics.is_some() { deadline.left() / 2 } else { deadline.left() };
+    let describe = |id, mut client: BrokerClient| async move {
+        let (deadline, own) = (Deadline::after(limit), [Resource::Broker(id)]);
+        let directories = client.log_dirs(limit).await?;
+        let keys = [Key::Cordon.name()];
+        let levels = if can_cordon { client.settings(&own, &keys, deadline.left()).await?.pop() } else { None };
+        Ok((directories, levels.and_then(|mut it| it.broker.remove(keys[0]).or(it.file.remove(keys[0])))))
+    };
+    for (id, answer) in cluster.ask_each(|id| observed.layout.brokers.contains_key(&id), describe).await? {
+        match answer {
+            Ok((directories, cordon)) => {
+                let broker = add_broker(&mut observed, id, directories, &cordon.unwrap_or_default());
+                observed.layout.brokers.insert(id, Broker { rack: cluster.metadata.racks.get(&id).cloned(), ..broker });
+            }
+            Err(error) if topics.is_some() && !error.answered() => _ = observed.silent.insert(id),
+            Err(error) => return Err(text(error)),
+        }
     }
     let mut directories = observed.layout.brokers.values().flat_map(|broker| &broker.directories);
     if topics.is_none() && directories.any(|directory| directory.space.is_none()) {
         add_space(config, store, &mut observed, deadline).await?;
     }
     Ok((cluster, observed))
+}
+
+/// The replicas of each partition of these `topics`, or else of those that are being deleted. Empty with KRaft.
+pub(super) async fn assignments(
+    store: &Store,
+    topics: Option<Vec<String>>,
+    deadline: Deadline,
+) -> Result<BTreeMap<String, BTreeMap<i32, Vec<BrokerId>>>, String> {
+    #[derive(Deserialize)]
+    struct Assignment {
+        partitions: BTreeMap<i32, Vec<BrokerId>>,
+    }
+    let (Store::ZooKeeper(session), topics) = (store, &topics) else { return Ok(BTreeMap::new()) };
+    let read = session.ask(deadline.left(), |client| async move {
+        client.sync("/brokers/topics").await?;
+        let names = if let Some(names) = topics { names.clone() } else { client.list_children(DELETIONS).await? };
+        let znodes = read_all(&client, &Vec::from_iter(names.iter().map(|it| format!("/brokers/topics/{it}")))).await?;
+        let parsed = znodes.iter().map(|znode| serde_json::from_slice::<Assignment>(&znode.data).ok());
+        Ok(names.into_iter().zip(parsed).filter_map(|(name, it)| Some((name, it?.partitions))).collect())
+    });
+    match read.await {
+        // No broker has started yet.
+        Err(ZooKeeperError::NoNode) => Ok(BTreeMap::new()),
+        read => read.map_err(|error| format!("the replicas in ZooKeeper are unknown: {error}")),
+    }
+}
+
+/// Adds the logs of a broker, and returns it. `cordon` is its `cordoned.log.dirs`.
+fn add_broker(observed: &mut Observed, id: BrokerId, directories: Vec<LogDir>, cordon: &str) -> Broker {
+    let (offline, online): (Vec<_>, Vec<_>) = directories.into_iter().partition(|it| it.is_offline);
+    // A copy whose source has failed never ends, and cannot be cancelled.
+    let sources: BTreeSet<_> =
+        online.iter().flat_map(|it| &it.logs).filter(|it| !it.is_future).map(|it| it.partition.clone()).collect();
+    let directories: Vec<Directory> = online.into_iter().map(|it| add_logs(observed, id, it)).collect();
+    observed.future_logs.retain(|(of, broker), _| *broker != id || offline.is_empty() || sources.contains(of));
+    let is_cordoned = |path: &String| cordon.split(',').map(str::trim).any(|it| it == "*" || it == path);
+    let cordoned = directories.iter().map(|it| it.path.clone()).filter(is_cordoned).collect();
+    Broker { is_up: true, rack: None, directories, offline: offline.into_iter().map(|it| it.path).collect(), cordoned }
 }
 
 fn add_logs(observed: &mut Observed, broker: BrokerId, directory: LogDir) -> Directory {
@@ -194,7 +258,9 @@ impl Cluster {
             }
         };
         let (mut values, mut disputed) = (Values::new(), Vec::new());
-        for (resource, levels) in self.ask_each(observed, describe).await?.into_iter().flat_map(|(_, answer)| answer) {
+        let answers = self.ask_each(|id| observed.is_up(id), describe).await?.into_iter().map(|(_, answer)| answer);
+        let answers = answers.collect::<Result<Vec<_>, _>>().map_err(|error| error.to_string())?;
+        for (resource, levels) in answers.into_iter().flatten() {
             let settings = if matches!(resource, Resource::Topic(_)) { levels.topic } else { levels.broker };
             // Each broker answers from its own copy, and an old value of kafka-node must not pass for the operator's.
             if *values.entry(resource.clone()).or_insert_with(|| settings.clone()) != settings
@@ -215,17 +281,16 @@ impl Cluster {
         Ok(values)
     }
 
-    /// Asks all brokers of the configuration that are up, at the same time.
+    /// Asks the registered brokers that are `wanted`, at the same time.
     async fn ask_each<T: Send + 'static, F: Future<Output = Result<T, KafkaError>> + Send + 'static>(
         &self,
-        observed: &Observed,
+        wanted: impl Fn(BrokerId) -> bool,
         ask: impl Fn(BrokerId, BrokerClient) -> F,
-    ) -> Result<Vec<(BrokerId, T)>, String> {
-        let brokers = || self.metadata.brokers.iter().filter(|(id, _)| observed.layout.brokers.contains_key(id));
+    ) -> Result<Vec<(BrokerId, Result<T, KafkaError>)>, String> {
+        let brokers = || self.metadata.brokers.iter().filter(|(id, _)| wanted(**id));
         let requests = brokers().map(|(id, address)| ask(*id, self.client.connector().client(address.clone())));
         let each = brokers().zip(in_parallel(requests).await).map(|((id, address), answer)| {
-            let answer = answer.ok_or_else(|| format!("the request to {address} failed"))?;
-            Ok((*id, answer.map_err(|error| error.to_string())?))
+            Ok((*id, answer.ok_or_else(|| format!("the request to {address} failed"))?))
         });
         each.collect()
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::model::{MIB, Moment};
 
-use super::{Moving, Round};
+use super::hindrance::BEHIND;
+use super::{Moving, Round, Transfer};
 
 /// Kafka measures a throttle over 11 s and copies in bursts, so a shorter time proves nothing.
 const WINDOW: Duration = Duration::from_secs(30);
@@ -23,10 +24,13 @@ pub struct Meter {
 impl Meter {
     /// Completes the progress in `moving` after a round.
     pub fn measure(&mut self, now: Moment, throttle: u64, round: &Round, moving: &mut Moving) {
-        if throttle != self.throttle || *round != Round::Continues {
+        let copies = *round == Round::Continues || matches!(round, Round::Waits(reason) if reason.ends_with(BEHIND));
+        if throttle != self.throttle || !copies {
             *self = Meter { throttle, ..Meter::default() };
         }
         let has_batch = moving.has_batch();
+        let factor = |it: &Transfer| if let Transfer::Replicas { from, .. } = it { from.len() as u64 } else { 1 };
+        let replicas = moving.batch.iter().map(factor).max().unwrap_or(1).max(1);
         let Some(progress) = &mut moving.progress else { return };
         let last = std::mem::replace(&mut self.last, has_batch.then_some(progress.bytes_left));
         let step = last.map_or(0, |last| i128::from(last) - i128::from(progress.bytes_left));
@@ -39,8 +43,10 @@ impl Meter {
         let speed = u64::try_from(fall.unsigned_abs() * 1000 / span.as_millis().max(1)).unwrap_or(u64::MAX);
         progress.rate = (span >= SHORTEST).then_some(if fall > 0 { speed } else { 0 });
         progress.seconds_left = progress.rate.and_then(|rate| progress.bytes_left.checked_div(rate));
-        // The producers write about `throttle + speed`. Twice that leaves as much for copying.
-        let needed = throttle.saturating_add(speed).div_ceil(MIB / 2).saturating_mul(MIB);
+        // The leader counts what it sends to its followers in sync too (`KafkaApis.sizeOfThrottledPartitions`), so the
+        // new replica gets `throttle - (replicas - 1) * written`, or nothing. It must gain as much as is written.
+        let written = speed.max(throttle.saturating_add(speed) / replicas);
+        let needed = written.saturating_mul(replicas + 1).div_ceil(MIB).saturating_mul(MIB);
         progress.needed_throttle = (span >= WINDOW && fall < 0).then_some(needed);
     }
 }

@@ -89,6 +89,14 @@ impl Saved {
         }
     }
 
+    /// Replaces a value of kafka-node in this copy of the settings by the operator's.
+    pub(super) fn undo(&self, settings: &mut Settings) {
+        if settings.get(self.key.name()).is_some_and(|value| self.ours.contains(&checksum(value))) {
+            settings.remove(self.key.name());
+            settings.extend(self.theirs().map(|value| (self.key.name().to_owned(), value)));
+        }
+    }
+
     pub(super) fn is_restored(&self, settings: &Settings) -> bool {
         pieces(settings.get(self.key.name())) == self.theirs
     }

@@ -1,4 +1,4 @@
-//! Notices brokers that have stopped copying replicas between their directories.
+//! Notices brokers that have stopped copying replicas between their directories, or do not catch up with a leader.
 //!
 //! Kafka reports no error for such a copy, and keeps its future log forever. A broker copies a few partitions at a time
 //! under one throttle, so a single log that does not grow proves nothing.
@@ -15,9 +15,13 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 type Sizes = Vec<(PartitionId, u64)>;
 
-/// The future logs of each broker, and since when they have been unchanged.
 #[derive(Clone, Debug, Default)]
-pub struct Stalls(BTreeMap<BrokerId, (Sizes, Moment)>);
+pub struct Stalls {
+    /// The future logs of each broker, and since when they have been unchanged.
+    futures: BTreeMap<BrokerId, (Sizes, Moment)>,
+    /// The number of each broker's awaited replicas, the fewest bytes that they have lacked, and since when.
+    lags: BTreeMap<BrokerId, ((usize, u64), Moment)>,
+}
 
 impl Stalls {
     /// The brokers on which no future log has changed for [`PATIENCE`].
@@ -27,9 +31,32 @@ impl Stalls {
             present.entry(*broker).or_default().push((partition.clone(), *bytes));
         }
         let each = present.into_iter().map(|(broker, sizes)| {
-            (broker, self.0.remove(&broker).filter(|(before, _)| *before == sizes).unwrap_or((sizes, now)))
+            (broker, self.futures.remove(&broker).filter(|(before, _)| *before == sizes).unwrap_or((sizes, now)))
         });
-        self.0 = each.collect();
-        self.0.iter().filter(|(_, (_, since))| now.since(*since) >= PATIENCE).map(|(broker, _)| *broker).collect()
+        self.futures = each.collect();
+        self.futures.iter().filter(|(_, (_, since))| now.since(*since) >= PATIENCE).map(|(broker, _)| *broker).collect()
+    }
+
+    /// The brokers whose targets of reassignments are out of sync, and have come no closer for twice [`PATIENCE`]: the
+    /// throttles of both the leader and the follower delay them.
+    pub fn behind(&mut self, now: Moment, observed: &Observed) -> BTreeSet<BrokerId> {
+        let mut present = BTreeMap::<BrokerId, (usize, u64)>::new();
+        for (of, targets) in &observed.reassignments {
+            let Some(partition) = observed.position(of).map(|at| &observed.layout.partitions[at]) else { continue };
+            for broker in targets.iter().filter(|it| !partition.in_sync.contains(it)) {
+                let (lag, size) = (present.entry(*broker).or_default(), observed.sizes.get(&(of.clone(), *broker)));
+                *lag = (lag.0 + 1, lag.1 + partition.bytes.saturating_sub(size.copied().unwrap_or(0)));
+            }
+        }
+        let each = present.into_iter().map(|(broker, lag)| {
+            let best = self.lags.remove(&broker).filter(|(best, _)| best.0 == lag.0 && best.1 <= lag.1);
+            (broker, best.unwrap_or((lag, now)))
+        });
+        self.lags = each.collect();
+        self.lags
+            .iter()
+            .filter(|(_, (_, since))| now.since(*since) >= 2 * PATIENCE)
+            .map(|(broker, _)| *broker)
+            .collect()
     }
 }

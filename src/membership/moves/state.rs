@@ -49,8 +49,15 @@ pub struct Observed {
     pub future_logs: BTreeMap<(PartitionId, BrokerId), (String, u64)>,
     /// The brokers that have stopped copying these.
     pub stalled: BTreeSet<BrokerId>,
-    /// Whether the cluster supports `cordoned.log.dirs`.
+    /// The brokers whose replicas in these reassignments have stopped coming closer to their leaders.
+    pub behind: BTreeSet<BrokerId>,
+    /// The brokers that are registered, but do not respond. The layout has them as down.
+    pub silent: BTreeSet<BrokerId>,
+    pub uses_zookeeper: bool,
+    /// Whether the cluster supports `cordoned.log.dirs` (Kafka 4.3).
     pub can_cordon: bool,
+    /// Whether Kafka refuses a list of replicas that keeps a cordoned broker (Kafka 4.4).
+    pub refuses_cordoned: bool,
 }
 
 impl Observed {

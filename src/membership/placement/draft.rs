@@ -41,6 +41,8 @@ pub struct Member<'a> {
     pub is_target: bool,
     /// A target that is being filled.
     pub is_new: bool,
+    /// It has a failed directory, or the operator has cordoned it, so Kafka may refuse it a new replica.
+    pub is_impaired: bool,
     /// The weight of its replicas, for each [`Kind`].
     pub load: [u64; 2],
     pub leaders: usize,
@@ -50,7 +52,8 @@ pub struct Member<'a> {
 impl<'a> Draft<'a> {
     pub fn new(layout: &'a Layout, goal: &Goal) -> Self {
         // A replica can be on a broker that the configuration does not have. That broker counts as stopped.
-        static UNKNOWN: Broker = Broker { is_up: false, rack: None, directories: Vec::new() };
+        static UNKNOWN: Broker =
+            Broker { is_up: false, rack: None, directories: Vec::new(), offline: Vec::new(), cordoned: Vec::new() };
         let mut ids: Vec<BrokerId> = layout.brokers.keys().copied().collect();
         let mut index = |id: &BrokerId| {
             ids.binary_search(id).ok().or_else(|| ids.iter().position(|known| known == id)).unwrap_or_else(|| {
@@ -64,7 +67,8 @@ impl<'a> Draft<'a> {
             let (rack, is_up, is_target) = (broker.rack.as_deref(), broker.is_up, broker.is_up && !leaves);
             let room = Room::new(layout, broker, |path| goal.directories.iter().any(|it| it.0 == id && it.1 == path));
             let is_new = is_target && goal.fill.contains(&id);
-            Member { id, rack, is_up, leaves, is_target, is_new, load: [0; 2], leaders: 0, room }
+            let is_impaired = !broker.offline.is_empty() || broker.is_cordoned();
+            Member { id, rack, is_up, leaves, is_target, is_new, is_impaired, load: [0; 2], leaders: 0, room }
         };
         let mut sizes: Vec<_> = layout.partitions.iter().map(|it| Reverse(it.bytes)).zip(0..).collect();
         sizes.sort_unstable();

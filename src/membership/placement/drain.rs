@@ -30,7 +30,10 @@ pub enum Cause {
     Racks(usize),
     #[error("no suitable broker would keep {KEEP_FREE}% of its disk free; add a broker or a disk, or delete data")]
     Room,
-    #[error("there is no leader to copy from; start the broker that had the last in-sync replica, or delete the topic")]
+    #[error(
+        "there is no leader to copy from; start or replace the broker that had the last in-sync replica, or \
+         delete the topic; with ZooKeeper, a deletion waits for that broker too"
+    )]
     Leader,
     #[error(
         "no other log directory of broker {0} would keep {KEEP_FREE}% of its disk free; add a disk, or delete data"
@@ -82,7 +85,7 @@ fn replacements(draft: &Draft<'_>, partition: usize) -> Result<Vec<(usize, usize
         let rank = |at: &usize| {
             let (broker, load) = (&brokers[*at], brokers[*at].load[kind as usize]);
             let lacks = broker.is_new && load + weight / 2 < draft.share[kind as usize];
-            (is_uncertain && broker.rack != brokers[from].rack, !lacks, load, broker.leaders)
+            (is_uncertain && broker.rack != brokers[from].rack, broker.is_impaired, !lacks, load, broker.leaders)
         };
         let to = targets.iter().copied().filter(suits).min_by_key(rank).ok_or(Cause::Room)?;
         kept.push(to);

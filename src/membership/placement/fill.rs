@@ -107,7 +107,13 @@ fn is_sample(draft: &Draft<'_>, partition: usize, to: usize, targets: usize) -> 
 fn is_movable(draft: &Draft<'_>, partition: usize) -> bool {
     // A drained partition may have lost its leader from the list.
     let is_online = draft.is_changed[partition] || draft.has_leader(partition);
-    is_online && draft.replicas[partition].iter().all(|&at| draft.brokers[at].is_target)
+    // Other replicas that lag will catch up, so they must not end the fill.
+    let it = &draft.layout.partitions[partition];
+    let is_lost = |at: usize| {
+        let broker = &draft.brokers[at];
+        broker.is_impaired && it.replicas.contains(&broker.id) && !it.in_sync.contains(&broker.id)
+    };
+    is_online && draft.replicas[partition].iter().all(|&at| draft.brokers[at].is_target && !is_lost(at))
 }
 
 fn is_allowed(draft: &Draft<'_>, partition: usize, from: usize, to: usize) -> bool {

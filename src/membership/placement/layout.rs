@@ -22,6 +22,17 @@ pub struct Broker {
     pub rack: Option<String>,
     /// The log directories that are online; empty for a broker that is down.
     pub directories: Vec<Directory>,
+    /// The log directories that have failed.
+    pub offline: Vec<String>,
+    /// Those of `directories` that `cordoned.log.dirs` closes to new replicas.
+    pub cordoned: Vec<String>,
+}
+
+impl Broker {
+    /// Whether all its directories are closed to new replicas.
+    pub fn is_cordoned(&self) -> bool {
+        !self.cordoned.is_empty() && self.cordoned.len() == self.directories.len()
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -23,6 +23,7 @@ pub struct Room<'a> {
 struct Place<'a> {
     path: &'a str,
     is_removed: bool,
+    is_cordoned: bool,
     partitions: usize,
     /// An index into [`Room::left`].
     disk: usize,
@@ -46,7 +47,8 @@ impl<'a> Room<'a> {
         let mut room = Room { places: Vec::new(), left: Vec::new() };
         for (at, Directory { path, space, partitions }) in all.iter().enumerate() {
             let disk = (0..at).find(|&other| is_shared(at, other)).map_or(at, |other| room.places[other].disk);
-            room.places.push(Place { path, is_removed: is_removed(path), partitions: partitions.len(), disk });
+            let (is_removed, is_cordoned) = (is_removed(path), broker.cordoned.contains(path));
+            room.places.push(Place { path, is_removed, is_cordoned, partitions: partitions.len(), disk });
             room.left.push(space.map_or(u64::MAX, |it| it.free.saturating_sub(it.total / 100 * KEEP_FREE)));
         }
         room
@@ -67,10 +69,10 @@ impl<'a> Room<'a> {
         }
     }
 
-    /// Takes room for a replica of a removed directory, in the directory that has the most.
+    /// Takes room for a replica of a removed directory, in the open directory that has the most.
     pub fn relocate(&mut self, bytes: u64) -> Option<&'a str> {
         let kept = self.places.iter().filter(|place| !place.is_removed);
-        let place = kept.min_by_key(|place| Reverse(self.left[place.disk]))?;
+        let place = kept.min_by_key(|place| (place.is_cordoned, Reverse(self.left[place.disk])))?;
         self.left[place.disk] = self.left[place.disk].checked_sub(bytes)?;
         Some(place.path)
     }

@@ -253,8 +253,11 @@ fn a_broker_that_an_operator_has_emptied_is_not_new() {
 #[test]
 fn a_removed_directory_is_drained_before_its_broker_restarts() {
     let directory = |path: &str, partitions| Directory { path: path.to_owned(), space: None, partitions };
-    let broker =
-        Broker { is_up: true, rack: None, directories: vec![directory("/a", vec![]), directory("/b", vec![0])] };
+    let broker = Broker {
+        is_up: true,
+        directories: vec![directory("/a", vec![]), directory("/b", vec![0])],
+        ..Broker::default()
+    };
     let case = three_nodes().with(|known| known.layout.as_mut().unwrap().brokers.extend([(BrokerId(1), broker)]));
     let case =
         case.on("n1", |it| (it.removed_directories, it.restarts) = (vec!["/b".to_owned()], restart(Role::Kafka)));

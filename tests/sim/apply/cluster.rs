@@ -205,7 +205,11 @@ impl Cluster {
                 continue;
             };
             let (rack, directories) = (rack.map(str::to_owned), directories.iter().map(directory).collect());
-            let broker = if self.is_up(*id) { Broker { is_up: true, rack, directories } } else { Broker::default() };
+            let broker = if self.is_up(*id) {
+                Broker { is_up: true, rack, directories, ..Broker::default() }
+            } else {
+                Broker::default()
+            };
             observed.layout.brokers.insert(*id, broker);
         }
         observed

@@ -215,7 +215,9 @@ impl World {
         self.note(event, |_| format!("{}: {effect:?}", name(node)));
         match effect {
             Effect::Save(_) => panic!("the worker stores that"),
-            Effect::Alter(alteration) | Effect::Cordon(alteration) => self.cluster.alter(alteration),
+            Effect::Alter(alteration) | Effect::Cordon(alteration) | Effect::Restore(alteration) => {
+                self.cluster.alter(alteration)
+            }
             Effect::Reassign(targets) => {
                 let each = targets.into_iter().map(|(of, to)| self.cluster.reassign(&of, to, &mut self.rng));
                 return each.collect::<Vec<_>>().into_iter().collect();

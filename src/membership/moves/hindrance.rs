@@ -1,0 +1,117 @@
+//! Why a move cannot start or cannot end: the replica that it waits for, and the cause.
+
+use thiserror::Error;
+
+use crate::membership::placement::{Goal, Partition};
+use crate::model::BrokerId;
+
+use super::{Observed, PartitionId, Transfer};
+
+/// The end of the only wait during which replicas may be copied.
+pub(super) const BEHIND: &str = "it does not catch up; raise the throttle, or read the log of that broker";
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("the move of {}-{} waits for its replica on broker {broker}: {cause}", .of.0, .of.1)]
+pub(super) struct Hindrance {
+    pub of: PartitionId,
+    pub broker: BrokerId,
+    pub cause: Cause,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Error)]
+pub(super) enum Cause {
+    #[error("the broker is down")]
+    Down,
+    #[error("the broker does not respond")]
+    Silent,
+    #[error("the broker leaves")]
+    Leaves,
+    #[error("the partition has no leader to copy from")]
+    NoLeader,
+    #[error("the log directory {0} is offline; replace that disk, or remove it in a change of its own")]
+    Offline(String),
+    #[error("cordoned.log.dirs of that broker forbids the move; remove that setting")]
+    Cordoned,
+    #[error("it is not in sync")]
+    OutOfSync,
+    #[error("{BEHIND}")]
+    Behind,
+    #[error("it is being copied")]
+    Copying,
+    #[error("Kafka has not shown yet how the move has ended")]
+    Unknown,
+}
+
+impl Transfer {
+    /// Why Kafka would refuse this move, or could not complete it.
+    pub(super) fn cannot_start(&self, observed: &Observed, goal: &Goal) -> Option<Hindrance> {
+        self.hindrance(observed, |id, partition| {
+            let (broker, is_new) = (observed.layout.brokers.get(&id)?, self.receivers().contains(&id));
+            let is_cordoned = match self {
+                Transfer::Replicas { .. } => broker.is_cordoned() && (is_new || observed.refuses_cordoned),
+                Transfer::Directory { to, .. } => broker.cordoned.contains(to),
+            };
+            if observed.can_cordon && goal.drain.contains(&id) {
+                return Some(Cause::Leaves);
+            }
+            let lags = !is_new && self.awaits(id, partition, observed);
+            is_cordoned.then_some(Cause::Cordoned).or(lags.then_some(Cause::OutOfSync))
+        })
+    }
+
+    /// Why this move, which has started, does not end.
+    pub(super) fn cannot_end(&self, observed: &Observed) -> Option<Hindrance> {
+        self.hindrance(observed, |id, partition| {
+            (observed.behind.contains(&id) && self.awaits(id, partition, observed)).then_some(Cause::Behind)
+        })
+    }
+
+    /// The wait for the replica that this move copies.
+    pub(super) fn waits(&self, cause: Cause) -> Option<Hindrance> {
+        let broker = *self.receivers().first().or(self.targets().first())?;
+        Some(Hindrance { of: self.id().clone(), broker, cause })
+    }
+
+    /// What hinders a move at any time, or else what `further` finds for one of its targets.
+    fn hindrance(
+        &self,
+        observed: &Observed,
+        further: impl Fn(BrokerId, &Partition) -> Option<Cause>,
+    ) -> Option<Hindrance> {
+        let partition = self.partition(observed)?;
+        let find = |cause: &dyn Fn(BrokerId) -> Option<Cause>| {
+            let mut each = self.targets().iter();
+            each.find_map(|&broker| cause(broker).map(|cause| Hindrance { of: self.id().clone(), broker, cause }))
+        };
+        let down = |id| if observed.silent.contains(&id) { Cause::Silent } else { Cause::Down };
+        let has_source = partition.leader.is_some() || matches!(self, Transfer::Directory { .. });
+        find(&|id| (!observed.is_up(id)).then(|| down(id)))
+            .or_else(|| find(&|id| self.offline(id, partition, observed).map(Cause::Offline)))
+            .or_else(|| self.waits(Cause::NoLeader).filter(|_| !has_source))
+            .or_else(|| find(&|id| further(id, partition)))
+    }
+
+    /// Whether the replica on this target must still join the ISR. Before Kafka 4.3 that holds for the replicas that
+    /// stay too (`KafkaController.isReassignmentComplete`, `PartitionReassignmentReplicas.maybeCompleteReassignment`).
+    fn awaits(&self, target: BrokerId, partition: &Partition, observed: &Observed) -> bool {
+        let receivers = self.receivers();
+        matches!(self, Transfer::Replicas { .. })
+            && !partition.in_sync.contains(&target)
+            && (receivers.contains(&target) || !(receivers.is_empty() || observed.can_cordon))
+    }
+
+    /// The failed directory that keeps this target from having its replica. A broker with one creates no copy for
+    /// another directory, and with ZooKeeper no replica of an existing partition (`LogManager.getOrCreateLog`).
+    fn offline(&self, target: BrokerId, partition: &Partition, observed: &Observed) -> Option<String> {
+        let path = observed.layout.brokers.get(&target)?.offline.first()?;
+        let is_lost = match self {
+            Transfer::Directory { of, .. } => !observed.future_logs.contains_key(&(of.clone(), target)),
+            Transfer::Replicas { of, .. } => {
+                self.awaits(target, partition, observed)
+                    && (observed.uses_zookeeper || partition.replicas.contains(&target))
+                    && observed.directory(observed.position(of)?, target).is_none()
+            }
+        };
+        is_lost.then(|| path.clone())
+    }
+}
