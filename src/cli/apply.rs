@@ -120,7 +120,7 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
 async fn begin(command: &Command<'_, Store, RealPlanner<'_>>, args: &ApplyArgs) -> Result<Exit, CommandError> {
     let (config, throttle) = (command.config, args.throttle.unwrap_or(DEFAULT_THROTTLE));
     let tell = |text: &str| args.json || print(text);
-    let mut request = Request { leave_empty: args.leave_empty, fill: Vec::new() };
+    let mut request = Request { leave_empty: args.leave_empty, fill: Vec::new(), throttle };
     for name in &args.fill {
         match config.nodes_with(Role::Kafka).find(|node| node.name.as_str() == name && !node.leaves) {
             Some(node) => request.fill.push(node.broker),

@@ -1,5 +1,6 @@
 //! The decisions of `membership::moves`, against a model of a cluster.
 
+mod feasibility;
 mod obstacles;
 
 use std::collections::BTreeMap;

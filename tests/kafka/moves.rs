@@ -1,6 +1,8 @@
 //! Three brokers of Kafka 2.6.0 or 4.4.0: moves are aborted, a broker and a log directory are drained, and the broker
 //! is removed.
 
+mod obstacles;
+
 use std::fs;
 use std::net::TcpStream;
 use std::path::Path;
@@ -68,7 +70,7 @@ impl<'a> Cluster<'a> {
         until(what, async || observe(&self.config, &self.store, LIMIT).await.ok().filter(&fact)).await
     }
 
-    /// Does rounds as a new process would, until `is_reached`.
+    /// Does rounds as a new process would, until `is_reached`. An error counts as a wait.
     async fn drive(&mut self, goal: &Goal, rate: u64, mode: Mode, is_reached: impl Fn(&Round, &Observed) -> bool) {
         let (mut last, mut mover) = (String::new(), Mover::default());
         let round = async || {
@@ -89,7 +91,7 @@ impl<'a> Cluster<'a> {
             if std::mem::replace(&mut last, text) != last {
                 println!("{last}");
             }
-            is_reached(&round.ok()?, &observe(config, store, LIMIT).await.ok()?).then_some(())
+            is_reached(&round.unwrap_or_else(Round::Waits), &observe(config, store, LIMIT).await.ok()?).then_some(())
         };
         until(&format!("{mode:?} of {goal:?}"), round).await;
     }
@@ -207,28 +209,31 @@ impl Drop for ZooKeeper {
     }
 }
 
-#[tokio::test]
-async fn replicas_move_with_zookeeper() {
-    let (dir, net) = (directory(), "127.0.67");
-    let file = dir.path().join("zoo.cfg");
-    let text = format!(
-        "dataDir={}/zk\nclientPort=2181\nclientPortAddress={net}.1\nadmin.enableServer=false\n",
-        dir.path().display()
-    );
+/// The brokers get `more` properties.
+fn with_zookeeper<'a>(net: &'a str, dir: &'a Path, more: &str) -> (ZooKeeper, Cluster<'a>, Vec<Jvm>) {
+    let file = dir.join("zoo.cfg");
+    let text =
+        format!("dataDir={}/zk\nclientPort=2181\nclientPortAddress={net}.1\nadmin.enableServer=false\n", dir.display());
     fs::write(&file, text).expect("zoo.cfg");
     let main = ["org.apache.zookeeper.server.ZooKeeperServerMain", &file.display().to_string()];
     let listens = || TcpStream::connect(format!("{net}.1:2181")).is_ok();
-    let _zookeeper =
-        ZooKeeper(server_jvm::start((dir.path(), false), "zookeeper", &["-Xmx64m"], &main, 3 * LIMIT, listens));
-    let mut cluster = Cluster::new(net, dir.path(), "", "\"zookeeper\", ");
+    let zookeeper = ZooKeeper(server_jvm::start((dir, false), "zookeeper", &["-Xmx64m"], &main, 3 * LIMIT, listens));
+    let cluster = Cluster::new(net, dir, "", "\"zookeeper\", ");
     let start = |id| {
         let text = format!(
             "broker.id={id}\nlisteners=PLAINTEXT://{net}.{id}:9092\nzookeeper.connect={net}.1:2181\n\
-             zookeeper.session.timeout.ms=6000\nzookeeper.connection.timeout.ms=60000\n"
+             zookeeper.session.timeout.ms=6000\nzookeeper.connection.timeout.ms=60000\n{more}"
         );
         cluster.start("KAFKA_NODE_TEST_KAFKA_HOME", id, &text)
     };
-    let mut jvms = Vec::from([1, 2, 3].map(start));
+    let jvms = Vec::from([1, 2, 3].map(start));
+    (zookeeper, cluster, jvms)
+}
+
+#[tokio::test]
+async fn replicas_move_with_zookeeper() {
+    let (dir, net) = (directory(), "127.0.67");
+    let (_zookeeper, mut cluster, mut jvms) = with_zookeeper(net, dir.path(), "");
     cluster.abort_and_drain().await;
     cluster.drain_a_directory_across_an_epoch().await;
 
@@ -266,6 +271,11 @@ async fn replicas_move_with_kraft() {
     };
     let mut jvms = Vec::from([1, 2, 3].map(|id| start(&cluster, id)));
     cluster.abort_and_drain().await;
+    // To a later change, the cordon of the drain looks like the operator's if it has no record.
+    let (fill, moving) = (Goal { fill: vec![LEAVING], ..Goal::default() }, std::mem::take(&mut cluster.moving));
+    cluster.expect_plan(&fill, (1, 0), "on broker 3: cordoned.log.dirs").await;
+    cluster.moving = moving;
+    cluster.expect_plan(&fill, (0, 0), "").await;
     let cordon = Settings::from([(Key::Cordon.name().to_owned(), "*".to_owned())]);
     assert_eq!(cluster.settings(3, Resource::Broker(LEAVING)).await, cordon);
     drop(jvms.pop());

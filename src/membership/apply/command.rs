@@ -10,7 +10,7 @@ use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::HostRoot;
-use crate::membership::moves::observe;
+use crate::membership::moves::{examine, observe};
 use crate::membership::report::NodeReport;
 use crate::model::{Role, Version};
 use crate::report::ask;
@@ -19,6 +19,7 @@ use super::begin::Planner;
 use super::document::ApplyDoc;
 use super::planning::{Known, Planned, Request, plan};
 use super::seen;
+use super::stage::Stage;
 
 const PAUSE: Duration = Duration::from_millis(500);
 const RENEW: &str = "systemd passes it on only when the unit starts, so run on each node in turn: \
@@ -40,6 +41,16 @@ impl Planner for RealPlanner<'_> {
         let is_reassigning = observed.as_ref().is_ok_and(|it| it.is_reassigning());
         let known = Known { reports, quorum, layout: observed.map(|it| it.layout), is_reassigning, doc, seen };
         let mut planned = plan(&files.with_members(None), request, &known)?;
+        let goal = planned
+            .stages
+            .iter()
+            .find_map(|it| if let Stage::Move { goal } = &it.0 { Some(goal.clone()) } else { None });
+        let last = known.doc.change.map(|change| change.moving).unwrap_or_default();
+        let found = examine(self.config, self.store, &goal.unwrap_or_default(), request.throttle, &last).await;
+        if !found.refusals.is_empty() {
+            return Err(found.refusals);
+        }
+        planned.notes.extend(found.notes);
         let credentials = outdated(&HostRoot::machine());
         planned.notes.extend(credentials.iter().map(|name| format!("the credential {name} has changed: {RENEW}")));
         // It must not block other work, such as the removal of a dead node. But it is not "nothing to do".

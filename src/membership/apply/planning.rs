@@ -30,6 +30,8 @@ pub struct Request {
     pub leave_empty: bool,
     /// Brokers that get their share although they are not new.
     pub fill: Vec<BrokerId>,
+    /// In bytes a second, for each broker.
+    pub throttle: u64,
 }
 
 /// What was found out about the cluster.

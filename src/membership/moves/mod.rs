@@ -5,6 +5,7 @@
 
 mod batch;
 mod decision;
+mod feasibility;
 mod hindrance;
 mod mover;
 mod observe;
@@ -15,6 +16,7 @@ mod state;
 
 pub use batch::Transfer;
 pub use decision::{Decision, Effect, Mode, decide};
+pub use feasibility::{Facts, Feasibility, examine, judge};
 pub use mover::{Mover, forget_broker};
 pub use observe::observe;
 pub use progress::Meter;
