@@ -91,6 +91,22 @@ impl Config {
         config
     }
 
+    /// These former settings of the JVM `role` with the log directories and the ZooKeeper servers of `present`. One edit
+    /// can change both, but only the settings may be undone.
+    pub fn in_cluster_of(mut self, present: &Config, role: Role) -> Config {
+        self.kafka.log_dirs.clone_from(&present.kafka.log_dirs);
+        let servers = |config: &Config| -> Vec<_> {
+            config.nodes_with(Role::ZooKeeper).map(|node| (node.my_id, node.address.clone(), node.votes)).collect()
+        };
+        if role == Role::ZooKeeper && servers(&self) != servers(present) {
+            let own = Node { votes: present.this_node().votes, ..self.this_node().clone() };
+            let node = |node: &Node| if node.name == own.name { own.clone() } else { node.clone() };
+            (self.nodes, self.this) = (present.nodes.iter().map(node).collect(), present.this);
+            self.ensemble.clone_from(&present.ensemble);
+        }
+        self
+    }
+
     /// Removes the servers that are not among `members`.
     pub(super) fn keep_members(&mut self, members: &[String]) {
         let nodes = &self.nodes;

@@ -58,7 +58,8 @@ impl Record {
         if self.texts == configured.config.origin.texts() {
             return None;
         }
-        let mut config = load_texts(&self.texts, &configured.config.origin).ok()?;
+        let mut config =
+            load_texts(&self.texts, &configured.config.origin).ok()?.in_cluster_of(&configured.config, role);
         config.require_secrets().ok()?;
         config.secrets.provided = provided(&config).values;
         let facts = host::facts(&config, &HostRoot::machine()).ok()?;

@@ -117,3 +117,19 @@ fn only_the_nodes_that_stay_count() {
         assert!(error.contains(refusal), "{error}");
     }
 }
+
+#[test]
+fn former_settings_keep_the_present_directories_and_servers() {
+    let config = |keys: &str, count| crate::builder::read("n2", &format!("{keys}\n{}", nodes(&vec![""; count])));
+    let former = config("kafka.log_dirs = ['/a']\nzookeeper.properties.snapCount = 7", 3);
+    let present = config("kafka.log_dirs = ['/a', '/b']\nzookeeper.properties.snapCount = 1", 4);
+    let expected = config("kafka.log_dirs = ['/a', '/b']\nzookeeper.properties.snapCount = 7", 4);
+    for role in [Role::ZooKeeper, Role::Kafka] {
+        let properties = |config: Config| {
+            let plan = kafka_node::plan::make(config, crate::builder::facts("11.0.8"));
+            let lines = plan.service(role).expect("a service").files[0].text.lines();
+            lines.filter(|line| !line.starts_with("zookeeper.connect=")).map(str::to_owned).collect::<Vec<_>>()
+        };
+        assert_eq!(properties(former.clone().in_cluster_of(&present, role)), properties(expected.clone()));
+    }
+}
