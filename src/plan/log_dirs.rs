@@ -14,10 +14,11 @@ pub enum Removed {
     HasDuplicates,
     /// Its disk is slow, or may still be mounted after the boot. The start waits for it.
     Awaited,
-    /// Its disk has failed or is not mounted, or the unit forbids writes. `crashed`: the broker's last run had it
-    /// online and did not shut down, so the broker may still be in the ISRs. The directory then stays as an offline one.
+    /// Its disk has failed or is not mounted, or the unit forbids writes. `is_reported`: the last broker that served has
+    /// reported it as offline, so the controller knows. Otherwise it stays as an offline one: the broker may still be in
+    /// the ISRs, also after a clean stop.
     Unusable {
-        crashed: bool,
+        is_reported: bool,
     },
 }
 
@@ -25,7 +26,7 @@ impl Removed {
     pub fn stays(self) -> bool {
         match self {
             Removed::HasReplicas | Removed::Awaited => true,
-            Removed::Unusable { crashed } => crashed,
+            Removed::Unusable { is_reported } => !is_reported,
             Removed::Drained | Removed::HasDuplicates => false,
         }
     }

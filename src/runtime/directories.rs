@@ -14,7 +14,9 @@ use tokio::task::spawn_blocking;
 
 use crate::checks::{offline_directories, preflight};
 use crate::client::kafka::prober::BrokerProber;
+use crate::cluster::watch::removed_directories::record_offline;
 use crate::logs::entries::Journal;
+use crate::machine::background;
 use crate::model::{Priority, Role, RunId, WaitReason};
 use crate::plan::{OFFLINE, Plan};
 use crate::supervisor::{NodeView, PROBE_LIMIT, Waiting};
@@ -58,7 +60,11 @@ impl FailedDirectories {
         let Some(offline) = connection.lock().await.offline_directories(PROBE_LIMIT).await else { return };
         let offline: Vec<PathBuf> =
             offline.iter().map(|path| path.strip_prefix(OFFLINE).unwrap_or(path).into()).collect();
-        self.last().offline.clone_from(&offline);
+        let before = std::mem::replace(&mut self.last().offline, offline.clone());
+        if before != offline || self.last().run != Some(run) {
+            let (state_dir, offline) = (self.plan.config.paths.state_dir.clone(), offline.clone());
+            background::spawn(move || record_offline(&state_dir, &offline));
+        }
         let reasons = if offline.is_empty() { Vec::new() } else { self.reasons(offline).await };
         let mut last = self.last();
         for reason in reasons.iter().filter(|reason| last.run != Some(run) || !last.reasons.contains(reason)) {

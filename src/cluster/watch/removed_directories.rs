@@ -4,7 +4,7 @@
 //!
 //! `last` is always the list of the broker's last start, in which offline directories have their prefix.
 //!
-//! Effects: reads the log directories; asks ZooKeeper or a broker.
+//! Effects: reads the log directories, and a record in `state_dir`, which it also writes; asks ZooKeeper or a broker.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -21,6 +21,7 @@ use crate::client::kafka::requests::Reason;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::znode::read_all;
 use crate::config::{Config, METADATA_DIR, OFFLINE};
+use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::uptime;
@@ -34,13 +35,15 @@ const CLUSTER_LIMIT: Duration = Duration::from_secs(3);
 /// How long a start waits for a slow disk, or for a mount after the boot, as it does for a configured directory.
 const DISK_PATIENCE: Duration = Duration::from_secs(90);
 
+const REPORTED: &str = "offline-directories";
+
 /// Topic and index.
 type Partition = (String, i32);
 
 /// `plan` with the removed directories that stay; `None` if none does. Blocks.
 pub fn with_kept(plan: &Plan, last: &[PathBuf]) -> Option<Plan> {
     let mut config = plan.config.clone();
-    let log_dirs = for_start(&config.kafka.log_dirs, &online(last), |path| examine(&config, path, last));
+    let log_dirs = for_start(&config.kafka.log_dirs, &online(last), |path| examine(&config, path));
     if log_dirs == config.kafka.log_dirs {
         return None;
     }
@@ -55,9 +58,9 @@ pub fn with_kept(plan: &Plan, last: &[PathBuf]) -> Option<Plan> {
 pub fn finding(config: &Config, last: Vec<PathBuf>) -> Option<Finding> {
     let removed = online(&last).into_iter().filter(|path| !config.kafka.log_dirs.contains(path));
     removed.filter(|_| config.this_node().roles.kafka).find_map(|path| {
-        let obstacle = match examine(config, &path, &last) {
+        let obstacle = match examine(config, &path) {
             Removed::HasDuplicates => "another log directory has some of its partitions too",
-            Removed::Unusable { crashed: false } => "the broker cannot write to it",
+            Removed::Unusable { is_reported: true } => "the broker cannot write to it",
             _ => return None,
         };
         let (moved, directory) = (config.clone(), path.clone());
@@ -83,11 +86,24 @@ pub fn finding(config: &Config, last: Vec<PathBuf>) -> Option<Finding> {
     })
 }
 
+/// Records which directories the running broker reports as `offline`. Blocks.
+pub fn record_offline(state_dir: &Path, offline: &[PathBuf]) {
+    if reported(state_dir) != offline {
+        let text = serde_json::to_vec(offline).unwrap_or_default();
+        // Without the record, a failed directory that is removed stays offline until the operator renames it.
+        let _ = write_whole(&state_dir.join(REPORTED), &text, 0o640, Durability::PowerCut);
+    }
+}
+
+fn reported(state_dir: &Path) -> Vec<PathBuf> {
+    serde_json::from_slice(&fs::read(state_dir.join(REPORTED)).unwrap_or_default()).unwrap_or_default()
+}
+
 fn online(last: &[PathBuf]) -> Vec<PathBuf> {
     last.iter().map(|path| path.strip_prefix(OFFLINE).map_or(path.clone(), |rest| Path::new("/").join(rest))).collect()
 }
 
-fn examine(config: &Config, path: &PathBuf, last: &[PathBuf]) -> Removed {
+fn examine(config: &Config, path: &PathBuf) -> Removed {
     let mut alone = config.clone();
     alone.kafka.log_dirs = vec![path.clone()];
     let Some(facts) = preflight::directories(&alone, Role::Kafka, |it| it == path).pop() else {
@@ -99,11 +115,11 @@ fn examine(config: &Config, path: &PathBuf, last: &[PathBuf]) -> Removed {
         (None, DirectoryState::Missing | DirectoryState::NotADirectory) => return Removed::Drained,
         (unmounted, state) => unmounted.is_none() && state == DirectoryState::Usable,
     };
-    let (config, directory, was_online) = (config.clone(), path.clone(), last.contains(path));
+    let (config, directory) = (config.clone(), path.clone());
     let look = spawn(move || {
         let has_other = |name: &std::ffi::OsStr| config.kafka.log_dirs.iter().any(|other| other.join(name).exists());
         if !is_usable {
-            return Removed::Unusable { crashed: was_online && !has_other(".kafka_cleanshutdown".as_ref()) };
+            return Removed::Unusable { is_reported: reported(&config.paths.state_dir).contains(&directory) };
         }
         // A controller's metadata log is a replica too; a broker only has a copy.
         let has_vote = config.this_node().is_combined() && directory.join(METADATA_LOG).exists();

@@ -3,13 +3,14 @@
 use std::fs;
 use std::path::PathBuf;
 
-use kafka_node::cluster::watch::removed_directories::with_kept;
+use kafka_node::cluster::watch::removed_directories::{record_offline, with_kept};
 use kafka_node::plan::log_dirs::{Removed, for_start};
 use kafka_node::plan::{HostFacts, Java, KafkaInstall, make};
 
 use crate::builder::read;
 
-/// The directories of a start with only `new` configured, after a start with `last`. A name with `!` was offline.
+/// The directories of a start with only `new` configured, after a start with `last`. A name with `!` was offline. If
+/// `contents` has the `state_dir`, which is `s`, the broker has reported that.
 fn start(contents: &[&str], last: &[&str]) -> Vec<String> {
     let dir = tempfile::tempdir().expect("a directory");
     let root = dir.path().display();
@@ -24,6 +25,7 @@ fn start(contents: &[&str], last: &[&str]) -> Vec<String> {
         Some(name) => format!("/dev/null{root}/{name}").into(),
         None => dir.path().join(name),
     };
+    record_offline(&dir.path().join("s"), &[dir.path().join("dead")]);
     let plan = make(read("a", &text), facts);
     let plan = with_kept(&plan, &last.iter().map(path).collect::<Vec<_>>()).unwrap_or(plan);
     let name = |path: &PathBuf| path.strip_prefix(dir.path()).expect("below the root").display().to_string();
@@ -49,10 +51,16 @@ fn a_directory_that_was_moved_or_copied_does_not_stay() {
 }
 
 #[test]
-fn a_failed_disk_stays_only_if_the_broker_crashed_while_it_used_it() {
+fn a_failed_disk_stays_until_a_running_broker_has_reported_it() {
     assert_eq!(start(&[], &["new", "dead"]), ["new", "dead"]);
-    assert_eq!(start(&[], &["new", "!dead"]), ["new"]);
-    assert_eq!(start(&["new/.kafka_cleanshutdown"], &["new", "dead"]), ["new"]);
+    assert_eq!(start(&[], &["new", "!dead"]), ["new", "dead"], "that start may have failed");
+    assert_eq!(
+        start(&["new/.kafka_cleanshutdown"], &["new", "dead"]),
+        ["new", "dead"],
+        "the last broker stays in sync"
+    );
+    assert_eq!(start(&["s"], &["new", "dead"]), ["new"]);
+    assert_eq!(start(&["s"], &["new", "!dead"]), ["new"]);
     let last = ["/new", "/slow"].map(PathBuf::from);
     assert_eq!(for_start(&last[..1], &last, |_| Removed::Awaited), last);
 }
