@@ -119,6 +119,18 @@ pub fn removed_directory(path: &Path, partitions: &[(String, i32)], unknown: Opt
     })
 }
 
+/// The finding about a removed directory, which cannot stay while it has these partitions that another one has too.
+pub fn with_duplicates(finding: Finding, path: &Path, names: &[String]) -> Finding {
+    let Some(first) = names.first() else { return finding };
+    let more = if names.len() > 1 { format!(" and {} more duplicates", names.len() - 1) } else { String::new() };
+    let remedy = format!(
+        "Kafka exits if it finds a partition twice: move {first}{more} out of {}, and the broker starts with the rest",
+        path.display()
+    );
+    let wait = WaitReason::Finding { text: format!("{}; help: {remedy}", finding.text) };
+    Finding { remedy, ..finding }.waits_for(wait)
+}
+
 /// Whether the finding makes this directory unusable, but not the others. An error in the configuration does not count
 /// as a failed directory, nor does a slow disk.
 fn is_directory_failure(finding: &Finding) -> bool {

@@ -41,7 +41,7 @@ use crate::plan::Plan;
 
 pub use data::{DATA_LOG_DIR, failed_directories};
 pub(crate) use data::{
-    METADATA_LOG_DIR, MOUNTS, data_directories, data_log_dir, offline_directories, removed_directory,
+    METADATA_LOG_DIR, MOUNTS, data_directories, data_log_dir, offline_directories, removed_directory, with_duplicates,
 };
 pub use facts::*;
 pub(crate) use identity::{identity_file, is_blank};

@@ -15,7 +15,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use crate::checks::preflight::{self, METADATA_LOG, left_behind};
-use crate::checks::{DirectoryState, Finding, removed_directory};
+use crate::checks::{DirectoryState, Finding, removed_directory, with_duplicates};
 use crate::client::kafka::bootstrap::connect;
 use crate::client::kafka::requests::Reason;
 use crate::client::zookeeper::session::ZooKeeperSession;
@@ -64,13 +64,13 @@ pub fn finding(config: &Config, last: Vec<PathBuf>) -> Option<Finding> {
             _ => return None,
         };
         let (moved, directory) = (config.clone(), path.clone());
-        let left = spawn(move || left_behind(&moved, &directory)).wait(Deadline::after(DISK_LIMIT));
-        let left = left.filter(|left| !left.is_empty())?;
+        let found = spawn(move || (left_behind(&moved, &directory), duplicates(&moved, &directory)));
+        let (left, twice) = found.wait(Deadline::after(DISK_LIMIT)).filter(|(left, _)| !left.is_empty())?;
         let (moved, asked, own) = (config.clone(), left.clone(), config.this_node().broker.0);
         let unknown =
             |left: &[Partition], why: &str| removed_directory(&path, left, Some(&format!("{obstacle}; {why}")));
         let replicas = block_on(Deadline::after(CLUSTER_LIMIT), async move || in_sync(&moved, &asked).await);
-        match replicas.unwrap_or_else(|| Err("the cluster did not respond in time".to_owned())) {
+        let found = match replicas.unwrap_or_else(|| Err("the cluster did not respond in time".to_owned())) {
             Ok(replicas) => {
                 removed_directory(&path, &whose_isr(&left, &replicas, |isr| isr.iter().all(|it| *it == own)), None)
                     .or_else(|| {
@@ -82,7 +82,8 @@ pub fn finding(config: &Config, last: Vec<PathBuf>) -> Option<Finding> {
             }
             Err(_) if config.nodes_with(Role::Kafka).count() == 1 => removed_directory(&path, &left, None),
             Err(reason) => unknown(&left, &reason),
-        }
+        };
+        found.map(|finding| with_duplicates(finding, &path, &twice))
     })
 }
 
@@ -117,22 +118,30 @@ fn examine(config: &Config, path: &PathBuf) -> Removed {
     };
     let (config, directory) = (config.clone(), path.clone());
     let look = spawn(move || {
-        let has_other = |name: &std::ffi::OsStr| config.kafka.log_dirs.iter().any(|other| other.join(name).exists());
         if !is_usable {
             return Removed::Unusable { is_reported: reported(&config.paths.state_dir).contains(&directory) };
         }
         // A controller's metadata log is a replica too; a broker only has a copy.
         let has_vote = config.this_node().is_combined() && directory.join(METADATA_LOG).exists();
-        let mut all = fs::read_dir(&directory).into_iter().flatten().flatten();
         if left_behind(&config, &directory).is_empty() && !has_vote {
             Removed::Drained
-        } else if all.any(|entry| entry.path().is_dir() && has_other(&entry.file_name())) {
+        } else if !duplicates(&config, &directory).is_empty() {
             Removed::HasDuplicates
         } else {
             Removed::HasReplicas
         }
     });
     look.wait(Deadline::after(DISK_LIMIT)).unwrap_or(Removed::Awaited)
+}
+
+/// The partitions in `directory` that a configured one has too. A crash can interrupt a move between its two renames.
+fn duplicates(config: &Config, directory: &Path) -> Vec<String> {
+    let all = fs::read_dir(directory).into_iter().flatten().flatten().filter(|entry| entry.path().is_dir());
+    let names = all.map(|entry| entry.file_name().to_string_lossy().into_owned());
+    let is_twice = |name: &String| config.kafka.log_dirs.iter().any(|other| other.join(name).exists());
+    let mut names: Vec<String> = names.filter(is_twice).collect();
+    names.sort();
+    names
 }
 
 fn whose_isr(partitions: &[Partition], in_sync: &[Option<Vec<i32>>], is: impl Fn(&[i32]) -> bool) -> Vec<Partition> {

@@ -32,6 +32,7 @@ async fn a_directory_may_go_when_another_broker_has_each_partition_in_sync() {
     };
     let refusal = judged(&room.connect_string()).expect("a finding");
     assert!(refusal.weight == Weight::Refuse && refusal.text.ends_with("has the only copy of t-1"), "{refusal}");
+    assert!(refusal.remedy.contains("move copied-0 out of"), "{refusal}");
     room.hand.set_data("/brokers/topics/t/partitions/1/state", br#"{"isr":[1,2]}"#, None).await.expect("it grows");
     let wait = judged(&room.connect_string()).expect("an empty log could lead");
     assert!(wait.weight == Weight::Wait && wait.text.contains("still in the ISR"), "{wait}");
