@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, option_findings, preflight, waits_for_fix};
 use crate::config::Config;
+use crate::jvm::former::way_back;
 use crate::jvm::next_settings::Occasion;
 use crate::jvm::restart_check::{check_credentials, check_jvms, check_restart, check_settings, check_state_dir};
 use crate::jvm::{RunFile, alive};
@@ -15,7 +16,7 @@ use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
 use crate::machine::reboot::wall;
 use crate::machine::{NodeLock, StartError, host, installed, jvm_options, last_broker};
 use crate::membership::left;
-use crate::model::{Priority, RollVerb, WaitReason};
+use crate::model::{Priority, Role, RollVerb, WaitReason};
 use crate::plan::{self, Plan};
 use crate::runtime::child::release_by_cluster;
 use crate::runtime::{self, Before, NodeEnd, Obstacle, OrphansEnd, SuccessorCheck};
@@ -89,16 +90,14 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     // If a JVM of the previous supervisor still runs, take it over without these checks: it is running already, so
     // their findings do not matter.
     if !has_running_jvm(&plan.config) {
-        let preflights: Vec<_> =
-            plan.services.iter().map(|it| (it.role(), preflight::examine(&plan, it.role()))).collect();
-        let refusals = judge_services(&plan, &preflights).into_iter().filter(is_permanent);
-        let refusals: Vec<String> = refusals.map(|finding| finding.to_string()).collect();
-        if !refusals.is_empty() {
+        let refusals = permanent_refusals(&plan);
+        let can_go_back = |role| way_back(&plan, role).is_some_and(|former| permanent_refusals(&former).is_empty());
+        if !refusals.is_empty() && !Role::ALL.into_iter().any(can_go_back) {
             return Err(fail(Exit::BadConfig, &refusals.join("\n")));
         }
         let options = jvm_options::check_jvm_options(&plan);
         // Such a JVM exits at once, and the supervisor starts it with its former settings.
-        let goes_back = options.as_ref().is_err_and(|refused| crate::jvm::former::has_way_back(&plan, refused.role));
+        let goes_back = options.as_ref().is_err_and(|refused| way_back(&plan, refused.role).is_some());
         for finding in option_findings(options) {
             if finding.weight == Weight::Refuse && !goes_back {
                 return Err(fail(Exit::BadConfig, &finding.to_string()));
@@ -107,6 +106,11 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
         }
     }
     Ok((plan, lock))
+}
+
+fn permanent_refusals(plan: &Plan) -> Vec<String> {
+    let preflights: Vec<_> = plan.services.iter().map(|it| (it.role(), preflight::examine(plan, it.role()))).collect();
+    judge_services(plan, &preflights).into_iter().filter(is_permanent).map(|finding| finding.to_string()).collect()
 }
 
 /// No service can be started. If JVMs of the previous supervisor still run, keeps them running until a start may

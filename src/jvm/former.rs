@@ -73,9 +73,9 @@ impl Record {
     }
 }
 
-/// Whether the JVM of `role` has former settings to which it may go back. Blocks.
-pub fn has_way_back(configured: &Plan, role: Role) -> bool {
-    Record::read(&configured.config.paths.state_dir, role).is_some_and(|it| it.way_back(configured, role).is_some())
+/// The plan of the former settings to which the JVM of `role` may go back. Blocks.
+pub fn way_back(configured: &Plan, role: Role) -> Option<Plan> {
+    Record::read(&configured.config.paths.state_dir, role)?.way_back(configured, role)
 }
 
 fn changes(former: &ServiceSpec, new: &ServiceSpec) -> Vec<Change> {

@@ -144,13 +144,9 @@ impl RunTask {
                 && let Some(kept) = removed_directories::with_kept(&plan, &started::last_log_dirs(&plan.config))
                 && let Some(broker) = kept.service(role)
             {
-                for path in kept.config.kafka.log_dirs.iter().filter(|it| !plan.config.kafka.log_dirs.contains(it)) {
-                    let path = path.display();
-                    let text = format!(
-                        "{path} is no longer in [kafka] log_dirs, but stays in log.dirs, because it may still have replicas; kafka-node apply moves them away"
-                    );
-                    journal.say(Priority::Warning, text);
-                }
+                removed_directories::remarks(&plan, &kept)
+                    .into_iter()
+                    .for_each(|it| journal.say(Priority::Warning, it));
                 (spec.files, spec.identity) = (broker.files.clone(), broker.identity.clone());
                 plan = Arc::new(kept);
             }

@@ -56,6 +56,17 @@ impl FormerSettings {
         Arc::clone(self.in_use(role).unwrap_or(&self.configured))
     }
 
+    /// The plan to check before a start of `role`, and the one to which it could go back. The heaps of all JVMs count,
+    /// so they are the former ones if another JVM has gone back.
+    pub(super) fn for_preflight(&self, role: Role) -> (Arc<Plan>, Option<Arc<Plan>>) {
+        if let Some(plan) = self.in_use(role) {
+            return (Arc::clone(plan), None);
+        }
+        let other = Role::ALL.into_iter().find_map(|role| self.in_use(role));
+        let plan = other.map(|other| Arc::new(Plan { memory: other.memory.clone(), ..Plan::clone(&self.configured) }));
+        (plan.unwrap_or_else(|| self.plan(role)), self.former.get(&role).map(|(_, plan)| Arc::clone(plan)))
+    }
+
     fn in_use(&self, role: Role) -> Option<&Arc<Plan>> {
         let (record, plan) = self.former.get(&role).filter(|_| !self.unproven.contains(&role))?;
         record.failed.as_ref().map(|_| plan)

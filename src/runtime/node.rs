@@ -434,7 +434,10 @@ impl Node {
             Action::ReleaseToken | Action::OrderClusterStop | Action::WithdrawClusterStop => {
                 self.probes.notify_nodes(action)
             }
-            Action::Probe(Probe::Preflight { role }) => self.probes.preflight(self.settings.plan(role), role),
+            Action::Probe(Probe::Preflight { role }) => {
+                let (plan, former) = self.settings.for_preflight(role);
+                self.probes.preflight(plan, former, role);
+            }
             Action::Probe(Probe::Disks) => {
                 self.probes
                     .probe_disks(Role::ALL.into_iter().filter(|role| self.children.pid(*role).is_some()).collect());

@@ -9,7 +9,7 @@
 use std::collections::HashMap;
 use std::future::{Future, pending};
 use std::mem::{Discriminant, discriminant};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex as Lock, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -39,11 +39,11 @@ use crate::machine::progress::{self, ProcessCounters};
 use crate::machine::reboot;
 use crate::membership::voters::{directory, replace};
 use crate::model::ChangeSeen;
-use crate::model::PreflightOutcome;
 use crate::model::{
     Denial, EnsembleView, FenceOutcome, MachineAnswer, NodeName, PeerView, Priority, ProcessState, Progress,
     QuorumAnswer, RegistrationOutcome, Role, RunId, SafetyOutcome, UpgradeSeen,
 };
+use crate::model::{PreflightOutcome, WaitReason};
 use crate::plan::Plan;
 use crate::report::figures::ResponseTimes;
 use crate::supervisor::policy::MACHINE_LIMIT;
@@ -345,12 +345,34 @@ impl Probes {
         }
     }
 
-    /// Starts [`Probe::Preflight`] for a start with `plan`.
-    pub fn preflight(&mut self, plan: Arc<Plan>, role: Role) {
+    /// Starts [`Probe::Preflight`] for a start with `plan`. The JVM could go back to the `former` one.
+    pub fn preflight(&mut self, plan: Arc<Plan>, former: Option<Arc<Plan>>, role: Role) {
         let member = Arc::clone(self.empty_members.entry(role).or_default());
         self.begin_blocking((discriminant(&Probe::Preflight { role }), Some(role)), move || {
-            let outcome = before_start(&plan, role, &mut member.lock().unwrap_or_else(PoisonError::into_inner));
-            Event::Preflight { role, outcome }
+            let mut member = member.lock().unwrap_or_else(PoisonError::into_inner);
+            let last = if role == Role::Kafka { started::last_log_dirs(&plan.config) } else { Vec::new() };
+            let (port, kept) = (member.port(), removed_directories::with_kept(&plan, &last));
+            let PreflightOutcome::Blocked(mut reasons) = of_machine(kept.as_ref().unwrap_or(&plan), role, port) else {
+                return Event::Preflight {
+                    role,
+                    outcome: of_cluster(kept.as_ref().unwrap_or(&plan), role, &last, &mut member),
+                };
+            };
+            // The other members must not count on one that cannot start.
+            *member = EmptyMember::default();
+            let passes = |plan: Arc<Plan>| {
+                let kept = removed_directories::with_kept(&plan, &last);
+                of_machine(kept.as_ref().unwrap_or(&plan), role, port) == PreflightOutcome::Passed
+            };
+            if former.is_some_and(passes) {
+                return Event::BlockedBySettings { role, reasons };
+            }
+            reasons.extend(
+                kept.iter()
+                    .flat_map(|kept| removed_directories::remarks(&plan, kept))
+                    .map(|text| WaitReason::Finding { text }),
+            );
+            Event::Preflight { role, outcome: PreflightOutcome::Blocked(reasons) }
         });
     }
 
@@ -483,25 +505,21 @@ impl Probes {
     }
 }
 
-/// Checks the machine for a start of `role`, and then whether the start could lose data of the cluster. Blocks.
-fn before_start(plan: &Plan, role: Role, member: &mut EmptyMember) -> PreflightOutcome {
-    let last = if role == Role::Kafka { started::last_log_dirs(&plan.config) } else { Vec::new() };
-    let kept = removed_directories::with_kept(plan, &last);
-    let plan = kept.as_ref().unwrap_or(plan);
+/// Checks the machine for a start of `role`. This supervisor itself listens on `own_port`. Blocks.
+fn of_machine(plan: &Plan, role: Role, own_port: Option<u16>) -> PreflightOutcome {
     let mut facts = preflight::examine(plan, role);
-    facts.listeners.retain(|listener| Some(listener.port) != member.port());
-    let outcome = checks::outcome(&checks::judge(plan, role, &facts));
-    if outcome != PreflightOutcome::Passed {
-        // The other members must not count on one that cannot start.
-        *member = EmptyMember::default();
-        return outcome;
-    }
+    facts.listeners.retain(|listener| Some(listener.port) != own_port);
+    checks::outcome(&checks::judge(plan, role, &facts))
+}
+
+/// Checks whether a start of `role` could lose data of the cluster. `last` are the broker's last directories. Blocks.
+fn of_cluster(plan: &Plan, role: Role, last: &[PathBuf], member: &mut EmptyMember) -> PreflightOutcome {
     let format = Format { directory: directory::format, first_voters: directory::write_first_voters };
     // The broker first: once the member may start, the others count on it.
     let obstacle =
         Role::ALL.into_iter().rev().filter(|it| plan.config.this_node().jvm_with(role).has(*it)).find_map(|role| {
             match role {
-                Role::Kafka => removed_directories::finding(&plan.config, last.clone()),
+                Role::Kafka => removed_directories::finding(&plan.config, last.to_vec()),
                 Role::ZooKeeper | Role::Controller => member.obstacle(plan, role, &format),
             }
         });

@@ -6,10 +6,13 @@
 //! Possible, Wanted --ready with the configured settings--> Impossible
 //! ```
 //! # Invariants
-//! - Only a JVM that exits before it is ready, without a signal from outside, has failed. A slow one has not.
+//! - Only a JVM that exits before it is ready, without a signal from outside, has failed, or one whose start only its
+//!   changed settings block. A slow one has not.
 //! - The budget counts the attempts that the former settings failed too. One that helps costs nothing.
 
-use crate::model::{Cure, ExitCause, Intervention, Moment, Notice, Remedy, Role, RollVerb, Signature, WaitReason};
+use crate::model::{
+    Cure, ExitCause, Intervention, Moment, Notice, PreflightOutcome, Remedy, Role, RollVerb, Signature, WaitReason,
+};
 
 use super::event::Action;
 use super::node::Supervisor;
@@ -121,6 +124,17 @@ impl Supervisor {
         self.jvms[role].fallback = failure.map_or(Fallback::Possible { doubted: false }, back);
     }
 
+    /// Handles [`super::Event::BlockedBySettings`].
+    pub(super) fn handle_blocked_settings(&mut self, now: Moment, role: Role, reasons: Vec<WaitReason>) {
+        let (service, out) = self.service_mut(role);
+        if let (State::Waiting(_), Fallback::Possible { .. }, Some(reason)) =
+            (&service.state, &service.fallback, reasons.first())
+        {
+            service.fallback = Fallback::Wanted { cause: reason.to_string() };
+        }
+        service.handle_preflight(now, PreflightOutcome::Blocked(reasons), out);
+    }
+
     /// A JVM has exited before it was ready. `sentence` is its own explanation.
     pub(super) fn note_failed_start(&mut self, now: Moment, role: Role, sentence: Option<String>) {
         // A node with its own quorum member knows whether the broker had a quorum.
@@ -158,9 +172,11 @@ impl Supervisor {
                 Fallback::Impossible | Fallback::Possible { .. } => {}
                 Fallback::Wanted { cause } => {
                     let cause = cause.clone();
+                    let is_down = matches!(&service.state, State::Waiting(wait) if !wait.blockers.is_empty())
+                        || matches!(service.state, State::Backoff { .. });
                     if let Some(why) = self.watchdog.restraint(now, Intervention::GoBack(role), &self.out.policy) {
                         self.watchdog.withhold(&Remedy::GoBack { role, cause }, why, &mut self.out);
-                    } else if matches!(service.state, State::Backoff { .. }) && self.leaving.stop().is_none() {
+                    } else if is_down && self.leaving.stop().is_none() {
                         self.out.act(Action::UseSettings { role, failure: Some(cause.clone()) });
                         self.out.say(Notice::GoesBack { role, cause: cause.clone() });
                         service.fallback = Fallback::Back { cause, is_new: true, helped: false };

@@ -223,6 +223,7 @@ impl Supervisor {
                 self.watchdog.switch(off, &mut self.out);
             }
             Event::Recalled { spent } => self.watchdog.recall(now, &spent, &self.out.policy),
+            Event::BlockedBySettings { role, reasons } => self.handle_blocked_settings(now, role, reasons),
             Event::Former { role, failure, is_on_trial } => self.handle_former(role, failure, is_on_trial),
             Event::Reboot => self.handle_reboot(now),
             Event::RestartZooKeeper => self.restart_zookeeper(now),

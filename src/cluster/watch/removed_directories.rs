@@ -54,6 +54,19 @@ pub fn with_kept(plan: &Plan, last: &[PathBuf]) -> Option<Plan> {
     Some(make(config, plan.facts.clone()))
 }
 
+/// One sentence for each directory that is `kept`, although `plan` lacks it.
+pub fn remarks(plan: &Plan, kept: &Plan) -> Vec<String> {
+    let removed = kept.config.kafka.log_dirs.iter().filter(|it| !plan.config.kafka.log_dirs.contains(it));
+    let remark = |path: &PathBuf| {
+        format!(
+            "{} is no longer in [kafka] log_dirs, but stays in log.dirs, because it may still have replicas; \
+             kafka-node apply moves them away. To give them up, stop the node, and rename or delete the directory",
+            path.display()
+        )
+    };
+    removed.map(remark).collect()
+}
+
 /// The finding about the first removed directory that cannot stay, although it has partitions. Blocks.
 pub fn finding(config: &Config, last: Vec<PathBuf>) -> Option<Finding> {
     let removed = online(&last).into_iter().filter(|path| !config.kafka.log_dirs.contains(path));

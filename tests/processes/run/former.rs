@@ -120,6 +120,18 @@ fn an_adopted_jvm_has_former_settings_and_a_refused_option_does_not_stop_the_nod
 }
 
 #[test]
+fn a_start_that_only_the_new_settings_block_goes_back() {
+    let mut node = proven(229, "");
+    let _taken = std::net::TcpListener::bind((node.address(), 2182)).expect("a port");
+    for (settings, cause) in [("zookeeper.client_port = 2182", "2182"), ("zookeeper.heap = '800g'", "the heaps need")] {
+        restart(&mut node, settings);
+        node.status_with("back", is_back);
+        let (why, ..) = node.cli(&["why"]);
+        assert!(why.contains(cause), "{why}");
+    }
+}
+
+#[test]
 fn a_jvm_goes_back_only_when_the_watchdog_is_on() {
     let mut node = proven(223, "");
     assert_eq!(node.cli(&["watchdog", "off", "--because", "a test"]).2, 0);
