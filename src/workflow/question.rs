@@ -15,7 +15,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 const LINGER: Duration = Duration::from_secs(2);
 
 /// Stores the question that `pose` adds under an id, and waits until `judge` has a result for the answers so far.
-/// Until then its error says what is missing. The nodes have the time `limit`.
+/// Until then its error says what is missing. The nodes have the time `limit`, and at most twice that if another
+/// command asks again.
 pub async fn ask<W: LongWork, T>(
     documents: &impl Documents,
     limit: Duration,
@@ -36,6 +37,8 @@ pub async fn ask<W: LongWork, T>(
         Ok::<_, CommandError>((id, doc.question().map(|question| question.subject).unwrap_or_default()))
     };
     let ((mut id, subject), mut deadline) = (store().await?, documents.now() + limit);
+    // New questions must not keep a command waiting forever for a dead node.
+    let end = deadline + limit;
     let result = loop {
         // While a node restarts, the store may not respond for a moment.
         let doc = documents.read::<W>().await.map_err(|error| error.to_string());
@@ -50,7 +53,7 @@ pub async fn ask<W: LongWork, T>(
             }
             Ok((doc, Some(question))) => {
                 if question.id != id {
-                    (id, deadline) = (question.id.to_owned(), documents.now() + limit);
+                    (id, deadline) = (question.id.to_owned(), end.min(documents.now() + limit));
                     is_shared.set(true);
                 }
                 match judge(doc, question.answers).await {

@@ -202,3 +202,11 @@ fn caught_restarting_with_files_that_were_edited_since_the_plan() {
     let flawed = Decisions { refusal_of_step: |_, _, _| None, ..REAL };
     expect_caught(flawed, 64, "no_jvm_stops_for_files_that_a_survey_refuses");
 }
+
+#[test]
+fn later_commands_do_not_keep_one_waiting_for_a_dead_node() {
+    let mut worlds = (0..).map(|seed| World::new(seed, REAL));
+    let world = worlds.find(|world| world.machines.iter().all(|machine| !machine.is_dead)).unwrap();
+    let refusal = Schedule::new(world).ask_a_dead_node().unwrap();
+    assert!(refusal.contains("does not answer on node2"), "{refusal}");
+}

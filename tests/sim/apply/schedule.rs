@@ -74,6 +74,25 @@ impl Schedule {
         Ok((self.world.borrow().counts.get("change").copied().unwrap_or_default(), results))
     }
 
+    /// Starts a command every minute while a node is dead. Returns the error of the first one.
+    pub fn ask_a_dead_node(mut self) -> Result<String, Broken> {
+        self.world.borrow_mut().calm_down();
+        self.world.borrow_mut().switch_off(1, END);
+        let mut commands = Vec::new();
+        loop {
+            if self.world.borrow().now % 60 == 0 {
+                commands.push(apply(&self.world, 0, Kind::Automation, &Request::default()));
+            }
+            for (index, command) in commands.iter_mut().enumerate() {
+                if let Some(result) = command.run()? {
+                    assert_eq!(index, 0, "{result:?}");
+                    return Ok(result.expect_err("a refusal"));
+                }
+            }
+            self.tick()?;
+        }
+    }
+
     fn is_quiet(&self) -> bool {
         self.world.borrow().is_quiet() && self.supervisors.iter().all(|it| it.child.is_none())
     }
