@@ -72,7 +72,7 @@ pub(super) async fn admit<W: LongWork, Other: LongWork>(
 
 async fn is_in_progress<W: LongWork>(documents: &impl Documents) -> Result<bool, StoreError> {
     let (doc, roll) = documents.read_with_roll::<W>().await?;
-    Ok(doc.excludes_others(roll.as_ref()))
+    Ok(doc.flow().is_some_and(|flow| !flow.is_over(roll.as_ref())))
 }
 
 pub fn excluded<Other: LongWork>() -> CommandError {

@@ -32,9 +32,6 @@ pub trait LongWork: Procedure {
     /// The last work, finished or not.
     fn flow(&self) -> Option<&Workflow<Self::Stage>>;
     fn flow_mut(&mut self) -> Option<&mut Workflow<Self::Stage>>;
-    fn excludes_others(&self, roll: Option<&RollDoc>) -> bool {
-        self.flow().is_some_and(|flow| !flow.is_over(roll))
-    }
     fn task(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<WorkTask>;
 
     fn question(&self) -> Option<Question<'_, Self::Answer>>;

@@ -157,11 +157,6 @@ impl LongWork for ApplyDoc {
         self.change.as_mut().map(|change| &mut change.flow)
     }
 
-    /// The moves of an aborted change go on until they are cancelled.
-    fn excludes_others(&self, roll: Option<&RollDoc>) -> bool {
-        self.change.as_ref().is_some_and(|change| !change.flow.is_over(roll) || change.moving.has_batch())
-    }
-
     fn task(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<WorkTask> {
         self.seen_by(node, roll)?.task
     }
