@@ -34,7 +34,8 @@ const MOST_RESTARTS: u32 = 3;
 pub(super) const CONTINUED: &str = "another node or command has continued the change meanwhile";
 /// The beginning of the reason why a change has stopped that a new plan can complete.
 pub(super) const OUTDATED: &str = "the plan is outdated, so run kafka-node apply again";
-pub const EDITED: &str = "the configuration of this node has been edited since";
+pub const EDITED: &str =
+    "the plan is outdated, so run kafka-node apply again: this node's files have been edited since";
 /// The beginning of the reason of each rolling restart that is a stage.
 pub(super) const ROLL_REASON: &str = "apply, step";
 const TITLE: &str = "change of the configuration";
@@ -194,7 +195,7 @@ impl ApplyDoc {
     /// Why a node whose files have this `fingerprint` must not begin its step in `roll`, the stage of a change.
     pub fn refusal_of_step(&self, roll: &RollDoc, fingerprint: &str) -> Option<String> {
         let is_planned = |change: &Change| change.flow.roll_id() == roll.id && change.fingerprint == fingerprint;
-        (!self.change.as_ref().is_none_or(is_planned)).then(|| format!("{OUTDATED}: {EDITED}"))
+        (!self.change.as_ref().is_none_or(is_planned)).then(|| EDITED.to_owned())
     }
 
     /// Whether `roll` is a stage of any change.
@@ -249,9 +250,9 @@ impl Change {
     }
 
     /// Stops the change, unless an operator has paused or aborted it. Always returns `true`.
-    pub fn stop_as_outdated(&mut self, node: &NodeName, reason: &str) -> bool {
+    pub fn stop(&mut self, node: &NodeName, reason: &str) -> bool {
         if self.flow.state == RollState::Running {
-            self.flow.state = RollState::Stopped { node: node.to_string(), reason: format!("{OUTDATED}: {reason}") };
+            self.flow.state = RollState::Stopped { node: node.to_string(), reason: reason.to_owned() };
         }
         true
     }

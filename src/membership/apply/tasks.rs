@@ -11,14 +11,14 @@ use crate::membership::moves::Mode;
 use crate::membership::placement::{Goal, Layout};
 use crate::model::{BrokerId, Role};
 
-use super::document::{Change, Duty};
+use super::document::{Change, Duty, OUTDATED};
 use super::stage::Stage;
 
 /// The next task begins only if this one is done; otherwise the round ends, and the next round has the whole list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task {
     Do(Action),
-    /// Stops the change if the action has to wait, because then the plan is outdated.
+    /// Stops the change if the action has to wait.
     Require(Action),
     /// One round of the moves: the effects that `moves::decide` returns, each after a [`Task::Renew`].
     Moves(Goal, Mode),
@@ -99,13 +99,19 @@ pub fn of_duty(change: &Change, duty: &Duty<'_>, roll: Option<&RollDoc>, leaving
     }
 }
 
-/// Why [`Action::AwaitDropped`] has to wait. A broker keeps a directory that gets a replica just before its restart.
+/// Why [`Action::AwaitDropped`] has to wait. A broker keeps a directory that has any partition at its start.
 pub fn kept_directory(layout: &Layout, directories: &[(BrokerId, String)]) -> Result<Option<String>, String> {
-    for (id, path) in directories {
-        let broker = layout.brokers.get(id).filter(|it| it.is_up).ok_or_else(|| format!("broker {} is down", id.0))?;
-        if broker.directories.iter().any(|directory| directory.path == *path) {
-            return Ok(Some(format!("broker {} still uses {path}, which got a partition during the restart", id.0)));
-        }
+    for (BrokerId(id), path) in directories {
+        let broker = layout.brokers.get(&BrokerId(*id)).filter(|it| it.is_up).ok_or(format!("broker {id} is down"))?;
+        let Some(kept) = broker.directories.iter().find(|directory| directory.path == *path) else { continue };
+        // Another plan would only restart the broker again.
+        return Ok(Some(match kept.partitions.is_empty() {
+            true => format!(
+                "broker {id} still uses {path}, which has partitions that are not assigned to it: stop that node, \
+                 rename the directory, start the node, and run kafka-node apply resume"
+            ),
+            false => format!("{OUTDATED}: broker {id} still uses {path}, which got a partition during the restart"),
+        }));
     }
     Ok(None)
 }

@@ -122,7 +122,7 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
             Task::Do(action) => return self.site.act(action, change, &mut self.moving, outcome).await.map(Some),
             Task::Require(action) => {
                 if let Round::Waits(reason) = self.site.act(action, change, &mut self.moving, outcome).await? {
-                    edit(documents, change, |stored| stored.stop_as_outdated(&node, &reason)).await?;
+                    edit(documents, change, |stored| stored.stop(&node, &reason)).await?;
                     return Ok(None);
                 }
             }

@@ -2,12 +2,12 @@
 
 use kafka_node::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node::cluster::documents::workflow::Order;
-use kafka_node::membership::apply::document::{ApplyDoc, Change, Duty};
+use kafka_node::membership::apply::document::{ApplyDoc, Change, Duty, EDITED};
 use kafka_node::membership::apply::stage::Stage;
 use kafka_node::membership::apply::succession::{Succession, succession};
-use kafka_node::membership::apply::tasks::{Action, Task, of_duty};
+use kafka_node::membership::apply::tasks::{Action, Task, kept_directory, of_duty};
 use kafka_node::membership::moves::Mode;
-use kafka_node::membership::placement::Goal;
+use kafka_node::membership::placement::{Broker, Directory, Goal, Layout};
 use kafka_node::model::{BrokerId, NodeName, Role, RollVerb};
 
 use super::document::change;
@@ -58,7 +58,7 @@ fn a_change_that_has_stopped_for_an_edit_is_planned_again() {
     let refusal = doc.refusal_of_step(&running, "f2").expect("the files differ");
     assert!(doc.refusal_of_step(&RollDoc { id: "c0.1".to_owned(), ..running }, "f1").is_some(), "it was replaced");
     assert_eq!(successions(last.clone(), Some(roll(stopped(&refusal)))), ["plans"; 3]);
-    last.stop_as_outdated(&NodeName::new("n1"), "edited");
+    last.stop(&NodeName::new("n1"), EDITED);
     assert_eq!(successions(last, None), ["plans"; 3]);
 }
 
@@ -81,4 +81,17 @@ fn a_removed_directory_is_drained_again_before_the_restart_and_is_gone_after_it(
     assert_eq!(tasks(None)[..3], [Task::Require(Action::SameFiles), Task::Require(Action::SameLoaded), drain]);
     let done = roll(RollState::Done);
     assert_eq!(tasks(Some(&done)), [Task::Require(Action::AwaitDropped(directories)), Task::Complete]);
+}
+
+#[test]
+fn a_stray_partition_does_not_make_automation_restart_its_broker_again() {
+    let after = |partitions| {
+        let directories = vec![Directory { path: "/b".to_owned(), space: None, partitions }];
+        let brokers = [(BrokerId(1), Broker { is_up: true, directories, ..Broker::default() })].into();
+        let reason = kept_directory(&Layout { brokers, partitions: Vec::new() }, &[(BrokerId(1), "/b".to_owned())]);
+        let mut last = change(&[restart(&["/b"])]);
+        last.stop(&NodeName::new("n1"), &reason.expect("it runs").expect("it is kept"));
+        successions(last, None)[0]
+    };
+    assert_eq!([after(vec![]), after(vec![0])], ["if corrected", "plans"]);
 }

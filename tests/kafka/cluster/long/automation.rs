@@ -104,7 +104,7 @@ fn automation_makes_one_change_and_undoes_nothing() {
     // A second edit arrives, which no survey has seen.
     edit(&bed, "reboot.settle = '2s'");
     lock::release(&bed);
-    bed.until_printed(1, "apply status", "has been edited since");
+    bed.until_printed(1, "apply status", "have been edited since");
     expect(&bed, "apply --yes", 0, "the change is done");
     expect(&bed, "apply --yes", 0, "nothing to do");
     assert_eq!(brokers(&bed), before, "no broker has restarted");
