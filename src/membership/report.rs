@@ -54,8 +54,8 @@ pub struct NodeReport {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub ids: BTreeMap<Role, i32>,
     /// Its broker has had replicas, whether it still has any or not.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub had_replicas: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub had_replicas: Option<bool>,
     /// The release that runs, such as `4.4.0`.
     pub kafka: String,
     /// The version of ZooKeeper; empty without ZooKeeper.
@@ -171,7 +171,7 @@ impl NodeReport {
             node: node.name.to_string(),
             runs: Role::ALL.into_iter().filter(runs).collect(),
             ids,
-            had_replicas: super::used::is_marked(state_dir),
+            had_replicas: Some(super::used::is_marked(state_dir)),
             retention: (running.jvm(Role::Kafka))
                 .map(|broker| broker.properties.iter().filter(|(key, _)| is_retention(key)).cloned().collect()),
             server_lines: lines

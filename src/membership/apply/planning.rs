@@ -451,7 +451,7 @@ impl<'a> Planner<'a> {
         for node in &self.config.nodes {
             let (broker, report) = (node.broker, self.report(node));
             let is_unknown = self.known.reports.iter().any(|it| it.new_nodes.contains(&node.name.to_string()));
-            let is_emptied = is_empty(broker) && report.is_some_and(|it| it.had_replicas);
+            let is_emptied = is_empty(broker) && report.is_some_and(|it| it.had_replicas != Some(false));
             let is_new = is_unknown || (is_empty(broker) && !is_emptied) || unfilled.contains(&&broker);
             if !node.roles.kafka || node.leaves {
                 goal.drain.extend(node.roles.kafka.then_some(broker));
@@ -463,7 +463,7 @@ impl<'a> Planner<'a> {
                 self.planned.left_empty.push(broker);
             } else if is_emptied {
                 let name = &node.name;
-                self.planned.notes.push(format!("{name} has no replica any more; to fill it again, add --fill {name}"));
+                self.planned.notes.push(format!("{name} has no replica, and stays so; to fill it, add --fill {name}"));
             }
             goal.directories
                 .extend(report.iter().flat_map(|it| &it.removed_directories).map(|it| (broker, it.clone())));

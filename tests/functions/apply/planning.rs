@@ -65,6 +65,7 @@ impl Case {
                 kafka: "4.4.0".to_owned(),
                 zookeeper: "3.8.4".to_owned(),
                 servers: servers.filter(|_| runs.contains(&Role::ZooKeeper)).collect(),
+                had_replicas: Some(false),
                 server_data: (number > members).then_some(ServerData::Empty),
                 runs,
                 ..NodeReport::default()
@@ -242,12 +243,14 @@ fn a_broker_that_was_left_empty_stays_so_until_it_is_named() {
 
 #[test]
 fn a_broker_that_an_operator_has_emptied_is_not_new() {
-    let mut case = three_nodes().replicas_on(&[1, 2]).all(|report| report.had_replicas = true);
+    let mut case = three_nodes().replicas_on(&[1, 2]).all(|report| report.had_replicas = Some(true));
     assert_eq!(case.stages(), NOTHING);
-    assert_eq!(case.planned().notes, ["n3 has no replica any more; to fill it again, add --fill n3"]);
+    assert_eq!(case.planned().notes, ["n3 has no replica, and stays so; to fill it, add --fill n3"]);
     case.request.fill = vec![BrokerId(3)];
     assert_eq!(case.stages(), ["fill 3"]);
     assert_eq!(three_nodes().replicas_on(&[1, 2]).stages(), ["fill 3"], "it has never had a replica");
+    let unknown = three_nodes().replicas_on(&[1, 2]).all(|report| report.had_replicas = None);
+    assert_eq!(unknown.stages(), NOTHING, "kafka-node 0.3.0 has dropped the field");
 }
 
 #[test]

@@ -393,7 +393,7 @@ impl World {
             node: name(node).to_string(),
             fingerprint: if self.files.has(node) { self.config.fingerprint.clone() } else { String::new() },
             ids: ids.into_iter().filter(|it| it.0).map(|(_, role, id)| (role, id)).collect(),
-            had_replicas: machine.had_replicas,
+            had_replicas: Some(machine.had_replicas),
             problems: problem.into_iter().map(str::to_owned).collect(),
             needs_reload: machine.loaded != self.files,
             new_nodes: (0..self.machines.len())
