@@ -17,7 +17,7 @@ use crate::membership::apply::document::{ApplyDoc, Change};
 use crate::membership::apply::planning::{Planned, Request};
 use crate::membership::apply::seen;
 use crate::membership::apply::stage::Stage;
-use crate::model::{MIB, Role, parse_size, size};
+use crate::model::{Role, parse_size, size};
 use crate::workflow::CommandError;
 
 use super::Exit;
@@ -25,8 +25,6 @@ use super::common::{confirm, fail, failed, now, print, user_and_node, with_store
 use super::display::progress::{End, Screen, online};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, stage_lines};
-
-const DEFAULT_THROTTLE: u64 = 50 * MIB;
 
 /// Arguments of `kafka-node apply`.
 #[derive(Clone, Debug, Args)]
@@ -52,7 +50,7 @@ pub(super) struct ApplyArgs {
     /// Print the steps as JSON; needs --yes or --dry-run
     #[arg(long)]
     json: bool,
-    /// Bytes a second that each broker may copy for moves [default: 50m]
+    /// Bytes a second that each broker may copy for moves [default: 50m, or that of unfinished moves]
     #[arg(long, value_name = "SIZE", value_parser = throttle)]
     throttle: Option<u64>,
     /// Move no replicas to new brokers, in later runs too
@@ -118,9 +116,9 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
 }
 
 async fn begin(command: &Command<'_, Store, RealPlanner<'_>>, args: &ApplyArgs) -> Result<Exit, CommandError> {
-    let (config, throttle) = (command.config, args.throttle.unwrap_or(DEFAULT_THROTTLE));
+    let config = command.config;
     let tell = |text: &str| args.json || print(text);
-    let mut request = Request { leave_empty: args.leave_empty, fill: Vec::new(), throttle };
+    let mut request = Request { leave_empty: args.leave_empty, fill: Vec::new(), throttle: args.throttle };
     for name in &args.fill {
         match config.nodes_with(Role::Kafka).find(|node| node.name.as_str() == name && !node.leaves) {
             Some(node) => request.fill.push(node.broker),
@@ -147,6 +145,7 @@ async fn begin(command: &Command<'_, Store, RealPlanner<'_>>, args: &ApplyArgs) 
             let losses = irreversible(&planned.irreversible);
             return Ok(fail(Exit::No, &format!("nothing was changed: --reversible\n{losses}")));
         }
+        let throttle = request.throttle_after(&before);
         tell(&describe(config, &planned, throttle));
         if args.dry_run {
             break (planned, None);

@@ -45,8 +45,9 @@ impl Planner for RealPlanner<'_> {
             .stages
             .iter()
             .find_map(|it| if let Stage::Move { goal } = &it.0 { Some(goal.clone()) } else { None });
+        let throttle = request.throttle_after(&known.doc);
         let last = known.doc.change.map(|change| change.moving).unwrap_or_default();
-        let found = examine(self.config, self.store, &goal.unwrap_or_default(), request.throttle, &last).await;
+        let found = examine(self.config, self.store, &goal.unwrap_or_default(), throttle, &last).await;
         if !found.refusals.is_empty() {
             return Err(found.refusals);
         }

@@ -14,7 +14,7 @@ use crate::membership::ensemble::restarts_together;
 use crate::membership::moves::Transfer;
 use crate::membership::placement::{self, Goal, Layout, Move};
 use crate::membership::report::NodeReport;
-use crate::model::{BrokerId, Role, Version, size};
+use crate::model::{BrokerId, MIB, Role, Version, size};
 use crate::plan::diff::BOOTSTRAP;
 
 use super::document::ApplyDoc;
@@ -24,6 +24,8 @@ use super::seen::Seen;
 use super::server_changes::{self, former_lines};
 use super::stage::{Stage, named};
 
+const DEFAULT_THROTTLE: u64 = 50 * MIB;
+
 /// What the operator has asked for, apart from the files.
 #[derive(Clone, Debug, Default)]
 pub struct Request {
@@ -31,7 +33,16 @@ pub struct Request {
     /// Brokers that get their share although they are not new.
     pub fill: Vec<BrokerId>,
     /// In bytes a second, for each broker.
-    pub throttle: u64,
+    pub throttle: Option<u64>,
+}
+
+impl Request {
+    /// The throttle of a change that follows the one in `doc`. Unfinished moves keep what the operator gave them.
+    pub fn throttle_after(&self, doc: &ApplyDoc) -> u64 {
+        let is_move = |stage: &Stage| matches!(stage, Stage::Move { .. });
+        let unfinished = doc.change.as_ref().filter(|last| last.flow.stages.iter().skip(last.flow.done).any(is_move));
+        self.throttle.or(unfinished.map(|last| last.throttle)).unwrap_or(DEFAULT_THROTTLE)
+    }
 }
 
 /// What was found out about the cluster.

@@ -3,6 +3,7 @@
 use kafka_node::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node::cluster::documents::workflow::Order;
 use kafka_node::membership::apply::document::{ApplyDoc, Change, Duty, EDITED};
+use kafka_node::membership::apply::planning::Request;
 use kafka_node::membership::apply::stage::Stage;
 use kafka_node::membership::apply::succession::{Succession, succession};
 use kafka_node::membership::apply::tasks::{Action, Task, kept_directory, of_duty};
@@ -94,4 +95,13 @@ fn a_stray_partition_does_not_make_automation_restart_its_broker_again() {
         successions(last, None)[0]
     };
     assert_eq!([after(vec![]), after(vec![0])], ["if corrected", "plans"]);
+}
+
+#[test]
+fn unfinished_moves_keep_their_throttle() {
+    let mut doc = ApplyDoc { change: Some(change(&[Stage::Move { goal: Goal::default() }])), ..ApplyDoc::default() };
+    assert_eq!(Request::default().throttle_after(&doc), 1000);
+    assert_eq!(Request { throttle: Some(5), ..Request::default() }.throttle_after(&doc), 5);
+    doc.change.iter_mut().for_each(|last| last.complete(""));
+    assert_eq!(Request::default().throttle_after(&doc), 50 << 20);
 }
