@@ -11,6 +11,9 @@ use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::order;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Config;
+use crate::jvm::next_settings::Occasion;
+use crate::jvm::restart_check::check_settings;
+use crate::machine::host::{HostRoot, facts};
 use crate::machine::last_broker::load_in_phase;
 use crate::membership::moves::{Decision, Effect, Mode, Mover, Moving, forget_broker, observe};
 use crate::membership::placement::{Goal, Layout};
@@ -18,6 +21,7 @@ use crate::membership::report::{self, NodeReport};
 use crate::membership::voters::change;
 use crate::membership::{ensemble, left};
 use crate::model::{BrokerId, NodeName, Presence, QuorumRole, Role, WorkTask};
+use crate::plan::make;
 use crate::report::ask;
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::workflow::Round;
@@ -114,8 +118,15 @@ impl Site for RealSite<'_> {
                 ensemble::choose_members(&files(config)?, &servers).map(|()| None)?
             }
             Action::Reload => {
-                outcome.reloads = !files(config)?.origin.has_same_content(&config.origin);
-                return Ok(if outcome.reloads { Round::Continues } else { Round::Done });
+                let files = files(config)?;
+                if files.origin.has_same_content(&config.origin) {
+                    return Ok(Round::Done);
+                }
+                // The supervisor would refuse too, but only its journal would say why.
+                let facts = facts(&files, &HostRoot::machine()).map_err(|error| error.to_string())?;
+                check_settings(&make(files, facts), Occasion::Reload)?;
+                outcome.reloads = true;
+                return Ok(Round::Continues);
             }
             Action::RestartServers(nodes) => return servers::restart_together(self, change, nodes).await,
             Action::StopMember(role) => {
