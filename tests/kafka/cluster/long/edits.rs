@@ -128,7 +128,7 @@ fn apply_a_setting_that_fails_at_the_start(bed: &Bed) {
     let output = bed.command(1).args(["apply", "--yes"]).output().expect("kafka-node apply");
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     println!("apply has ended after {:?}: {said}", begun.elapsed());
-    assert!(output.status.code() == Some(1) && said.contains("String is not an instance of"), "{said}");
+    assert!(output.status.code() == Some(1) && said.contains("ClassCastException: class java.lang.String"), "{said}");
     let is_back = |status: &serde_json::Value| ready(status) && waits_for(status, "former-settings");
     let [failed, other] = if is_back(&bed.status(1)) { [1, 2] } else { [2, 1] };
     bed.until(failed, "back without the lock", START, |status| is_back(status) && !waits_for(status, "lock-held"));
