@@ -187,7 +187,7 @@ impl NodeReport {
     /// Reads the data with which the JVMs that are down would start.
     fn examine_data(&mut self, files: &Config) {
         let node = files.this_node();
-        let down = node.jvms().into_iter().filter(|role| !self.runs.contains(role));
+        let down = node.jvms().filter(|role| !self.runs.contains(role));
         self.ids.extend(down.filter_map(|role| Some((role, stored_id(files, role)?))));
         self.server_data = node.roles.zookeeper.then(|| server_data(files)).flatten();
         // The command of kafka-node 0.3.0 does not read the ids.

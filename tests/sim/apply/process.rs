@@ -130,7 +130,7 @@ impl Link {
 
     /// Stores what a node reads of `doc`.
     fn store<P: Procedure>(&self, world: &mut World, doc: &P) {
-        let doc: Box<dyn Any> = Box::new(P::parse(doc.render().as_bytes()).ok().expect("a valid document"));
+        let doc: Box<dyn Any> = Box::new(P::parse(doc.render().as_bytes()).expect("a valid document"));
         match doc.downcast::<ApplyDoc>() {
             Ok(doc) => {
                 let before = std::mem::replace(&mut world.doc, *doc);
@@ -177,7 +177,9 @@ impl Documents for Link {
         }
         let edit = |world: &mut World| {
             let before = self.stored(world);
-            Ok(change(&before).inspect(|after| (*after != before).then(|| self.store(world, after)).unwrap_or(())))
+            let after = change(&before);
+            after.iter().filter(|after| **after != before).for_each(|after| self.store(world, after));
+            Ok(after)
         };
         self.request(edit).await.map_err(StoreError::Failed)?.map_err(StoreError::Refused)
     }

@@ -80,7 +80,7 @@ impl Schedule {
         self.world.borrow_mut().switch_off(1, END);
         let mut commands = Vec::new();
         loop {
-            if self.world.borrow().now % 60 == 0 {
+            if self.world.borrow().now.is_multiple_of(60) {
                 commands.push(apply(&self.world, 0, Kind::Automation, &Request::default()));
             }
             for (index, command) in commands.iter_mut().enumerate() {
