@@ -141,7 +141,7 @@ fn apply_a_setting_that_fails_at_the_start(bed: &Bed) {
 
 #[test]
 fn a_drain_survives_a_power_cut_and_a_broker_a_bad_setting_with_zookeeper() {
-    let net = "127.0.72";
+    let net = "127.0.176";
     let mut bed = bed(net, JAVA_11);
     let before = cut_power_during_a_drain(&mut bed, net);
     finish_drain(&bed, &before);
@@ -150,7 +150,7 @@ fn a_drain_survives_a_power_cut_and_a_broker_a_bad_setting_with_zookeeper() {
 
 #[test]
 fn a_drain_survives_a_power_cut_with_kraft() {
-    let net = "127.0.72";
+    let net = "127.0.176";
     let mut bed = bed(net, JAVA_17);
     let home = provided("KAFKA_NODE_TEST_KAFKA_4_HOME");
     let controller = format!("[controller]\ndata_dir = 'ROOT/zookeeper'\nheap = '128m'\n{QUICK}");

@@ -25,14 +25,14 @@ fn unrefused(bed: &Bed, text: &str, commands: &[&[&str]], words: &str) -> Vec<St
 
 #[test]
 fn mistakes_are_refused_before_any_jvm_stops() {
-    let mut bed = Bed::new("127.0.71", 2, JAVA_11, "");
+    let mut bed = Bed::new("127.0.171", 2, JAVA_11, "");
     [1, 2].into_iter().for_each(|n| bed.start(n));
     let jvms = |bed: &Bed| {
         [1, 2].map(|n| bed.until(n, "ready", START, ready)).map(|it| [pid_of(&it, "kafka"), pid_of(&it, "zookeeper")])
     };
     let before = jvms(&bed);
-    let swapped = "node = [{ name = 'kafkanode1', address = '127.0.71.1', id = 2 }, \
-                   { name = 'kafkanode2', address = '127.0.71.2', id = 1 }]";
+    let swapped = "node = [{ name = 'kafkanode1', address = '127.0.171.1', id = 2 }, \
+                   { name = 'kafkanode2', address = '127.0.171.2', id = 1 }]";
     let no_store = "[kafka.properties]\nlisteners = 'PLAINTEXT://{address}:9092,SSL://{address}:9093'\n\
                     'ssl.keystore.location' = '/nowhere/a.p12'\n'ssl.keystore.password' = 'changeit'";
     let mut missed = Vec::new();
@@ -59,7 +59,7 @@ fn mistakes_are_refused_before_any_jvm_stops() {
 /// A cluster that Kafka 3.6 has created keeps its `metadata.version` with a later release.
 #[test]
 fn changes_of_log_directories_that_kraft_does_not_support_are_refused() {
-    let mut bed = Bed::new("127.0.72", 1, JAVA_17, "");
+    let mut bed = Bed::new("127.0.177", 1, JAVA_17, "");
     let (home, at) = (bed.config().with_file_name("kafka"), bed.node_dir(1));
     let directories =
         |names: &[&str]| format!("kafka.log_dirs = {:?}\n", Vec::from_iter(names.iter().map(|it| at.join(it))));
