@@ -239,15 +239,16 @@ impl Decider<'_> {
         }
     }
 
-    /// Whether to cancel a move that runs. A pause cancels a stuck one, unless its new replica is in sync in place of
-    /// an old one.
+    /// Whether to cancel a move that runs. A pause cancels a stuck one, unless the partition needs its new replica.
     fn gives_up(&self, transfer: &Transfer) -> bool {
         let observed = self.observed;
         match (self.mode, transfer, transfer.partition(observed)) {
             (Mode::Pause, Transfer::Directory { broker, .. }, _) => observed.stalled.contains(broker),
             (Mode::Pause, Transfer::Replicas { from, to, .. }, Some(it)) => {
                 let in_sync = |brokers: &[BrokerId]| brokers.iter().filter(|id| it.in_sync.contains(id)).count();
-                let hindrance = transfer.cannot_end(observed).filter(|_| in_sync(from) >= in_sync(to));
+                let is_spare = in_sync(from) >= in_sync(to) && in_sync(from) >= from.len().saturating_sub(1).max(2);
+                let hindrance =
+                    transfer.cannot_end(observed).filter(|_| is_spare || in_sync(&transfer.receivers()) == 0);
                 hindrance.is_some_and(|it| it.cause != Cause::Silent || observed.behind.contains(&it.broker))
             }
             (mode, ..) => mode == Mode::Abort,
@@ -302,9 +303,10 @@ impl Decider<'_> {
         for transfer in running {
             match ((*transfer).clone(), transfer.partition(observed)) {
                 (Transfer::Replicas { of: (topic, index), from, .. }, Some(it))
-                    if set(&from).is_disjoint(&set(&it.in_sync)) =>
+                    if !from.iter().any(|id| it.in_sync.contains(id) && !observed.silent.contains(id)) =>
                 {
-                    // With an empty ISR too, KRaft refuses or elects uncleanly (`PartitionReassignmentRevert`).
+                    // With an empty ISR too, KRaft refuses or elects uncleanly (`PartitionReassignmentRevert`). A
+                    // silent broker may have left the ISR while it was asked.
                     let old = Vec::from_iter(from.iter().map(BrokerId::to_string)).join(", ");
                     self.waits = Some(format!(
                         "cancelling the move of {topic}-{index} would lose records, because none of its old replicas \

@@ -87,6 +87,20 @@ fn a_pause_keeps_a_new_replica_that_stands_in_for_a_dead_one() {
 }
 
 #[test]
+fn no_cancel_takes_the_last_reliable_replica_or_the_second_one() {
+    let mut world = World::new(1, MIB).with_zookeeper();
+    world.start();
+    world.cluster.layout.partitions[0].in_sync = ids(&[4, 2]);
+    world.set_up(1, false);
+    assert_waits(world.stuck(Mode::Pause), "on broker 1: the broker is down");
+    world.set_up(4, false);
+    world.cluster.silent.insert(BrokerId(4));
+    world.cluster.layout.partitions[0].in_sync = ids(&[4, 2]);
+    assert_waits(world.stuck(Mode::Abort), "would lose records");
+    assert!(world.cluster.is_reassigning());
+}
+
+#[test]
 fn a_pause_cancels_a_stalled_copy_out_of_a_cordoned_directory() {
     let mut world = World::new(1, MIB).with_removed_directory();
     (world.goal.drain, world.cluster.can_cordon) = (Vec::new(), true);
