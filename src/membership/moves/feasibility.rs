@@ -127,7 +127,7 @@ pub fn judge(facts: &Facts, goal: &Goal, throttle: u64, last: &Moving) -> Feasib
         matches!(it, Transfer::Replicas { from, .. } if from.iter().any(|id| goal.drain.contains(id) && !observed.is_up(*id)))
     });
     for (first, count) in hindered.into_values() {
-        let refuses = first.cause == Cause::Cordoned || matches!(first.cause, Cause::Offline(_)) && !drains_dead;
+        let refuses = matches!(first.cause, Cause::Cordoned | Cause::Offline(_)) && !drains_dead;
         if refuses { &mut found.refusals } else { &mut found.notes }.push(format!("{first} (such moves: {count})"));
     }
 
@@ -163,7 +163,9 @@ fn slowed_topics<'a>(all: &[Transfer], observed: &'a Observed, values: &Values, 
             let items: BTreeSet<&str> = items.split(',').map(str::trim).collect();
             let is_listed =
                 |index: i32, id: &BrokerId| items.contains("*") || items.contains(format!("{index}:{id}").as_str());
-            let is_slowed = |it: &&Partition| it.replicas.iter().filter(is_lowered).any(|id| is_listed(it.index, id));
+            let is_slowed = |it: &&Partition| {
+                it.bytes > 0 && it.replicas.iter().filter(is_lowered).any(|id| is_listed(it.index, id))
+            };
             topics.extend(partitions.iter().find(is_slowed).map(|it| it.topic.as_str()));
         }
     }

@@ -28,7 +28,7 @@ pub(super) enum Cause {
     Leaves,
     #[error("the partition has no leader to copy from")]
     NoLeader,
-    #[error("the log directory {0} is offline; replace that disk, or remove it in a change of its own")]
+    #[error("the log directory {0} is offline; stop that node, replace the disk, and start it")]
     Offline(String),
     #[error("cordoned.log.dirs of that broker forbids the move; remove that setting")]
     Cordoned,

@@ -23,7 +23,7 @@ fn count(world: &World, facts: &Facts, text: &str) -> (usize, usize) {
 fn a_list_is_refused_if_the_moves_would_lower_the_rate_of_its_replicas() {
     // t-0 moves from the brokers 4 and 1 to 2 and 1. The topic u stays on 1 and 3.
     let mut world = World::new(1, MIB);
-    let other = Partition { topic: "u".to_owned(), replicas: ids(&[1, 3]), ..Partition::default() };
+    let other = Partition { topic: "u".to_owned(), replicas: ids(&[1, 3]), bytes: 1, ..Partition::default() };
     world.cluster.layout.partitions.push(other);
     let (leaders, followers) = ((Key::Leaders, Key::LeaderRate), (Key::Followers, Key::FollowerRate));
     for ((list, key), items, rate, refusals) in [
@@ -40,6 +40,8 @@ fn a_list_is_refused_if_the_moves_would_lower_the_rate_of_its_replicas() {
         facts.values.insert(Resource::Topic("u".to_owned()), [(list.name().to_owned(), items.to_owned())].into());
         facts.values.extend(rate.clone().map(|(on, it)| (on, [(key.name().to_owned(), it.to_owned())].into())));
         assert_eq!(count(&world, &facts, "list as throttled: u; "), (refusals, 0), "{list:?} {items} {rate:?}");
+        facts.observed.layout.partitions[1].bytes = 0;
+        assert_eq!(count(&world, &facts, ""), (0, 0), "an empty topic has no traffic");
     }
 }
 
