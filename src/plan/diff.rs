@@ -44,10 +44,12 @@ pub struct Difference {
 }
 
 impl Difference {
-    /// Whether the JVM works as well without it, so that it can wait for the next start.
+    /// Whether the JVM works as well without it, so that it can wait for the next start. It must know a majority of the
+    /// controllers: then one of those runs whenever there is a quorum.
     pub fn can_wait(&self) -> bool {
         let (Some(from), Some(to)) = (&self.from, &self.to) else { return false };
-        self.what == BOOTSTRAP && from.split(',').any(|address| to.split(',').any(|stays| stays == address))
+        let known = to.split(',').filter(|address| from.split(',').any(|it| it == *address)).count();
+        self.what == BOOTSTRAP && known * 2 > to.split(',').count()
     }
 }
 

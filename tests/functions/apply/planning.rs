@@ -520,7 +520,8 @@ fn a_jvm_restarts_for_other_controllers_only_before_the_last_one_that_it_knows_l
         let (what, from, to) = (what.to_owned(), Some(from.to_owned()), Some("n1:9093,n2:9093".to_owned()));
         Difference { role: Role::Kafka, what, from, to, mode: UpdateMode::Restart }
     };
-    assert!(difference(BOOTSTRAP, "n3:9093,n2:9093").can_wait());
+    assert!(difference(BOOTSTRAP, "n1:9093,n3:9093,n2:9093").can_wait());
+    assert!(!difference(BOOTSTRAP, "n3:9093,n2:9093").can_wait(), "the only one that it knows may fail");
     assert!(!difference(BOOTSTRAP, "n1:9193,n2:9193").can_wait() && !difference("other", "n1:9093").can_wait());
     let cut_off = difference(BOOTSTRAP, "n3:9093");
     assert!(!cut_off.can_wait());
