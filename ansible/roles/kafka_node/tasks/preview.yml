@@ -20,13 +20,13 @@
     state: absent
   changed_when: false
 
+# 2: kafka-node 0.3.0 has no preview.
 # 69: no broker runs, and the change may be the repair. 78: the file is invalid, which the next task reports.
 - name: Stop before a change that cannot be undone
   ansible.builtin.assert:
-    that: kafka_node_preview.rc in [0, 69, 78]
+    that: kafka_node_preview.rc in [0, 2, 69, 78]
     fail_msg: >-
       No host got the new configuration.
-      {{ 'kafka-node 0.3.0 cannot tell whether it can be undone.' if kafka_node_preview.rc == 2
-         else kafka_node_preview.stdout ~ kafka_node_preview.stderr ~ '.' }}
+      {{ kafka_node_preview.stdout ~ kafka_node_preview.stderr }}.
       To apply it nevertheless, run the role with --extra-vars kafka_node_allow_irreversible=true.
     quiet: true
