@@ -94,6 +94,8 @@ pub fn changed_jvms(config: &Config) -> Option<PathBuf> {
     (node.roles == Roles::COMBINED && was_combined != node.is_combined()).then_some(copy)
 }
 
+pub const NO_ANSWER: &str = "the name service did not respond in time";
+
 /// The copy of the controller's `meta.properties` in `state_dir`.
 fn controller_copy(config: &Config) -> PathBuf {
     config.paths.state_dir.join(Role::Controller.as_str()).join(identity_file(Role::Controller))
@@ -158,7 +160,7 @@ pub(crate) fn begin(root: &HostRoot, config: &Config, role: Role) -> impl FnOnce
         .collect();
 
     move |deadline| {
-        let silent = || OwnAddress::Unresolved("the name service did not respond in time".into());
+        let silent = || OwnAddress::Unresolved(NO_ANSWER.into());
         // If a lookup does not finish in time, the name counts as unresolved: ZooKeeper would wait for it during its
         // start.
         let unresolved = peers.into_iter().filter(|(_, answer)| !answer.wait(deadline).unwrap_or(false));

@@ -168,12 +168,14 @@ fn small_heap(plan: &Plan) -> Option<Finding> {
 
 fn too_many_replicas(plan: &Plan) -> impl Iterator<Item = Finding> {
     let brokers = plan.config.nodes_with(Role::Kafka).filter(|node| !node.leaves).count();
+    // Later brokers ask for no more replicas than a partition has (`Partition.effectiveMinIsr`).
+    let is_capped = plan.facts.kafka.kafka.as_deref().and_then(|it| Version::of(it).line()) >= Some((3, 9));
     [MIN_INSYNC].into_iter().chain(REPLICAS).filter_map(move |key| {
         let Property { value, place, .. } = property(plan, Role::Kafka, key)?;
         let wanted = value.trim().parse::<usize>().ok().filter(|wanted| *wanted > brokers)?;
         let text = format!("{place}: {key} is {wanted}, but no partition can have more replicas than the cluster has brokers ({brokers})");
         // An external ensemble may have brokers that the configuration does not list.
-        let weight = if key == MIN_INSYNC && !plan.config.ensemble.is_external { Refuse } else { Warn };
+        let weight = if key == MIN_INSYNC && !plan.config.ensemble.is_external && !is_capped { Refuse } else { Warn };
         Some(Finding::new(weight, "replicas-too-many", text, "lower the value, or add brokers first"))
     })
 }
@@ -241,6 +243,7 @@ pub fn forbids(finding: &Finding, is_new: bool, restarts: bool) -> bool {
         // The node's own JVMs use its ports, and `apply` changes the voters in steps.
         "port-held" => is_new,
         "port-earlier-run" | "quorum-changed" => false,
+        "address-unresolved" if finding.text.ends_with(super::preflight::NO_ANSWER) => false,
         "address-not-up" | "address-unresolved" | "directory-unmounted" => holds_back && (is_new || restarts),
         _ => finding.weight == Refuse && (is_new || restarts),
     }

@@ -170,7 +170,7 @@ impl Change<'_> {
         let mut caused: Vec<Caused> = settings::unworkable(plan);
         caused.extend::<Vec<Caused>>(facts.wait(Deadline::after(QUERY_LIMIT)).unwrap_or_default());
         // Whatever runs, `min.insync.replicas` is too high for the brokers that stay.
-        let shrinks = self.occasion == Occasion::Apply && config.nodes.iter().any(|node| node.leaves);
+        let shrinks = self.occasion == Occasion::Apply && config.nodes_with(Role::Kafka).any(|node| node.leaves);
         let judged = caused.into_iter().filter_map(|(finding, causes)| {
             let counts_brokers = causes == [settings::MIN_INSYNC] && (shrinks || self.occasion == Occasion::Check);
             match counts_brokers || self.touches(Role::Kafka, causes) {
@@ -233,8 +233,15 @@ impl Change<'_> {
         found.retain(|finding| settings::forbids(finding, true, true));
         let mut before = if is_changed && !found.is_empty() { findings(running) } else { found.clone() };
         // `running` has the new heaps, and the new address of a quorum member.
-        before.retain(|it| !is_changed || !["heaps", "address-not-up"].contains(&it.code));
-        let is_new = |it: &Finding| !before.iter().any(|old| (old.code, &old.text) == (it.code, &it.text));
+        before.retain(|it| match it.code {
+            "heaps" => !is_changed || !self.touches(role, &["-Xm"]),
+            "address-not-up" => !is_changed || !self.touches(role, &["Address", "listeners", "server."]),
+            _ => true,
+        });
+        // The free space changes between two looks.
+        let is_same =
+            |old: &Finding, it: &Finding| old.code == it.code && (old.text == it.text || it.code == "disk-full");
+        let is_new = |it: &Finding| !before.iter().any(|old| is_same(old, it));
         found.retain(|finding| settings::forbids(finding, is_new(finding), restarts));
         found.into_iter().map(|finding| Finding { weight: Weight::Refuse, ..finding }).collect()
     }

@@ -364,7 +364,8 @@ impl Probes {
                 let kept = removed_directories::with_kept(&plan, &last);
                 of_machine(kept.as_ref().unwrap_or(&plan), role, port) == PreflightOutcome::Passed
             };
-            if former.is_some_and(passes) {
+            // A slow disk or name server may have answered by the second look.
+            if former.is_some_and(passes) && !passes(Arc::clone(&plan)) {
                 return Event::BlockedBySettings { role, reasons };
             }
             reasons.extend(

@@ -157,6 +157,9 @@ fn settings_that_kafka_accepts_but_cannot_work_with_are_found() {
         let found: Vec<_> = unworkable(&plan(lines)).iter().map(|(it, _)| (it.weight, it.code)).collect();
         assert_eq!(found, Vec::from_iter(expected), "{lines}");
     }
+    let mut capped = plan("kafka.properties.'min.insync.replicas' = 4");
+    capped.facts.kafka.kafka = Some("3.9.1".to_owned());
+    assert_eq!(unworkable(&capped)[0].0.weight, Weight::Warn);
     let text = format!("kafka.properties.'min.insync.replicas' = 3\n{THREE_NODES}leaves = true");
     let found = unworkable(&make(read("kafkanode1", &text), facts("17.0.15")));
     assert!(found[0].0.text.ends_with("brokers (2)"), "a broker that leaves does not count: {found:?}");
@@ -194,6 +197,8 @@ fn an_old_problem_forbids_only_a_restart() {
         let finding = Finding { wait, ..Finding::new(weight, code, "", "") };
         [(false, false), (true, false), (false, true), (true, true)].map(|it| u8::from(forbids(&finding, it.0, it.1)))
     };
+    let silence = Finding::new(Weight::Wait, "address-unresolved", kafka_node::checks::preflight::NO_ANSWER, "");
+    assert!(!forbids(&Finding { wait: Some(WaitReason::Preflight), ..silence }, true, true));
     assert_eq!(forbidden(Weight::Refuse, "disk-full"), [0, 1, 1, 1]);
     assert_eq!(forbidden(Weight::Wait, "address-not-up"), [0, 1, 1, 1]);
     assert_eq!(forbidden(Weight::Refuse, "identity-myid"), [1, 1, 1, 1]);
