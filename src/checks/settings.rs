@@ -232,6 +232,18 @@ pub fn several_directories(plan: &Plan, features: &BTreeMap<String, i16>) -> Opt
     Some(of(Role::Kafka, Finding::new(Refuse, "directories-unsupported", text, remedy)))
 }
 
+/// The finding if a running ZooKeeper server would get other directories, and with them lose its data or exit
+/// (`FileTxnSnapLog`). `moves` tells that for its snapshots and for its transaction logs. Only with both can a server
+/// that `is_empty` there copy the data from the other voters.
+pub fn moved_server_data(plan: &Plan, moves: [bool; 2], is_empty: bool) -> Option<Finding> {
+    let is_alone = plan.config_of(Role::ZooKeeper).other_voters().next().is_none();
+    let text =
+        "the edit changes [zookeeper] data_dir or dataLogDir, but the running server has its data in the old place";
+    let remedy = "undo the edit; or stop this node, move version-2 with its snapshots and logs, and start the node";
+    (moves[0] != moves[1] || (moves[0] && is_empty && is_alone))
+        .then(|| of(Role::ZooKeeper, Finding::new(Refuse, "zookeeper-data-moved", text, remedy)))
+}
+
 /// Whether a finding of the checks before a start forbids a reload or restart. `is_new` means that the running JVM does
 /// not have it, `restarts` that the JVM would be stopped. An old problem must not block its remedy, such as a new
 /// broker for full disks.

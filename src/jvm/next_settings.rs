@@ -4,13 +4,14 @@
 //! Only what an edit changes is judged, except in `check`. So a reload for a package update starts no Java, and is not
 //! refused for a setting with which a JVM already runs.
 //!
-//! Effects: runs Java; reads the data directories; resolves names; asks a broker; as the service's user, writes to
+//! Effects: runs Java; reads the data directories; resolves names; asks a broker or ZooKeeper; as the service's user, writes to
 //! `cache_dir`, and a digest of accepted settings to `runtime_dir`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use nix::unistd::geteuid;
@@ -20,7 +21,10 @@ use crate::checks::preflight::{self, METADATA_LOG};
 use crate::checks::settings::{self, Caused, operator_properties};
 use crate::checks::{Finding, Weight, judge, missing_classes, option_findings, sorted};
 use crate::client::kafka::bootstrap::connect;
+use crate::client::zookeeper::session::ZooKeeperSession;
+use crate::client::zookeeper::znode;
 use crate::cluster::watch::removed_directories::with_kept;
+use crate::config::{Config, Server};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
@@ -35,7 +39,7 @@ use super::inputs::Inputs;
 use super::pending::{Comparison, compare};
 use super::rehearsal::{Verdict, property_names, rehearse};
 use super::restart_check::check_credentials;
-use super::started;
+use super::{former, started};
 
 /// Time limit for a disk, a name server or the cluster.
 const QUERY_LIMIT: Duration = Duration::from_secs(3);
@@ -88,6 +92,7 @@ pub fn judge_settings(plan: &Plan, occasion: Occasion) -> Vec<Finding> {
     });
     let asked: Vec<_> = asked.collect();
     let mut found = change.of_broker();
+    found.extend(change.of_zookeeper());
     found.extend(change.of_machine());
     for (role, verdict) in asked {
         let changed: Vec<&str> = change.differences(role).map(|it| it.what.as_str()).collect();
@@ -117,6 +122,14 @@ fn verdict(plan: &Plan, service: &ServiceSpec, stores: bool) -> Verdict {
         let _ = write_whole(&record, digest.as_ref(), 0o600, Durability::Process); // otherwise Java is asked again
     }
     verdict
+}
+
+async fn cluster_id(config: &Config) -> Option<Vec<u8>> {
+    let session = ZooKeeperSession::of(config);
+    let id =
+        session.ask(QUERY_LIMIT, |client| async move { Ok(znode::read(&client, "/cluster/id").await?.data) }).await;
+    session.close().await;
+    id.ok()
 }
 
 /// Lets the JVMs check their options, without a change to `cache_dir`.
@@ -186,6 +199,36 @@ impl Change<'_> {
             let (running, deadline) = (config.as_running(&started::running(config)), Deadline::after(QUERY_LIMIT));
             let ask = async move || connect(&running, deadline).await.ok()?.features(deadline.left()).await.ok();
             found.extend(settings::several_directories(plan, &block_on(deadline, ask).flatten().unwrap_or_default()));
+        }
+        found
+    }
+
+    /// The edits about ZooKeeper from which a JVM cannot go back.
+    fn of_zookeeper(&self) -> Vec<Finding> {
+        let (plan, running) = (self.plan, started::running(&self.plan.config));
+        let mut found = Vec::new();
+        if let Some((server, next)) = running.jvm(Role::ZooKeeper).zip(plan.service(Role::ZooKeeper)) {
+            let (own, old, new) = (plan.clone(), server.properties.clone(), former::properties(next));
+            let look = spawn(move || {
+                let [old, new] = [old, new].map(|all| {
+                    let path = |key: &str| all.iter().rfind(|it| it.0 == key).map(|it| PathBuf::from(it.1.trim()));
+                    [path("dataDir"), path("dataLogDir").or(path("dataDir"))]
+                        .map(|path| path.map(|path| path.canonicalize().unwrap_or(path)))
+                });
+                let is_empty = preflight::is_member_empty(own.config_of(Role::ZooKeeper), Role::ZooKeeper);
+                settings::moved_server_data(&own, [old[0] != new[0], old[1] != new[1]], is_empty)
+            });
+            found.extend(look.wait(Deadline::after(QUERY_LIMIT)).flatten());
+        }
+        let (new, old) = (plan.config.clone(), plan.config.as_running(&running));
+        let is_known = |server: &Server| old.ensemble.servers.iter().any(|it| it.at == server.at);
+        if new.ensemble.is_external && !new.ensemble.servers.iter().any(is_known) {
+            let ids = async move || tokio::join!(cluster_id(&old), cluster_id(&new));
+            let text =
+                "no server in the new [zookeeper] connect answers with the /cluster/id that the old servers have";
+            let differs =
+                block_on(Deadline::after(QUERY_LIMIT * 2), ids).is_some_and(|(old, new)| old.is_some() && old != new);
+            found.extend(differs.then(|| Finding::new(Weight::Refuse, "identity-cluster", text, "correct the list")));
         }
         found
     }

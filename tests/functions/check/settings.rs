@@ -16,7 +16,7 @@ use kafka_node::plan::{Plan, make};
 use crate::builder::{THREE_NODES, facts, read};
 
 /// The codes with a case here, or in the tests of the commands.
-pub const CODES: [&str; 10] = [
+pub const CODES: [&str; 11] = [
     "configuration-unreadable",
     "credentials-unusable",
     "directories-unsupported",
@@ -27,6 +27,7 @@ pub const CODES: [&str; 10] = [
     "replicas-too-many",
     "setting-refused",
     "settings-unchecked",
+    "zookeeper-data-moved",
 ];
 const KRAFT: &str = "cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n";
 

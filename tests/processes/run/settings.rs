@@ -40,6 +40,9 @@ fn a_reload_is_refused_if_the_jvm_would_not_start_and_asks_java_only_about_new_s
 
     fs::create_dir(node.path("other")).and_then(|()| fs::write(node.path("other/myid"), "7")).expect("written");
     let other_data = format!("zookeeper.data_dir = {:?}", node.path("other"));
+    fs::create_dir(node.path("empty")).expect("made");
+    let empty_data = format!("zookeeper.data_dir = {:?}", node.path("empty"));
+    let other_logs = format!("zookeeper.properties.dataLogDir = {:?}", node.path("empty"));
     let taken = std::net::TcpListener::bind("127.0.34.231:2999").expect("a free port");
     for (number, (text, words)) in [
         (
@@ -48,6 +51,8 @@ fn a_reload_is_refused_if_the_jvm_would_not_start_and_asks_java_only_about_new_s
         ),
         (other_data.as_str(), "identity-myid: "),
         ("zookeeper.data_dir = '/nowhere/data'", "directory-missing: "),
+        (empty_data.as_str(), "zookeeper-data-moved: "),
+        (other_logs.as_str(), "zookeeper-data-moved: "),
         ("zookeeper.client_port = 2999", "port-held: "),
         ("zookeeper.jvm_options = ['-XX:+FakeRefuses']", "jvm-refuses: "),
     ]

@@ -35,6 +35,8 @@ fn mistakes_are_refused_before_any_jvm_stops() {
                    { name = 'kafkanode2', address = '127.0.171.2', id = 1 }]";
     let no_store = "[kafka.properties]\nlisteners = 'PLAINTEXT://{address}:9092,SSL://{address}:9093'\n\
                     'ssl.keystore.location' = '/nowhere/a.p12'\n'ssl.keystore.password' = 'changeit'";
+    let other_ensemble = "node = [{ name = 'kafkanode1', address = '127.0.171.1', id = 1, roles = ['kafka'] }]\n\
+                          zookeeper.connect = '127.0.171.1:2182'";
     let mut missed = Vec::new();
     for (text, commands, words) in [
         ("kafka.properties.'num.io.threads' = 'eight'", ALL, "z.toml:1: Kafka 2.6.0 refuses num.io.threads: Invalid"),
@@ -43,6 +45,7 @@ fn mistakes_are_refused_before_any_jvm_stops() {
         ("kafka.properties.'metric.reporters' = 'own.Reporter'", &[APPLY], "z.toml:1: metric.reporters names"),
         ("kafka.properties.'min.insync.replicas' = 3", &[APPLY], "replicas-too-many"),
         ("kafka.heap = '128m'", &[APPLY], "heap-too-small"),
+        (other_ensemble, &ALL[2..3], "no server in the new [zookeeper] connect answers"),
         (no_store, &ALL[..3], "/nowhere/a.p12"),
         (swapped, &ALL[..3], "identity-myid"),
         (swapped, &ALL[3..], "cannot start the rolling restart"),
