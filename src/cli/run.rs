@@ -3,10 +3,10 @@
 //! the status.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, option_findings, preflight, waits_for_fix};
-use crate::config::Config;
+use crate::config::{Config, Origin};
 use crate::jvm::former::way_back;
 use crate::jvm::next_settings::Occasion;
 use crate::jvm::restart_check::{check_credentials, check_jvms, check_restart, check_settings, check_state_dir};
@@ -18,6 +18,7 @@ use crate::machine::{NodeLock, StartError, host, installed, jvm_options, last_br
 use crate::membership::left;
 use crate::model::{Priority, Role, RollVerb, WaitReason};
 use crate::plan::{self, Plan};
+use crate::report::ask;
 use crate::runtime::child::release_by_cluster;
 use crate::runtime::{self, Before, NodeEnd, Obstacle, OrphansEnd, SuccessorCheck};
 use crate::security::providers;
@@ -146,16 +147,25 @@ fn has_running_jvm(config: &Config) -> bool {
 /// start with it. A rolling restart checks the same before a node goes down.
 /// `state_dir` is that of the running supervisor; other callers take it from the running JVMs.
 fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> SuccessorCheck {
-    let source = source.clone();
+    let (source, judged) = (source.clone(), Mutex::new(None::<Origin>));
     Arc::new(move |before| {
-        installed::successor_runs()?;
+        let judged = || judged.lock().unwrap_or_else(PoisonError::into_inner);
         let load = || last_broker::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string());
+        if before == Before::Stop
+            && load().is_ok_and(|files| judged().as_ref().is_none_or(|it| it.has_same_content(&files.origin)))
+        {
+            return Ok(());
+        }
+        installed::successor_runs()?;
         let in_use = state_dir.clone().map_or_else(|| tagged_state_dirs(&source.tag()), |own| vec![own]);
         // Java takes some seconds. The result must be about the files as they are afterwards.
         loop {
             let config = load()?;
             let (origin, checked) = (config.origin.clone(), check_files(config, before, &in_use));
             if before == Before::HandOver || load()?.origin.has_same_content(&origin) {
+                if checked.is_ok() && matches!(before, Before::RollStep(_) | Before::Stop) {
+                    *judged() = Some(origin);
+                }
                 return checked;
             }
         }
@@ -167,7 +177,8 @@ fn check_files(config: Config, before: Before, state_dirs: &[PathBuf]) -> Result
     let facts = host::facts(&config, &host::HostRoot::machine());
     let occasion = match before {
         Before::HandOver => None,
-        Before::Reload => Some(Occasion::Reload),
+        Before::Reload => Some(Occasion::Reload).filter(|_| !waits_with(&config)),
+        Before::Stop => check_restart(&config, facts.as_ref().ok()).map(|()| Some(Occasion::Restart))?,
         Before::RollStep(RollVerb::Reload) => check_credentials(&config).map(|()| Some(Occasion::Reload))?,
         Before::RollStep(RollVerb::Restart | RollVerb::Reboot) => {
             check_restart(&config, facts.as_ref().ok()).map(|()| Some(Occasion::Restart))?
@@ -182,6 +193,16 @@ fn check_files(config: Config, before: Before, state_dirs: &[PathBuf]) -> Result
     let warnings = occasion.map_or(Ok(Vec::new()), |occasion| check_settings(&plan::make(config, facts), occasion))?;
     warnings.iter().for_each(|warning| print_remark(Priority::Warning, warning));
     Ok(())
+}
+
+/// Whether the supervisor has loaded `config` already, and a JVM is down. No running JVM then shows which problems
+/// are old, and a refusal would only keep the old program.
+fn waits_with(config: &Config) -> bool {
+    ask::status(&config.paths.runtime_dir).is_ok_and(|status| {
+        let is_down = status.services.kafka.as_ref().is_some_and(|it| it.pid.is_none());
+        status.node.config == config.fingerprint
+            && (is_down || status.services.members().any(|(_, it)| it.pid.is_none()))
+    })
 }
 
 /// `check --reload`, which systemd runs before a reload. Systemd only reports "Job failed", so the reason is also sent

@@ -67,6 +67,8 @@ pub enum Before {
     HandOver,
     /// This node's step in a rolling restart, in which the broker may restart too.
     RollStep(RollVerb),
+    /// The same step begins, perhaps hours after its check. Only files that were edited since are judged again.
+    Stop,
 }
 
 /// How a node ended.

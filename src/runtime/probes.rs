@@ -392,6 +392,7 @@ impl Probes {
             session,
             identity,
             child: self.child.clone(),
+            check: Arc::clone(&self.check),
             upgrade: Arc::clone(&self.upgrade),
             change: Arc::clone(&self.change),
             awaited_turn: Arc::clone(&self.awaited_turn),

@@ -34,6 +34,7 @@ use crate::upgrade::work::choose::choose;
 
 use super::child::{Child, OTHER_REPLY};
 use super::follower::Follower;
+use super::node::{Before, SuccessorCheck};
 use super::turns::{FENCINGS, RESTARTS};
 
 /// The maximum number of attempts to send a notification from a child, and the delay between them.
@@ -102,7 +103,7 @@ pub enum Notification {
 }
 
 /// The supervisor's access to the shared documents.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct SharedDocuments {
     pub plan: Arc<Plan>,
     /// The session that holds this node's presence and the restart token; `None` if the cluster has no ZooKeeper.
@@ -110,6 +111,7 @@ pub(super) struct SharedDocuments {
     /// The identity of this node, or the reason why it is unknown.
     pub identity: Result<Arc<NodeIdentity>, String>,
     pub child: Child,
+    pub check: SuccessorCheck,
     pub upgrade: Arc<Follower<UpgradeSeen>>,
     pub change: Arc<Follower<ChangeSeen>>,
     /// Set while this node waits for its turn by the clock to fence its broker: until when that turn is expected.
@@ -140,6 +142,12 @@ impl SharedDocuments {
             }
             Probe::Unlock { ask } => Event::Unlock { ask, outcome: self.change(SharedRequest::Unlock).await },
             Probe::RecordStep { ask, id, result: mark } => {
+                let check = Arc::clone(&self.check);
+                if mark == StepResult::Began
+                    && let Ok(Err(reason)) = spawn_blocking(move || check(Before::Stop)).await
+                {
+                    return Event::StepRecorded { ask, outcome: MarkOutcome::Refused(reason) };
+                }
                 let outcome = match self.send(SharedRequest::RecordStep { id, mark }).await {
                     Ok(SharedReply::Recorded(outcome)) => outcome,
                     other => MarkOutcome::Unread(failure(other)),

@@ -109,3 +109,15 @@ fn check_refuses_what_a_start_does_not_ask_about() {
     node.status_with("ready", ready);
     assert_eq!(rehearsals(&node), 1);
 }
+
+#[test]
+fn a_reload_of_the_loaded_files_is_not_refused_while_a_jvm_is_down() {
+    let mut node = Node::new(234, SERVES);
+    edit(&node, "zookeeper.properties.tickTime = 'FakeRefuses'");
+    let _taken = std::net::TcpListener::bind("127.0.34.234:2181").expect("a free port");
+    node.run();
+    node.status_with("held back", |status| status["waiting_for"][0]["code"] == "port-held");
+    assert_eq!(node.cli(&["check", "--reload"]).2, 0);
+    edit(&node, "zookeeper.properties.initLimit = 'FakeRefuses'");
+    assert_eq!(node.cli(&["check", "--reload"]).2, 78);
+}

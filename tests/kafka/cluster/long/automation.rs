@@ -107,6 +107,15 @@ fn automation_makes_one_change_and_undoes_nothing() {
     bed.until_printed(1, "apply status", "have been edited since");
     expect(&bed, "apply --yes", 0, "the change is done");
     expect(&bed, "apply --yes", 0, "nothing to do");
+
+    // The same in a plain rolling restart, whose step was checked before it waited for the lock.
+    lock::take(&bed);
+    expect(&bed, "roll restart --detach", 0, "");
+    let asks = |n: &usize| bed.status(*n)["node"]["status"].to_string().contains("rival");
+    bed.until(1, "waiting for the lock", START, |_| NODES.iter().any(asks));
+    edit(&bed, "kafka.properties.'num.io.threads' = 'eight'");
+    lock::release(&bed);
+    bed.until_printed(1, "roll status", "refuses num.io.threads");
     assert_eq!(brokers(&bed), before, "no broker has restarted");
 }
 
