@@ -26,10 +26,10 @@ fn judged(release: &str, lines: &str) -> Vec<String> {
     let text = format!(
         "{}\njava.home = '{java}'\nkafka.home = '{home}'\nkafka.log_dirs = ['{at}/a', '{at}/b']\n{member}\n\
          zookeeper.data_dir = '{at}/z'\npaths = {{ runtime_dir = '{at}', state_dir = '{at}', cache_dir = '{at}' }}\n\
-         node = [{{ name = '127.0.71.9', id = 1 }}]",
+         node = [{{ name = '127.0.178.9', id = 1 }}]",
         lines.replace("DIR", &at.to_string())
     );
-    let config = read("127.0.71.9", &text);
+    let config = read("127.0.178.9", &text);
     let facts = facts(&config, &HostRoot::machine()).expect("a release and a Java");
     let found = judge_settings(&make(config, facts), Occasion::Check);
     assert_eq!(fs::read_dir(dir.path()).expect("the directory").count(), 0);

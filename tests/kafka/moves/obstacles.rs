@@ -139,7 +139,7 @@ impl Cluster<'_> {
 
 #[tokio::test]
 async fn what_blocks_a_move_is_named_and_blocks_no_pause_or_abort() {
-    let (dir, net) = (directory(), "127.0.73");
+    let (dir, net) = (directory(), "127.0.173");
     let (_zookeeper, mut cluster, mut jvms) = with_zookeeper(net, dir.path(), MORE);
     cluster.prepare().await;
     let zookeeper = Client::connect(&format!("{net}.1:2181")).await.expect("a session");

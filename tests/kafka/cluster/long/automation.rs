@@ -14,7 +14,7 @@ use crate::cluster::{JAVA_11, START, STOP, ready};
 use crate::quorum::until;
 
 const NODES: [usize; 3] = [1, 2, 3];
-const NET: &str = "127.0.75";
+const NET: &str = "127.0.175";
 
 fn edit(bed: &Bed, text: &str) {
     fs::write(bed.config().with_file_name("conf.d/edit.toml"), text).expect("a drop-in");
