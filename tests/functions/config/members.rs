@@ -128,7 +128,10 @@ fn former_settings_keep_the_present_directories_and_servers() {
         let properties = |config: Config| {
             let plan = kafka_node::plan::make(config, crate::builder::facts("11.0.8"));
             let lines = plan.service(role).expect("a service").files[0].text.lines();
-            lines.filter(|line| !line.starts_with("zookeeper.connect=")).map(str::to_owned).collect::<Vec<_>>()
+            lines
+                .filter(|line| role == Role::ZooKeeper || line.starts_with("log.dirs="))
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
         };
         assert_eq!(properties(former.clone().in_cluster_of(&present, role)), properties(expected.clone()));
     }

@@ -96,6 +96,7 @@ fn a_node_reports_what_its_files_change_and_what_prevents_that() {
         servers: vec![142],
         ids: [(Role::ZooKeeper, 142)].into(),
         server_data: Some(ServerData::Empty),
+        had_replicas: Some(false),
         ..NodeReport::default()
     };
     assert_eq!(report(&loaded), unchanged);
