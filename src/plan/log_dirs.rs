@@ -15,8 +15,8 @@ pub enum Removed {
     /// Its disk is slow, or may still be mounted after the boot. The start waits for it.
     Awaited,
     /// Its disk has failed or is not mounted, or the unit forbids writes. `is_reported`: the last broker that served has
-    /// reported it as offline, so the controller knows. Otherwise it stays as an offline one: the broker may still be in
-    /// the ISRs, also after a clean stop.
+    /// reported it as offline while it was the last member of no ISR. Otherwise it stays as an offline one: the broker may
+    /// still be in the ISRs, also after a clean stop.
     Unusable {
         is_reported: bool,
     },

@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 
 use crate::checks::{offline_directories, preflight};
 use crate::client::kafka::prober::BrokerProber;
-use crate::cluster::watch::removed_directories::record_offline;
+use crate::cluster::watch::removed_directories::{others_are_in_sync, record_offline};
 use crate::logs::entries::Journal;
 use crate::machine::background;
 use crate::model::{Priority, Role, RunId, WaitReason};
@@ -61,9 +61,11 @@ impl FailedDirectories {
         let offline: Vec<PathBuf> =
             offline.iter().map(|path| path.strip_prefix(OFFLINE).unwrap_or(path).into()).collect();
         let before = std::mem::replace(&mut self.last().offline, offline.clone());
-        if before != offline || self.last().run != Some(run) {
-            let (state_dir, offline) = (self.plan.config.paths.state_dir.clone(), offline.clone());
-            background::spawn(move || record_offline(&state_dir, &offline));
+        if !offline.is_empty() || before != offline || self.last().run != Some(run) {
+            let (plan, offline) = (Arc::clone(&self.plan), offline.clone());
+            background::spawn(move || {
+                record_offline(&plan.config.paths.state_dir, &offline, || others_are_in_sync(&plan.config));
+            });
         }
         let reasons = if offline.is_empty() { Vec::new() } else { self.reasons(offline).await };
         let mut last = self.last();

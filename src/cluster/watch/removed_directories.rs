@@ -100,13 +100,30 @@ pub fn finding(config: &Config, last: Vec<PathBuf>) -> Option<Finding> {
     })
 }
 
-/// Records which directories the running broker reports as `offline`. Blocks.
-pub fn record_offline(state_dir: &Path, offline: &[PathBuf]) {
-    if reported(state_dir) != offline {
+/// Records which directories the running broker reports as `offline`. A new one counts only if the cluster `can_spare`
+/// it: Kafka keeps the last member of an ISR, also on a failed disk. Blocks.
+pub fn record_offline(state_dir: &Path, offline: &[PathBuf], can_spare: impl FnOnce() -> bool) {
+    let before = reported(state_dir);
+    let known: Vec<PathBuf> = offline.iter().filter(|path| before.contains(path)).cloned().collect();
+    let offline = if known == offline || can_spare() { offline } else { &known };
+    if before != offline {
         let text = serde_json::to_vec(offline).unwrap_or_default();
         // Without the record, a failed directory that is removed stays offline until the operator renames it.
         let _ = write_whole(&state_dir.join(REPORTED), &text, 0o640, Durability::PowerCut);
     }
+}
+
+/// Whether the cluster answers that no other replica would have to truncate its log to this broker's. Blocks.
+pub fn others_are_in_sync(config: &Config) -> bool {
+    let (config, deadline) = (config.clone(), Deadline::after(CLUSTER_LIMIT));
+    let own = config.this_node().broker;
+    let ask = async move || connect(&config, deadline).await.ok()?.metadata(None, deadline.left()).await.ok();
+    block_on(deadline, ask).flatten().is_some_and(|cluster| {
+        let mut partitions = cluster.topics.values().flat_map(|topic| &topic.partitions);
+        // With eligible leader replicas, the ISR of a partition without a leader is empty.
+        !partitions
+            .any(|it| it.replicas.len() > 1 && it.replicas.contains(&own) && it.in_sync.iter().all(|id| *id == own))
+    })
 }
 
 fn reported(state_dir: &Path) -> Vec<PathBuf> {

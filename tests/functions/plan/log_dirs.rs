@@ -10,7 +10,7 @@ use kafka_node::plan::{HostFacts, Java, KafkaInstall, make};
 use crate::builder::read;
 
 /// The directories of a start with only `new` configured, after a start with `last`. A name with `!` was offline. If
-/// `contents` has the `state_dir`, which is `s`, the broker has reported that.
+/// `contents` has the `state_dir`, which is `s`, the broker has reported that; with `s/last`, as the last one in an ISR.
 fn start(contents: &[&str], last: &[&str]) -> Vec<String> {
     let dir = tempfile::tempdir().expect("a directory");
     let root = dir.path().display();
@@ -25,7 +25,7 @@ fn start(contents: &[&str], last: &[&str]) -> Vec<String> {
         Some(name) => format!("/dev/null{root}/{name}").into(),
         None => dir.path().join(name),
     };
-    record_offline(&dir.path().join("s"), &[dir.path().join("dead")]);
+    record_offline(&dir.path().join("s"), &[dir.path().join("dead")], || !contents.contains(&"s/last"));
     let plan = make(read("a", &text), facts);
     let plan = with_kept(&plan, &last.iter().map(path).collect::<Vec<_>>()).unwrap_or(plan);
     let name = |path: &PathBuf| path.strip_prefix(dir.path()).expect("below the root").display().to_string();
@@ -63,4 +63,10 @@ fn a_failed_disk_stays_until_a_running_broker_has_reported_it() {
     assert_eq!(start(&["s"], &["new", "!dead"]), ["new"]);
     let last = ["/new", "/slow"].map(PathBuf::from);
     assert_eq!(for_start(&last[..1], &last, |_| Removed::Awaited), last);
+}
+
+#[test]
+fn a_failed_directory_stays_while_its_broker_is_the_last_one_in_sync() {
+    assert_eq!(start(&["s/last"], &["new", "!dead"]), ["new", "dead"]);
+    assert_eq!(start(&["s"], &["new", "!dead"]), ["new"]);
 }
