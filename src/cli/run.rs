@@ -147,14 +147,17 @@ fn has_running_jvm(config: &Config) -> bool {
 /// start with it. A rolling restart checks the same before a node goes down.
 /// `state_dir` is that of the running supervisor; other callers take it from the running JVMs.
 fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> SuccessorCheck {
-    let (source, judged) = (source.clone(), Mutex::new(None::<Origin>));
+    let (source, judged) = (source.clone(), Mutex::new(None::<(Origin, Result<(), String>)>));
     Arc::new(move |before| {
         let judged = || judged.lock().unwrap_or_else(PoisonError::into_inner);
         let load = || last_broker::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string());
-        if before == Before::Stop
-            && load().is_ok_and(|files| judged().as_ref().is_none_or(|it| it.has_same_content(&files.origin)))
-        {
-            return Ok(());
+        // The supervisor waits only briefly before a stop, and asks again. It then gets the result that came too late.
+        if let Some(files) = (before == Before::Stop).then(load).and_then(Result::ok) {
+            match &*judged() {
+                None => return Ok(()),
+                Some((origin, checked)) if origin.has_same_content(&files.origin) => return checked.clone(),
+                Some(_) => {}
+            }
         }
         installed::successor_runs()?;
         let in_use = state_dir.clone().map_or_else(|| tagged_state_dirs(&source.tag()), |own| vec![own]);
@@ -163,8 +166,8 @@ fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> Successor
             let config = load()?;
             let (origin, checked) = (config.origin.clone(), check_files(config, before, &in_use));
             if before == Before::HandOver || load()?.origin.has_same_content(&origin) {
-                if checked.is_ok() && matches!(before, Before::RollStep(_) | Before::Stop) {
-                    *judged() = Some(origin);
+                if before == Before::Stop || (checked.is_ok() && matches!(before, Before::RollStep(_))) {
+                    *judged() = Some((origin, checked.clone()));
                 }
                 return checked;
             }
