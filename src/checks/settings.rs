@@ -139,11 +139,12 @@ pub fn unknown_properties(plan: &Plan, role: Role, known: &BTreeSet<String>) -> 
     properties.iter().filter(|it| !names.contains(it.key.as_str())).take(MOST_UNKNOWN).filter_map(finding).collect()
 }
 
-/// Settings of the broker that Kafka accepts, but with which it does not start or serve.
-pub fn unworkable(plan: &Plan) -> Vec<Caused> {
+/// Settings of the broker that Kafka accepts, but with which it does not start or serve. `edits_min_insync`: a broker
+/// runs with another `min.insync.replicas`.
+pub fn unworkable(plan: &Plan, edits_min_insync: bool) -> Vec<Caused> {
     let mut found: Vec<Caused> = Vec::new();
     found.extend(small_heap(plan).map(|it| (it, &[OPTION, "log.cleaner."][..])));
-    found.extend(too_many_replicas(plan).map(|it| (it, &[MIN_INSYNC][..])));
+    found.extend(too_many_replicas(plan, edits_min_insync).map(|it| (it, &[MIN_INSYNC][..])));
     found.extend(without_key_store(plan).map(|it| (it, &["listener", "ssl.", "protocol"][..])));
     found.extend(shared_address(plan).map(|it| (it, &["advertised.listeners"][..])));
     found.into_iter().map(|(finding, causes)| (of(Role::Kafka, finding), causes)).collect()
@@ -166,10 +167,12 @@ fn small_heap(plan: &Plan) -> Option<Finding> {
     (cleans && heap.bytes <= buffer).then(|| Finding::new(Refuse, "heap-too-small", text, remedy))
 }
 
-fn too_many_replicas(plan: &Plan) -> impl Iterator<Item = Finding> {
+fn too_many_replicas(plan: &Plan, is_edited: bool) -> impl Iterator<Item = Finding> {
     let brokers = plan.config.nodes_with(Role::Kafka).filter(|node| !node.leaves).count();
-    // Later brokers ask for no more replicas than a partition has (`Partition.effectiveMinIsr`).
-    let is_capped = plan.facts.kafka.kafka.as_deref().and_then(|it| Version::of(it).line()) >= Some((3, 9));
+    // Later brokers ask for no more replicas than a partition has (`Partition.effectiveMinIsr`). They serve, but only
+    // while all replicas are in sync, so not during the restarts that apply an edit.
+    let is_capped =
+        !is_edited && plan.facts.kafka.kafka.as_deref().and_then(|it| Version::of(it).line()) >= Some((3, 9));
     [MIN_INSYNC].into_iter().chain(REPLICAS).filter_map(move |key| {
         let Property { value, place, .. } = property(plan, Role::Kafka, key)?;
         let wanted = value.trim().parse::<usize>().ok().filter(|wanted| *wanted > brokers)?;
@@ -232,16 +235,17 @@ pub fn several_directories(plan: &Plan, features: &BTreeMap<String, i16>) -> Opt
     Some(of(Role::Kafka, Finding::new(Refuse, "directories-unsupported", text, remedy)))
 }
 
-/// The finding if a running ZooKeeper server would get other directories, and with them lose its data or exit
-/// (`FileTxnSnapLog`). `moves` tells that for its snapshots and for its transaction logs. Only with both can a server
-/// that `is_empty` there copy the data from the other voters.
-pub fn moved_server_data(plan: &Plan, moves: [bool; 2], is_empty: bool) -> Option<Finding> {
-    let is_alone = plan.config_of(Role::ZooKeeper).other_voters().next().is_none();
-    let text =
-        "the edit changes [zookeeper] data_dir or dataLogDir, but the running server has its data in the old place";
-    let remedy = "undo the edit; or stop this node, move version-2 with its snapshots and logs, and start the node";
-    (moves[0] != moves[1] || (moves[0] && is_empty && is_alone))
-        .then(|| of(Role::ZooKeeper, Finding::new(Refuse, "zookeeper-data-moved", text, remedy)))
+/// The finding if the running quorum member in the JVM of `role` would get another directory. An empty one or an older
+/// copy looks like a good one, and after a power cut all members would start with theirs.
+pub fn moved_quorum_data(role: Role) -> Finding {
+    let (code, what, data) = match role {
+        Role::ZooKeeper => ("zookeeper-data-moved", "[zookeeper] data_dir or dataLogDir", "version-2"),
+        Role::Controller => ("metadata-log-moved", "[controller] data_dir", "the directory"),
+        Role::Kafka => ("metadata-log-moved", "the directory of the metadata log", "the directory"),
+    };
+    let text = format!("the edit changes {what}, but the running JVM has the cluster's metadata in the old place");
+    let remedy = format!("undo the edit; or, one node at a time, stop the node, move {data}, and start the node");
+    of(role, Finding::new(Refuse, code, text, remedy))
 }
 
 /// Whether a finding of the checks before a start forbids a reload or restart. `is_new` means that the running JVM does

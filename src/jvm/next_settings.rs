@@ -24,7 +24,7 @@ use crate::client::kafka::bootstrap::connect;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::znode;
 use crate::cluster::watch::removed_directories::with_kept;
-use crate::config::{Config, Server};
+use crate::config::{Config, METADATA_DIR, Server};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
@@ -92,6 +92,7 @@ pub fn judge_settings(plan: &Plan, occasion: Occasion) -> Vec<Finding> {
     });
     let asked: Vec<_> = asked.collect();
     let mut found = change.of_broker();
+    found.extend(change.of_quorum_data());
     found.extend(change.of_zookeeper());
     found.extend(change.of_machine());
     for (role, verdict) in asked {
@@ -122,6 +123,19 @@ fn verdict(plan: &Plan, service: &ServiceSpec, stores: bool) -> Verdict {
         let _ = write_whole(&record, digest.as_ref(), 0o600, Durability::Process); // otherwise Java is asked again
     }
     verdict
+}
+
+/// Where a JVM with these `properties` keeps the data of a quorum member; `None` for a broker without a vote.
+fn quorum_data(properties: &[(String, String)]) -> Option<[PathBuf; 2]> {
+    let value = |key: &str| properties.iter().rfind(|it| it.0 == key).map(|it| it.1.trim());
+    let paths = match value("process.roles") {
+        Some(roles) if roles.contains("controller") => {
+            [value(METADATA_DIR).or(value("log.dirs")?.split(',').next())?; 2]
+        }
+        Some(_) => return None,
+        None => [value("dataDir")?, value("dataLogDir").or(value("dataDir"))?],
+    };
+    Some(paths.map(|path| fs::canonicalize(path).unwrap_or_else(|_| path.into())))
 }
 
 async fn cluster_id(config: &Config) -> Option<Vec<u8>> {
@@ -180,7 +194,8 @@ impl Change<'_> {
             let moved = moved.map(|it| (it, &["log.dir"][..]));
             moved.chain(preflight::on_loopback(&own.config).map(|it| (it, &["listeners"][..]))).collect()
         });
-        let mut caused: Vec<Caused> = settings::unworkable(plan);
+        let edits_min_insync = self.runs(Role::Kafka) && self.touches(Role::Kafka, &[settings::MIN_INSYNC]);
+        let mut caused: Vec<Caused> = settings::unworkable(plan, edits_min_insync);
         caused.extend::<Vec<Caused>>(facts.wait(Deadline::after(QUERY_LIMIT)).unwrap_or_default());
         // Whatever runs, `min.insync.replicas` is too high for the brokers that stay.
         let shrinks = self.occasion == Occasion::Apply && config.nodes_with(Role::Kafka).any(|node| node.leaves);
@@ -203,24 +218,30 @@ impl Change<'_> {
         found
     }
 
-    /// The edits about ZooKeeper from which a JVM cannot go back.
-    fn of_zookeeper(&self) -> Vec<Finding> {
-        let (plan, running) = (self.plan, started::running(&self.plan.config));
-        let mut found = Vec::new();
-        if let Some((server, next)) = running.jvm(Role::ZooKeeper).zip(plan.service(Role::ZooKeeper)) {
-            let (own, old, new) = (plan.clone(), server.properties.clone(), former::properties(next));
-            let look = spawn(move || {
-                let [old, new] = [old, new].map(|all| {
-                    let path = |key: &str| all.iter().rfind(|it| it.0 == key).map(|it| PathBuf::from(it.1.trim()));
-                    [path("dataDir"), path("dataLogDir").or(path("dataDir"))]
-                        .map(|path| path.map(|path| path.canonicalize().unwrap_or(path)))
-                });
-                let is_empty = preflight::is_member_empty(own.config_of(Role::ZooKeeper), Role::ZooKeeper);
-                settings::moved_server_data(&own, [old[0] != new[0], old[1] != new[1]], is_empty)
+    /// Refuses another directory for a running ZooKeeper server or controller.
+    fn of_quorum_data(&self) -> Vec<Finding> {
+        let plan = self.plan.clone();
+        let look = spawn(move || {
+            let (running, kept) =
+                (started::running(&plan.config), with_kept(&plan, &started::last_log_dirs(&plan.config)));
+            let moved = kept.as_ref().unwrap_or(&plan).services.iter().filter(|next| {
+                let old = running.jvm(next.role()).and_then(|jvm| quorum_data(&jvm.properties));
+                old.zip(quorum_data(&former::properties(next))).is_some_and(|(old, new)| old != new)
             });
-            found.extend(look.wait(Deadline::after(QUERY_LIMIT)).flatten());
+            moved.map(|next| settings::moved_quorum_data(next.role())).collect()
+        });
+        look.wait(Deadline::after(QUERY_LIMIT)).unwrap_or_default()
+    }
+
+    /// Refuses a `[zookeeper] connect` that leads to another cluster. A broker cannot go back from that.
+    fn of_zookeeper(&self) -> Vec<Finding> {
+        let (new, mut found) = (self.plan.config.clone(), Vec::new());
+        let old = new.as_running(&started::running(&new));
+        if new.uses_zookeeper() && old.ensemble.chroot != new.ensemble.chroot {
+            let text =
+                "the chroot in [zookeeper] connect differs from the one in which the running broker has its cluster";
+            return vec![Finding::new(Weight::Refuse, "identity-cluster", text, "undo the edit")];
         }
-        let (new, old) = (plan.config.clone(), plan.config.as_running(&running));
         let is_known = |server: &Server| old.ensemble.servers.iter().any(|it| it.at == server.at);
         if new.ensemble.is_external && !new.ensemble.servers.iter().any(is_known) {
             let ids = async move || tokio::join!(cluster_id(&old), cluster_id(&new));

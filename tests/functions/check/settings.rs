@@ -155,14 +155,15 @@ fn settings_that_kafka_accepts_but_cannot_work_with_are_found() {
         // This machine may have a file of its own.
         ("kafka.properties.'advertised.listeners' = 'PLAINTEXT://kafkanode1:9092'", None),
     ] {
-        let found: Vec<_> = unworkable(&plan(lines)).iter().map(|(it, _)| (it.weight, it.code)).collect();
+        let found: Vec<_> = unworkable(&plan(lines), false).iter().map(|(it, _)| (it.weight, it.code)).collect();
         assert_eq!(found, Vec::from_iter(expected), "{lines}");
     }
     let mut capped = plan("kafka.properties.'min.insync.replicas' = 4");
     capped.facts.kafka.kafka = Some("3.9.1".to_owned());
-    assert_eq!(unworkable(&capped)[0].0.weight, Weight::Warn);
+    assert_eq!(unworkable(&capped, false)[0].0.weight, Weight::Warn);
+    assert_eq!(unworkable(&capped, true)[0].0.weight, Weight::Refuse, "the restarts would block all writes");
     let text = format!("kafka.properties.'min.insync.replicas' = 3\n{THREE_NODES}leaves = true");
-    let found = unworkable(&make(read("kafkanode1", &text), facts("17.0.15")));
+    let found = unworkable(&make(read("kafkanode1", &text), facts("17.0.15")), false);
     assert!(found[0].0.text.ends_with("brokers (2)"), "a broker that leaves does not count: {found:?}");
 }
 

@@ -42,6 +42,10 @@ fn a_reload_is_refused_if_the_jvm_would_not_start_and_asks_java_only_about_new_s
     let other_data = format!("zookeeper.data_dir = {:?}", node.path("other"));
     fs::create_dir(node.path("empty")).expect("made");
     let empty_data = format!("zookeeper.data_dir = {:?}", node.path("empty"));
+    fs::create_dir_all(node.path("copy/version-2"))
+        .and_then(|()| fs::write(node.path("copy/version-2/snapshot.1"), ""))
+        .expect("written");
+    let old_copy = format!("zookeeper.data_dir = {:?}", node.path("copy"));
     let other_logs = format!("zookeeper.properties.dataLogDir = {:?}", node.path("empty"));
     let taken = std::net::TcpListener::bind("127.0.34.231:2999").expect("a free port");
     for (number, (text, words)) in [
@@ -52,6 +56,7 @@ fn a_reload_is_refused_if_the_jvm_would_not_start_and_asks_java_only_about_new_s
         (other_data.as_str(), "identity-myid: "),
         ("zookeeper.data_dir = '/nowhere/data'", "directory-missing: "),
         (empty_data.as_str(), "zookeeper-data-moved: "),
+        (old_copy.as_str(), "zookeeper-data-moved: "),
         (other_logs.as_str(), "zookeeper-data-moved: "),
         ("zookeeper.client_port = 2999", "port-held: "),
         ("zookeeper.jvm_options = ['-XX:+FakeRefuses']", "jvm-refuses: "),
