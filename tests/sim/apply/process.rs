@@ -44,7 +44,8 @@ pub struct Link {
 
 pub struct Process<T> {
     link: Link,
-    boot: u32,
+    /// The boot of the machine with which the process ends.
+    boot: Option<u32>,
     future: Pin<Box<dyn Future<Output = Result<T, String>>>>,
 }
 
@@ -57,8 +58,13 @@ impl<T> Process<T> {
     ) -> Process<T> {
         let (sleeps_until, is_before_effect, has_begun) = Default::default();
         let link = Link { world: Rc::clone(world), node, kind, sleeps_until, is_before_effect, has_begun };
-        let (boot, own) = (world.borrow().machines[node].boots, link.clone());
+        let (boot, own) = (Some(world.borrow().machines[node].boots), link.clone());
         Process { link, boot, future: Box::pin(async move { main(own).await }) }
+    }
+
+    /// A step of a rolling restart restarts the whole machine in the model, but a real one ends no command.
+    pub fn outliving_restarts(self) -> Process<T> {
+        Process { boot: None, ..self }
     }
 
     /// Runs for one second. Returns the result if the process has exited.
@@ -67,7 +73,7 @@ impl<T> Process<T> {
         let steps = between(&mut world.borrow_mut().rng, 1, 14);
         for _ in 0..steps {
             let mut it = world.borrow_mut();
-            if it.machines[*node].boots != self.boot {
+            if self.boot.is_some_and(|boot| boot != it.machines[*node].boots) {
                 return Ok(Some(Err("its machine went down".to_owned())));
             } else if it.now < sleeps_until.get() {
                 break;

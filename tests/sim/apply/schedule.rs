@@ -61,7 +61,7 @@ impl Schedule {
         let (mut commands, mut results) = (Vec::new(), Vec::new());
         while !(nodes.is_empty() && commands.is_empty()) {
             while let Some(node) = nodes.pop_if(|_| self.world.borrow_mut().rng.chance(50)) {
-                commands.push(apply(&self.world, node, Kind::Automation, &Request::default()));
+                commands.push(apply(&self.world, node, Kind::Automation, &Request::default()).outliving_restarts());
             }
             for mut command in std::mem::take(&mut commands) {
                 match command.run()? {
