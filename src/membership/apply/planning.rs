@@ -503,10 +503,14 @@ impl<'a> Planner<'a> {
         let batch = self.known.doc.change.as_ref().map_or(&[][..], |last| &last.moving.batch);
         // No abort can end such a move while its broker is dead, so the new change has to drop it.
         let is_lost = |it: &Transfer| matches!(it, Transfer::Directory { broker, .. } if goal.drain.contains(broker));
+        // A node that has booted with a file without a broker takes that one for down, until a new change reloads it.
+        let unknown = || self.known.reports.iter().flat_map(|report| &report.new_nodes);
+        let mut with_replicas = self.config.nodes_with(Role::Kafka).filter(|node| holders.contains(&node.broker));
+        let is_overlooked = with_replicas.any(|node| unknown().any(|name| name == node.name.as_str()));
         let layout = match layout {
             _ if !has_drain && goal.fill.is_empty() && goal.directories.is_empty() => return,
             // The layout still has their old and new replicas, and they may wait for a broker that now leaves.
-            _ if !batch.is_empty() && !batch.iter().any(is_lost) => {
+            _ if !batch.is_empty() && !batch.iter().any(is_lost) && !is_overlooked => {
                 let refusal = "the moves of the aborted change are still being cancelled: see kafka-node apply status";
                 return self.refusals.push(refusal.to_owned());
             }
