@@ -445,7 +445,9 @@ mod tests {
             tokio::spawn(async move {
                 while let Some(asked) = asked.recv().await {
                     match asked {
-                        ControlRequest::RestartZooKeeper(answer) => drop(answer),
+                        ControlRequest::RestartZooKeeper(answer) | ControlRequest::ReadDocuments(answer) => {
+                            drop(answer)
+                        }
                         ControlRequest::Status(sender) | ControlRequest::Metrics(sender) => drop(sender),
                         ControlRequest::Watchdog(_, answer) => drop(answer),
                         ControlRequest::Reboot(answer) => drop(answer.send(SafetyOutcome::Allowed(Vec::new()))),

@@ -37,6 +37,10 @@ fn changes_that_would_do_harm_or_nothing_are_named_before_a_restart() {
     let drop_in = bed.config().with_file_name("conf.d/change.toml");
     fs::create_dir_all(bed.config().with_file_name("conf.d")).expect("a directory");
     let other_disk = format!("kafka.log_dirs = [{:?}]", bed.node_dir(1).join("other"));
+    // A removed directory stays in use, unless the new one has some of its partitions too.
+    for directory in ["kafka-a", "kafka-b", "other"] {
+        fs::create_dir_all(bed.node_dir(1).join(directory).join("twice-0")).expect("a directory");
+    }
     let mut unsaid = Vec::new();
     for (change, command, words) in [
         ("", &["verify"][..], "ok   compressed records written and read through kafkanode1 (gzip, snappy, lz4, zstd)"),

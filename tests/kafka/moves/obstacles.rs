@@ -78,6 +78,13 @@ impl Cluster<'_> {
         let configs = &[("follower.replication.throttled.replicas", "*")];
         let topic = NewTopic { name: "busy", partitions: 3, replicas: 2, configs };
         self.controller().await.create_topic(&topic, LIMIT).await.expect("a topic");
+        // An empty topic has nothing that a throttle could slow.
+        let is_led = |it: &Observed| it.layout.partitions.iter().filter(|it| it.topic == "busy").count() == 3;
+        for partition in self.observed("a topic", is_led).await.layout.partitions.iter().filter(|it| it.topic == "busy")
+        {
+            let (mut leader, record) = (self.client(partition.replicas[0]), [(vec![1], vec![7])]);
+            until("a write", async || leader.produce("busy", partition.index, &record, LIMIT).await.ok()).await;
+        }
         self.expect_plan(drain, (1, 0), "list as throttled: busy;").await;
         let values = [(configs[0].0, None)].into();
         let deletion = [Alteration { resource: Resource::Topic("busy".to_owned()), values }];
