@@ -38,7 +38,8 @@ fn mistakes_are_refused_before_any_jvm_stops() {
     let other_ensemble = "node = [{ name = 'kafkanode1', address = '127.0.171.1', id = 1, roles = ['kafka'] }]\n\
                           zookeeper.connect = '127.0.171.1:2182'";
     let other_chroot = "zookeeper.connect = '/kafak'";
-    let other_data = format!("zookeeper.data_dir = {:?}", bed.node_dir(1));
+    fs::create_dir(bed.node_dir(1).join("empty")).expect("a directory");
+    let other_data = format!("zookeeper.data_dir = {:?}", bed.node_dir(1).join("empty"));
     let mut missed = Vec::new();
     for (text, commands, words) in [
         ("kafka.properties.'num.io.threads' = 'eight'", ALL, "z.toml:1: Kafka 2.6.0 refuses num.io.threads: Invalid"),
@@ -81,12 +82,8 @@ fn changes_of_log_directories_that_kraft_does_not_support_are_refused() {
     bed.start(1);
     bed.until(1, "ready", START, ready);
     let mut missed = unrefused(&bed, &directories(&["kafka-b", "kafka-a"]), &[APPLY, ALL[2]], "metadata-log-moved");
-    missed.extend(unrefused(
-        &bed,
-        &format!("controller.data_dir = {at:?}"),
-        &[ALL[2]],
-        "changes [controller] data_dir",
-    ));
+    let other_data = format!("controller.data_dir = {:?}", at.join("kafka-b"));
+    missed.extend(unrefused(&bed, &other_data, &[ALL[2]], "changes [controller] data_dir"));
     fs::remove_file(&home).and_then(|()| symlink(provided("KAFKA_NODE_TEST_KAFKA_3_HOME"), &home)).expect("a link");
     missed.extend(unrefused(&bed, &directories(&["kafka-a", "kafka-b"]), &[APPLY, ALL[2]], "directories-unsupported"));
     assert!(missed.is_empty(), "{missed:#?}");
