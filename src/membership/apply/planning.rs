@@ -453,6 +453,11 @@ impl<'a> Planner<'a> {
         node.leaves && (self.report(node).is_some() || !self.known.doc.left.contains(&node.name.to_string()))
     }
 
+    /// Whether a supervisor has loaded a configuration without `node`.
+    fn is_unknown(&self, node: &Node) -> bool {
+        self.known.reports.iter().any(|it| it.new_nodes.contains(&node.name.to_string()))
+    }
+
     /// What the moves have to reach. `is_empty` tells whether a broker has no replica.
     fn goal(&mut self, request: &Request, is_empty: impl Fn(BrokerId) -> bool) -> Goal {
         let (doc, mut goal) = (&self.known.doc, Goal::default());
@@ -461,9 +466,8 @@ impl<'a> Planner<'a> {
             unfinished.flat_map(|stage| if let Stage::Move { goal } = stage { &goal.fill[..] } else { &[] }).collect();
         for node in &self.config.nodes {
             let (broker, report) = (node.broker, self.report(node));
-            let is_unknown = self.known.reports.iter().any(|it| it.new_nodes.contains(&node.name.to_string()));
             let is_emptied = is_empty(broker) && report.is_some_and(|it| it.had_replicas != Some(false));
-            let is_new = is_unknown || (is_empty(broker) && !is_emptied) || unfilled.contains(&&broker);
+            let is_new = self.is_unknown(node) || (is_empty(broker) && !is_emptied) || unfilled.contains(&&broker);
             if !node.roles.kafka || node.leaves {
                 goal.drain.extend(node.roles.kafka.then_some(broker));
                 continue;
@@ -504,9 +508,8 @@ impl<'a> Planner<'a> {
         // No abort can end such a move while its broker is dead, so the new change has to drop it.
         let is_lost = |it: &Transfer| matches!(it, Transfer::Directory { broker, .. } if goal.drain.contains(broker));
         // A node that has booted with a file without a broker takes that one for down, until a new change reloads it.
-        let unknown = || self.known.reports.iter().flat_map(|report| &report.new_nodes);
-        let mut with_replicas = self.config.nodes_with(Role::Kafka).filter(|node| holders.contains(&node.broker));
-        let is_overlooked = with_replicas.any(|node| unknown().any(|name| name == node.name.as_str()));
+        let is_overlooked =
+            self.config.nodes_with(Role::Kafka).any(|node| holders.contains(&node.broker) && self.is_unknown(node));
         let layout = match layout {
             _ if !has_drain && goal.fill.is_empty() && goal.directories.is_empty() => return,
             // The layout still has their old and new replicas, and they may wait for a broker that now leaves.
