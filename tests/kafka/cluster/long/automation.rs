@@ -24,7 +24,7 @@ fn spawn(bed: &Bed, n: usize, words: &str) -> Child {
     bed.command(n).args(words.split(' ')).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("kafka-node")
 }
 
-/// The exit code and the output of a command that must end by itself.
+/// Waits until the command exits. Returns its exit code and its output.
 fn end_of(bed: &Bed, command: Child) -> (Option<i32>, String) {
     let command = std::cell::RefCell::new(Killed(Some(command)));
     let has_ended =
