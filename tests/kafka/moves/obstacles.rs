@@ -3,7 +3,7 @@
 
 use kafka_node::cluster::store::StoreError;
 use kafka_node::membership::apply::document::ApplyDoc;
-use kafka_node::membership::moves::examine;
+use kafka_node::membership::moves::{Transfer, examine};
 use serde_json::json;
 use zookeeper_client::{Acls, Client, CreateMode};
 
@@ -104,14 +104,29 @@ impl Cluster<'_> {
         assert!(seen[0].replicas.iter().rev().eq(&real[0].replicas), "{seen:?}");
     }
 
+    /// The disk of a replica that stays fails. The new replica then stands in for it, so only an abort ends that move.
     async fn with_a_failed_disk(&mut self, drain: &Goal) {
         self.drive(drain, 50 * SLOW, Mode::Run, |_, observed| observed.is_reassigning()).await;
-        let failed = self.log_dirs(2)[1].clone();
+        let keeps = |transfer: &Transfer| match transfer {
+            Transfer::Replicas { of, from, .. } => from.contains(&BrokerId(2)).then(|| of.clone()),
+            Transfer::Directory { .. } => None,
+        };
+        let kept = Vec::from_iter(self.moving.batch.iter().filter_map(keeps));
+        let stuck = kept.iter().find(|of| of.0 == "t").expect("a move that keeps broker 2");
+        let has_it = |path: &String| Path::new(path).join(format!("t-{}", stuck.1)).exists();
+        let failed = self.log_dirs(2).into_iter().find(has_it).expect("its directory");
         fs::rename(&failed, format!("{failed}.failed")).expect("a failed disk");
         let text = format!("waits for its replica on broker 2: the log directory {failed} is offline");
         let is_named = |round: &Round, _: &Observed| waits_for(round, &text);
-        self.drive(drain, FAST, Mode::Run, is_named).await;
-        self.drive(drain, FAST, Mode::Pause, |round, it| *round == Round::Done && !it.is_reassigning()).await;
+        let stands_in = |it: &Observed| {
+            let mut partitions = it.layout.partitions.iter().filter(|it| it.topic == "t" && it.index == stuck.1);
+            partitions.any(|it| it.in_sync.contains(&BrokerId(1)) && !it.in_sync.contains(&BrokerId(2)))
+        };
+        self.drive(drain, FAST, Mode::Run, |round, it| is_named(round, it) && stands_in(it)).await;
+        let is_paused =
+            |it: &Observed| it.reassignments.contains_key(stuck) && it.reassignments.keys().all(|of| kept.contains(of));
+        self.drive(drain, FAST, Mode::Pause, |round, it| is_named(round, it) && is_paused(it)).await;
+        self.drive(drain, FAST, Mode::Abort, |round, it| *round == Round::Done && !it.is_reassigning()).await;
         assert!(self.moving.is_clean(), "{:?}", self.moving);
         self.expect_plan(drain, (1, 0), &text).await;
         self.drive(drain, FAST, Mode::Run, |round, it| is_named(round, it) && !it.is_reassigning()).await;
@@ -145,7 +160,7 @@ impl Cluster<'_> {
 }
 
 #[tokio::test]
-async fn what_blocks_a_move_is_named_and_blocks_no_pause_or_abort() {
+async fn what_blocks_a_move_is_named_and_blocks_no_abort() {
     let (dir, net) = (directory(), "127.0.173");
     let (_zookeeper, mut cluster, mut jvms) = with_zookeeper(net, dir.path(), MORE);
     cluster.prepare().await;
