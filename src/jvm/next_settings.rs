@@ -24,7 +24,7 @@ use crate::client::kafka::bootstrap::connect;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::znode;
 use crate::cluster::watch::removed_directories::with_kept;
-use crate::config::{Config, METADATA_DIR, Server};
+use crate::config::{Config, METADATA_DIR, Running, Server};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
@@ -65,6 +65,7 @@ struct Change<'a> {
     plan: &'a Plan,
     occasion: Occasion,
     compared: Comparison,
+    running: Running,
     /// This process has the service's user. Any other must leave no files.
     is_service: bool,
 }
@@ -72,7 +73,8 @@ struct Change<'a> {
 /// The findings about `plan`, the most severe first. A refusal forbids `occasion`. Blocks for some seconds.
 pub fn judge_settings(plan: &Plan, occasion: Occasion) -> Vec<Finding> {
     let is_service = fs::metadata(&plan.config.paths.runtime_dir).is_ok_and(|it| it.uid() == geteuid().as_raw());
-    let change = Change { plan, occasion, compared: compare(plan).unwrap_or_default(), is_service };
+    let (compared, running) = (compare(plan).unwrap_or_default(), started::running(&plan.config));
+    let change = Change { plan, occasion, compared, running, is_service };
     let (deadline, is_check) = (Deadline::after(JAVA_LIMIT + QUERY_LIMIT), occasion == Occasion::Check);
     let roles = || plan.services.iter().map(ServiceSpec::role);
     let is_edited =
@@ -135,7 +137,16 @@ fn quorum_data(properties: &[(String, String)]) -> Option<[PathBuf; 2]> {
         Some(_) => return None,
         None => [value("dataDir")?, value("dataLogDir").or(value("dataDir"))?],
     };
-    Some(paths.map(|path| fs::canonicalize(path).unwrap_or_else(|_| path.into())))
+    Some(paths.map(PathBuf::from))
+}
+
+/// The running quorum members for which `plan` has another directory, when `resolve` is applied to both.
+fn moved_members(plan: &Plan, running: &Running, resolve: fn(PathBuf) -> PathBuf) -> Vec<Role> {
+    let moved = plan.services.iter().filter(|next| {
+        let old = running.jvm(next.role()).and_then(|jvm| quorum_data(&jvm.properties));
+        old.zip(quorum_data(&former::properties(next))).is_some_and(|(old, new)| old.map(resolve) != new.map(resolve))
+    });
+    moved.map(ServiceSpec::role).collect()
 }
 
 async fn cluster_id(config: &Config) -> Option<Vec<u8>> {
@@ -211,47 +222,47 @@ impl Change<'_> {
         // A removed directory stays beside its successor while it has replicas.
         let has_several = || config.kafka.log_dirs.len() > 1 || with_kept(plan, &last).is_some();
         if config.uses_controllers() && last.len() < 2 && has_several() {
-            let (running, deadline) = (config.as_running(&started::running(config)), Deadline::after(QUERY_LIMIT));
+            let (running, deadline) = (config.as_running(&self.running), Deadline::after(QUERY_LIMIT));
             let ask = async move || connect(&running, deadline).await.ok()?.features(deadline.left()).await.ok();
             found.extend(settings::several_directories(plan, &block_on(deadline, ask).flatten().unwrap_or_default()));
         }
         found
     }
 
-    /// Refuses another directory for a running ZooKeeper server or controller.
+    /// Refuses another directory for a running ZooKeeper server or controller. Only the disks can show that it is the
+    /// same one, or that the old one stays; if they are slow, the refusal stands.
     fn of_quorum_data(&self) -> Vec<Finding> {
-        let plan = self.plan.clone();
+        let (plan, running) = (self.plan.clone(), self.running.clone());
+        let by_name = moved_members(&plan, &running, |path| path);
+        if by_name.is_empty() {
+            return Vec::new();
+        }
         let look = spawn(move || {
-            let (running, kept) =
-                (started::running(&plan.config), with_kept(&plan, &started::last_log_dirs(&plan.config)));
-            let moved = kept.as_ref().unwrap_or(&plan).services.iter().filter(|next| {
-                let old = running.jvm(next.role()).and_then(|jvm| quorum_data(&jvm.properties));
-                old.zip(quorum_data(&former::properties(next))).is_some_and(|(old, new)| old != new)
-            });
-            moved.map(|next| settings::moved_quorum_data(next.role())).collect()
+            let is_combined = plan.config.this_node().is_combined();
+            let kept = is_combined.then(|| with_kept(&plan, &started::last_log_dirs(&plan.config))).flatten();
+            moved_members(&kept.unwrap_or(plan), &running, |path| fs::canonicalize(&path).unwrap_or(path))
         });
-        look.wait(Deadline::after(QUERY_LIMIT)).unwrap_or_default()
+        let moved = look.wait(Deadline::after(QUERY_LIMIT)).unwrap_or(by_name);
+        moved.into_iter().map(settings::moved_quorum_data).collect()
     }
 
     /// Refuses a `[zookeeper] connect` that leads to another cluster. A broker cannot go back from that.
-    fn of_zookeeper(&self) -> Vec<Finding> {
-        let (new, mut found) = (self.plan.config.clone(), Vec::new());
-        let old = new.as_running(&started::running(&new));
+    fn of_zookeeper(&self) -> Option<Finding> {
+        let (old, new) = (self.plan.config.as_running(&self.running), self.plan.config.clone());
         if new.uses_zookeeper() && old.ensemble.chroot != new.ensemble.chroot {
             let text =
                 "the chroot in [zookeeper] connect differs from the one in which the running broker has its cluster";
-            return vec![Finding::new(Weight::Refuse, "identity-cluster", text, "undo the edit")];
+            return Some(Finding::new(Weight::Refuse, "identity-cluster", text, "undo the edit"));
         }
         let is_known = |server: &Server| old.ensemble.servers.iter().any(|it| it.at == server.at);
-        if new.ensemble.is_external && !new.ensemble.servers.iter().any(is_known) {
-            let ids = async move || tokio::join!(cluster_id(&old), cluster_id(&new));
-            let text =
-                "no server in the new [zookeeper] connect answers with the /cluster/id that the old servers have";
-            let differs =
-                block_on(Deadline::after(QUERY_LIMIT * 2), ids).is_some_and(|(old, new)| old.is_some() && old != new);
-            found.extend(differs.then(|| Finding::new(Weight::Refuse, "identity-cluster", text, "correct the list")));
+        if !new.ensemble.is_external || new.ensemble.servers.iter().any(is_known) {
+            return None;
         }
-        found
+        let ids = async move || tokio::join!(cluster_id(&old), cluster_id(&new));
+        let (old, new) = block_on(Deadline::after(QUERY_LIMIT * 2), ids)?;
+        let text = "no server in the new [zookeeper] connect answers with the /cluster/id that the old servers have";
+        (old.is_some() && old != new)
+            .then(|| Finding::new(Weight::Refuse, "identity-cluster", text, "correct the list"))
     }
 
     /// The checks of a start, of the JVM options, the classes and the stores.
@@ -265,7 +276,7 @@ impl Change<'_> {
             return Vec::new();
         }
         let roles = || plan.services.iter().map(ServiceSpec::role);
-        let running = plan::as_running(plan, &started::running(&plan.config));
+        let running = plan::as_running(plan, &self.running);
         let mut found: Vec<Finding> = roles().flat_map(|role| self.of_start(&running, role)).collect();
         if roles().any(|role| self.touches(role, &[OPTION, "Java"])) {
             found.extend(if self.is_service { option_findings(check_jvm_options(plan)) } else { judge_options(plan) });
