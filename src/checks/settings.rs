@@ -170,9 +170,10 @@ fn small_heap(plan: &Plan) -> Option<Finding> {
 fn too_many_replicas(plan: &Plan, is_edited: bool) -> impl Iterator<Item = Finding> {
     let brokers = plan.config.nodes_with(Role::Kafka).filter(|node| !node.leaves).count();
     // Later brokers ask for no more replicas than a partition has (`Partition.effectiveMinIsr`). They serve, but only
-    // while all replicas are in sync, so not during the restarts that apply an edit.
-    let is_capped =
-        !is_edited && plan.facts.kafka.kafka.as_deref().and_then(|it| Version::of(it).line()) >= Some((3, 9));
+    // while all replicas are in sync, so not during the restarts that apply an edit. A single broker is away
+    // during its restart in any case.
+    let is_capped = (!is_edited || plan.config.nodes_with(Role::Kafka).count() == 1)
+        && plan.facts.kafka.kafka.as_deref().and_then(|it| Version::of(it).line()) >= Some((3, 9));
     [MIN_INSYNC].into_iter().chain(REPLICAS).filter_map(move |key| {
         let Property { value, place, .. } = property(plan, Role::Kafka, key)?;
         let wanted = value.trim().parse::<usize>().ok().filter(|wanted| *wanted > brokers)?;

@@ -162,6 +162,10 @@ fn settings_that_kafka_accepts_but_cannot_work_with_are_found() {
     capped.facts.kafka.kafka = Some("3.9.1".to_owned());
     assert_eq!(unworkable(&capped, false)[0].0.weight, Weight::Warn);
     assert_eq!(unworkable(&capped, true)[0].0.weight, Weight::Refuse, "the restarts would block all writes");
+    capped.config.nodes[1..].iter_mut().for_each(|node| node.leaves = true);
+    assert_eq!(unworkable(&capped, true)[0].0.weight, Weight::Refuse, "the others still have replicas");
+    capped.config.nodes.truncate(1);
+    assert_eq!(unworkable(&capped, true)[0].0.weight, Weight::Warn, "a single broker has no restarts in turn");
     let text = format!("kafka.properties.'min.insync.replicas' = 3\n{THREE_NODES}leaves = true");
     let found = unworkable(&make(read("kafkanode1", &text), facts("17.0.15")), false);
     assert!(found[0].0.text.ends_with("brokers (2)"), "a broker that leaves does not count: {found:?}");
