@@ -38,7 +38,19 @@ struct LastCheck {
     at: Option<Instant>,
     run: Option<RunId>,
     offline: Vec<PathBuf>,
+    /// How many checks in a row have found the same directories offline.
+    repeats: u32,
     reasons: Vec<WaitReason>,
+}
+
+impl LastCheck {
+    /// Notes the `offline` directories of `run`, and says whether to try to record them now. A try may read all topics,
+    /// and may fail for as long as the disk is broken, so the pauses double up to five minutes.
+    fn is_to_record(&mut self, run: RunId, offline: &[PathBuf]) -> bool {
+        let is_new = self.offline != offline || self.run != Some(run);
+        (self.offline, self.repeats) = (offline.to_vec(), if is_new { 0 } else { self.repeats + 1 });
+        is_new || !offline.is_empty() && (self.repeats.is_power_of_two() || self.repeats.is_multiple_of(64))
+    }
 }
 
 impl FailedDirectories {
@@ -60,8 +72,7 @@ impl FailedDirectories {
         let Some(offline) = connection.lock().await.offline_directories(PROBE_LIMIT).await else { return };
         let offline: Vec<PathBuf> =
             offline.iter().map(|path| path.strip_prefix(OFFLINE).unwrap_or(path).into()).collect();
-        let before = std::mem::replace(&mut self.last().offline, offline.clone());
-        if !offline.is_empty() || before != offline || self.last().run != Some(run) {
+        if self.last().is_to_record(run, &offline) {
             let (plan, offline) = (Arc::clone(&self.plan), offline.clone());
             background::spawn(move || {
                 record_offline(&plan.config.paths.state_dir, &offline, || others_are_in_sync(&plan.config));
@@ -102,5 +113,20 @@ impl FailedDirectories {
 
     fn last(&self) -> std::sync::MutexGuard<'_, LastCheck> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cluster_is_asked_ever_more_rarely_about_the_same_offline_directory() {
+        let mut last = LastCheck { run: Some(RunId(1)), ..LastCheck::default() };
+        let mut tries =
+            |run, offline: &[PathBuf]| Vec::from_iter((0..200).filter(|_| last.is_to_record(RunId(run), offline)));
+        assert_eq!(tries(1, &["/a".into()]), [0, 1, 2, 4, 8, 16, 32, 64, 128, 192]);
+        assert_eq!(tries(1, &["/a".into(), "/b".into()])[..2], [0, 1]);
+        assert_eq!(tries(1, &[]), [0]);
     }
 }
