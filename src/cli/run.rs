@@ -147,32 +147,50 @@ fn has_running_jvm(config: &Config) -> bool {
 /// start with it. A rolling restart checks the same before a node goes down.
 /// `state_dir` is that of the running supervisor; other callers take it from the running JVMs.
 fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> SuccessorCheck {
-    let (source, judged) = (source.clone(), Mutex::new(None::<(Origin, Result<(), String>)>));
+    let (source, judged) = (source.clone(), LastJudged::default());
     Arc::new(move |before| {
-        let judged = || judged.lock().unwrap_or_else(PoisonError::into_inner);
         let load = || last_broker::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string());
-        // The supervisor waits only briefly before a stop, and asks again. It then gets the result that came too late.
-        if let Some(files) = (before == Before::Stop).then(load).and_then(Result::ok) {
-            match &*judged() {
-                None => return Ok(()),
-                Some((origin, checked)) if origin.has_same_content(&files.origin) => return checked.clone(),
-                Some(_) => {}
-            }
+        if let Some(known) = judged.known(before, load) {
+            return known;
         }
         installed::successor_runs()?;
         let in_use = state_dir.clone().map_or_else(|| tagged_state_dirs(&source.tag()), |own| vec![own]);
-        // Java takes some seconds. The result must be about the files as they are afterwards.
+        judged.judge(before, load, |config| check_files(config, before, &in_use))
+    })
+}
+
+/// The files that were last judged for a step of a rolling restart, and the result.
+#[derive(Default)]
+struct LastJudged(Mutex<Option<(Origin, Result<(), String>)>>);
+
+impl LastJudged {
+    /// The supervisor waits only briefly before a stop, and asks again. It then gets the result that came too late.
+    fn known(&self, before: Before, load: impl Fn() -> Result<Config, String>) -> Option<Result<(), String>> {
+        let files = (before == Before::Stop).then(load)?.ok()?;
+        match &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+            None => Some(Ok(())),
+            Some((origin, checked)) => origin.has_same_content(&files.origin).then(|| checked.clone()),
+        }
+    }
+
+    /// Java takes some seconds. The result is about the files as they are afterwards.
+    fn judge(
+        &self,
+        before: Before,
+        load: impl Fn() -> Result<Config, String>,
+        check: impl Fn(Config) -> Result<(), String>,
+    ) -> Result<(), String> {
         loop {
             let config = load()?;
-            let (origin, checked) = (config.origin.clone(), check_files(config, before, &in_use));
+            let (origin, checked) = (config.origin.clone(), check(config));
             if before == Before::HandOver || load()?.origin.has_same_content(&origin) {
                 if before == Before::Stop || (checked.is_ok() && matches!(before, Before::RollStep(_))) {
-                    *judged() = Some((origin, checked.clone()));
+                    *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((origin, checked.clone()));
                 }
                 return checked;
             }
         }
-    })
+    }
 }
 
 fn check_files(config: Config, before: Before, state_dirs: &[PathBuf]) -> Result<(), String> {
@@ -226,4 +244,24 @@ pub(super) fn check_reload(source: &SourceArgs) -> Exit {
 fn is_permanent(finding: &Finding) -> bool {
     let waits = matches!(finding.wait, Some(WaitReason::PortHeld { .. })) || waits_for_fix(finding);
     finding.weight == Weight::Refuse && !waits
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_that_are_edited_after_the_check_of_a_step_are_judged_again_before_its_stop() {
+        let files = |heap: &'static str| {
+            let text = format!("kafka.heap = '{heap}'\n[[node]]\nname = 'a'\nid = 1\naddress = '10.0.0.1'\n");
+            move || crate::config::read(&[("f".to_owned(), &text)], Some("a"), &[]).map_err(|error| error.to_string())
+        };
+        let (judged, refusal) = (LastJudged::default(), Err("too small".to_owned()));
+        assert_eq!(judged.judge(Before::RollStep(RollVerb::Restart), files("1g"), |_| Ok(())), Ok(()));
+        assert_eq!(judged.known(Before::Stop, files("1g")), Some(Ok(())));
+        assert_eq!(judged.known(Before::Stop, files("128m")), None);
+        assert_eq!(judged.judge(Before::Stop, files("128m"), |_| refusal.clone()), refusal);
+        assert_eq!(judged.known(Before::Stop, files("128m")), Some(refusal));
+        assert_eq!(judged.known(Before::Stop, files("1g")), None, "the edit was undone");
+    }
 }
