@@ -249,7 +249,8 @@ fn gives_reason(text: &str) -> bool {
 
 fn tests_never_sleep(source: &Source) -> Complaints {
     // Programs that tests run as child processes may sleep, because that is their purpose.
-    if !source.is_test() || source.path.starts_with("tests/support/") {
+    // `pause.rs` has the longer intervals of tests with real JVMs, each with its reason.
+    if !source.is_test() || source.path.starts_with("tests/support/") || source.path == "tests/kafka/pause.rs" {
         return vec![];
     }
     let long = |line: &str| {

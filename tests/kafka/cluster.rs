@@ -1,4 +1,4 @@
-//! Whole clusters with real supervisors, one at a time: here with ZooKeeper 3.5.8 and Kafka 2.6.0, in `kraft` with
+//! Whole clusters with real supervisors: here with ZooKeeper 3.5.8 and Kafka 2.6.0, in `kraft` with
 //! Kafka 4. All others are in `long`.
 
 mod bed;
@@ -16,9 +16,11 @@ use std::time::{Duration, SystemTime};
 use bed::{Bed, pid_of, waits_for};
 use serde_json::Value;
 
+use crate::budget;
+use crate::server_jvm::START;
+
 const JAVA_11: &str = "KAFKA_NODE_TEST_JAVA_11";
 const JAVA_17: &str = "KAFKA_NODE_TEST_JAVA_17";
-const START: Duration = Duration::from_secs(150);
 const STOP: Duration = Duration::from_secs(90);
 
 fn ready(status: &Value) -> bool {
@@ -56,6 +58,7 @@ fn archive_of_kafka(bed: &Bed, n: usize, end: &str) -> PathBuf {
 
 #[test]
 fn three_nodes_started_in_reverse_order_serve_prove_it_and_stop_cleanly() {
+    budget::take(6, 130);
     let mut bed = Bed::new("127.0.41", 3, JAVA_17, "");
     bed.start(3);
     let waiting =

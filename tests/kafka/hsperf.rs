@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 
 use kafka_node::jvm::hsperf::read;
 
+use crate::budget;
 use crate::server_jvm::{libs, provided};
 
 #[test]
 fn a_living_jvm_is_read_from_outside() {
+    budget::take(1, 1);
     let home = provided("KAFKA_NODE_TEST_JAVA_17");
     let data = tempfile::tempdir().unwrap();
     let mut child = Jvm(zookeeper(&home, data.path()));

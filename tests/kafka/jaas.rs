@@ -9,6 +9,7 @@ use kafka_node::config::{self, Config};
 use kafka_node::model::Role;
 use kafka_node::security::jaas::{JaasFile, Login, property_login};
 
+use crate::budget;
 use crate::server_jvm::provided;
 
 const OPTIONS: [&str; 3] = ["-Dpw=from-option", "-Dempty=", "-Dname=plain"];
@@ -127,6 +128,7 @@ fn verdict(config: &Config, login: impl FnOnce() -> Option<Login>) -> String {
 
 #[test]
 fn kafka_node_and_java_agree_on_each_file_and_property() {
+    budget::take(2, 10);
     let directory = tempfile::tempdir().expect("a directory");
     let written = |name: &str, text: &str| {
         fs::write(directory.path().join(name), text).expect("a file");

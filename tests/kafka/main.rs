@@ -3,6 +3,7 @@
 //! `cargo test` leaves this program out. `cargo xtask test` downloads Kafka and Java and runs it; the tests in
 //! `cluster::long` run with `--long`.
 
+mod budget;
 #[allow(dead_code)] // each test program needs a part of it
 #[path = "../support/builder.rs"]
 mod builder;
@@ -11,6 +12,7 @@ mod hsperf;
 mod jaas;
 mod moves;
 mod names;
+mod pause;
 mod quorum;
 mod secured;
 mod server_jvm;

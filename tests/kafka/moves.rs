@@ -18,6 +18,7 @@ use kafka_node::membership::moves::{Effect, Key, Mode, Mover, Moving, Observed, 
 use kafka_node::membership::placement::Goal;
 use kafka_node::model::BrokerId;
 
+use crate::budget;
 use crate::builder::read;
 use crate::quorum::{Jvm, until};
 use crate::server_jvm;
@@ -211,13 +212,14 @@ impl Drop for ZooKeeper {
 
 /// The brokers get `more` properties.
 fn with_zookeeper<'a>(net: &'a str, dir: &'a Path, more: &str) -> (ZooKeeper, Cluster<'a>, Vec<Jvm>) {
+    budget::take(6, 80);
     let file = dir.join("zoo.cfg");
     let text =
         format!("dataDir={}/zk\nclientPort=2181\nclientPortAddress={net}.1\nadmin.enableServer=false\n", dir.display());
     fs::write(&file, text).expect("zoo.cfg");
     let main = ["org.apache.zookeeper.server.ZooKeeperServerMain", &file.display().to_string()];
     let listens = || TcpStream::connect(format!("{net}.1:2181")).is_ok();
-    let zookeeper = ZooKeeper(server_jvm::start((dir, false), "zookeeper", &["-Xmx64m"], &main, 3 * LIMIT, listens));
+    let zookeeper = ZooKeeper(server_jvm::start((dir, false), "zookeeper", &["-Xmx64m"], &main, listens));
     let cluster = Cluster::new(net, dir, "", "\"zookeeper\", ");
     let start = |id| {
         let text = format!(
@@ -252,6 +254,7 @@ async fn replicas_move_with_zookeeper() {
 
 #[tokio::test]
 async fn replicas_move_with_kraft() {
+    budget::take(6, 80);
     let (dir, net) = (directory(), "127.0.68");
     let mut cluster = Cluster::new(net, dir.path(), &format!("[cluster]\nid = \"{CLUSTER}\""), "\"controller\", ");
     for (id, path) in (1..=3).flat_map(|id| cluster.log_dirs(id).map(|path| (id, path))) {

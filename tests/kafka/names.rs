@@ -13,6 +13,7 @@ use kafka_node::model::Release;
 use kafka_node::plan::{make, properties};
 use kafka_node::upgrade::work::next_release::examine;
 
+use crate::budget;
 use crate::builder::read;
 
 const KRAFT: &str = "[cluster]\nid = \"MkU3OEVBNTcwNTJENDM2Qg\"\n";
@@ -51,6 +52,7 @@ fn a_plugin_of_the_controller_is_named_too() {
 
 /// What a single node with these tables reports before an upgrade from 2.6.0 to 3.9.1, or from that to 4.4.0.
 fn problems_of_upgrade(tables: &str, to: &str, java: &str) -> Vec<String> {
+    budget::take(2, 10);
     let homes = ["KAFKA_NODE_TEST_KAFKA_HOME", "KAFKA_NODE_TEST_KAFKA_3_HOME", "KAFKA_NODE_TEST_KAFKA_4_HOME"];
     let machine = tempfile::tempdir().expect("a directory");
     for (name, home) in ["kafka", &format!("kafka-{to}")].into_iter().zip(&homes[usize::from(to == "4.4.0")..]) {
@@ -66,6 +68,7 @@ fn problems_of_upgrade(tables: &str, to: &str, java: &str) -> Vec<String> {
 
 #[test]
 fn each_release_has_every_property_that_is_written_for_it() {
+    budget::take(2, 15);
     let cache = tempfile::tempdir().expect("a directory");
     for (release, cluster) in [
         ("KAFKA_NODE_TEST_KAFKA_HOME", ""),

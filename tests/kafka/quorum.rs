@@ -23,7 +23,8 @@ use kafka_node::model::{
 use kafka_node::upgrade::settings::apply;
 use kafka_node::upgrade::stages::document::UpgradeDoc;
 
-use crate::server_jvm::provided;
+use crate::budget;
+use crate::server_jvm::{START, provided};
 
 const CLUSTER: &str = "kafka-node-test-quorum";
 /// The same cluster for kafka-node, once broker 4 is dead.
@@ -124,8 +125,8 @@ pub async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T
             println!("{what}: after {:.2} s", begun.elapsed().as_secs_f32());
             return seen;
         }
-        assert!(begun.elapsed() < Duration::from_secs(60), "waited a minute for: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        assert!(begun.elapsed() < START, "not in {START:?}: {what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
@@ -230,6 +231,7 @@ async fn documents_are_shared_in_a_topic() {
 
 #[test]
 fn a_killed_broker_is_fenced_and_a_killed_leader_succeeded_at_once() {
+    budget::take(6, 40);
     let dir = tempfile::Builder::new().prefix("kafka-node-test-").tempdir().expect("a temporary directory");
     let mut jvms: Vec<Option<Jvm>> = (1..=ROLES.len()).map(|id| Some(Jvm::start(dir.path(), id))).collect();
     let mut controllers: Vec<Controller> =

@@ -13,6 +13,9 @@ use std::time::{Duration, Instant};
 /// ended.
 const SHELL: &str = r#"dir=$1; shift; "$@" </dev/null & pid=$!; read -r _; kill -9 $pid; wait $pid"#;
 
+/// The limit of a start, and of other waits for a server. Other tests start their JVMs at the same time.
+pub const START: Duration = Duration::from_secs(150);
+
 pub fn provided(variable: &str) -> String {
     std::env::var(variable).unwrap_or_else(|_| {
         panic!(
@@ -33,7 +36,6 @@ pub fn start(
     name: &str,
     options: &[&str],
     main: &[&str],
-    limit: Duration,
     serves: impl Fn() -> bool,
 ) -> Child {
     let path = dir.join(format!("{name}.log"));
@@ -48,7 +50,7 @@ pub fn start(
     let begin = Instant::now();
     while !serves() {
         let said = || fs::read_to_string(&path).unwrap_or_default();
-        assert!(begin.elapsed() < limit, "{name} does not serve:\n{}", said());
+        assert!(begin.elapsed() < START, "{name} does not serve:\n{}", said());
         assert!(matches!(shell.try_wait(), Ok(None)), "{name} has ended:\n{}", said());
         // A server does not tell when it is ready, so it is asked again.
         std::thread::sleep(Duration::from_millis(20));

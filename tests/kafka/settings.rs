@@ -12,6 +12,7 @@ use kafka_node::model::BrokerId;
 use kafka_node::upgrade::settings::{apply, carry};
 use kafka_node::upgrade::work::features::raise;
 
+use crate::budget;
 use crate::builder::read;
 use crate::quorum::{Jvm, until};
 
@@ -36,6 +37,7 @@ fn set(resource: Resource, key: &'static str, value: &str) -> [Alteration; 1] {
 
 #[tokio::test]
 async fn a_cluster_keeps_its_behaviour_in_kafka_4() {
+    budget::take(2, 30);
     let dir = tempfile::Builder::new().prefix("kafka-node-test-").tempdir().expect("a temporary directory");
     let (data, file, config) = (dir.path().join("data"), dir.path().join("properties"), read("alone", CONFIG));
     fs::create_dir(&data).expect("its directory");

@@ -16,6 +16,7 @@ use kafka_node::cluster::watch::next_start::check_key_stores;
 use kafka_node::config::{self, Config};
 use kafka_node::plan::properties;
 
+use crate::budget;
 use crate::server_jvm::provided;
 
 /// What is expected, with a part of kafka-node's sentence.
@@ -175,6 +176,7 @@ async fn connect(config: &Config, port: &str) -> Result<(), String> {
 
 #[tokio::test]
 async fn kafka_and_kafka_node_agree_on_every_store() {
+    budget::take(2, 20);
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (dir, sources) = (dir.path(), Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kafka/stores"));
     let made = Command::new("sh").arg(sources.join("make.sh")).current_dir(dir).output().expect("a shell");

@@ -1,13 +1,13 @@
 //! What real releases say about the properties of each kind of JVM, without a cluster.
 
 use std::fs;
-use std::sync::{Mutex, PoisonError};
 
 use kafka_node::checks::{Finding, Weight};
 use kafka_node::jvm::next_settings::{Occasion, judge_settings};
 use kafka_node::machine::host::{HostRoot, facts};
 use kafka_node::plan::make;
 
+use crate::budget;
 use crate::builder::read;
 use crate::server_jvm::provided;
 
@@ -18,8 +18,7 @@ const KRAFT: &str = "cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'";
 /// The findings of `check` about a single node whose file begins with `lines`. Nothing may appear in its directories.
 fn judged(release: &str, lines: &str) -> Vec<String> {
     // Each call starts up to three JVMs at once.
-    static TURN: Mutex<()> = Mutex::new(());
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    budget::take(6, 15);
     let dir = tempfile::tempdir().expect("a directory");
     let (at, home, java) = (dir.path().display(), provided(release), provided("KAFKA_NODE_TEST_JAVA_17"));
     let member = if lines.contains("combined") { String::new() } else { format!("controller.data_dir = '{at}/c'") };

@@ -8,27 +8,18 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime};
 
 use serde_json::Value;
 
+use crate::budget;
+use crate::pause::{pause, pause_between_commands};
 use crate::server_jvm::provided;
-
-/// Two cores cannot run more than one cluster of several nodes, and one single node beside it.
-static ONE_CLUSTER: Mutex<()> = Mutex::new(());
-static ONE_SINGLE_NODE: Mutex<()> = Mutex::new(());
-
-/// The interval of polling loops.
-const LOOK: Duration = Duration::from_millis(100);
 
 /// A cluster with a few nodes.
 pub struct Bed {
     dir: tempfile::TempDir,
     running: Vec<Option<Child>>,
-    /// The nodes use the class data archives of earlier clusters, and leave theirs for later ones.
-    shares_archives: bool,
-    _turn: MutexGuard<'static, ()>,
 }
 
 /// Up to six JVMs start on two cores, and the second compiler would use most of their time.
@@ -36,22 +27,17 @@ pub const QUICK: &str = "jvm_options = [\"-XX:TieredStopAtLevel=1\"]";
 
 impl Bed {
     /// A cluster of `nodes` nodes at `net`.1, .2, .3 (a loopback /24 that only this test uses), with the Java that the
-    /// variable `java` names.
+    /// variable `java` names. It takes two JVMs for each node from the budget, unless the test has its share already.
     pub fn new(net: &str, nodes: usize, java: &str, more: &str) -> Bed {
-        let turn = if nodes == 1 { &ONE_SINGLE_NODE } else { &ONE_CLUSTER };
-        let turn = turn.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        budget::take(2 * nodes, 20 * nodes as u32);
         let dir = tempfile::Builder::new().prefix("kafka-node-test-").tempdir().expect("a temporary directory");
         let root = dir.path().display();
-        // An archive belongs to one Java, one release and one path. The clusters on Java 17 differ in their releases.
-        let shares_archives = nodes > 1 && java == super::JAVA_11;
-        let caches = if shares_archives { env!("CARGO_TARGET_TMPDIR").to_owned() } else { root.to_string() };
         let mut text = String::from("[cluster]\nname = \"test\"\n");
         for n in 1..=nodes {
             let _ = write!(text, "[[node]]\nname = \"kafkanode{n}\"\naddress = \"{net}.{n}\"\nid = {n}\n");
-            for sub in ["zookeeper", "kafka-a", "kafka-b", "run", "state"] {
+            for sub in ["zookeeper", "kafka-a", "kafka-b", "run", "state", "cache"] {
                 fs::create_dir_all(dir.path().join(format!("kafkanode{n}/{sub}"))).expect("a directory of the bed");
             }
-            fs::create_dir_all(format!("{caches}/kafkanode{n}/cache")).expect("a directory for archives");
         }
         let _ = write!(
             text,
@@ -59,12 +45,12 @@ impl Bed {
              [kafka]\nhome = \"{}\"\nlog_dirs = [\"{root}/{{node}}/kafka-a\", \"{root}/{{node}}/kafka-b\"]\nheap = \"256m\"\n{QUICK}\n\
              bind = \"address\"\nadvertised = \"address\"\n\
              [http]\nlisten = \"{{address}}:9645\"\n[paths]\nruntime_dir = \"{root}/{{node}}/run\"\nstate_dir = \"{root}/{{node}}/state\"\n\
-             cache_dir = \"{caches}/{{node}}/cache\"\nallow_temporary = true\n{more}",
+             cache_dir = \"{root}/{{node}}/cache\"\nallow_temporary = true\n{more}",
             provided(java),
             provided("KAFKA_NODE_TEST_KAFKA_HOME"),
         );
         fs::write(dir.path().join("kafka-node.toml"), text).expect("the configuration");
-        Bed { dir, running: (0..nodes).map(|_| None).collect(), shares_archives, _turn: turn }
+        Bed { dir, running: (0..nodes).map(|_| None).collect() }
     }
 
     /// A `kafka-node` command with the configuration of this cluster, as node `n`. `KAFKA_NODE_TEST_BINARY` names
@@ -135,7 +121,7 @@ impl Bed {
                 return text;
             }
             assert!(begin.elapsed() < super::STOP, "{command} does not print {wanted}: {text}\n{}", self.story(n));
-            pause();
+            pause_between_commands();
         }
     }
 
@@ -216,11 +202,6 @@ impl Drop for Bed {
         for (pid, _) in self.processes() {
             signal(pid, nix::sys::signal::Signal::SIGKILL);
         }
-        if self.shares_archives {
-            let warm = |n| self.command(n).arg("warm").stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
-            let children: Vec<Child> = (1..=self.running.len()).filter_map(warm).collect();
-            children.into_iter().for_each(|mut child| drop(child.wait()));
-        }
     }
 }
 
@@ -238,10 +219,4 @@ pub fn pid_of(status: &Value, service: &str) -> Option<u64> {
 /// Returns `true` if the status shows a wait with this code.
 pub fn waits_for(status: &Value, code: &str) -> bool {
     status["waiting_for"].as_array().is_some_and(|list| list.iter().any(|w| w["code"] == code))
-}
-
-/// Sleeps between two checks, so that the test does not use the CPU that the nodes need.
-pub fn pause() {
-    let (_keep, nobody) = std::sync::mpsc::channel::<()>();
-    let _ = nobody.recv_timeout(LOOK);
 }

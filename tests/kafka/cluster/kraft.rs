@@ -6,6 +6,7 @@ use std::fs;
 use super::bed::{Bed, QUICK, pid_of, waits_for};
 use super::claims::{race, say};
 use super::{JAVA_17, START, STOP, assert_nothing_left, ready};
+use crate::budget;
 
 const NODES: [usize; 3] = [1, 2, 3];
 
@@ -27,6 +28,7 @@ fn bed(net: &str) -> Bed {
 
 #[test]
 fn three_nodes_without_zookeeper_start_in_any_order_outlive_a_dead_broker_share_a_lock_and_a_roll_and_stop_cleanly() {
+    budget::take(6, 90);
     let mut bed = bed("127.0.52");
     fs::write(bed.config().with_file_name("conf.d/settle.toml"), "[reboot]\nsettle = \"1s\"\n").expect("a drop-in");
     bed.start(3);

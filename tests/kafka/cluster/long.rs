@@ -19,6 +19,8 @@ use std::time::{Duration, SystemTime};
 
 use super::bed::{Bed, pid_of, waits_for};
 use super::{JAVA_11, JAVA_17, START, STOP, assert_nothing_left, ends_cleanly, ready, stop_all_cleanly};
+use crate::budget;
+use crate::pause::let_pass;
 
 #[test]
 fn three_nodes_stopped_one_after_the_other_wait_for_nobody_and_stop_cleanly() {
@@ -32,7 +34,7 @@ fn three_nodes_stopped_one_after_the_other_wait_for_nobody_and_stop_cleanly() {
             bed.terminate(n);
             if overlap {
                 // The last broker loses its quorum in the middle of its stop.
-                bed.throughout(n, "asked for 6 s", Duration::from_secs(if n < 3 { 6 } else { 0 }), |_| true);
+                let_pass(Duration::from_secs(if n < 3 { 6 } else { 0 }));
             } else {
                 ends_cleanly(&mut bed, n, asked[n - 1]);
             }
@@ -46,6 +48,7 @@ fn three_nodes_stopped_one_after_the_other_wait_for_nobody_and_stop_cleanly() {
 
 #[test]
 fn a_node_alone_for_forty_seconds_serves_once_the_others_come_and_outlives_their_loss() {
+    budget::take(6, 130);
     let mut bed = Bed::new("127.0.42", 3, JAVA_11, "");
     // Otherwise the server of a new node starts only with a second one.
     std::fs::write(bed.node_dir(1).join("run/start-empty"), "").expect("written");

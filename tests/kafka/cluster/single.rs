@@ -13,6 +13,7 @@ use nix::sys::signal::Signal;
 use super::bed::{Bed, pid_of, signal};
 use super::claims::say;
 use super::{JAVA_17, START, assert_nothing_left, ready, stop_all_cleanly};
+use crate::budget;
 
 const LIMIT: Duration = Duration::from_secs(20);
 const SECOND_SERVER: &str = "[[node]]\nname = 'kafkanode1'\naddress = '127.0.57.1'\nid = 1\n\
@@ -30,6 +31,7 @@ async fn fill() {
 
 #[test]
 fn changes_that_would_do_harm_or_nothing_are_named_before_a_restart() {
+    budget::take(4, 50);
     let mut bed = Bed::new("127.0.57", 1, JAVA_17, "");
     bed.start(1);
     let broker = pid_of(&bed.until(1, "ready", START, ready), "kafka");
@@ -72,6 +74,7 @@ fn changes_that_would_do_harm_or_nothing_are_named_before_a_restart() {
 
 #[test]
 fn apply_restarts_only_the_jvm_that_differs() {
+    budget::take(3, 70);
     let mut bed = Bed::new("127.0.157", 1, JAVA_17, "[reboot]\nsettle = \"0s\"\n");
     bed.start(1);
     let pids = |bed: &Bed| ["zookeeper", "kafka"].map(|service| pid_of(&bed.until(1, "ready", START, ready), service));

@@ -8,15 +8,14 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
-use std::time::Duration;
 
+use crate::budget;
 use crate::server_jvm::{self, libs, provided};
 
 /// Each listener and its security protocol.
 pub const LISTENERS: &str = "INSIDE:PLAINTEXT,TLS:SSL,MUTUAL:SSL,COMMON:SSL,EXPIRED:SSL,FOREIGN:SSL,OTHER:SSL,RENEWED:SSL,MOVED:SSL,OLD:SSL,LOGIN:SASL_SSL,\
     OPEN:SASL_PLAINTEXT,ONLY-PLAIN:SASL_PLAINTEXT";
 const FIRST_PORT: usize = 19_090;
-const START: Duration = Duration::from_secs(60);
 
 pub struct Server {
     pub dir: PathBuf,
@@ -120,12 +119,13 @@ fn properties(dir: &Path) -> BTreeMap<String, String> {
 fn start(dir: &Path, name: &str, arguments: &[&str], address: &str) -> Child {
     let log4j = format!("-Dlog4j.configuration=file:{}/log4j.properties", dir.display());
     let listens = || TcpStream::connect(address).is_ok();
-    server_jvm::start((dir, true), name, &["-Xmx160m", &log4j], arguments, START, listens)
+    server_jvm::start((dir, true), name, &["-Xmx160m", &log4j], arguments, listens)
 }
 
 /// The broker, which starts at the first call.
 pub fn server() -> &'static Server {
     static SERVER: OnceLock<Server> = OnceLock::new();
+    budget::take(1, 0);
     SERVER.get_or_init(|| {
         let dir = tempfile::Builder::new().prefix("kafka-node-test-").tempdir().expect("a temporary directory").keep();
         make_stores(&dir);

@@ -15,7 +15,7 @@ use kafka_node::cluster::store::Store;
 use kafka_node::model::SessionId;
 use zookeeper_client::{Acls, Client, CreateMode, Stat};
 
-use crate::server_jvm;
+use crate::{budget, server_jvm};
 
 /// The limit of waits, and of requests that must succeed.
 pub const LIMIT: Duration = Duration::from_secs(20);
@@ -34,6 +34,7 @@ struct Server {
 /// The address of the server, which starts at the first call.
 fn server() -> SocketAddr {
     static SERVER: OnceLock<Server> = OnceLock::new();
+    budget::take(1, 1);
     SERVER
         .get_or_init(|| {
             let dir =
@@ -57,6 +58,7 @@ pub struct Mortal {
 
 impl Mortal {
     pub fn new() -> Mortal {
+        budget::take(1, 5);
         let dir = tempfile::Builder::new().prefix("kafka-node-test-").tempdir().expect("a temporary directory");
         let address = free_address();
         let running = Some(start(dir.path(), false, address));
@@ -101,7 +103,7 @@ fn start(dir: &Path, removes: bool, address: SocketAddr) -> Server {
     std::fs::write(&file, text).expect("zoo.cfg");
     let options = ["-Xmx64m", "-Dzookeeper.forceSync=no"];
     let main = ["org.apache.zookeeper.server.ZooKeeperServerMain", &file.display().to_string()];
-    let shell = server_jvm::start((dir, removes), "zookeeper", &options, &main, LIMIT, || serves(address));
+    let shell = server_jvm::start((dir, removes), "zookeeper", &options, &main, || serves(address));
     Server { address, _shell: shell }
 }
 

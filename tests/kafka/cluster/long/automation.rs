@@ -8,6 +8,7 @@ use kafka_node::client::kafka::requests::NewTopic;
 use kafka_node::model::BrokerId;
 use serde_json::Value;
 
+use crate::budget;
 use crate::cluster::bed::{Bed, pid_of};
 use crate::cluster::claims::say;
 use crate::cluster::{JAVA_11, START, STOP, ready};
@@ -73,6 +74,7 @@ async fn empty_third_broker(bed: &Bed) {
 
 #[test]
 fn automation_makes_one_change_and_undoes_nothing() {
+    budget::take(6, 150);
     let mut bed = Bed::new(NET, 3, JAVA_11, "[reboot]\nsettle = '1s'\n");
     fs::create_dir(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
     NODES.iter().for_each(|n| bed.start(*n));

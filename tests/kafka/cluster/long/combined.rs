@@ -9,6 +9,7 @@ use kafka_node::model::DirectoryId;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
+use crate::budget;
 use crate::cluster::bed::{Bed, QUICK, pid_of, signal, waits_for};
 use crate::cluster::claims::say;
 use crate::cluster::{JAVA_17, START, STOP, assert_nothing_left, ends_cleanly, ready, stop_all_cleanly};
@@ -72,6 +73,7 @@ fn replace_disk(bed: &mut Bed, net: &str, directories: &[&str]) {
 
 #[test]
 fn combined_nodes_form_a_dynamic_quorum_and_outlive_a_crash_a_lost_disk_and_a_lost_quorum() {
+    budget::take(4, 150);
     let net = "127.0.81";
     let mut bed = bed(net, "KAFKA_NODE_TEST_KAFKA_4_HOME", "combined = true");
     let before = start_new_cluster(&mut bed);
@@ -118,6 +120,7 @@ fn combined_nodes_form_a_dynamic_quorum_and_outlive_a_crash_a_lost_disk_and_a_lo
 
 #[test]
 fn a_separate_controller_of_kafka_3_9_with_a_new_disk_becomes_a_voter_again() {
+    budget::take(6, 100);
     let net = "127.0.82";
     let controller = format!("data_dir = 'ROOT/zookeeper'\nheap = '128m'\n{QUICK}");
     let mut bed = bed(net, "KAFKA_NODE_TEST_KAFKA_3_HOME", &controller);

@@ -8,6 +8,7 @@ use kafka_node::client::kafka::broker::BrokerClient;
 use kafka_node::client::kafka::requests::NewTopic;
 use nix::sys::signal::Signal;
 
+use crate::budget;
 use crate::cluster::bed::{Bed, QUICK, pid_of, signal, waits_for};
 use crate::cluster::claims::say;
 use crate::cluster::{JAVA_11, JAVA_17, START, STOP, ready};
@@ -141,6 +142,7 @@ fn apply_a_setting_that_fails_at_the_start(bed: &Bed) {
 
 #[test]
 fn a_drain_survives_a_power_cut_and_a_broker_a_bad_setting_with_zookeeper() {
+    budget::take(4, 170);
     let net = "127.0.176";
     let mut bed = bed(net, JAVA_11);
     let before = cut_power_during_a_drain(&mut bed, net);
@@ -150,7 +152,8 @@ fn a_drain_survives_a_power_cut_and_a_broker_a_bad_setting_with_zookeeper() {
 
 #[test]
 fn a_drain_survives_a_power_cut_with_kraft() {
-    let net = "127.0.176";
+    budget::take(4, 120);
+    let net = "127.0.179";
     let mut bed = bed(net, JAVA_17);
     let home = provided("KAFKA_NODE_TEST_KAFKA_4_HOME");
     let controller = format!("[controller]\ndata_dir = 'ROOT/zookeeper'\nheap = '128m'\n{QUICK}");

@@ -14,8 +14,10 @@ use kafka_node::model::{NodeName, TokenOutcome};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::cluster::bed::{Bed, pause, pid_of, signal};
+use crate::budget;
+use crate::cluster::bed::{Bed, pid_of, signal};
 use crate::cluster::{JAVA_17, START, ready};
+use crate::pause::pause;
 use crate::server_jvm::provided;
 
 const NET: &str = "127.0.117";
@@ -102,6 +104,7 @@ async fn lock_for_dead_machine(config: &Config) -> TokenOutcome {
 
 #[test]
 fn three_servers_become_five_and_three_again_and_a_new_leader_takes_writes() {
+    budget::take(5, 90);
     let mut bed = Bed::new(NET, 5, JAVA_17, "[reboot]\nsettle = '0s'\n");
     edit(&bed, 3, 3);
     (1..=3).for_each(|n| bed.start(n));
@@ -147,6 +150,7 @@ fn three_servers_become_five_and_three_again_and_a_new_leader_takes_writes() {
 
 #[test]
 fn servers_that_are_left_with_two_lists_of_members_elect_a_leader_and_complete_the_change() {
+    budget::take(4, 50);
     let mut bed = Bed::new(NET, 4, JAVA_17, "");
     // With a later release beside its own, each node would first ask the cluster about upgrades, for 8 s.
     let (shared, own) = (provided("KAFKA_NODE_TEST_KAFKA_HOME"), bed.config().with_file_name("kafka"));

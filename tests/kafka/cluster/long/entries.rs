@@ -8,6 +8,7 @@ use kafka_node::client::kafka::requests::NewTopic;
 use nix::sys::signal::Signal;
 use zookeeper_client::{Acls, Client, CreateMode};
 
+use crate::budget;
 use crate::cluster::bed::{Bed, pid_of, signal};
 use crate::cluster::{JAVA_17, START, STOP, ready};
 
@@ -59,6 +60,7 @@ async fn takes_write(n: usize) -> bool {
 
 #[test]
 fn wrong_entries_are_refused_and_a_promoted_observer_can_lead() {
+    budget::take(6, 110);
     let mut bed = Bed::new(NET, 5, JAVA_17, "[reboot]\nsettle = '0s'\n");
     edit(&bed, &[(3, OBSERVER), (4, BROKER)]);
     // The first broker becomes the controller.

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
+use crate::budget;
 use crate::cluster::bed::{Bed, pid_of, signal};
 use crate::cluster::{JAVA_11, JAVA_17, START, assert_nothing_left, ready, stop_all_cleanly};
 
@@ -36,6 +37,7 @@ fn sessions_ended(log: &str) -> usize {
 
 #[test]
 fn a_killed_and_a_frozen_broker_are_fenced_and_serve_again_and_zookeeper_is_left_alone() {
+    budget::take(2, 70);
     // The session of the frozen broker must outlast `slow_after`, so that there is one to close.
     let more = "[watchdog]\nslow_after = \"15s\"\n[kafka.properties]\nzookeeper.session.timeout.ms = 40000\n";
     let mut bed = Bed::new("127.0.48", 1, JAVA_11, more);

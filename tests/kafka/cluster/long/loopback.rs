@@ -6,6 +6,7 @@ use std::fs;
 use nix::sys::signal::Signal::SIGKILL;
 use zookeeper_client::{Acls, Client, CreateMode};
 
+use crate::budget;
 use crate::cluster::bed::{Bed, pid_of, signal};
 use crate::cluster::{JAVA_11, START, STOP, assert_nothing_left, ready, stop_all_cleanly};
 
@@ -43,6 +44,7 @@ async fn create_topic(name: &str, replicas: &str) {
 
 #[test]
 fn brokers_with_oauthbearer_are_supervised_through_a_loopback_listener() {
+    budget::take(4, 80);
     let mut bed = Bed::new("127.0.75", 2, JAVA_11, PROPERTIES);
     bed.start(1);
     assert_eq!(bed.ended(1, STOP).code(), Some(78), "a credential is missing");

@@ -7,6 +7,7 @@ use std::os::unix::fs::symlink;
 
 use serde_json::Value;
 
+use crate::budget;
 use crate::cluster::bed::{Bed, QUICK, pid_of};
 use crate::cluster::claims::say;
 use crate::cluster::{JAVA_17, START, assert_nothing_left, ready, stop_all_cleanly};
@@ -41,6 +42,7 @@ fn services(bed: &Bed) -> Vec<String> {
 
 #[test]
 fn a_cluster_with_zookeeper_becomes_one_without_it_and_returns_before_that() {
+    budget::take(3, 330);
     let mut bed = bed();
     bed.start(1);
     assert_eq!(services(&bed), ["kafka", "zookeeper"]);

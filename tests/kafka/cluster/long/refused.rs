@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
+use crate::budget;
 use crate::cluster::bed::{Bed, QUICK, pid_of};
 use crate::cluster::claims::say;
 use crate::cluster::{JAVA_11, JAVA_17, START, ready};
@@ -25,6 +26,7 @@ fn unrefused(bed: &Bed, text: &str, commands: &[&[&str]], words: &str) -> Vec<St
 
 #[test]
 fn mistakes_are_refused_before_any_jvm_stops() {
+    budget::take(6, 100);
     let mut bed = Bed::new("127.0.171", 2, JAVA_11, "");
     [1, 2].into_iter().for_each(|n| bed.start(n));
     let jvms = |bed: &Bed| {
@@ -67,6 +69,7 @@ fn mistakes_are_refused_before_any_jvm_stops() {
 /// A cluster that Kafka 3.6 has created keeps its `metadata.version` with a later release.
 #[test]
 fn changes_of_log_directories_that_kraft_does_not_support_are_refused() {
+    budget::take(4, 50);
     let mut bed = Bed::new("127.0.177", 1, JAVA_17, "");
     let (home, at) = (bed.config().with_file_name("kafka"), bed.node_dir(1));
     let directories =

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use crate::budget;
 use crate::cluster::bed::{Bed, QUICK};
 use crate::cluster::claims::say;
 use crate::cluster::{JAVA_11, JAVA_17, START, assert_nothing_left, ready, stop_all_cleanly};
@@ -97,6 +98,7 @@ fn a_controller_with_mutual_tls_accepts_the_broker_and_kafka_node() {
 
 #[test]
 fn a_combined_node_and_a_broker_log_in_to_the_controller_of_a_static_quorum() {
+    budget::take(4, 50);
     let stores = tempfile::tempdir().expect("a directory");
     make_stores(stores.path());
     let broker = properties(stores.path())

@@ -10,9 +10,11 @@ use kafka_node::client::kafka::broker::BrokerClient;
 use kafka_node::client::kafka::requests::NewTopic;
 use nix::sys::signal::Signal;
 
-use crate::cluster::bed::{Bed, pause, pid_of, signal};
+use crate::budget;
+use crate::cluster::bed::{Bed, pid_of, signal};
 use crate::cluster::claims::say;
 use crate::cluster::{JAVA_17, START, assert_nothing_left, ready, stop_all_cleanly};
+use crate::pause::pause;
 use crate::server_jvm::provided;
 
 /// The time limit of an upgrade of three nodes. It takes a minute on an idle machine.
@@ -61,6 +63,7 @@ fn change_release(bed: &Bed, options: &[&str]) {
 
 #[test]
 fn one_command_upgrades_all_nodes() {
+    budget::take(6, 230);
     let mut bed = Bed::new("127.0.54", 3, JAVA_17, "[reboot]\nsettle = \"1s\"\n");
     let [old, new] = releases(&bed);
     for (version, home) in [("2.6.0", &old), ("3.9.1", &new)] {
@@ -119,6 +122,7 @@ fn one_command_upgrades_all_nodes() {
 /// Kafka 3.7 has the same requests as 3.8, so only the protocol tells them apart.
 #[test]
 fn an_upgrade_leads_from_a_release_in_between_and_back_to_it() {
+    budget::take(3, 140);
     let mut bed = Bed::new("127.0.56", 1, JAVA_17, "[reboot]\nsettle = \"0s\"\n");
     let [_, new] = releases(&bed);
     let (old, home) = (provided("KAFKA_NODE_TEST_KAFKA_3_7_HOME"), bed.config().with_file_name("kafka"));
@@ -141,6 +145,7 @@ fn an_upgrade_leads_from_a_release_in_between_and_back_to_it() {
 #[test]
 fn a_node_with_kraft_goes_from_3_6_to_4_with_its_records() {
     const LIMIT: Duration = Duration::from_secs(20);
+    budget::take(2, 130);
     let mut bed = Bed::new("127.0.93", 1, JAVA_17, "[reboot]\nsettle = \"0s\"\n[controller]\ncombined = true\n");
     let beside = |name: &str| bed.config().with_file_name(name);
     let [old, between, new] = [("3.6.2", "3_6"), ("3.9.1", "3"), ("4.4.0", "4")].map(|(version, variable)| {

@@ -23,6 +23,7 @@ use nix::sys::signal::Signal;
 
 use crate::cluster::bed::{Bed, pid_of, signal};
 use crate::cluster::{JAVA_11, START, assert_nothing_left, ready, stop_all_cleanly};
+use crate::pause::pause;
 
 const LIMIT: Duration = Duration::from_secs(10);
 
@@ -57,6 +58,7 @@ impl Looker {
                 return view;
             }
             assert!(begin.elapsed() < START, "not {what}: {view:#?}");
+            pause();
         }
     }
 

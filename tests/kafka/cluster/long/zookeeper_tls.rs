@@ -6,6 +6,7 @@ use std::fs;
 use std::net::TcpStream;
 use std::process::Command;
 
+use crate::budget;
 use crate::cluster::bed::Bed;
 use crate::cluster::{JAVA_11, START, STOP, assert_nothing_left, ready, stop_all_cleanly};
 
@@ -25,6 +26,7 @@ fn steps() -> Vec<&'static str> {
 
 #[test]
 fn tls_for_zookeeper_is_switched_on_by_three_rolling_restarts() {
+    budget::take(4, 80);
     let mut bed = Bed::new("127.0.78", 4, JAVA_11, "[reboot]\nsettle = \"0s\"\n");
     let dir = bed.config().with_file_name("conf.d");
     fs::create_dir(&dir).expect("a directory");
