@@ -192,11 +192,9 @@ fn a_tar_that_fails_leaves_nothing() {
     assert_eq!(names, ["x"]);
 }
 
-/// Not a real test: the child process that dies. Without its environment variable it does nothing.
-#[test]
-fn child_that_dies_while_unpacking() {
-    let (Some(below), Ok(when)) = (std::env::var_os(DIES_BELOW), std::env::var(DIES_WHEN)) else { return };
-    let root = HostRoot { root: PathBuf::from(&below), environment: vec![] };
+/// Runs `setup` below a root, and aborts this process while tar unpacks or just after it.
+fn die_while_unpacking(below: PathBuf, when: String) {
+    let root = HostRoot { root: below, environment: vec![] };
     let mut fakes = Fakes::new(&root);
     let mapped = Fakes::new(&root);
     fakes.trick = Some(Box::new(move |words| {
@@ -218,13 +216,17 @@ fn child_that_dies_while_unpacking() {
     set_up(&config(""), &request(&archive), &root, &mut fakes);
 }
 
+/// The process that dies is this test again, started with two environment variables.
 #[test]
 fn a_death_while_unpacking_leaves_nothing_half() {
+    if let (Some(below), Ok(when)) = (std::env::var_os(DIES_BELOW), std::env::var(DIES_WHEN)) {
+        return die_while_unpacking(below.into(), when);
+    }
     for when in ["half", "unpacked"] {
         let (dir, root) = root();
         let archive = release(dir.path(), "2.6.0", |_| {});
         let child = Command::new(std::env::current_exe().expect("ourselves"))
-            .args(["--exact", "setup::release::child_that_dies_while_unpacking", "--test-threads=1"])
+            .args(["--exact", "setup::release::a_death_while_unpacking_leaves_nothing_half", "--test-threads=1"])
             .env(DIES_BELOW, dir.path())
             .env(DIES_WHEN, when)
             .output()
