@@ -2,7 +2,7 @@
 //! page with the real supervisor, so it is always current.
 //!
 //! A script of events brings a new supervisor into each state. Then the test applies one more event and notes the
-//! effect. `UPDATE=1 cargo test --test states` rewrites the page; review its diff like code.
+//! effect. `UPDATE=1 cargo test --test functions states` rewrites the page; review its diff like code.
 
 use std::fmt::Write as _;
 use std::time::Duration;
