@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use nix::sys::signal::{Signal, kill, killpg};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::time::{ClockId, clock_getcpuclockid, clock_gettime};
 use nix::unistd::Pid;
 
@@ -184,11 +184,11 @@ pub fn command_line(pid: u32) -> String {
     String::from_utf8_lossy(&line).replace('\0', " ")
 }
 
-/// All descendants of a process, without the process itself.
-fn descendants(root: u32) -> Vec<Stat> {
+/// All descendants of a process, without the process itself, and without `spared` and its descendants.
+fn descendants(root: u32, spared: Option<ProcessId>) -> Vec<Stat> {
     let (all, mut found, mut parents) = (all(), Vec::new(), vec![root]);
     while let Some(parent) = parents.pop() {
-        let children = all.iter().filter(|stat| stat.parent == parent);
+        let children = all.iter().filter(|stat| stat.parent == parent && Some(stat.id) != spared);
         parents.extend(children.clone().map(|stat| stat.id.pid));
         found.extend(children.cloned());
     }
@@ -211,7 +211,7 @@ pub fn cpu_time(pid: u32) -> Duration {
 
 /// A process and all its descendants.
 pub fn tree(root: u32) -> Vec<u32> {
-    [vec![root], descendants(root).iter().map(|stat| stat.id.pid).collect()].concat()
+    [vec![root], descendants(root, None).iter().map(|stat| stat.id.pid).collect()].concat()
 }
 
 /// The CPU time of a process and all its descendants, counted like [`cpu_time`].
@@ -245,16 +245,21 @@ pub fn adopt_orphans() -> Result<()> {
     nix::sys::prctl::set_child_subreaper(true).context("become the reaper of orphans")
 }
 
-/// The descendants of this task that are still running. The function also reaps dead children, so call it only after
-/// waiting for every child whose exit status is needed.
-fn live_descendants() -> Vec<Stat> {
-    while waitpid(Pid::from_raw(-1), Some(WaitPidFlag::WNOHANG)).is_ok_and(|status| status != WaitStatus::StillAlive) {}
-    descendants(std::process::id()).into_iter().filter(|stat| stat.state != 'Z').collect()
+/// The descendants of this task that are still running. The function also reaps dead children other than `spared`, so
+/// call it only after waiting for every child whose exit status is needed.
+fn live_descendants(spared: Option<ProcessId>) -> Vec<Stat> {
+    let (dead, live): (Vec<Stat>, _) =
+        descendants(std::process::id(), spared).into_iter().partition(|stat| stat.state == 'Z');
+    for pid in dead.iter().filter_map(|stat| i32::try_from(stat.id.pid).ok()) {
+        // An error means that it is the child of another process.
+        let _ = waitpid(Pid::from_raw(pid), Some(WaitPidFlag::WNOHANG));
+    }
+    live
 }
 
-/// Waits until all descendants of this task have exited, or the timeout is over.
-pub fn wait_for_descendants() {
-    wait_while(|| !live_descendants().is_empty());
+/// Waits until all descendants of this task have exited, or the timeout is over. `spared` is a child that may continue.
+pub fn wait_for_descendants(spared: Option<ProcessId>) {
+    wait_while(|| !live_descendants(spared).is_empty());
 }
 
 /// Polls until the timeout. Ctrl-C does not end this wait, because it is part of the cleanup.
@@ -265,16 +270,17 @@ fn wait_while(is_running: impl Fn() -> bool) {
     }
 }
 
-/// Stops all descendants of this task that are still running. Fails and names them if there were any.
-pub fn stop_leftovers() -> Result<()> {
-    let found = live_descendants();
+/// Stops all descendants of this task that are still running, except the child `spared` with its descendants. Fails and
+/// names them if there were any.
+pub fn stop_leftovers(spared: Option<ProcessId>) -> Result<()> {
+    let found = live_descendants(spared);
     let named = |stat: &Stat| {
         let line: String = command_line(stat.id.pid).chars().take(100).collect();
         format!("{} ({}) {}", stat.id.pid, stat.comm, line.trim_end())
     };
     let words: Vec<String> = found.iter().map(named).collect();
     stop_all(&found.iter().map(|stat| stat.id).collect::<Vec<_>>());
-    live_descendants();
+    live_descendants(spared);
     ensure!(words.is_empty(), "processes were still running and had to be stopped: {}", words.join("; "));
     Ok(())
 }
@@ -318,6 +324,19 @@ mod tests {
         let own = cpu_time(me);
         assert!(own > Duration::ZERO && cpu_time_of_tree(me) >= own);
         assert!(age(me).is_some_and(|age| age < Duration::from_secs(3600)), "{:?}", age(me));
+    }
+
+    #[test]
+    fn a_spared_child_is_left_out_with_its_descendants() -> Result<()> {
+        let mut child = spawn(Command::new("sh").args(["-c", "sleep 600 & wait"]))?;
+        let family = crate::task::wait(Duration::from_secs(60), "a grandchild", || {
+            Ok(Some(tree(child.id())).filter(|family| family.len() == 2))
+        });
+        let found = [None, ProcessId::of(child.id())].map(|spared| descendants(std::process::id(), spared));
+        stop(&mut child);
+        let family = family?;
+        assert_eq!(found.map(|found| found.iter().filter(|stat| family.contains(&stat.id.pid)).count()), [2, 0]);
+        Ok(())
     }
 
     #[test]

@@ -1,25 +1,31 @@
-//! `cargo xtask test`: the one test command. `.ci/run` calls it twice, the second time with `--long`. It runs all steps
-//! even if one fails, so that a formatting error does not hide a failing test, and prints the time of each step and a
-//! summary. It downloads what a step needs; if that is impossible, the step fails and names what is missing.
+//! `cargo xtask test`: the one test command; `.ci/run` calls it with `--all`. It runs all steps even if one fails, so
+//! that a formatting error does not hide a failing test, and ends with the time of each step and its slowest tests. It
+//! downloads what a step needs; if that is impossible, the step fails and names what is missing.
 
-use std::io::{BufRead, BufReader, Write};
+mod job;
+mod results;
+
+use std::io;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
-use std::sync::mpsc;
+use std::process::Command;
 use std::time::Instant;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::cargo::{self, cargo};
 use crate::fetch::{self, ANSIBLE, ANSIBLE_LINT, DPKG_DEB, GROFF, JOURNALCTL, LINTIAN, RPMBUILD};
+use crate::process::{self, ProcessId};
 use crate::task::{KAFKA_3, KAFKA_4, Task, check_interrupt, name, seconds};
-use crate::{process, testbed};
+use crate::{files, testbed};
+use job::Job;
+use results::Counts;
 
 /// The test programs that the step `test` runs. `kafka` and `sim` have steps of their own.
 const QUICK: [&str; 3] = ["functions", "processes", "system"];
-/// The modules of the program `kafka` with whole clusters.
-const CLUSTERS: &str = "cluster::";
+/// The examples that tests run as child processes. The other examples are for benchmarks.
+const CHILDREN: [&str; 5] = ["fake-jvm", "journal-child", "notify-child", "orphan", "pages"];
+/// The module of the program `kafka` with the long tests.
 const LONG: &str = "cluster::long::";
 
 /// A release between the oldest and the newest one with ZooKeeper, from which one upgrade starts.
@@ -36,6 +42,9 @@ pub struct Options {
     /// Run the real clusters that are left out otherwise: faults, upgrades, the migration, secured clusters
     #[arg(long, conflicts_with = "only")]
     long: bool,
+    /// Run those clusters in addition to the other steps
+    #[arg(long, conflicts_with = "long")]
+    all: bool,
 }
 
 /// The steps of the test command, in the order in which they run.
@@ -46,18 +55,18 @@ enum Step {
     Fetch,
     /// cargo fmt --check
     Fmt,
-    /// cargo clippy; warnings are errors
-    Clippy,
+    /// Compile the program and all tests
+    Build,
     /// All tests that need no Kafka, except the simulations
     Test,
-    /// One real cluster with ZooKeeper, and one with KRaft
-    Cluster,
-    /// kafka-node's clients with real ZooKeeper servers, brokers and controllers
+    /// cargo clippy; warnings are errors
+    Clippy,
+    /// Real ZooKeeper servers, brokers, controllers and some whole clusters; with --all, all clusters
     Kafka,
-    /// The simulations in an optimised build
-    Sim,
-    /// The other real clusters (runs only if named, or with --long)
+    /// Only the other clusters (runs only if named, or with --long)
     Long,
+    /// The simulations
+    Sim,
     /// Build the release binary and check its size (runs only if named: it takes minutes, and `cargo xtask rpm` builds
     /// it too)
     Size,
@@ -68,15 +77,30 @@ enum Step {
 pub fn run(task: &Task, options: &Options) -> Result<()> {
     process::adopt_orphans()?;
     let only = options.only.or(options.long.then_some(Step::Long));
-    let steps = Step::value_variants().iter().copied();
-    let steps =
-        steps.filter(|step| only.map_or(![Step::Long, Step::Size, Step::Bed].contains(step), |only| *step == only));
-    run_all(task, "cargo xtask test", steps.map(|step| (name(&step), step)), |step| {
-        let done = perform(task, step, only.is_none());
+    let is_usual = |step| ![Step::Long, Step::Size, Step::Bed].contains(&step);
+    let steps = Step::value_variants().iter().copied().filter(|step| only.map_or(is_usual(*step), |it| *step == it));
+    let mut suite = Suite { task, all: options.all, early: None, variables: None, slowest: Vec::new() };
+    let command = if options.all { "cargo xtask test --all" } else { "cargo xtask test" };
+    let done = run_all(task, command, steps.map(|step| (name(&step), step)), |step| {
+        // The build needs none of the downloads. The simulations use the processor time that the other steps leave.
+        match step {
+            Step::Fetch if only.is_none() => suite.start_early(Step::Build, &mut build_all(task))?,
+            Step::Test if only.is_none() => suite.start_early(Step::Sim, &mut simulations(task))?,
+            _ => {}
+        }
+        let done = suite.perform(step);
         // A step that leaves processes running fails, even if it reported success.
-        let swept = process::stop_leftovers();
+        let swept = process::stop_leftovers(suite.spared());
         done.and_then(|note| swept.map(|()| note))
-    })
+    });
+    // After an interrupt, a job may still be stopping.
+    if let Some((_, job)) = suite.early {
+        let _ = job.follow(io::sink());
+    }
+    if !suite.slowest.is_empty() {
+        task.print(format!("== slowest tests, without their wait for a turn ==\n{}", suite.slowest.join("\n")));
+    }
+    done
 }
 
 /// Runs all steps in order, even if one fails. Prints the time of each step and a summary. `command` is the command
@@ -110,55 +134,134 @@ pub fn run_all<T>(
     Ok(())
 }
 
-/// `all`: the other steps follow.
-fn perform(task: &Task, step: Step, all: bool) -> Result<String> {
-    match step {
-        Step::Fetch => {
-            fetch_all(task)?;
-            return Ok(format!("in {}", task.cache.display()));
-        }
-        Step::Fmt => {
-            add_component("fmt", "rustfmt");
-            process::run(&mut cargo(task, &["fmt", "--all", "--check"]))?;
-        }
-        Step::Clippy => {
-            add_component("clippy", "clippy");
-            // `--all-targets` leaves out the programs that `cargo test` does not run.
-            for targets in [&["--all-targets"][..], &["--test", "*"]] {
-                process::run(cargo(task, &["clippy", "--workspace"]).args(targets).args(["--", "-D", "warnings"]))?;
+/// What the steps of one run share.
+struct Suite<'a> {
+    task: &'a Task,
+    /// The step `kafka` includes the long tests, so that the short ones fill the gaps between them.
+    all: bool,
+    /// The job of a later step, which already runs beside the current one.
+    early: Option<(Step, Job)>,
+    variables: Option<Variables>,
+    /// The lines about the slowest tests of the finished steps.
+    slowest: Vec<String>,
+}
+
+/// The environment variables that tell the tests where the downloads are.
+type Variables = [(&'static str, PathBuf); 8];
+
+impl Suite<'_> {
+    fn perform(&mut self, step: Step) -> Result<String> {
+        let task = self.task;
+        match step {
+            Step::Fetch => return self.variables().map(|_| format!("in {}", task.cache.display())),
+            Step::Fmt => {
+                add_component("fmt", "rustfmt");
+                process::run(&mut cargo(task, &["fmt", "--all", "--check"]))?;
             }
+            Step::Build => return self.follow(step, &mut build_all(task)),
+            Step::Test => {
+                // `cargo test` does not build the examples when tests are named.
+                process::run(&mut build_programs(task))?;
+                let mut targets = vec!["--lib", "--bin", "xtask"];
+                targets.extend(QUICK.iter().flat_map(|test| ["--test", test]));
+                let variables = self.variables()?;
+                return self.follow(step, tests(task, &targets).envs(variables));
+            }
+            Step::Clippy => {
+                add_component("clippy", "clippy");
+                process::run(&mut cargo(task, &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]))?;
+            }
+            Step::Kafka => return self.on_kafka(step, if self.all { &[] } else { &["--skip", LONG] }),
+            Step::Long => return self.on_kafka(step, &[LONG]),
+            Step::Sim => return self.follow(step, &mut simulations(task)),
+            Step::Size => return cargo::size(&cargo::kafka_node(task, "release")?),
+            Step::Bed => testbed::short(task)?,
         }
-        Step::Test => {
-            let programs = fetch_all(task)?;
-            // `cargo test` does not build the examples when tests are named, but the tests run the examples as child
-            // processes. Built together, the targets keep all cores busy.
-            process::run(&mut cargo(task, &["test", "--workspace", "--no-run"]))?;
-            let mut command = cargo(task, &["test", "--workspace", "--no-fail-fast", "--lib", "--bin", "xtask"]);
-            return counted(command.args(QUICK.iter().flat_map(|test| ["--test", test])).envs(programs), None);
-        }
-        Step::Cluster => return counted(&mut on_kafka(task, &[CLUSTERS, "--skip", LONG])?, None),
-        // These tests mostly wait. Meanwhile the simulations of the next step are built.
-        Step::Kafka => {
-            let mut build = simulations(task);
-            return counted(&mut on_kafka(task, &["--skip", CLUSTERS])?, all.then_some(build.arg("--no-run")));
-        }
-        Step::Sim => return counted(&mut simulations(task), None),
-        Step::Long => return counted(&mut on_kafka(task, &[LONG])?, None),
-        Step::Size => return cargo::size(&cargo::kafka_node(task, "release")?),
-        Step::Bed => testbed::short(task)?,
+        Ok(String::new())
     }
-    Ok(String::new())
+
+    /// Runs tests of the program `kafka`. Each test has a thread, and waits there for its share of the program's JVMs.
+    fn on_kafka(&mut self, step: Step, filter: &[&str]) -> Result<String> {
+        let mut command = tests(self.task, &["--test", "kafka"]);
+        command.args(["--test-threads", "256"]).args(filter);
+        command.envs(self.variables()?).env("KAFKA_NODE_TEST_WAITS", self.file(step, "waits"));
+        self.follow(step, &mut command)
+    }
+
+    fn variables(&mut self) -> Result<Variables> {
+        let variables = self.variables.take().map_or_else(|| fetch_all(self.task), Ok)?;
+        Ok(self.variables.insert(variables).clone())
+    }
+
+    fn start(&self, step: Step, command: &mut Command) -> Result<Job> {
+        files::make_dir(self.task.target.join("suite"))?;
+        files::write(self.file(step, "waits"), "")?;
+        Job::start(command, &self.file(step, "log"))
+    }
+
+    fn start_early(&mut self, step: Step, command: &mut Command) -> Result<()> {
+        self.early = Some((step, self.start(step, command)?));
+        Ok(())
+    }
+
+    /// Runs the command of a step, unless it was started early, and prints its output.
+    fn follow(&mut self, step: Step, command: &mut Command) -> Result<String> {
+        let early = self.early.take_if(|(early, _)| *early == step).map(|(_, job)| job);
+        let was_early = early.is_some();
+        let finished = early.map_or_else(|| self.start(step, command), Ok)?.follow(io::stdout())?;
+        // The shells of shared JVMs begin to clean up only when the test program has ended.
+        process::wait_for_descendants(self.spared());
+        let slowest = results::slowest(&finished.output, &files::read(self.file(step, "waits"))?);
+        let line = |(time, test)| format!("{:<14} {:>8}  {test}", name(&step), seconds(time));
+        self.slowest.extend(slowest.into_iter().map(line));
+        let counts = (step != Step::Build).then(|| Counts::of(&finished.output));
+        let beside = was_early.then(|| format!("{} in all, beside the steps above", seconds(finished.time)));
+        let note = counts.iter().map(Counts::to_string).chain(beside).collect::<Vec<_>>().join("; ");
+        ensure!(finished.status.success(), "{command:?} exited ({}): {note}", finished.status);
+        ensure!(counts.is_none_or(|counts| counts.passed > 0), "{command:?} ran no tests");
+        Ok(note)
+    }
+
+    /// The process that is no leftover of the current step.
+    fn spared(&self) -> Option<ProcessId> {
+        self.early.as_ref().map(|(_, job)| job.process)
+    }
+
+    fn file(&self, step: Step, extension: &str) -> PathBuf {
+        self.task.target.join("suite").join(name(&step)).with_extension(extension)
+    }
 }
 
-/// The command that runs these tests of the program `kafka`.
-fn on_kafka(task: &Task, filter: &[&str]) -> Result<Command> {
-    let mut command = cargo(task, &["test", "--workspace", "--test", "kafka", "--"]);
-    command.args(filter).envs(fetch_all(task)?);
-    Ok(command)
+/// Builds the programs that tests start.
+fn build_programs(task: &Task) -> Command {
+    let mut command = cargo(task, &["build", "--workspace", "--bin", "kafka-node"]);
+    command.args(CHILDREN.iter().flat_map(|example| ["--example", example]));
+    command
 }
 
-/// Downloads what the tests on real JVMs need, and returns the environment variables that tell them the paths.
-fn fetch_all(task: &Task) -> Result<[(&'static str, PathBuf); 8]> {
+/// Builds those and all tests. One command keeps all cores busy. `--benches` selects `system` and `kafka`.
+fn build_all(task: &Task) -> Command {
+    let mut command = build_programs(task);
+    command.args(["--tests", "--benches"]);
+    command
+}
+
+/// Runs the tests of these targets, and prints the time of each. The test programs accept `--report-time` only with
+/// RUSTC_BOOTSTRAP. A runner sets it, because cargo would build libraries again if it had the variable itself.
+fn tests(task: &Task, targets: &[&str]) -> Command {
+    let runner = r#"target."cfg(unix)".runner = ["env", "RUSTC_BOOTSTRAP=1"]"#;
+    let mut command = cargo(task, &["test", "--workspace", "--no-fail-fast", "--config", runner]);
+    command.args(targets).args(["--", "-Zunstable-options", "--report-time"]);
+    command
+}
+
+/// Runs the simulations with all their schedules.
+fn simulations(task: &Task) -> Command {
+    job::at_lowest_priority(tests(task, &["--test", "sim"]).env("KAFKA_NODE_SIM_FULL", "1"))
+}
+
+/// Downloads what the tests on real JVMs need.
+fn fetch_all(task: &Task) -> Result<Variables> {
     let kafka_home = fetch::fetch(task)?.kafka_home;
     let programs = [RPMBUILD, DPKG_DEB, LINTIAN, ANSIBLE, ANSIBLE_LINT, GROFF, JOURNALCTL];
     fetch::programs(task, &programs, "the tests need them")?;
@@ -181,86 +284,22 @@ fn add_component(subcommand: &str, component: &str) {
     }
 }
 
-/// The command that builds and runs the simulations, at the lowest priority. Only what they call is optimised: the
-/// libraries are those of the other tests, and the feature `program` is off. Without debug assertions the simulations
-/// run their full number of schedules.
-fn simulations(task: &Task) -> Command {
-    let cargo = cargo(task, &["test", "--workspace", "--no-default-features", "--test", "sim"]);
-    let mut command = Command::new("nice");
-    command.args(["-n", "19"]).arg(cargo.get_program()).args(cargo.get_args());
-    command.current_dir(&task.root);
-    for (removed, _) in cargo.get_envs() {
-        command.env_remove(removed);
-    }
-    for setting in ["opt-level=1", "debug=false", "debug-assertions=false", "incremental=false"] {
-        command.args(["--config", &format!("profile.dev.package.kafka-node.{setting}")]);
-    }
-    command
-}
-
-/// Runs `cargo test`, passes its output through line by line, and adds up its "test result:" lines. Also runs `next`, a
-/// build for the next step, which reports its errors.
-fn counted(command: &mut Command, next: Option<&mut Command>) -> Result<String> {
-    let mut child = process::spawn(command.stdout(Stdio::piped()))?;
-    let stdout = child.stdout.take().context("cargo has no stdout")?;
-    let (has_output, first_output) = mpsc::channel();
-    let reader = std::thread::spawn(move || {
-        let mut counts = [0; 3];
-        for line in BufReader::new(stdout).split(b'\n').map_while(Result::ok) {
-            let _ = has_output.send(());
-            let mut out = std::io::stdout().lock();
-            let _ = out.write_all(&line).and_then(|()| out.write_all(b"\n"));
-            count(&String::from_utf8_lossy(&line), &mut counts);
-        }
-        counts
-    });
-    // cargo locks the directory `target` until the first test runs.
-    let next = next.filter(|_| first_output.recv().is_ok()).map(process::spawn).transpose()?;
-    let status = process::wait(&mut child);
-    next.map(|mut next| process::wait(&mut next)).transpose()?;
-    // The shells of shared JVMs begin to clean up only when the test program has ended.
-    process::wait_for_descendants();
-    // A leftover grandchild that holds the pipe open would block the reader forever, so stop it first.
-    let swept = process::stop_leftovers();
-    let [passed, failed, ignored] =
-        reader.join().map_err(|_| anyhow!("the thread that reads cargo's output panicked"))?;
-    let (status, words) = (status?, format!("{passed} passed, {failed} failed, {ignored} ignored"));
-    ensure!(status.success(), "{command:?} exited ({status}): {words}");
-    ensure!(passed > 0, "{command:?} ran no tests");
-    swept.map(|()| words)
-}
-
-/// Adds the numbers of a "test result:" line. Other lines are ignored.
-fn count(line: &str, counts: &mut [u64; 3]) {
-    let Some(results) = line.trim_start().strip_prefix("test result:") else { return };
-    let words: Vec<&str> = results.split_whitespace().collect();
-    for (count, what) in counts.iter_mut().zip(["passed;", "failed;", "ignored;"]) {
-        let found = words.windows(2).find(|pair| pair[1] == what).and_then(|pair| pair[0].parse::<u64>().ok());
-        *count += found.unwrap_or(0);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn results_are_counted_from_cargos_own_lines() {
-        let mut counts = [0; 3];
-        for line in [
-            "running 3 tests",
-            "test result: ok. 12 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.10s",
-            "test result: FAILED. 3 passed; 2 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.10s",
-            "test result: nonsense",
-        ] {
-            count(line, &mut counts);
-        }
-        assert_eq!(counts, [15, 2, 1]);
+    fn every_example_is_built_for_the_tests_or_belongs_to_a_benchmark() -> Result<()> {
+        let manifest = files::read(concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.toml"))?;
+        let examples = manifest.split("[[example]]\nname = \"").skip(1).filter_map(|rest| rest.split('"').next());
+        let others: Vec<&str> = examples.filter(|example| !CHILDREN.contains(example)).collect();
+        assert_eq!(others, ["log-pipeline", "placement-timer"]);
+        Ok(())
     }
 
     #[test]
     fn every_test_program_has_a_step() -> Result<()> {
-        let entries = crate::files::entries(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests"))?;
+        let entries = files::entries(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests"))?;
         let is_program =
             |path: &&PathBuf| path.extension().is_some_and(|it| it == "rs") || path.join("main.rs").is_file();
         let mut found: Vec<_> =

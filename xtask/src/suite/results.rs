@@ -1,0 +1,106 @@
+//! Reads the output of `cargo test`: how many tests passed, and which ones took longest.
+
+use std::fmt;
+use std::time::Duration;
+
+/// The number of slow tests that are shown for each step.
+const SLOWEST: usize = 5;
+
+/// The sums of all "test result:" lines.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub passed: u64,
+    failed: u64,
+    ignored: u64,
+}
+
+impl Counts {
+    pub fn of(output: &str) -> Self {
+        let results = output.lines().filter_map(|line| line.strip_prefix("test result:"));
+        let words: Vec<&str> = results.flat_map(str::split_whitespace).collect();
+        let sum =
+            |what| words.windows(2).filter(|pair| pair[1] == what).filter_map(|it| it[0].parse::<u64>().ok()).sum();
+        Self { passed: sum("passed;"), failed: sum("failed;"), ignored: sum("ignored;") }
+    }
+}
+
+impl fmt::Display for Counts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} passed, {} failed, {} ignored", self.passed, self.failed, self.ignored)
+    }
+}
+
+/// The slowest tests as `PROGRAM TEST`, the slowest first, from the lines of `--report-time`. Their times exclude
+/// `waits`, which has a line `TEST<TAB>SECONDS` for each wait of a test for its turn.
+pub fn slowest(output: &str, waits: &str) -> Vec<(Duration, String)> {
+    let waited = |test: &str| -> Duration {
+        waits.lines().filter_map(|line| duration(line.strip_prefix(test)?.strip_prefix('\t')?)).sum()
+    };
+    let (mut program, mut tests) = ("", Vec::new());
+    for line in output.lines() {
+        if let Some(name) = program_of(line) {
+            program = name;
+        } else if let Some((test, time)) = timed_test(line) {
+            tests.push((time.saturating_sub(waited(test)), format!("{program} {test}")));
+        }
+    }
+    tests.sort_by_key(|(time, _)| std::cmp::Reverse(*time));
+    tests.truncate(SLOWEST);
+    tests
+}
+
+/// Reads `Running tests/NAME/main.rs (target/debug/deps/NAME-HASH)`.
+fn program_of(line: &str) -> Option<&str> {
+    let (_, file) = line.split_once("Running")?.1.strip_suffix(')')?.rsplit_once("/deps/")?;
+    Some(file.rsplit_once('-')?.0)
+}
+
+/// Reads `test NAME ... ok <1.234s>`.
+fn timed_test(line: &str) -> Option<(&str, Duration)> {
+    let (name, rest) = line.strip_prefix("test ")?.split_once(' ')?;
+    Some((name, duration(rest.strip_suffix("s>")?.rsplit_once('<')?.1)?))
+}
+
+fn duration(seconds: &str) -> Option<Duration> {
+    Duration::try_from_secs_f64(seconds.parse().ok()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OUTPUT: &str = "     Running unittests src/lib.rs (target/debug/deps/kafka_node-6ae92bed8aba7421)
+running 3 tests
+test a::quick ... ok <0.001s>
+test a::panics - should panic ... ok <2.000s>
+test a::fails ... FAILED <3.500s>
+test result: FAILED. 2 passed; 1 failed; 0 ignored; 0 measured; 0 filtered out; finished in 3.50s
+     Running tests/kafka/main.rs (/a-b/target/debug/deps/kafka-b59d9be352a9774e)
+test b::waits has been running for over 60 seconds
+test b::waits ... ok <100.000s>
+test b::waits_not ... ok <50.000s>
+test b::only_waits ... ok <70.000s>
+test b::short ... ok <1.000s>
+test result: ok. 4 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 100.10s
+test result: nonsense
+";
+
+    #[test]
+    fn results_are_counted_from_cargos_own_lines() {
+        assert_eq!(Counts::of(OUTPUT), Counts { passed: 6, failed: 1, ignored: 1 });
+    }
+
+    #[test]
+    fn the_slowest_tests_are_found_without_their_waits() {
+        let found = slowest(OUTPUT, "b::waits\t60\nb::only_waits\t70.1\nb::waits\t30.0\nb::short\t-1\nnonsense\n");
+        let found: Vec<String> = found.iter().map(|(time, name)| format!("{time:?} {name}")).collect();
+        let expected = [
+            "50s kafka b::waits_not",
+            "10s kafka b::waits",
+            "3.5s kafka_node a::fails",
+            "2s kafka_node a::panics",
+            "1s kafka b::short",
+        ];
+        assert_eq!(found, expected);
+    }
+}
