@@ -1,5 +1,5 @@
 # The package for CentOS 7 (rpm 4.11, systemd 219), EL8 and EL9. "cargo xtask rpm" fills in the shared scripts of
-# xtask/package and the list of files, and defines tree_, version_ and release_.
+# xtask/package and the list of files, and defines tree_, version_, release_ and level_.
 #
 # The scripts of both packages promise:
 #   1. An upgrade restarts no JVM and no supervisor: the new program takes over in place, or the old one keeps running.
@@ -14,7 +14,7 @@
 %global replaced /etc/systemd/system/kafka-node.service.d/10-systemd-231.conf
 
 # xz, because rpm 4.11 knows no zstd. Its digests: SHA-256 of each file, SHA-1 and MD5 of the whole.
-%define _binary_payload w6.xzdio
+%define _binary_payload w%{level_}.xzdio
 %define _binary_filedigest_algorithm 8
 # The binary is stripped by cargo, and no tool of this machine is to touch it: its glibc was chosen with care.
 %global debug_package %{nil}

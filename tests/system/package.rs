@@ -150,6 +150,7 @@ fn build(family: Family) -> Built {
         version: env!("CARGO_PKG_VERSION").into(),
         release: 1,
         moment: 1_600_000_000,
+        xz_level: pack::XZ_LEVEL,
     };
     let package = pack.build().expect("a package; `cargo xtask test` installs the programs for it");
     Built { package, tree: pack.tree(), _dir: dir }

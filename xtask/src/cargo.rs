@@ -11,7 +11,7 @@ use crate::process;
 use crate::task::{Task, seconds};
 
 /// The maximum size of the release binary in bytes (ADR 17).
-const SIZE_LIMIT: u64 = 15 * 1024 * 1024;
+pub const SIZE_LIMIT: u64 = 15 * 1024 * 1024;
 
 /// The cargo that started this task, run in the root of the source tree.
 pub fn cargo(task: &Task, args: &[&str]) -> Command {
@@ -61,6 +61,12 @@ fn build(task: &Task, what: &[&str], profile: &str, program: &str) -> Result<Pat
     ensure!(program.is_file(), "cargo succeeded, but {} does not exist", program.display());
     task.print(format!("build: {} ({})", program.display(), seconds(begun.elapsed())));
     Ok(program)
+}
+
+/// A copy of a binary without its debug information, which would take a minute to compress.
+pub fn stripped(task: &Task, binary: &Path) -> Result<PathBuf> {
+    let copy = task.target.join("kafka-node.stripped");
+    process::output(Command::new("strip").arg("-o").arg(&copy).arg(binary)).map(|_| copy)
 }
 
 /// Describes the size of the release binary. Fails if it is above the limit.

@@ -1,11 +1,12 @@
 //! `cargo xtask rpm` and `cargo xtask deb`: build a package with a binary that runs on glibc 2.17, and print its path,
-//! size and requirements.
+//! size and requirements. The step `package` of the tests does the same with a debug binary.
 
+mod estimate;
 mod glibc;
 mod pack;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
@@ -35,6 +36,9 @@ pub struct Options {
     /// The release number of the package: a higher one of the same version is an upgrade
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     pub release: u32,
+    /// Compress ten times as fast, for a package that is only tested
+    #[arg(skip)]
+    pub quick: bool,
 }
 
 /// Builds, checks and packages kafka-node. Returns the path of the package.
@@ -58,12 +62,14 @@ pub fn run(task: &Task, family: Family, options: &Options) -> Result<PathBuf> {
         version: version(task)?,
         release: options.release,
         moment: commit_time(task),
+        xz_level: if options.quick { 0 } else { pack::XZ_LEVEL },
     };
     let packed = packed(task, &pack, options.out.clone().unwrap_or_else(|| task.target.join(name)));
     let _ = files::remove(&pack.topdir);
     let package = packed?;
     let bytes = std::fs::metadata(&package)?.len();
-    task.print(format!("{name}: {} ({bytes} bytes of at most {SIZE_LIMIT})", package.display()));
+    let limit = if options.binary.is_some() { String::new() } else { format!(" of at most {SIZE_LIMIT}") };
+    task.print(format!("{name}: {} ({bytes} bytes{limit})", package.display()));
     let requires = process::output(Command::new(requirements[0]).args(&requirements[1..]).arg(&package))?;
     println!("requires:");
     let requires: BTreeSet<&str> = requires.split([',', '\n']).map(str::trim).filter(|it| !it.is_empty()).collect();
@@ -73,10 +79,32 @@ pub fn run(task: &Task, family: Family, options: &Options) -> Result<PathBuf> {
     Ok(package)
 }
 
+/// Checks what needs no release build: makes both packages with this binary, runs the program that each one contains,
+/// and estimates the size of the release binary.
+pub fn rehearse(task: &Task, binary: &Path) -> Result<String> {
+    let (binary, out) = (cargo::stripped(task, binary)?, task.target.join("suite/packages"));
+    let options = Options { binary: Some(binary), out: Some(out.clone()), release: 1, quick: true };
+    let expected = format!("kafka-node {}\n", version(task)?);
+    for (family, unpack) in [(Family::Rpm, r#"rpm2archive - <"$0" | tar -xz"#), (Family::Deb, r#"dpkg-deb -x "$0" ."#)]
+    {
+        files::remove(&out)?;
+        let package = run(task, family, &options)?;
+        process::output(Command::new("sh").args(["-c", unpack]).arg(&package).current_dir(&out))?;
+        let said = process::output(Command::new(out.join("usr/bin/kafka-node")).arg("--version"))?;
+        ensure!(said == expected, "{} contains {said}", package.display());
+        for file in ["man/man1/kafka-node.1.gz", "bash-completion/completions/kafka-node"] {
+            ensure!(out.join("usr/share").join(file).is_file(), "{} lacks {file}", package.display());
+        }
+    }
+    files::remove(&out)?;
+    estimate::size(estimate::lines_of_code(&task.root)?)
+}
+
 /// Builds the binary, linked for CentOS 7.
 fn build(task: &Task) -> Result<PathBuf> {
     let zig = fetch::zig(task)?;
-    task.print(format!("package: building for glibc {CEILING} (the first build takes some minutes)"));
+    let lines = estimate::lines_of_code(&task.root)?;
+    task.print(format!("package: building {lines} lines for glibc {CEILING} (the first build takes some minutes)"));
     let begun = Instant::now();
     // zig compiles the old glibc here once and reuses it in later builds.
     let cache = task.cache.join("zig-cache");

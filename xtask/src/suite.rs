@@ -17,7 +17,7 @@ use crate::cargo::{self, cargo};
 use crate::fetch::{self, ANSIBLE, ANSIBLE_LINT, DPKG_DEB, GROFF, JOURNALCTL, LINTIAN, RPMBUILD};
 use crate::process::{self, ProcessId};
 use crate::task::{KAFKA_3, KAFKA_4, Task, check_interrupt, name, seconds};
-use crate::{files, testbed};
+use crate::{files, package, testbed};
 use job::Job;
 use results::Counts;
 
@@ -61,6 +61,8 @@ enum Step {
     Test,
     /// cargo clippy; warnings are errors
     Clippy,
+    /// Make both packages with the debug binary, and estimate the size of the release binary
+    Package,
     /// Real ZooKeeper servers, brokers, controllers and some whole clusters; with --all, all clusters
     Kafka,
     /// Only the other clusters (runs only if named, or with --long)
@@ -170,6 +172,10 @@ impl Suite<'_> {
             Step::Clippy => {
                 add_component("clippy", "clippy");
                 process::run(&mut cargo(task, &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]))?;
+            }
+            Step::Package => {
+                process::run(&mut build_programs(task))?;
+                return package::rehearse(task, &task.target.join("debug/kafka-node"));
             }
             Step::Kafka => return self.on_kafka(step, if self.all { &[] } else { &["--skip", LONG] }),
             Step::Long => return self.on_kafka(step, &[LONG]),

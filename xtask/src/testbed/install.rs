@@ -75,22 +75,17 @@ impl Source {
         let built = || cargo::given_or_built(task, self.binary.as_deref(), "fast");
         match suite {
             _ if self.by_hand => built(),
-            _ if self.binary.is_some() => package(task, family, Some(stripped(task, &built()?)?), 1),
+            _ if self.binary.is_some() => package(task, family, Some(cargo::stripped(task, &built()?)?), 1),
             Suite::Bookworm => package(task, family, Some(built()?), 1),
             Suite::Bullseye => package(task, family, None, 1),
         }
     }
 }
 
-/// A copy of a binary without its debug information, which would take a minute to compress.
-fn stripped(task: &Task, binary: &Path) -> Result<PathBuf> {
-    let copy = task.target.join("kafka-node.stripped");
-    process::output(Command::new("strip").arg("-o").arg(&copy).arg(binary)).map(|_| copy)
-}
-
 /// Builds a package with this binary, or with a newly built one.
 pub fn package(task: &Task, family: Family, binary: Option<PathBuf>, release: u32) -> Result<PathBuf> {
-    package::run(task, family, &package::Options { binary, out: Some(task.cache.join("testbed/packages")), release })
+    let out = Some(task.cache.join("testbed/packages"));
+    package::run(task, family, &package::Options { binary, out, release, quick: false })
 }
 
 /// Checks that this machine can run a bed, and installs missing programs.

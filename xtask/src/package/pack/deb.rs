@@ -41,7 +41,10 @@ pub(super) fn build(pack: &Pack, entries: &[Entry]) -> io::Result<PathBuf> {
     }
     let package = pack.topdir.join(format!("kafka-node_{version}_{architecture}.deb"));
     // xz, because dpkg of Debian 11 does not know zstd.
-    pack.run(Command::new("dpkg-deb").args(["--root-owner-group", "-Zxz", "--build"]).arg(&tree).arg(&package))?;
+    let level = format!("-z{}", pack.xz_level);
+    pack.run(
+        Command::new("dpkg-deb").args(["--root-owner-group", "-Zxz", &level, "--build"]).arg(&tree).arg(&package),
+    )?;
     Ok(package)
 }
 

@@ -16,6 +16,9 @@ use std::process::Command;
 
 use contents::{Content, Entry};
 
+/// The compression of a released package.
+pub const XZ_LEVEL: u8 = 6;
+
 /// The distributions that a package is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Family {
@@ -44,6 +47,7 @@ pub struct Pack {
     /// The timestamp of all files in the package, in seconds since 1970. The same source tree makes an identical
     /// package.
     pub moment: u64,
+    pub xz_level: u8,
 }
 
 impl Pack {

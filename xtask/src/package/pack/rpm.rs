@@ -24,6 +24,7 @@ pub(super) fn build(pack: &Pack, entries: &[Entry]) -> io::Result<PathBuf> {
         format!("tree_ {}", pack.tree().display()),
         format!("version_ {}", pack.version),
         format!("release_ {}", pack.release),
+        format!("level_ {}", pack.xz_level),
     ] {
         command.arg("--define").arg(definition);
     }
