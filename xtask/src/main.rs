@@ -1,5 +1,5 @@
-//! The project's own commands: `cargo xtask demo | test | bench | rpm | deb | readme | testbed`. This file defines the
-//! command line. No code of xtask is part of the kafka-node binary.
+//! The project's own commands: `cargo xtask demo | test | bench | rpm | deb | release-check | readme | testbed`. This
+//! file defines the command line. No code of xtask is part of the kafka-node binary.
 
 mod bench;
 mod cargo;
@@ -11,6 +11,7 @@ mod load;
 mod package;
 mod process;
 mod readme;
+mod release;
 mod suite;
 mod task;
 mod testbed;
@@ -34,7 +35,7 @@ struct Cli {
 enum Command {
     /// Start three nodes on this machine, check that they work, stop them cleanly
     Demo(demo::Options),
-    /// Run format, lints, tests, two real clusters and the simulations; with --long, the other real clusters
+    /// Run format, lints, tests, packaging, some real clusters and the simulations; with --long, the other clusters
     Test(suite::Options),
     /// Print figures: startup time compared with the stock command lines, idle cost, size, simulation speed, faults,
     /// logs
@@ -46,6 +47,9 @@ enum Command {
     Rpm(package::Options),
     /// Build the package for Debian 11, Ubuntu 20.04 and later, and print what it requires
     Deb(package::Options),
+    /// Before a release: build both packages, check their limits, and run the test bed's main scenarios with them
+    /// (needs root)
+    ReleaseCheck(release::Options),
     /// Renew the output and the picture in README.md, from three nodes on this machine (needs Chromium)
     Readme,
     /// Run three nodes with systemd in containers on this machine: boot, install, power off, partition, test (needs
@@ -71,6 +75,7 @@ fn run(command: &Command) -> Result<()> {
         Command::Test(options) => suite::run(task, options),
         Command::Rpm(options) => package::run(task, Family::Rpm, options).map(|_| ()),
         Command::Deb(options) => package::run(task, Family::Deb, options).map(|_| ()),
+        Command::ReleaseCheck(options) => release::run(task, options),
         Command::Readme => readme::run(task),
         Command::Bench { figure } => bench::run(task, figure),
         Command::Testbed(options) => testbed::run(task, options),

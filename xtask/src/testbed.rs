@@ -9,10 +9,11 @@ mod power;
 mod scenarios;
 mod witness;
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use clap::{Args, Subcommand};
+use clap::{Args, FromArgMatches, Subcommand};
 
 use crate::files;
 use crate::package::Family;
@@ -32,6 +33,23 @@ pub struct Options {
     bed: String,
     #[command(subcommand)]
     command: Command,
+}
+
+impl Options {
+    /// The options of `cargo xtask testbed --bed BED test --package PACKAGE MORE`.
+    pub fn of_test(bed: &str, package: &Path, more: &str) -> Result<Self> {
+        let package = package.to_string_lossy();
+        let words = ["testbed", "--bed", bed, "test", "--package", &package].into_iter().chain(more.split(' '));
+        Ok(Self::from_arg_matches(&Self::augment_args(clap::Command::new("testbed")).try_get_matches_from(words)?)?)
+    }
+
+    /// The number of scenarios that these options run with such a package.
+    #[cfg(test)]
+    pub fn scenarios(&self, family: Family) -> Result<usize> {
+        let Command::Test { only, settings, .. } = &self.command else { return Ok(0) };
+        settings.check()?;
+        Ok(scenarios::chosen(only, Some(family), settings)?.len())
+    }
 }
 
 #[derive(Debug, Subcommand)]
