@@ -14,8 +14,8 @@ use crate::config::Config;
 use crate::membership::apply::begin::{Command, Comparison, Start};
 use crate::membership::apply::command::RealPlanner;
 use crate::membership::apply::document::{ApplyDoc, Change};
+use crate::membership::apply::inquiry;
 use crate::membership::apply::planning::{Planned, Request};
-use crate::membership::apply::seen;
 use crate::membership::apply::stage::Stage;
 use crate::model::{Role, parse_size, size};
 use crate::workflow::CommandError;
@@ -210,7 +210,7 @@ fn irreversible(sentences: &[String]) -> String {
 }
 
 async fn preview(config: &Config, store: &Store) -> Exit {
-    let Some(found) = seen::preview(config, store).await else {
+    let Some(found) = inquiry::preview(config, store).await else {
         return fail(Exit::Unavailable, "cannot compare the retention: no broker tells its settings");
     };
     print(&if found.is_empty() {

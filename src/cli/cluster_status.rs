@@ -8,8 +8,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::cluster::documents::fingerprint::is_same_configuration;
-use crate::cluster::documents::identity::OnlineNode;
 use crate::cluster::documents::lock::LockDoc;
+use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::{ClusterSnapshot, MemberState, SafetyPolicy, judge};

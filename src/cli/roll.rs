@@ -7,7 +7,8 @@
 use clap::{Args, Subcommand};
 use tokio::task::spawn_blocking;
 
-use crate::cluster::documents::identity::{OnlineNode, new_id};
+use crate::cluster::documents::identity::new_id;
+use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::{RollDoc, RollState, StepState};
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::order;
@@ -319,7 +320,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::cluster::documents::identity::parse;
+    use crate::cluster::documents::presence::parse;
 
     #[test]
     fn the_last_line_has_the_state_of_the_current_node() {

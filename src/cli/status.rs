@@ -10,8 +10,8 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use serde_json::json;
 
+use crate::machine::clock::from_rfc3339;
 use crate::model::ChangeSeen;
-use crate::model::clock::from_rfc3339;
 use crate::model::{BrokerReadiness, Role, Span, systemd_span};
 use crate::report::ask::{self, ControlError};
 use crate::report::history::Entry;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::cluster::documents::identity::NodeIdentity;
-use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::safety::permission::check_safety;
 use crate::cluster::safety::snapshot::without_left;
 use crate::cluster::store::repair::Resettable;

@@ -9,10 +9,10 @@ use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 
-use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::config::Config;
-use crate::model::clock::rfc3339;
+use crate::machine::clock::rfc3339;
 use crate::model::{OffScope, SwitchChange, Version, WatchdogOff, systemd_span};
 use crate::report::watchdog::WatchdogReport;
 

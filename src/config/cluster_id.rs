@@ -7,7 +7,7 @@ use super::file::{self, File};
 use super::{QuorumKind, defaults};
 
 /// Whether these files have no `[cluster] id`, but a key that only a KRaft cluster can have.
-pub(super) fn lacks_id(files: &[(String, Vec<u8>)]) -> Option<bool> {
+pub fn lacks_id(files: &[(String, Vec<u8>)]) -> Option<bool> {
     let defaults = defaults::defaults();
     let mut all = vec![File::parse("the defaults", &defaults).ok()?];
     for (name, bytes) in files {

@@ -19,7 +19,7 @@ use super::valid::{ConfigWarning, Tables};
 use super::{DEFAULT_FILE, invisible};
 
 /// The largest file that is read, in bytes. A cluster of 255 nodes needs a tenth of it.
-pub(super) const LARGEST_FILE: usize = 1024 * 1024;
+pub const LARGEST_FILE: usize = 1024 * 1024;
 
 /// What is wrong with the configuration, as a text for the operator. Contains no secrets.
 #[derive(Clone, PartialEq, Eq)]

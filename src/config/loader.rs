@@ -13,20 +13,9 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
-use super::file::LARGEST_FILE;
-use super::secret_files::{self, Content};
-use super::{Config, ConfigError, ConfigWarning, Origin, Texts, read};
-
-/// Where the configuration is, and which node this machine may be.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Source {
-    /// The main file. Drop-ins are `conf.d/*.toml` in the same directory.
-    pub path: PathBuf,
-    /// `--node` or `KAFKA_NODE_NAME`: the name of the `[[node]]` that this machine is.
-    pub node: Option<String>,
-    /// This machine's host name: full, then short.
-    pub host_names: Vec<String>,
-}
+use super::{
+    Config, ConfigError, ConfigWarning, Content, LARGEST_FILE, Origin, Source, Texts, fill_secrets, lacks_id, read,
+};
 
 /// Reads and validates the main file and its drop-ins. The error is the complete text for the operator.
 pub fn load(source: &Source) -> Result<Config, ConfigError> {
@@ -58,17 +47,16 @@ pub fn load_with_id(source: &Source, id: &str) -> Result<Config, ConfigError> {
 
 /// The configuration of stored `texts`, for the node and the phase of `present`, with the secrets as they are now.
 pub fn load_texts(texts: &Texts, present: &Origin) -> Result<Config, ConfigError> {
-    let origin = with_secrets(read(&texts.files, Some(&present.node), &[])?).origin;
-    Origin { members: texts.members.clone(), migration: present.migration.clone(), ..origin }.config()
+    present.with_texts(texts, secret)
 }
 
 /// Whether the files describe a KRaft cluster, but have no `[cluster] id`.
 pub fn lacks_cluster_id(source: &Source) -> bool {
-    files(source).is_ok_and(|files| super::cluster_id::lacks_id(&files) == Some(true))
+    files(source).is_ok_and(|files| lacks_id(&files) == Some(true))
 }
 
 fn with_secrets(mut config: Config) -> Config {
-    secret_files::fill(&mut config, secret);
+    fill_secrets(&mut config, secret);
     config
 }
 

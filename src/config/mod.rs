@@ -36,7 +36,7 @@ mod secret_files;
 mod valid;
 mod zookeeper_ports;
 
-pub(crate) use cluster_id::with_cluster_id;
+pub(crate) use cluster_id::{lacks_id, with_cluster_id};
 pub(crate) use combined::{METADATA_DIR, has_both_roles};
 pub(crate) use controller_listeners::CONTROLLER_MECHANISM;
 pub use controller_listeners::ControllerListener;
@@ -45,9 +45,9 @@ pub(crate) use defaults::keys;
 pub use defaults::{DEFAULT_FILE, Key, reference};
 pub(crate) use endpoints::{DEFAULT_PROTOCOLS, MECHANISMS};
 pub use endpoints::{Endpoint, Ensemble, Listener, Server};
-pub use file::ConfigError;
+pub use file::{ConfigError, LARGEST_FILE};
 pub use kind::ClusterKind;
-pub use loader::{Source, load};
+pub use loader::load;
 pub(crate) use loader::{UNIT_CREDENTIALS, lacks_cluster_id, load_as, load_texts, load_with_id};
 pub(crate) use loopback::{LOGIN_KEY, PLANNED_LOGIN, PLANNED_USER};
 pub(crate) use members::{INIT_TICKS, TICK_MILLIS};
@@ -55,7 +55,7 @@ pub use migration::rewritten;
 pub(crate) use node_keys::node_keys;
 pub use notation::WindowTimes;
 pub(crate) use notation::window_times;
-pub use origin::{Origin, Texts};
+pub use origin::{Origin, Source, Texts};
 pub(crate) use rolling::{has_vote, keeps_stale_members};
 pub(crate) use rules::SHARED_ADDRESS;
 pub use rules::SHUTDOWN_LIMIT;
@@ -64,7 +64,7 @@ pub use running::{Running, StartedWith};
 pub use secret::{HIDDEN, masked, masked_command};
 pub(crate) use secret::{is_secret, masked_line, masked_variable, may_show, may_show_variable, secret_values};
 pub(crate) use secret_files::{FROM_FILE, unread, why_unread};
-pub use secret_files::{SecretFile, Secrets};
+pub use secret_files::{Content, SecretFile, Secrets, fill as fill_secrets};
 pub(crate) use valid::{CONTROLLERS, pairs};
 pub use valid::{
     Config, ConfigWarning, ControllerConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice, JvmOption, KafkaClient,

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,18 @@ use crate::model::MigrationPhase;
 
 use super::secret_files::{self, Content};
 use super::valid::Tables;
-use super::{Config, ConfigError, Running, Source, members, migration, read_as};
+use super::{Config, ConfigError, Running, members, migration, read_as};
+
+/// Where the configuration is, and which node this machine may be.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Source {
+    /// The main file. Drop-ins are `conf.d/*.toml` in the same directory.
+    pub path: PathBuf,
+    /// `--node` or `KAFKA_NODE_NAME`: the name of the `[[node]]` that this machine is.
+    pub node: Option<String>,
+    /// This machine's host name: full, then short.
+    pub host_names: Vec<String>,
+}
 
 /// The texts of a configuration. It contains secrets, so `Debug` shows nothing of it.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -76,6 +88,13 @@ impl Origin {
     /// The same texts for a node in this phase of the migration to the KRaft cluster with this id.
     pub fn in_phase(&self, migration: Option<(MigrationPhase, String)>) -> Origin {
         Origin { migration, ..self.clone() }
+    }
+
+    /// The configuration of other `texts`, for the same node and phase.
+    pub fn with_texts(&self, texts: &Texts, secret: impl Fn(&str) -> Content) -> Result<Config, ConfigError> {
+        let mut config = super::read(&texts.files, Some(&self.node), &[])?;
+        secret_files::fill(&mut config, secret);
+        Origin { members: texts.members.clone(), migration: self.migration.clone(), ..config.origin }.config()
     }
 
     pub fn texts(&self) -> Texts {

@@ -103,11 +103,11 @@ pub(super) fn mistaken_references(config: &Config) -> Vec<ConfigWarning> {
 }
 
 /// The path at which a file or a credential was looked for, and its content or the reason why it cannot be read.
-pub(super) type Content = (PathBuf, Result<Vec<u8>, String>);
+pub type Content = (PathBuf, Result<Vec<u8>, String>);
 
 /// Replaces each reference by the content of its file. The files of other nodes are tried too, because a node without a
 /// broker uses the properties of another node for its connections.
-pub(super) fn fill(config: &mut Config, read: impl Fn(&str) -> Content) {
+pub fn fill(config: &mut Config, read: impl Fn(&str) -> Content) {
     let mut contents = BTreeMap::new();
     for (index, node) in config.nodes.iter_mut().enumerate() {
         for Property { key, value, place } in node.properties.iter_mut().chain(&mut node.member_properties) {

@@ -33,8 +33,8 @@ use libsystemd::logging::{Priority as Level, journal_send};
 use tracing_journald::PriorityMappings;
 use tracing_subscriber::layer::SubscriberExt;
 
+use crate::machine::clock::rfc3339_millis;
 use crate::machine::processes::boot_time;
-use crate::model::clock::rfc3339_millis;
 use crate::model::{BrokerId, EventId, Priority, systemd_span};
 
 use super::log::cut;

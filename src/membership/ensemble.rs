@@ -18,7 +18,6 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use crate::checks::{VOTERS, data_log_dir};
@@ -26,7 +25,7 @@ use crate::client::connection::connector::Connector;
 use crate::client::connection::parallel::in_parallel;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::{srvr, znode};
-use crate::config::{Config, Node, has_vote, keeps_stale_members};
+use crate::config::{Config, Node, has_vote};
 use crate::jvm::files::{LAST_SEEN_MEMBERS, PLAIN_MODE};
 use crate::jvm::started;
 use crate::machine::atomic_write::{Durability, remove_whole, write_whole};
@@ -38,6 +37,7 @@ use crate::plan::properties::parse;
 use crate::report::ask;
 
 use super::apply::stage::Stage;
+use super::servers::{ServerData, Serving, check_new_server, latest};
 
 /// The time limit for all nodes to become ready, and again for the servers to return.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -61,55 +61,6 @@ enum Unproven {
     },
 }
 
-/// What a server would bring into an election.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum ServerData {
-    /// It has never had a leader or a transaction.
-    Empty,
-    /// That of its last leader; 0 for the data of a standalone server.
-    Epoch(u64),
-}
-
-/// A server that leads or follows.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Serving {
-    pub node: NodeName,
-    pub leads: bool,
-    /// That of its last transaction.
-    pub epoch: u64,
-    /// Its copy of `/cluster/id`, which is empty if it has none; `None` if it could not be read.
-    pub cluster: Option<Vec<u8>>,
-}
-
-/// Fails unless the server of `node` is empty, or follows the leader of the `present` members and has their data. The
-/// highest epoch wins an election (`FastLeaderElection.totalOrderPredicate`), and the others then copy the winner's data.
-/// A server with a lower epoch can follow and keep its own znodes, because a leader sends only later transactions.
-pub fn check_new_server(
-    node: &NodeName,
-    data: Option<ServerData>,
-    present: &[NodeName],
-    serving: &[Serving],
-) -> Result<(), String> {
-    let is_like = |own: &Serving, old: &Serving| {
-        !matches!(data, Some(ServerData::Epoch(epoch)) if epoch > old.epoch)
-            && own.cluster.as_ref().zip(old.cluster.as_ref()).is_none_or(|(own, old)| own == old)
-            && serving.iter().filter(|server| server.leads).count() < 2
-    };
-    match (serving.iter().find(|server| server.node == *node), data) {
-        (Some(own), _) if latest(present, serving).is_some_and(|old| is_like(own, old)) => Ok(()),
-        (None, Some(ServerData::Empty)) => Ok(()),
-        (None, None) => Err(format!(
-            "the new ZooKeeper server of {node} does not follow the leader, and its data is unknown: see kafka-node why \
-             there, and update kafka-node on all nodes"
-        )),
-        _ => Err(format!(
-            "the new ZooKeeper server of {node} has data that is not known to be this ensemble's, and could replace all \
-             metadata: stop that node, move version-2 out of its ZooKeeper directories, and start it"
-        )),
-    }
-}
-
 /// Why the servers must not restart together after the stages that are `done`, if they add the server of this node.
 pub async fn new_server_obstacle(config: &Config, done: &[Stage]) -> Option<String> {
     let mut lists =
@@ -124,10 +75,6 @@ pub async fn new_server_obstacle(config: &Config, done: &[Stage]) -> Option<Stri
     let is_left_behind = serving.iter().all(|server| server.node != *own)
         && matches!((data, latest(&present, &serving)), (Some(ServerData::Epoch(own)), Some(old)) if (1..old.epoch).contains(&own));
     check_new_server(own, data, &present, &serving).err().filter(|_| !is_left_behind)
-}
-
-fn latest<'a>(present: &[NodeName], serving: &'a [Serving]) -> Option<&'a Serving> {
-    serving.iter().filter(|server| present.contains(&server.node)).max_by_key(|server| server.epoch)
 }
 
 /// `None` if a directory cannot be read. A server that has only looked for a leader has written `snapshot.0`. Blocks.
@@ -188,12 +135,6 @@ pub fn choose_members(files: &Config, members: &[NodeName]) -> Result<(), String
             .and_then(|text| write_whole(&path, &text, PLAIN_MODE, Durability::PowerCut)),
     };
     changed.map_err(|error| failed(&path, error))
-}
-
-/// Whether a rolling restart cannot add or remove a server. `voters` is their number before or after the change,
-/// whichever is less: two voters have no quorum during the restart of one.
-pub fn restarts_together(zookeeper_version: &str, voters: usize) -> bool {
-    voters <= 2 || keeps_stale_members(zookeeper_version)
 }
 
 /// Restarts this node's server at the same time as the other `servers`, and returns when [`has_members`] holds. Does

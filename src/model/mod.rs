@@ -24,9 +24,11 @@ macro_rules! words {
 }
 
 mod change;
-pub(crate) mod clock;
+pub(crate) mod checksum;
 mod cluster_state;
+pub mod controllers;
 mod denial;
+pub(crate) mod documents;
 mod exit;
 mod fields;
 mod id;
@@ -35,6 +37,7 @@ mod notice;
 mod outcome;
 mod partition;
 mod reason;
+pub mod settings;
 mod size;
 mod switches;
 mod time;
@@ -62,13 +65,13 @@ pub use outcome::{
     NodeState, Partitions, PeerView, PreflightOutcome, ProcessState, Progress, QuorumAnswer, QuorumRole,
     ReadinessLevel, RegistrationOutcome, ServiceState, SpawnFailure, TokenOutcome,
 };
-pub use partition::PartitionSeen;
+pub use partition::{PartitionId, PartitionSeen};
 pub use reason::{Drain, WaitReason};
 pub use size::HeapOption;
 pub(crate) use size::{GIB, MIB, jvm_size, parse_size, size};
 pub use switches::{SwitchChange, Switches, TOKEN_WITHHELD};
 pub use time::{Moment, Rng, Span};
-pub(crate) use time::{since_1970, systemd_span};
+pub(crate) use time::{date_and_time, since_1970, systemd_span};
 pub use upgrade::{Migration, MigrationPhase, Release, UpgradeSeen, WorkKind, WorkTask};
 pub use version::Version;
 pub use watchdog::{

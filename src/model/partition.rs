@@ -2,6 +2,9 @@
 
 use super::BrokerId;
 
+/// Topic and index.
+pub type PartitionId = (String, i32);
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionSeen {
     pub index: i32,

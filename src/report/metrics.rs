@@ -13,9 +13,9 @@ use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet, 
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
+use crate::machine::clock::from_rfc3339;
 use crate::model::MoveProgress;
 use crate::model::WatchdogOff;
-use crate::model::clock::from_rfc3339;
 
 use super::figures::{BOUNDS, CertificateFigures, JvmFigures, ProcessFigures, Tally};
 use super::status::StatusReport;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::{self, RollDoc, RollState, StepState};
 use crate::cluster::documents::workflow::Workflow;
 use crate::model::{RollVerb, Span, since_1970};

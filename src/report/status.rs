@@ -318,7 +318,7 @@ mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
     use super::*;
-    use crate::model::clock::counted_back;
+    use crate::machine::clock::counted_back;
     use crate::model::{BrokerReadiness, ExitCause, NodeState, QuorumRole, RunId, ServiceState, WaitReason};
     use crate::supervisor::Waiting;
 

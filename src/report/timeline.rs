@@ -12,7 +12,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use serde::Serialize;
 
 use crate::cluster::documents::roll::{RollDoc, StepState};
-use crate::model::clock::rfc3339_millis;
+use crate::machine::clock::rfc3339_millis;
 use crate::model::{Role, since_1970};
 
 use super::history::Entry;

@@ -22,11 +22,11 @@ use tokio::runtime::Runtime;
 
 use crate::logs::entries::Journal;
 use crate::logs::log;
+use crate::machine::clock::rfc3339_millis;
 use crate::machine::installed::program;
 use crate::machine::node_lock::{NodeLock, StartError};
 use crate::machine::programs::{self, journald_since};
 use crate::model::Priority;
-use crate::model::clock::rfc3339_millis;
 use crate::plan::Plan;
 use crate::report::history::History;
 

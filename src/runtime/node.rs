@@ -21,11 +21,11 @@ use tokio::time::sleep_until;
 use crate::config::Gate;
 use crate::jvm::children::{Children, find_runs};
 use crate::jvm::{Order, remove_stale_pipes, started};
+use crate::machine::clock::rfc3339_millis;
 use crate::machine::node_lock::{StartError, mark_stop, unmark_stop};
 use crate::machine::reboot::{self, wall};
 use crate::membership::used;
 use crate::membership::voters::replace;
-use crate::model::clock::rfc3339_millis;
 use crate::model::{
     DownKind, Moment, NodeFacts, Notice, Priority, Progress, Rng, Role, RollVerb, RunId, SafetyOutcome, SharedOutcome,
     StopCause, UpgradeSeen,

@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 
 use crate::cluster::documents::identity::wall_clock;
 use crate::config::Config;
-use crate::model::clock::rfc3339_millis;
+use crate::machine::clock::rfc3339_millis;
 use crate::model::{Intervention, OffScope, Priority, SharedState, SwitchChange, Switches, WatchdogOff};
 use crate::report::ask::TALK_LIMIT;
 use crate::report::watchdog::WatchdogReport;

@@ -7,8 +7,8 @@
 
 use std::cell::RefCell;
 
+use crate::cluster::documents::error::DocumentError;
 use crate::cluster::documents::roll::RollState;
-use crate::cluster::store::StoreError;
 
 use super::{CommandError, Documents, LongWork};
 
@@ -52,7 +52,7 @@ pub(super) async fn admit<W: LongWork, Other: LongWork>(
     documents: &impl Documents,
     id: &str,
     before: Option<W>,
-) -> Result<W, StoreError> {
+) -> Result<W, DocumentError> {
     let is_excluded = is_in_progress::<Other>(documents).await?;
     let decide = |stored: &W| {
         let mut doc = stored.clone();
@@ -70,7 +70,7 @@ pub(super) async fn admit<W: LongWork, Other: LongWork>(
     documents.edit(decide).await
 }
 
-async fn is_in_progress<W: LongWork>(documents: &impl Documents) -> Result<bool, StoreError> {
+async fn is_in_progress<W: LongWork>(documents: &impl Documents) -> Result<bool, DocumentError> {
     let (doc, roll) = documents.read_with_roll::<W>().await?;
     Ok(doc.flow().is_some_and(|flow| !flow.is_over(roll.as_ref())))
 }

@@ -8,13 +8,15 @@ pub mod documents;
 pub mod exclusion;
 pub mod orders;
 pub mod question;
+mod store;
 pub mod worker;
 
 use thiserror::Error;
 
+use crate::cluster::documents::error::DocumentError;
+use crate::cluster::documents::procedure::Procedure;
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::documents::workflow::Workflow;
-use crate::cluster::store::{Procedure, StoreError};
 use crate::model::{NodeName, WorkTask};
 
 pub use documents::Documents;
@@ -73,12 +75,12 @@ pub enum CommandError {
 }
 
 impl CommandError {
-    pub fn unavailable(error: StoreError) -> CommandError {
+    pub fn unavailable(error: impl ToString) -> CommandError {
         CommandError::Unavailable(error.to_string())
     }
 
     /// The failed change of the document of `W`, which may have been `done` nevertheless.
-    pub fn unknown<W: LongWork>(done: &str, error: &StoreError) -> CommandError {
+    pub fn unknown<W: LongWork>(done: &str, error: &DocumentError) -> CommandError {
         CommandError::Failed(format!("{}\n  help: kafka-node {} status", error.describe(done), W::COMMAND))
     }
 }

@@ -4,8 +4,8 @@
 //! The lock, the rolling restart and the safety check are the real ones of `kafka_node::cluster`. A document is written
 //! only if its version is unchanged, and a write can arrive after its sender has died.
 
-use kafka_node::cluster::documents::identity::PresenceSeen;
 use kafka_node::cluster::documents::lock::{Holder, LockDoc};
+use kafka_node::cluster::documents::presence::PresenceSeen;
 use kafka_node::cluster::documents::roll::RollDoc;
 use kafka_node::cluster::safety::verdict::{
     self, BrokerSeen, ClusterSnapshot, MemberSeen, MemberState, NodeSeen, SafetyPolicy, TopicSeen,

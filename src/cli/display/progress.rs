@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use terminal_size::terminal_size_of;
 
-use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
 use crate::machine::deadline::poll_forever;
 use crate::report::progress::WorkProgress;

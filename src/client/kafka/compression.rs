@@ -5,6 +5,8 @@
 
 use std::fmt;
 
+use crate::model::checksum::{IEEE, crc};
+
 /// The number is that in the attributes of a record batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Codec {
@@ -16,10 +18,6 @@ pub enum Codec {
 
 /// The most bytes that fit into one block of every format, with room for LZ4's length bytes.
 const LARGEST: u16 = 65_000;
-/// The reversed polynomials of gzip's checksum and of a record batch's.
-const IEEE: u32 = 0xedb8_8320;
-pub(crate) const CASTAGNOLI: u32 = 0x82f6_3b78;
-
 impl Codec {
     pub const ALL: [Codec; 4] = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
@@ -76,19 +74,9 @@ impl fmt::Display for Codec {
     }
 }
 
-pub(crate) fn crc(polynomial: u32, data: &[u8]) -> u32 {
-    let shift = |crc: u32, _| (crc >> 1) ^ (polynomial * (crc & 1));
-    !data.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_checksums_have_their_published_check_values() {
-        assert_eq!((crc(IEEE, b"123456789"), crc(CASTAGNOLI, b"123456789")), (0xcbf4_3926, 0xe306_9283));
-    }
 
     #[test]
     fn only_data_that_fits_one_block_is_framed() {

@@ -326,8 +326,8 @@ fn metadata(reply: &[u8], correlation: i32, me: i32) -> Result<Metadata, String>
             fields.short("a partition's error code")?;
             let index = fields.int("a partition's index")?;
             let leader = fields.int("a partition's leader")?;
-            let replicas = fields.brokers("the list of replicas", me)?;
-            let in_sync = fields.brokers("an ISR", me)?;
+            let replicas = read_brokers(&mut fields, "the list of replicas", me)?;
+            let in_sync = read_brokers(&mut fields, "an ISR", me)?;
             if replicas.has && !in_sync.has {
                 parsed.behind.push((String::from_utf8_lossy(topic).into_owned(), index));
             }
@@ -391,16 +391,14 @@ struct Brokers {
     is_first: bool,
 }
 
-impl Fields<'_> {
-    fn brokers(&mut self, what: &str, wanted: i32) -> Result<Brokers, String> {
-        let mut list = Brokers { count: self.count(what)?, ..Brokers::default() };
-        for place in 0..list.count {
-            let is_wanted = self.int(what)? == wanted;
-            list.has |= is_wanted;
-            list.is_first |= is_wanted && place == 0;
-        }
-        Ok(list)
+fn read_brokers(fields: &mut Fields<'_>, what: &str, wanted: i32) -> Result<Brokers, String> {
+    let mut list = Brokers { count: fields.count(what)?, ..Brokers::default() };
+    for place in 0..list.count {
+        let is_wanted = fields.int(what)? == wanted;
+        list.has |= is_wanted;
+        list.is_first |= is_wanted && place == 0;
     }
+    Ok(list)
 }
 
 #[cfg(test)]

@@ -21,9 +21,10 @@ use crate::client::connection::dial::NoConnection;
 use crate::client::connection::parallel::in_parallel;
 use crate::client::connection::wire::{Failure, error_code, request, text};
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, DirectoryId, FenceOutcome, Fields, QuorumAnswer, QuorumRole, Role};
+use crate::model::{BrokerId, DirectoryId, FenceOutcome, Fields, Role};
 
 pub use super::controller::Controller;
+pub use crate::model::controllers::{ControllerOutcome, QuorumSeen, ReplicaSeen, active, answers};
 
 /// API keys and versions. DescribeQuorum v1 is the first version that returns times; EndQuorumEpoch v0 is the only one
 /// that needs no directory ids.
@@ -44,90 +45,12 @@ const STALE_BROKER_EPOCH: i16 = 77;
 /// A connection carries one request at a time, and is closed if the reply does not arrive.
 const CORRELATION: i32 = 1;
 
-/// A replica that has not had the leader's whole log for this long does not follow it. This is twice
-/// `controller.quorum.fetch.timeout.ms`, after which a controller would look for another leader, so a pause for garbage
-/// collection does not count.
-const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(4);
 /// The time limit of one exchange out of several: the controller may be on the machine that has failed.
 const EXCHANGE_LIMIT: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// After one controller reports that it leads, the others have this long to report a later epoch. A leader that is cut
 /// off from the others still reports for some seconds that it leads, but it cannot commit anything.
 const LATER_EPOCH: Duration = Duration::from_millis(100);
-
-/// The reply of one controller to DescribeQuorum.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ControllerOutcome {
-    Leads(QuorumSeen),
-    /// This controller does not lead. Another one does, or there is no leader.
-    Follows,
-    /// The controller runs, but the TLS handshake or the login failed, or kafka-node has no permission; the text says
-    /// which.
-    NoAccess(String),
-    Refused,
-    /// No complete reply within the time limit.
-    TimedOut,
-    /// The reply is not that of a controller; the text says why.
-    Invalid(String),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QuorumSeen {
-    pub leader: i32,
-    pub epoch: i32,
-    /// -1 before the first commit of this leader: it is not ready yet.
-    pub high_watermark: i64,
-    pub voters: Vec<ReplicaSeen>,
-    /// The brokers, each with a copy of the metadata; in a dynamic quorum also controllers without a vote.
-    pub observers: Vec<ReplicaSeen>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReplicaSeen {
-    pub id: i32,
-    /// `None` for a voter of a static quorum, and unless [`describe`] has asked.
-    pub directory: Option<DirectoryId>,
-    /// -1 if the leader does not know it.
-    pub end_offset: i64,
-    /// How long ago the replica had the whole log of the leader, by the leader's clock; `None` if it never had.
-    pub caught_up_ago: Option<Duration>,
-}
-
-impl ReplicaSeen {
-    /// Whether it had all metadata within the last [`CAUGHT_UP_WITHIN`].
-    pub fn is_fresh(&self) -> bool {
-        self.caught_up_ago.is_some_and(|ago| ago <= CAUGHT_UP_WITHIN)
-    }
-}
-
-/// In a dynamic quorum, a controller with a new disk is an observer, while the voter with the same id is dead. So a
-/// node id alone says nothing: the list tells which of the two directories is meant.
-impl QuorumSeen {
-    /// Whether this controller is a voter that has caught up.
-    pub fn is_fresh_voter(&self, id: i32) -> bool {
-        has_fresh(&self.voters, id)
-    }
-
-    /// Whether this broker has caught up with the metadata, as an observer or in the JVM of a voter.
-    pub fn is_fresh(&self, id: i32) -> bool {
-        self.is_fresh_voter(id) || has_fresh(&self.observers, id)
-    }
-
-    /// Whether this controller copies the metadata, but has no vote.
-    pub fn only_observes(&self, id: i32) -> bool {
-        has_fresh(&self.observers, id) && !self.is_fresh_voter(id)
-    }
-
-    /// Whether a reply to [`describe`] is that of a dynamic quorum. `kraft.version` does not tell: Kafka 3.9 lets a
-    /// static quorum raise it.
-    pub fn is_dynamic(&self) -> bool {
-        self.voters.iter().any(|voter| voter.directory.is_some())
-    }
-}
-
-fn has_fresh(replicas: &[ReplicaSeen], id: i32) -> bool {
-    replicas.iter().any(|replica| replica.id == id && replica.is_fresh())
-}
 
 /// Asks a controller whether it leads, within `limit` in total.
 pub async fn probe(controller: &Controller, limit: Duration) -> ControllerOutcome {
@@ -283,36 +206,6 @@ pub async fn end_epoch(
         return Ok(());
     }
     Err(replies.into_iter().filter_map(Result::err).collect::<Vec<_>>().join("; "))
-}
-
-/// What the leader reports. If two controllers report that they lead, the one with the later epoch counts. A leader
-/// that has not committed anything yet does not count.
-pub fn active(outcomes: &[(i32, ControllerOutcome)]) -> Option<&QuorumSeen> {
-    let leads = outcomes.iter().filter_map(|(_, outcome)| match outcome {
-        ControllerOutcome::Leads(quorum) if quorum.high_watermark >= 0 => Some(quorum),
-        _ => None, // it does not lead
-    });
-    leads.max_by_key(|quorum| quorum.epoch)
-}
-
-/// The state of each controller, in the terms used for ZooKeeper servers.
-pub fn answers(outcomes: &[(i32, ControllerOutcome)]) -> Vec<QuorumAnswer> {
-    let quorum = active(outcomes);
-    let follows = |id: i32| quorum.is_some_and(|quorum| quorum.is_fresh_voter(id));
-    let each = outcomes.iter().map(|(id, outcome)| match outcome {
-        ControllerOutcome::Leads(_) if quorum.is_some_and(|quorum| quorum.leader == *id) => {
-            QuorumAnswer::Serving(QuorumRole::Leader)
-        }
-        ControllerOutcome::Follows if quorum.is_some_and(|quorum| quorum.only_observes(*id)) => QuorumAnswer::NotVoter,
-        ControllerOutcome::Follows if follows(*id) => QuorumAnswer::Serving(QuorumRole::Follower),
-        ControllerOutcome::Leads(_) | ControllerOutcome::Follows => QuorumAnswer::NotServing,
-        // It must not count as hung: a restart would not give kafka-node access.
-        ControllerOutcome::NoAccess(reason) => QuorumAnswer::NoAccess(reason.clone()),
-        ControllerOutcome::Refused => QuorumAnswer::Refused,
-        ControllerOutcome::TimedOut => QuorumAnswer::TimedOut,
-        ControllerOutcome::Invalid(reason) => QuorumAnswer::Invalid(reason.clone()),
-    });
-    each.collect()
 }
 
 /// The address of the leading controller and its view of the quorum, within `limit`.
@@ -481,6 +374,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::model::{QuorumAnswer, QuorumRole};
 
     const LEADER: &[u8] = include_bytes!("../../../tests/processes/probes/quorum-leader-4.4.0.bin");
     const LEADER_3: &[u8] = include_bytes!("../../../tests/processes/probes/quorum-leader-3.9.1.bin");

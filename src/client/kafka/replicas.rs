@@ -14,6 +14,7 @@ use kafka_protocol::messages::{self as api, ApiKey};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::model::BrokerId;
+pub use crate::model::PartitionId;
 
 use super::broker::{Api, BrokerClient, KafkaError};
 use super::requests::{Reason, millis, topic_name};
@@ -23,9 +24,6 @@ const REASSIGN: Api = (ApiKey::AlterPartitionReassignments, 0, 0);
 const LOG_DIRS: Api = (ApiKey::DescribeLogDirs, 1, 4);
 const ALTER_LOG_DIRS: Api = (ApiKey::AlterReplicaLogDirs, 1, 1);
 const UNREGISTER: Api = (ApiKey::UnregisterBroker, 0, 0);
-
-/// Topic and index.
-pub type PartitionId = (String, i32);
 
 #[derive(Debug)]
 pub(crate) struct LogDir {

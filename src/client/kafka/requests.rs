@@ -30,10 +30,11 @@ use kafka_protocol::records::{
     RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
 
+use crate::model::checksum::{CASTAGNOLI, crc};
 use crate::model::{BrokerId, PartitionSeen};
 
 use super::broker::{Api, BrokerClient, KafkaError, KafkaErrorKind};
-use super::compression::{CASTAGNOLI, Codec, crc};
+use super::compression::Codec;
 use super::replicas::PartitionId;
 use super::settings::{Alteration, Resource};
 

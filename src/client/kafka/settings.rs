@@ -2,17 +2,16 @@
 //!
 //! Effects: sends requests to a broker, and changes settings.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{self as api, ApiKey};
 use kafka_protocol::protocol::StrBytes;
-use serde::{Deserialize, Serialize};
 
 use crate::model::BrokerId;
+pub use crate::model::settings::{Alteration, Levels, Resource, Settings};
 
 use super::broker::{Api, BrokerClient, KafkaError, KafkaErrorKind};
 use super::requests::{DESCRIBE_CONFIGS, Reason};
@@ -24,64 +23,12 @@ const DELETE: i8 = 1;
 /// Since v2 (Kafka 4.0), the reply can contain fenced brokers.
 const DESCRIBE_CLUSTER: Api = (ApiKey::DescribeCluster, 2, 2);
 
-/// Values by key. A value that the broker hides is empty: a password, or the value of a key that it does not know.
-pub type Settings = BTreeMap<String, String>;
-
-/// What has settings.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Resource {
-    Topic(String),
-    /// Only this broker accepts a request about its settings.
-    Broker(BrokerId),
-    /// The defaults for all brokers.
-    Cluster,
-}
-
-/// The settings of a resource, by where they come from. An earlier level takes precedence.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Levels {
-    pub topic: Settings,
-    pub broker: Settings,
-    pub cluster: Settings,
-    pub file: Settings,
-    pub built_in: Settings,
-}
-
-/// Changes of one resource, which Kafka applies all or none. `None` deletes the key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Alteration {
-    pub resource: Resource,
-    pub values: BTreeMap<&'static str, Option<String>>,
-}
-
-impl Resource {
-    /// The options of `kafka-configs.sh` that select this resource.
-    pub fn options(&self) -> String {
-        match self {
-            Resource::Topic(name) => format!("--entity-type topics --entity-name {name}"),
-            Resource::Broker(id) => format!("--entity-type brokers --entity-name {}", id.0),
-            Resource::Cluster => "--entity-type brokers --entity-default".to_owned(),
-        }
-    }
-
-    /// `ConfigResource.Type`, and the name.
-    fn encoded(&self) -> (i8, StrBytes) {
-        match self {
-            Resource::Topic(name) => (2, StrBytes::from_string(name.clone())),
-            Resource::Broker(id) => (4, StrBytes::from_string(id.0.to_string())),
-            Resource::Cluster => (4, StrBytes::default()),
-        }
-    }
-}
-
-impl fmt::Display for Resource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Resource::Topic(name) => write!(f, "topic {name}"),
-            Resource::Broker(id) => write!(f, "broker {}", id.0),
-            Resource::Cluster => f.write_str("the cluster default"),
-        }
+/// `ConfigResource.Type`, and the name.
+fn encoded(resource: &Resource) -> (i8, StrBytes) {
+    match resource {
+        Resource::Topic(name) => (2, StrBytes::from_string(name.clone())),
+        Resource::Broker(id) => (4, StrBytes::from_string(id.0.to_string())),
+        Resource::Cluster => (4, StrBytes::default()),
     }
 }
 
@@ -99,12 +46,12 @@ impl BrokerClient {
             resource.with_configuration_keys(keys.clone())
         };
         let request = api::DescribeConfigsRequest::default()
-            .with_resources(resources.iter().map(Resource::encoded).map(describe).collect())
+            .with_resources(resources.iter().map(encoded).map(describe).collect())
             .with_include_synonyms(true);
         let answer: api::DescribeConfigsResponse = self.call(DESCRIBE_CONFIGS, limit, &request).await?;
         let mut all = Vec::new();
         for resource in resources {
-            let (kind, name) = resource.encoded();
+            let (kind, name) = encoded(resource);
             let result = answer.results.iter().find(|it| it.resource_type == kind && it.resource_name == name);
             let result = result.ok_or_else(|| self.missing(DESCRIBE_CONFIGS, &resource.to_string()))?;
             self.check_resource(DESCRIBE_CONFIGS, resource, result.error_code, result.error_message.as_ref())?;
@@ -149,7 +96,7 @@ impl BrokerClient {
                 .with_value(value.clone().map(StrBytes::from_string))
         };
         let resource = |alteration: &Alteration| {
-            let (kind, name) = alteration.resource.encoded();
+            let (kind, name) = encoded(&alteration.resource);
             let resource = AlterConfigsResource::default().with_resource_type(kind).with_resource_name(name);
             resource.with_configs(alteration.values.iter().map(config).collect())
         };
@@ -158,7 +105,7 @@ impl BrokerClient {
             .with_resources(alterations.iter().map(resource).collect());
         let answer: api::IncrementalAlterConfigsResponse = self.call(ALTER_CONFIGS, limit, &request).await?;
         alterations.iter().try_for_each(|Alteration { resource, .. }| {
-            let (kind, name) = resource.encoded();
+            let (kind, name) = encoded(resource);
             let result = answer.responses.iter().find(|it| it.resource_type == kind && it.resource_name == name);
             let result = result.ok_or_else(|| self.missing(ALTER_CONFIGS, &resource.to_string()))?;
             self.check_resource(ALTER_CONFIGS, resource, result.error_code, result.error_message.as_ref())

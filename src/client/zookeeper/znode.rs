@@ -6,18 +6,13 @@ use std::future::Future;
 
 use zookeeper_client::{Acl, Acls, Client, CreateMode, CreateOptions, Error, Permission, Stat};
 
+pub(crate) use crate::model::documents::{APPLY, LOCK, ROLL, UPGRADE, WATCHDOG};
+
 /// The parent of all znodes that the nodes of a cluster share. They do not depend on the Kafka version.
 pub(crate) const HOME: &str = "/kafka-node";
 pub(crate) const NODES: &str = "/kafka-node/nodes";
 
 pub(crate) const ALIVE: &str = "/kafka-node/alive";
-
-/// The paths of the documents, as znodes and as keys in the topic.
-pub(crate) const LOCK: &str = "/kafka-node/lock";
-pub(crate) const ROLL: &str = "/kafka-node/roll";
-pub(crate) const UPGRADE: &str = "/kafka-node/upgrade";
-pub(crate) const APPLY: &str = "/kafka-node/apply";
-pub(crate) const WATCHDOG: &str = "/kafka-node/watchdog";
 
 /// Every client may read and write, as for the znodes that Kafka itself creates without `zookeeper.set.acl`.
 const OPEN: Acls<'static> = Acls::anyone_all();

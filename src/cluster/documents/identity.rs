@@ -1,5 +1,4 @@
-//! The identity of this node, and its "presence": one line of JSON with that identity and the state of the node, which
-//! its supervisor publishes for the other nodes. `znodes` and `topic` store the presences.
+//! The identity of this node, and the text of its presence. `znodes` and `topic` store the presences.
 //!
 //! Effects: reads the ids of machine and boot, writes the marker file of a boot.
 
@@ -7,15 +6,14 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
+use crate::machine::clock::rfc3339;
 use crate::machine::proc::boot_id;
-use crate::model::clock::rfc3339;
-use crate::model::{NodeFacts, NodeName, Presence, WatchdogOff, Witness};
+use crate::model::{NodeFacts, NodeName, Presence};
 
 use super::json;
 
@@ -109,49 +107,6 @@ pub fn wall_clock() -> String {
     rfc3339(SystemTime::now())
 }
 
-/// A node whose supervisor is online, with the state that it publishes.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct OnlineNode {
-    /// The name of the node, from the name of the znode.
-    #[serde(skip)]
-    pub node: NodeName,
-    pub machine: String,
-    pub boot: String,
-    /// Identifies the start of its supervisor.
-    #[serde(default)]
-    pub life: String,
-    /// The switch that turns the watchdog off on that node alone.
-    #[serde(default)]
-    pub watchdog_off: Option<WatchdogOff>,
-    /// Empty before kafka-node 0.3.0.
-    #[serde(default)]
-    pub facts: NodeFacts,
-    #[serde(flatten)]
-    pub seen: PresenceSeen,
-}
-
-/// Reads two facts from the presence of another node: which machines it cannot reach, and whether its broker is
-/// stopping and needs the quorum for that. Only an old kafka-node needs the quorum to stop its broker. A presence that
-/// cannot be parsed reports neither.
-pub(crate) fn witness(node: NodeName, data: &[u8], all_nodes_stop: bool) -> Witness {
-    let presence: Presence = json::parse(data, "the presence").unwrap_or_default();
-    // Every release that can stop a broker without a quorum publishes the list of silent machines, even if the list is
-    // empty.
-    let is_old_kafka_node = json::parse(data, "the presence").is_ok_and(|SilentField { silent }| silent.is_none());
-    let needs_quorum = is_old_kafka_node && (all_nodes_stop || presence.status == Presence::STOPPING);
-    Witness { node, session: presence.session, silent: presence.silent, needs_quorum }
-}
-
-#[derive(Deserialize)]
-struct SilentField {
-    silent: Option<IgnoredAny>,
-}
-
-/// How long before `now` the time `mtime` was. Zero if `mtime` is later, because the clock of a new leader is behind.
-pub(crate) fn age(now: i64, mtime: i64) -> Duration {
-    Duration::from_millis(u64::try_from(now.saturating_sub(mtime)).unwrap_or(0))
-}
-
 /// What a node publishes about itself. `since` is when its state began, in milliseconds since 1970. Only the topic
 /// needs it, because a node repeats its record there; a znode is written only when the state changes.
 pub(crate) fn presence_json(identity: &NodeIdentity, presence: &Presence, since: Option<i64>) -> String {
@@ -187,34 +142,6 @@ pub(crate) struct TopicFields {
     facts: Option<Box<NodeFacts>>,
 }
 
-pub(crate) fn parse(node: NodeName, data: &[u8], lasting: Duration) -> Result<OnlineNode, String> {
-    let invalid = |_| {
-        format!(
-            "the state published by kafka-node on {node} cannot be parsed; check that all nodes run the same kafka-node release"
-        )
-    };
-    let mut online: OnlineNode = json::parse(data, "the presence").map_err(invalid)?;
-    (online.node, online.seen.lasting) = (node, lasting);
-    Ok(online)
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct PresenceSeen {
-    /// The quorum member of the node serves, its broker is in sync, and the node is not about to stop.
-    #[serde(rename = "well")]
-    pub healthy: bool,
-    #[serde(rename = "words")]
-    pub status: String,
-    /// How long `healthy` has had this value, by ZooKeeper's clock.
-    #[serde(skip)]
-    pub lasting: Duration,
-    #[serde(default)]
-    pub powers_off: bool,
-    pub version: String,
-    /// The fingerprint of the node's configuration.
-    pub config: String,
-}
-
 /// The id of a new rolling restart or upgrade: the present time.
 pub fn new_id() -> String {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -223,7 +150,10 @@ pub fn new_id() -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+    use crate::cluster::documents::presence::*;
     use crate::model::SessionId;
 
     #[test]

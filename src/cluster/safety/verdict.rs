@@ -11,8 +11,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::documents::fingerprint::is_same_configuration;
-use crate::cluster::documents::identity::PresenceSeen;
 use crate::cluster::documents::json::{self, ParseError};
+use crate::cluster::documents::presence::PresenceSeen;
 use crate::config::Config;
 use crate::model::{
     BrokerId, Counted, Denial, MOST_NAMED, NodeName, PartitionSeen, QuorumRole, Role, SafetyMessage, SafetyOutcome,

@@ -42,10 +42,13 @@ use crate::model::{
     StepResult, TOKEN_WITHHELD, TokenOutcome, UpgradeSeen,
 };
 
-use super::documents::identity::{NodeIdentity, OnlineNode, wall_clock, witness};
+use super::documents::error::DocumentError;
 use super::documents::json::{MAX_SIZE, ParseError};
 use super::documents::lock::{Holder, LockDoc};
+pub use super::documents::procedure::Procedure;
 use super::documents::roll::RollDoc;
+use crate::cluster::documents::identity::{NodeIdentity, wall_clock};
+use crate::cluster::documents::presence::{OnlineNode, witness};
 use repair::remedy;
 use stop_order::cluster_stop;
 use topic::Topic;
@@ -135,10 +138,7 @@ impl StoreError {
     /// Describes the failed change of a shared document. If the reply was lost, the change (`done`) may have happened
     /// nevertheless.
     pub fn describe(&self, done: &str) -> String {
-        match self.is_refusal() {
-            true => format!("nothing was changed: {self}"),
-            false => format!("it is unknown whether {done}: {self}"),
-        }
+        DocumentError::from(self.clone()).describe(done)
     }
 
     /// True if nothing was written. After every other error the change may have been made.
@@ -151,6 +151,13 @@ impl StoreError {
                 | StoreError::Invalid(..)
                 | StoreError::Refused(_)
         )
+    }
+}
+
+impl From<StoreError> for DocumentError {
+    fn from(error: StoreError) -> DocumentError {
+        let reason = error.to_string();
+        if error.is_refusal() { DocumentError::Refused(reason) } else { DocumentError::Failed(reason) }
     }
 }
 
@@ -184,21 +191,6 @@ impl StepError for StoreError {
             error => error,
         }
     }
-}
-
-/// The document of a long procedure whose steps are rolling restarts, such as an upgrade of Kafka. The store knows no
-/// more of it than this.
-pub trait Procedure: Clone + Default + PartialEq + 'static {
-    const PATH: &'static str;
-    /// What a supervisor knows of it.
-    type Seen;
-
-    fn parse(bytes: &[u8]) -> Result<Self, ParseError>;
-    fn render(&self) -> String;
-    /// What `node` has to do and to show; `None` if nothing. `roll` is the last rolling restart.
-    fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<Self::Seen>;
-    /// The id of the rolling restart of the present step, if aborting that restart may end the procedure.
-    fn abortable_roll(&self) -> Option<String>;
 }
 
 /// Where the nodes of a cluster store shared documents. Callers use both variants in the same way.

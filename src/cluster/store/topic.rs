@@ -22,8 +22,9 @@ use crate::client::kafka::bootstrap::{connect, connect_to_any};
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::requests::{NewTopic, Reason, UNCOMPRESSED};
 use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE, WATCHDOG};
-use crate::cluster::documents::identity::{self, NodeIdentity, OnlineNode, TopicFields, age};
+use crate::cluster::documents::identity::{self, NodeIdentity, TopicFields};
 use crate::cluster::documents::json;
+use crate::cluster::documents::presence::{self, OnlineNode, age};
 use crate::config::Config;
 use crate::machine::deadline::{Deadline, poll};
 use crate::model::{BrokerId, NodeName, PartitionSeen, Presence, Role};
@@ -215,7 +216,7 @@ impl Topic {
             if let Some(entry) = latest.filter(|entry| age(now, entry.at) <= PRESENCE_LASTS) {
                 let TopicFields { since, .. } = json::parse(entry.value.as_bytes(), "the presence").unwrap_or_default();
                 let lasting = age(now, since.unwrap_or(entry.at));
-                online.push((node.name.clone(), identity::parse(node.name.clone(), entry.value.as_bytes(), lasting)));
+                online.push((node.name.clone(), presence::parse(node.name.clone(), entry.value.as_bytes(), lasting)));
             }
         }
         Ok(online)

@@ -27,8 +27,9 @@ use zookeeper_client::{Client, CreateMode, Error, Stat};
 
 use crate::client::zookeeper::session::{IDS, ZooKeeperSession};
 use crate::client::zookeeper::znode::{APPLY, HOME, LOCK, NODES, ROLL, UPGRADE, WATCHDOG, Znode, created, make, read};
-use crate::cluster::documents::identity::{self, NodeIdentity, OnlineNode, age};
+use crate::cluster::documents::identity::{self, NodeIdentity};
 use crate::cluster::documents::json;
+use crate::cluster::documents::presence::{self, OnlineNode, age};
 use crate::model::{BrokerId, NodeName, Presence};
 
 use super::handover::has_moved;
@@ -270,7 +271,7 @@ async fn online_nodes(client: &Client) -> Result<Vec<(NodeName, Result<OnlineNod
         // Those of another session were left by an earlier supervisor.
         let facts = facts.await.ok().filter(|facts| owner(facts) == owner(&presence));
         let facts = facts.and_then(|facts| json::parse(&facts.data, "the facts").ok()).unwrap_or_default();
-        let parsed = identity::parse(node.clone(), &presence.data, age(&presence));
+        let parsed = presence::parse(node.clone(), &presence.data, age(&presence));
         online.push((node, parsed.map(|parsed| OnlineNode { facts, ..parsed })));
     }
     Ok(online)

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::config::{Config, Node};

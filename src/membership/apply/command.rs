@@ -17,8 +17,8 @@ use crate::report::ask;
 
 use super::begin::Planner;
 use super::document::ApplyDoc;
+use super::inquiry;
 use super::planning::{Known, Planned, Request, plan};
-use super::seen;
 use super::stage::Stage;
 
 const PAUSE: Duration = Duration::from_millis(500);
@@ -37,7 +37,7 @@ impl Planner for RealPlanner<'_> {
         let files = self.config.origin.config().map_err(|error| vec![error.to_string()])?;
         let (observed, quorum) =
             tokio::join!(observe(self.config, self.store, CLUSTER_TIMEOUT * 3), self.quorum(&reports));
-        let seen = seen::read(self.config, self.store, &reports).await;
+        let seen = inquiry::read(self.config, self.store, &reports).await;
         let is_reassigning = observed.as_ref().is_ok_and(|it| it.is_reassigning());
         let known = Known { reports, quorum, layout: observed.map(|it| it.layout), is_reassigning, doc, seen };
         let mut planned = plan(&files.with_members(None), request, &known)?;

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::client::zookeeper::znode::APPLY;
-use crate::cluster::documents::identity::OnlineNode;
 use crate::cluster::documents::json::{self, ParseError, check_name};
+use crate::cluster::documents::presence::OnlineNode;
+use crate::cluster::documents::procedure::Procedure;
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::{Order, Workflow};
-use crate::cluster::store::Procedure;
 use crate::membership::moves::{Mode, Moving};
 use crate::membership::report::NodeReport;
+use crate::model::documents::APPLY;
 use crate::model::{BrokerId, ChangeSeen, NodeName, WorkKind, WorkTask};
 use crate::report::progress::{State, WorkProgress};
 use crate::workflow::{LongWork, Question};

@@ -15,9 +15,10 @@ use crate::jvm::next_settings::Occasion;
 use crate::jvm::restart_check::check_settings;
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::last_broker::load_in_phase;
+use crate::membership::examination;
 use crate::membership::moves::{Decision, Effect, Mode, Mover, Moving, forget_broker, observe};
 use crate::membership::placement::{Goal, Layout};
-use crate::membership::report::{self, NodeReport};
+use crate::membership::report::NodeReport;
 use crate::membership::voters::change;
 use crate::membership::{ensemble, left};
 use crate::model::{BrokerId, NodeName, Presence, QuorumRole, Role, WorkTask};
@@ -59,7 +60,7 @@ pub(super) struct RealSite<'a> {
 impl Site for RealSite<'_> {
     async fn examine(&mut self) -> Result<NodeReport, String> {
         let loaded = self.config.origin.config().map_err(|error| error.one_line().to_owned())?;
-        Ok(report::examine(&loaded).await)
+        Ok(examination::examine(&loaded).await)
     }
 
     async fn look(&mut self, goal: &Goal, throttle: u64, mode: Mode, moving: &Moving) -> Result<Decision, String> {

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::client::kafka::settings::Settings;
 use crate::config::{Config, pairs};
 use crate::membership::placement::Layout;
 use crate::membership::report::NodeReport;
+use crate::model::settings::Settings;
 use crate::model::{BrokerId, MIB, Role, Span, size};
 
 use super::seen::Seen;

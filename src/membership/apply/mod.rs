@@ -9,6 +9,7 @@ pub mod document;
 mod entries;
 #[cfg(feature = "program")]
 pub mod execute;
+pub mod inquiry;
 pub mod irreversible;
 pub mod planning;
 pub mod seen;

@@ -8,12 +8,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::client::kafka::quorum::QuorumSeen;
 use crate::config::{Config, Node};
-use crate::membership::ensemble::restarts_together;
 use crate::membership::moves::Transfer;
 use crate::membership::placement::{self, Goal, Layout, Move};
 use crate::membership::report::NodeReport;
+use crate::membership::servers::restarts_together;
+use crate::model::controllers::QuorumSeen;
 use crate::model::{BrokerId, MIB, Role, Version, size};
 use crate::plan::diff::BOOTSTRAP;
 

@@ -3,8 +3,8 @@
 //! nothing (`Leader.getDesignatedLeader`), so any difference in a line `server.N` is a change of the members.
 
 use crate::config::{Config, Node, has_vote};
-use crate::membership::ensemble::check_new_server;
 use crate::membership::report::NodeReport;
+use crate::membership::servers::check_new_server;
 
 use super::planning::Known;
 

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::client::kafka::settings::{Alteration, Resource};
 use crate::cluster::documents::json::MAX_SIZE;
 use crate::membership::placement::{Goal, Partition, plan};
+use crate::model::settings::{Alteration, Resource};
 use crate::model::{BrokerId, MoveProgress};
 use crate::workflow::Round;
 

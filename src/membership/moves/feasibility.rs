@@ -1,25 +1,16 @@
 //! What `apply` refuses or mentions before it moves replicas or removes a broker. Only proof refuses: what cannot be
 //! read, or may pass without the operator, is a note.
-//!
-//! Effects: sends requests that change nothing to brokers and controllers, and reads ZooKeeper; the clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::client::kafka::broker::{KafkaError, KafkaErrorKind};
-use crate::client::kafka::settings::{Alteration, Resource};
-use crate::cluster::store::{CLUSTER_TIMEOUT, Store};
-use crate::config::Config;
-use crate::machine::deadline::Deadline;
 use crate::membership::placement::{Goal, Partition, plan};
-use crate::model::{BrokerId, Role};
+use crate::model::BrokerId;
+use crate::model::settings::{Alteration, Resource};
 
 use super::hindrance::Cause;
-use super::observe::{assignments, read};
 use super::settings::{claim, throttles};
 use super::{Key, Moving, Observed, Transfer, Values};
 
-/// The number of topics in one request.
-const AT_ONCE: usize = 500;
 /// The number of topics that a sentence names.
 const NAMED: usize = 10;
 
@@ -42,51 +33,12 @@ pub struct Feasibility {
     pub notes: Vec<String>,
 }
 
-/// `goal` is the default if no replica moves. `last` is what the last change has left.
-pub async fn examine(config: &Config, store: &Store, goal: &Goal, throttle: u64, last: &Moving) -> Feasibility {
-    match gather(config, store, goal, throttle).await {
-        Ok(facts) => judge(&facts, goal, throttle, last),
-        Err(error) => Feasibility { refusals: Vec::new(), notes: vec![format!("the moves were not checked: {error}")] },
-    }
-}
-
-async fn gather(config: &Config, store: &Store, goal: &Goal, throttle: u64) -> Result<Facts, String> {
-    let (deadline, mut facts) = (Deadline::after(CLUSTER_TIMEOUT * 3), Facts::default());
-    facts.staying = config.nodes_with(Role::Kafka).filter(|node| !node.leaves).map(|node| node.broker).collect();
-    for (topic, partitions) in assignments(store, None, deadline).await? {
-        facts.deleted.insert(topic, partitions.into_values().flatten().collect());
-    }
-    if *goal == Goal::default() {
-        if !facts.deleted.is_empty() {
-            facts.observed = read(config, store, Some(&[]), deadline).await?.1;
-        }
-        return Ok(facts);
-    }
-    let (mut cluster, observed) = read(config, store, None, deadline).await?;
-    facts.values = cluster.values(config, store, &observed, &BTreeSet::new(), deadline).await?;
-    let topics: BTreeSet<_> = observed.layout.partitions.iter().map(|it| Resource::Topic(it.topic.clone())).collect();
-    let resources = Vec::from_iter(topics.into_iter().chain((!observed.uses_zookeeper).then_some(Resource::Cluster)));
-    for some in resources.chunks(AT_ONCE) {
-        let levels = cluster.client.settings(some, &Key::ALL.map(Key::name), deadline.left()).await;
-        let each = some.iter().zip(levels.map_err(|error| error.to_string())?);
-        facts
-            .values
-            .extend(each.map(|(on, it)| (on.clone(), if *on == Resource::Cluster { it.cluster } else { it.topic })));
-    }
+/// Settings like those of the moves, which Kafka is asked to validate.
+pub fn trial_throttles(observed: &Observed, goal: &Goal, throttle: u64, values: &Values) -> Vec<Alteration> {
     // A list with all moves of a topic could be too long for Kafka, and no batch has them all.
-    let mut wanted = throttles(&transfers(&observed, goal), &observed, throttle);
+    let mut wanted = throttles(&transfers(observed, goal), observed, throttle);
     wanted.values_mut().for_each(|items| *items = items.pop_first().into_iter().collect());
-    let alterations = claim(&mut Vec::new(), &wanted, &facts.values);
-    let is_topic = |it: &Alteration| matches!(it.resource, Resource::Topic(_));
-    for some in alterations.chunk_by(|a, b| is_topic(a) && is_topic(b)).flat_map(|it| it.chunks(AT_ONCE)) {
-        let mut own = if let Resource::Broker(id) = some[0].resource { cluster.broker(id) } else { None };
-        let answer = own.as_mut().unwrap_or(&mut cluster.client).validate(some, deadline.left()).await;
-        let refusal = answer.err().filter(KafkaError::is_refusal).map(|error| error.kind);
-        if let Some(KafkaErrorKind::Refused { code, message }) = refusal {
-            facts.refused.push(format!("{code:?} ({message})"));
-        }
-    }
-    Ok(Facts { observed, ..facts })
+    claim(&mut Vec::new(), &wanted, values)
 }
 
 fn transfers(observed: &Observed, goal: &Goal) -> Vec<Transfer> {

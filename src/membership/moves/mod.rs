@@ -5,6 +5,7 @@
 
 mod batch;
 mod decision;
+mod examination;
 mod feasibility;
 mod hindrance;
 mod mover;
@@ -16,7 +17,8 @@ mod state;
 
 pub use batch::Transfer;
 pub use decision::{Decision, Effect, Mode, decide};
-pub use feasibility::{Facts, Feasibility, examine, judge};
+pub use examination::examine;
+pub use feasibility::{Facts, Feasibility, judge, trial_throttles};
 pub use mover::{Mover, forget_broker};
 pub use observe::observe;
 pub use progress::Meter;
@@ -24,5 +26,5 @@ pub use settings::{Key, Saved, Values};
 pub use stalls::Stalls;
 pub use state::{Moving, Observed};
 
-pub use crate::client::kafka::replicas::PartitionId;
+pub use crate::model::PartitionId;
 pub use crate::workflow::Round;

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::client::kafka::compression::{CASTAGNOLI, crc};
-use crate::client::kafka::settings::{Alteration, Resource, Settings};
 use crate::membership::placement::Goal;
 use crate::model::BrokerId;
+use crate::model::checksum::{CASTAGNOLI, crc};
+use crate::model::settings::{Alteration, Resource, Settings};
 
 use super::batch::Phase;
 use super::{Observed, Transfer};

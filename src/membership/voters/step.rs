@@ -1,8 +1,8 @@
 //! Decides the next step by which a controller gains, regains or loses its vote. Kafka itself checks neither that
 //! the remaining voters are alive, nor that the new one has caught up recently.
 
-use crate::client::kafka::quorum::{QuorumSeen, ReplicaSeen};
 use crate::model::DirectoryId;
+use crate::model::controllers::{QuorumSeen, ReplicaSeen};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {

@@ -3,7 +3,7 @@
 use super::events::Events;
 use super::table::{Size, last, redraw};
 use super::*;
-use crate::cluster::documents::identity::parse;
+use crate::cluster::documents::presence::parse;
 use crate::cluster::documents::workflow::Obstacle;
 use crate::model::{NodeName, Release, StepResult};
 use crate::upgrade::stages::document::Upgrade;

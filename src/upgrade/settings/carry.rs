@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::client::kafka::settings::{Alteration, Resource, Settings};
+use crate::model::settings::{Alteration, Resource, Settings};
 use crate::plan::features::of_release;
 
 use super::stored::{AFTER, BEFORE, Broker, DIFFERENCE, DROPPED, Key, MIN_INSYNC, Stored, number};

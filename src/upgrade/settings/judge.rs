@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::client::kafka::settings::{Resource, Settings};
+use crate::model::settings::{Resource, Settings};
 use crate::model::{BrokerId, Counted, Version};
 
 use super::carry::{UNLIMITED, has_eligible_leaders, min_insync, to_kafka_4};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::client::kafka::settings::{Resource, Settings};
 use crate::model::BrokerId;
+use crate::model::settings::{Resource, Settings};
 
 /// The name of a setting for topics, and for brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

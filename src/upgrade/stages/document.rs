@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::client::zookeeper::znode::UPGRADE;
 use crate::cluster::documents::json::{self, ParseError, check_length, check_name};
+use crate::cluster::documents::procedure::Procedure;
 use crate::cluster::documents::roll::{RollDoc, RollState, StepState, with_age};
 use crate::cluster::documents::workflow::{Order, Workflow};
-use crate::cluster::store::Procedure;
+use crate::model::documents::UPGRADE;
 use crate::model::{
     Migration, MigrationPhase, NodeName, Release, RollVerb, Span, UpgradeSeen, Version, WorkKind, WorkTask,
 };

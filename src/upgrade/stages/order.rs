@@ -1,6 +1,6 @@
 //! What an operator can order while an upgrade is in progress, and what an order changes in the shared documents.
 
-use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::{RollDoc, RollState, Step, StepState};
 use crate::cluster::documents::workflow::Order;
 

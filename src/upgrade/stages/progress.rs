@@ -1,6 +1,6 @@
 //! An upgrade as the progress that the terminal and the web page show.
 
-use crate::cluster::documents::identity::OnlineNode;
+use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::RollDoc;
 use crate::report::progress::{State, WorkProgress};
 

@@ -2,6 +2,8 @@
 
 use thiserror::Error;
 
+use crate::workflow::CommandError;
+
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
     #[error(
@@ -47,4 +49,13 @@ pub enum Refusal {
     Overtaken,
     #[error("another upgrade has replaced this one")]
     Replaced,
+}
+
+impl From<Refusal> for CommandError {
+    fn from(refusal: Refusal) -> CommandError {
+        match refusal {
+            Refusal::StoppingControllers => CommandError::TryLater(refusal.to_string()),
+            _ => CommandError::Failed(refusal.to_string()),
+        }
+    }
 }

@@ -37,15 +37,6 @@ pub(crate) trait Operator {
     async fn interrupts(&self);
 }
 
-impl From<Refusal> for CommandError {
-    fn from(refusal: Refusal) -> CommandError {
-        match refusal {
-            Refusal::StoppingControllers => CommandError::TryLater(refusal.to_string()),
-            _ => CommandError::Failed(refusal.to_string()),
-        }
-    }
-}
-
 /// How a request ended without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begun {

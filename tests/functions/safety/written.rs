@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use kafka_node::cluster::documents::identity::PresenceSeen;
+use kafka_node::cluster::documents::presence::PresenceSeen;
 use kafka_node::cluster::safety::verdict::{
     BrokerSeen, ClusterSnapshot, MemberSeen, MemberState, NodeSeen, SafetyPolicy, TopicSeen,
 };

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kafka_node::client::kafka::quorum::{QuorumSeen, ReplicaSeen};
-use kafka_node::client::kafka::settings::{Alteration, Resource};
 use kafka_node::membership::moves::{Key, Observed, PartitionId, Values};
 use kafka_node::membership::placement::{Broker, Directory, Partition};
+use kafka_node::model::controllers::{QuorumSeen, ReplicaSeen};
+use kafka_node::model::settings::{Alteration, Resource};
 use kafka_node::model::{BrokerId, DirectoryId, Rng};
 
 use crate::broker_id;

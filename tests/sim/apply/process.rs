@@ -9,9 +9,10 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use kafka_node::cluster::documents::identity::OnlineNode;
+use kafka_node::cluster::documents::error::DocumentError;
+use kafka_node::cluster::documents::presence::{self, OnlineNode};
+use kafka_node::cluster::documents::procedure::Procedure;
 use kafka_node::cluster::documents::roll::RollDoc;
-use kafka_node::cluster::store::{Procedure, StoreError};
 use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::model::Moment;
 use kafka_node::workflow::Documents;
@@ -164,19 +165,19 @@ impl Link {
 }
 
 impl Documents for Link {
-    async fn read<P: Procedure>(&self) -> Result<P, StoreError> {
-        self.request(|world| Ok(self.stored(world))).await.map_err(StoreError::Failed)
+    async fn read<P: Procedure>(&self) -> Result<P, DocumentError> {
+        self.request(|world| Ok(self.stored(world))).await.map_err(DocumentError::Failed)
     }
 
-    async fn read_with_roll<P: Procedure>(&self) -> Result<(P, Option<RollDoc>), StoreError> {
+    async fn read_with_roll<P: Procedure>(&self) -> Result<(P, Option<RollDoc>), DocumentError> {
         let read = |world: &mut World| {
             let is_blind = self.has_begun.get() && !world.decisions.looks_again;
             Ok((if is_blind { P::default() } else { self.stored(world) }, world.roll.clone()))
         };
-        self.request(read).await.map_err(StoreError::Failed)
+        self.request(read).await.map_err(DocumentError::Failed)
     }
 
-    async fn edit<P: Procedure>(&self, change: impl Fn(&P) -> Result<P, String>) -> Result<P, StoreError> {
+    async fn edit<P: Procedure>(&self, change: impl Fn(&P) -> Result<P, String>) -> Result<P, DocumentError> {
         // Commands that race need time between what they read and what they write.
         if self.kind != Kind::Worker && self.world.borrow_mut().rng.chance(30) {
             self.pause(Duration::from_secs(2)).await;
@@ -187,22 +188,25 @@ impl Documents for Link {
             after.iter().filter(|after| **after != before).for_each(|after| self.store(world, after));
             Ok(after)
         };
-        self.request(edit).await.map_err(StoreError::Failed)?.map_err(StoreError::Refused)
+        self.request(edit).await.map_err(DocumentError::Failed)?.map_err(DocumentError::Refused)
     }
 
-    async fn edit_roll(&self, change: impl Fn(Option<&RollDoc>) -> Result<RollDoc, String>) -> Result<(), StoreError> {
+    async fn edit_roll(
+        &self,
+        change: impl Fn(Option<&RollDoc>) -> Result<RollDoc, String>,
+    ) -> Result<(), DocumentError> {
         let edit = |world: &mut World| change(world.roll.as_ref()).map(|roll| world.roll = Some(roll));
-        self.request(edit).await.map_err(StoreError::Failed)
+        self.request(edit).await.map_err(DocumentError::Failed)
     }
 
-    async fn online(&self) -> Result<Vec<OnlineNode>, StoreError> {
-        let presence = serde_json::json!({"machine": "m", "boot": "b", "version": "0.4.0", "well": true, "words": "", "config": ""});
-        let presence: OnlineNode = serde_json::from_value(presence).expect("a presence");
+    async fn online(&self) -> Result<Vec<OnlineNode>, DocumentError> {
+        let line = br#"{"machine": "m", "boot": "b", "version": "0.4.0", "well": true, "words": "", "config": ""}"#;
+        let presence = presence::parse(Default::default(), line, Duration::ZERO).expect("a presence");
         let online = |world: &mut World| {
             let up = (0..world.machines.len()).filter(|node| world.cluster.nodes[*node].is_up);
             Ok(up.map(|node| OnlineNode { node: name(node), ..presence.clone() }).collect())
         };
-        self.request(online).await.map_err(StoreError::Failed)
+        self.request(online).await.map_err(DocumentError::Failed)
     }
 
     async fn pause(&self, span: Duration) {

@@ -1,6 +1,5 @@
 //! What each effect of a worker or a command does to the model. Their order is that of the product.
 
-use kafka_node::client::kafka::settings::{Alteration, Resource};
 use kafka_node::cluster::documents::roll::RollState;
 use kafka_node::membership::apply::begin::Planner;
 use kafka_node::membership::apply::document::{ApplyDoc, Change, EDITED};
@@ -14,6 +13,7 @@ use kafka_node::membership::placement::Goal;
 use kafka_node::membership::report::NodeReport;
 use kafka_node::membership::voters::step::Request;
 use kafka_node::model::NodeName;
+use kafka_node::model::settings::{Alteration, Resource};
 use kafka_node::workflow::Round;
 use kafka_node::workflow::worker::Outcome;
 

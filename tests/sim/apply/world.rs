@@ -4,8 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use kafka_node::client::kafka::quorum::QuorumSeen;
-use kafka_node::client::kafka::settings::{Alteration, Resource};
 use kafka_node::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node::config::Config;
 use kafka_node::membership::apply::document::ApplyDoc;
@@ -15,6 +13,8 @@ use kafka_node::membership::moves::{Decision, Key, Mode, Moving, Observed, Value
 use kafka_node::membership::placement::Goal;
 use kafka_node::membership::report::{NodeReport, Restart};
 use kafka_node::membership::voters::step::Request;
+use kafka_node::model::controllers::QuorumSeen;
+use kafka_node::model::settings::{Alteration, Resource};
 use kafka_node::model::{BrokerId, NodeName, Rng, Role, RollTask, StepResult};
 use kafka_node::plan::log_dirs::{Removed, for_start};
 use kafka_node::supervisor::Change;

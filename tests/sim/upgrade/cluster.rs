@@ -1,7 +1,7 @@
 //! The model of the cluster: what each task of an upgrade does to it, and what its brokers and controllers confirm.
 
+use kafka_node::cluster::documents::procedure::Procedure;
 use kafka_node::cluster::documents::roll::RollDoc;
-use kafka_node::cluster::store::Procedure;
 use kafka_node::model::{MigrationPhase, NodeName, RollTask, RollVerb, StepResult};
 use kafka_node::upgrade::stages::step::{Change, Proof, Task};
 use kafka_node::upgrade::work::tasks::Work;

@@ -1,7 +1,7 @@
 //! What must hold after every event of a simulated upgrade. Each invariant of a migration once cost a cluster data
 //! (docs/upgrades.md).
 
-use kafka_node::cluster::store::Procedure;
+use kafka_node::cluster::documents::procedure::Procedure;
 use kafka_node::model::{MigrationPhase, Release};
 use kafka_node::plan::inter_broker::InterBroker;
 use kafka_node::upgrade::stages::document::Upgrade;

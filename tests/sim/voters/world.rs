@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use kafka_node::client::kafka::quorum::{ControllerOutcome, QuorumSeen, answers};
 use kafka_node::membership::voters::step::Step;
+use kafka_node::model::controllers::{ControllerOutcome, QuorumSeen, answers};
 use kafka_node::model::{
     BrokerOutcome, DirectoryId, Evidence, ExitStatus, InSyncOutcome, Intervention, Moment, OffScope, Partitions,
     PreflightOutcome, Progress, QuorumAnswer, RegistrationOutcome, Rng, Role, Roles, RunId, VoteOutcome, WaitReason,

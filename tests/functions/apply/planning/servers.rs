@@ -1,6 +1,6 @@
 //! The data of a new ZooKeeper server, and the address and the vote of a present one.
 
-use kafka_node::membership::ensemble::Serving;
+use kafka_node::membership::servers::Serving;
 use kafka_node::model::NodeName;
 
 use super::*;

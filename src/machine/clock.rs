@@ -9,8 +9,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use super::time::date_and_time;
-use super::{Moment, since_1970};
+use crate::model::{Moment, date_and_time, since_1970};
 
 /// The supervisor's clock. Its origin is one year before the clock was created, so that events from before the
 /// supervisor started also have a [`Moment`]. Anything older counts as one year old.

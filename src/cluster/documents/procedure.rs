@@ -1,0 +1,21 @@
+//! What a store of documents knows of long work.
+
+use crate::model::NodeName;
+
+use super::json::ParseError;
+use super::roll::RollDoc;
+
+/// The document of a long procedure whose steps are rolling restarts, such as an upgrade of Kafka. The store knows no
+/// more of it than this.
+pub trait Procedure: Clone + Default + PartialEq + 'static {
+    const PATH: &'static str;
+    /// What a supervisor knows of it.
+    type Seen;
+
+    fn parse(bytes: &[u8]) -> Result<Self, ParseError>;
+    fn render(&self) -> String;
+    /// What `node` has to do and to show; `None` if nothing. `roll` is the last rolling restart.
+    fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<Self::Seen>;
+    /// The id of the rolling restart of the present step, if aborting that restart may end the procedure.
+    fn abortable_roll(&self) -> Option<String>;
+}

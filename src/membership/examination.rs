@@ -1,0 +1,256 @@
+//! Examines this node for its report to `kafka-node apply`.
+//!
+//! Effects: reads the configuration files and the data directories; runs Java; connects to the other nodes.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::checks::{DirectoryState, PeerPort, TOO_MANY_VOTERS, Weight, data_directories, preflight, survey};
+use crate::client::connection::dial::{self, NoConnection};
+use crate::config::{Config, METADATA_DIR, QuorumKind, Running, StartedWith, has_both_roles};
+use crate::jvm::pending::compare;
+use crate::jvm::restart_check::{check_jvms, check_next_start, check_state_dir};
+use crate::jvm::{RunFile, find_process, started};
+use crate::machine::host::{HostRoot, facts};
+use crate::machine::installed::successor_runs;
+use crate::machine::last_broker::{load_in_phase, release_of};
+use crate::machine::programs::SystemPrograms;
+use crate::model::Role;
+use crate::plan::diff::{BOOTSTRAP, Difference, OPTION};
+use crate::plan::make;
+use crate::plan::properties::parse;
+
+use super::apply::irreversible::is_retention;
+use super::ensemble::server_data;
+use super::report::{NodeReport, Restart};
+
+/// The time limit for a port of another node, and for a program of the system. It allows for one lost packet.
+const LIMIT: Duration = Duration::from_secs(3);
+/// The answers of all nodes share one document, so each restart has few reasons of at most this many bytes.
+const REASONS: usize = 3;
+const REASON_LENGTH: usize = 120;
+
+/// Compares the files with what runs. `loaded` is the configuration of the supervisor.
+pub async fn examine(loaded: &Config) -> NodeReport {
+    let own = loaded.clone();
+    let (mut report, config) = spawn_blocking(move || examine_machine(&own)).await.unwrap_or_else(|error| {
+        let problems = vec![format!("cannot examine this node (a bug in kafka-node; report it): {error}")];
+        (NodeReport { node: loaded.this_node().name.to_string(), problems, ..NodeReport::default() }, None)
+    });
+    if let Some(config) = config {
+        try_ports(&mut report, &config).await;
+    }
+    report
+}
+
+/// The report without the network, and the configuration of the files if they are valid. Blocks.
+fn examine_machine(loaded: &Config) -> (NodeReport, Option<Config>) {
+    let running = started::running(loaded);
+    let mut report = of_running(loaded, &running);
+    let config = load_in_phase(&loaded.origin.source());
+    report.needs_reload = !config.as_ref().is_ok_and(|config| config.origin.has_same_content(&loaded.origin));
+    match &config {
+        Ok(config) => {
+            report.fingerprint.clone_from(&config.fingerprint);
+            let new = config.nodes.iter().filter(|node| loaded.nodes.iter().all(|known| known.name != node.name));
+            report.new_nodes = new.map(|node| node.name.to_string()).collect();
+            examine_data(&mut report, config);
+            examine_directories(&mut report, &loaded.as_running(&running), config, &running);
+            let checked = examine_jvms(&mut report, loaded, config, &running);
+            report.problems.extend(checked.err().into_iter().chain(successor_runs().err()));
+        }
+        Err(error) => report.problems.push(error.one_line().to_owned()),
+    }
+    (report, config.ok())
+}
+
+/// What runs, without a look at the files. Blocks.
+pub fn of_running(loaded: &Config, running: &Running) -> NodeReport {
+    let (node, state_dir) = (loaded.this_node(), &loaded.paths.state_dir);
+    let installed = facts(loaded, &HostRoot::machine()).map(|facts| facts.kafka).unwrap_or_default();
+    let mut records = RunFile::read(state_dir).unwrap_or_default().runs;
+    records.sort_by_key(|record| record.role);
+    let release = records.iter().rev().find_map(|record| release_of(find_process(state_dir, record).ok()??.pid));
+    let is_combined = running.jvm(Role::Kafka).is_some_and(is_combined);
+    let runs = |role: &Role| running.jvm(*role).is_some() || (*role == Role::Controller && is_combined);
+    let id = |role| match running.jvm(role).or(running.jvm(Role::Kafka))? {
+        // The supervisor may have reloaded since the start, but the file is never changed.
+        server if role == Role::ZooKeeper => stored_id(&loaded.as_running(running), server.role),
+        jvm => kafka_id(&jvm.properties),
+    };
+    let ids: BTreeMap<Role, i32> = Role::ALL.into_iter().filter(runs).filter_map(|it| Some((it, id(it)?))).collect();
+    let lines = running.jvm(Role::ZooKeeper).into_iter().flat_map(|server| &server.properties);
+    NodeReport {
+        node: node.name.to_string(),
+        runs: Role::ALL.into_iter().filter(runs).collect(),
+        ids,
+        had_replicas: Some(super::used::is_marked(state_dir)),
+        retention: (running.jvm(Role::Kafka))
+            .map(|broker| broker.properties.iter().filter(|(key, _)| is_retention(key)).cloned().collect()),
+        server_lines: lines.filter_map(|(key, it)| Some((key.strip_prefix("server.")?.into(), it.clone()))).collect(),
+        kafka: release.or(installed.kafka).unwrap_or_default(),
+        zookeeper: installed.zookeeper.filter(|_| loaded.uses_zookeeper()).unwrap_or_default(),
+        servers: running.jvm(Role::ZooKeeper).map(|server| servers(server, node.my_id.0)).unwrap_or_default(),
+        ..NodeReport::default()
+    }
+}
+
+/// Reads the data with which the JVMs that are down would start.
+fn examine_data(report: &mut NodeReport, files: &Config) {
+    let node = files.this_node();
+    let down = node.jvms().filter(|role| !report.runs.contains(role));
+    report.ids.extend(down.filter_map(|role| Some((role, stored_id(files, role)?))));
+    report.server_data = node.roles.zookeeper.then(|| server_data(files)).flatten();
+    // The command of kafka-node 0.3.0 does not read the ids.
+    report.problems.extend(NodeReport::wrong_id(&report.ids, node));
+}
+
+/// `old` is the configuration as the JVMs run with it. Only new directories count: a broker may run without one
+/// whose disk has failed.
+fn examine_directories(report: &mut NodeReport, old: &Config, new: &Config, running: &Running) {
+    let used: Vec<PathBuf> = report.runs.iter().flat_map(|role| data_directories(old, *role)).map(|it| it.1).collect();
+    for role in new.this_node().jvms() {
+        for found in preflight::directories(new, role, |path| !used.iter().any(|used| used == path)) {
+            let what = match (&found.unmounted, &found.state) {
+                (Some(mount), _) => format!("is on {mount}, which is not mounted"),
+                (None, DirectoryState::Usable) => continue,
+                (None, DirectoryState::Missing | DirectoryState::Dangling(_)) => "does not exist".to_owned(),
+                (None, _) => "cannot be read and written by the service".to_owned(),
+            };
+            report.needs_setup.push(format!("{} {} {what}", found.key, found.path.display()));
+        }
+    }
+    let forbidden = survey::forbidden(&HostRoot::machine(), new, &mut SystemPrograms(LIMIT));
+    report.needs_setup.extend(forbidden.into_iter().filter(|it| it.weight == Weight::Refuse).map(|it| it.text));
+    let Some(broker) = running.jvm(Role::Kafka) else { return };
+    let removed = || old.kafka.log_dirs.iter().filter(|path| !new.kafka.log_dirs.contains(path));
+    report.removed_directories = removed().map(|path| path.display().to_string()).collect();
+    let metadata = property(broker, METADATA_DIR).map(Path::new).or(old.kafka.log_dirs.first().map(Path::new));
+    if let Some(path) = removed().find(|path| is_combined(broker) && Some(path.as_path()) == metadata) {
+        report.problems.push(format!(
+            "{} has the metadata log of this node's controller, which cannot be moved: keep it in [kafka] log_dirs",
+            path.display()
+        ));
+    }
+}
+
+/// Finds the restarts. Fails with the first reason against them or against a reload, except for those that the
+/// stages of `apply` remove: a change of ZooKeeper's voters, and replicas in a removed directory.
+fn examine_jvms(report: &mut NodeReport, loaded: &Config, files: &Config, running: &Running) -> Result<(), String> {
+    files.require_secrets()?;
+    check_state_dir(files, std::slice::from_ref(&loaded.paths.state_dir))?;
+    check_jvms(files)?;
+    let config = files.at_end_of_change();
+    let facts = facts(&config, &HostRoot::machine()).map_err(|error| error.to_string())?;
+    let plan = make(config, facts);
+    let (config, found) = (&plan.config, compare(&plan)?);
+    let restart = |role| Restart { role, reasons: reasons(found.differences.iter().filter(|it| it.role == role)) };
+    report.restarts = found.restarts().into_iter().map(restart).collect();
+    let is_static = config.uses_controllers() && config.controller.quorum == QuorumKind::Static;
+    if is_static && preflight::changed_voters(config, Role::Controller).is_some() {
+        return Err(TOO_MANY_VOTERS.to_owned());
+    }
+    // A reload starts the JVM of a new role.
+    let has_new_role = files.this_node().roles.iter().any(|role| !loaded.this_node().roles.has(role));
+    if !files.this_node().leaves && (!report.restarts.is_empty() || has_new_role) {
+        config.check_rolling(running)?;
+    }
+    report.notes.extend(check_next_start(&plan)?);
+    Ok(())
+}
+
+/// Connects to the ports that this node needs. A refused connection is fine: the JVM may not run yet.
+async fn try_ports(report: &mut NodeReport, config: &Config) {
+    let this = config.this_node();
+    let of_servers = [config.zookeeper.peer_port, config.zookeeper.election_port];
+    let attempts = config.nodes.iter().filter(|node| node.name != this.name).flat_map(|node| {
+        let is_needed =
+            |peer: &PeerPort| this.roles.zookeeper || !node.roles.zookeeper || !of_servers.contains(&peer.port);
+        let ports: Vec<PeerPort> = survey::peer_ports(config, node).into_iter().filter(is_needed).collect();
+        ports.into_iter().map(move |peer| {
+            let address = format!("{}:{}", peer.host, peer.port);
+            (node, tokio::spawn(async move { timeout(LIMIT, dial::connect(&address)).await }))
+        })
+    });
+    for (node, attempt) in attempts.collect::<Vec<_>>() {
+        match attempt.await {
+            Ok(Ok(Ok(_) | Err(NoConnection::Refused))) => {}
+            Ok(Ok(Err(NoConnection::Unresolvable(_)))) if !node.leaves => {
+                let problem = format!("the address of {} does not resolve: add it to /etc/hosts or DNS", node.name);
+                report.problems.push(problem);
+            }
+            Ok(_) | Err(_) => report.blocked_by.push(node.name.to_string()),
+        }
+    }
+    report.problems.dedup();
+    report.blocked_by.dedup();
+}
+
+fn property<'a>(jvm: &'a StartedWith, key: &str) -> Option<&'a str> {
+    jvm.properties.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.trim())
+}
+
+fn kafka_id(properties: &[(String, String)]) -> Option<i32> {
+    properties.iter().rfind(|(key, _)| key == "node.id" || key == "broker.id")?.1.trim().parse().ok()
+}
+
+/// The id in the first data directory of `role` that has one.
+fn stored_id(config: &Config, role: Role) -> Option<i32> {
+    let mut files = preflight::directories(config, role, |_| true).into_iter().filter_map(|it| it.identity.ok()?);
+    files.find_map(|bytes| match role {
+        Role::ZooKeeper => String::from_utf8_lossy(&bytes).trim().parse().ok(),
+        Role::Controller | Role::Kafka => kafka_id(&parse(&bytes)),
+    })
+}
+
+fn is_combined(broker: &StartedWith) -> bool {
+    property(broker, "process.roles").is_some_and(has_both_roles)
+}
+
+fn servers(server: &StartedWith, own: u8) -> Vec<u8> {
+    let ids = server.properties.iter().filter_map(|(key, _)| key.strip_prefix("server.")?.parse().ok());
+    let mut ids: Vec<u8> = ids.collect();
+    ids.sort_unstable();
+    if ids.is_empty() { vec![own] } else { ids }
+}
+
+fn reasons<'a>(differences: impl Iterator<Item = &'a Difference>) -> Vec<String> {
+    let short = |difference: &Difference| {
+        let text = difference.to_string();
+        let text = text.strip_prefix(OPTION).map_or(text.as_str(), |rest| rest.trim_start_matches([':', ' ']));
+        if text.len() > REASON_LENGTH { format!("{} has changed", difference.what) } else { text.to_owned() }
+    };
+    let mut reasons: Vec<String> = differences.map(short).collect();
+    // The planner looks for this one.
+    reasons.sort_by_key(|reason| !reason.starts_with(BOOTSTRAP));
+    if reasons.len() > REASONS + 1 {
+        let more = reasons.drain(REASONS..).count();
+        reasons.push(format!("and {more} more"));
+    }
+    reasons
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::dynamic::UpdateMode;
+
+    #[test]
+    fn reasons_are_few_and_short() {
+        let difference = |what: &str, to: &str| {
+            let (what, from, to) = (what.to_owned(), Some("-Xmx1g".to_owned()), Some(to.to_owned()));
+            Difference { role: Role::Kafka, what, from, to, mode: UpdateMode::Restart }
+        };
+        let mut all = vec![difference("key", &"ä".repeat(200)); 6];
+        all[0] = difference(OPTION, "-Xmx2g");
+        let found = reasons(all.iter());
+        assert_eq!((found.len(), found[0].as_str(), found[3].as_str()), (4, "-Xmx1g -> -Xmx2g", "and 3 more"));
+        assert_eq!(found[1], "key has changed");
+    }
+}

@@ -1,0 +1,60 @@
+//! The dynamic settings of topics and brokers.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::BrokerId;
+
+/// Values by key. A value that the broker hides is empty: a password, or the value of a key that it does not know.
+pub type Settings = BTreeMap<String, String>;
+
+/// What has settings.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Resource {
+    Topic(String),
+    /// Only this broker accepts a request about its settings.
+    Broker(BrokerId),
+    /// The defaults for all brokers.
+    Cluster,
+}
+
+/// The settings of a resource, by where they come from. An earlier level takes precedence.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Levels {
+    pub topic: Settings,
+    pub broker: Settings,
+    pub cluster: Settings,
+    pub file: Settings,
+    pub built_in: Settings,
+}
+
+/// Changes of one resource, which Kafka applies all or none. `None` deletes the key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Alteration {
+    pub resource: Resource,
+    pub values: BTreeMap<&'static str, Option<String>>,
+}
+
+impl Resource {
+    /// The options of `kafka-configs.sh` that select this resource.
+    pub fn options(&self) -> String {
+        match self {
+            Resource::Topic(name) => format!("--entity-type topics --entity-name {name}"),
+            Resource::Broker(id) => format!("--entity-type brokers --entity-name {}", id.0),
+            Resource::Cluster => "--entity-type brokers --entity-default".to_owned(),
+        }
+    }
+}
+
+impl fmt::Display for Resource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Resource::Topic(name) => write!(f, "topic {name}"),
+            Resource::Broker(id) => write!(f, "broker {}", id.0),
+            Resource::Cluster => f.write_str("the cluster default"),
+        }
+    }
+}
