@@ -3,17 +3,15 @@
 //! This library exists only for `main` and for the tests. It is not published and has no stable interface. A module is
 //! `pub(crate)` unless one of them needs it, so that the compiler finds dead code.
 //!
-//! Each folder of `src/` owns one subject. Folders import in one direction, which `tests/functions/tidy.rs` checks;
-//! `docs/development/ARCHITECTURE.md` is the map.
+//! It has the effects, and re-exports the decisions of `kafka_node_core` under the same folder names. Folders import
+//! in one direction, which `tests/functions/tidy.rs` checks; `docs/development/ARCHITECTURE.md` is the map.
 
 // No file may have effects, unless its head says which (`//! Effects: ..`) and allows them.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 // A panic needs `#[expect(.., reason = "why it cannot happen")]`.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
-#![cfg_attr(not(feature = "program"), allow(dead_code, unused_imports))]
 
 pub mod checks;
-#[cfg(feature = "program")]
 pub mod cli;
 pub mod client;
 pub mod cluster;
@@ -22,16 +20,12 @@ pub mod jvm;
 pub mod logs;
 pub mod machine;
 pub mod membership;
-pub mod model;
-pub mod plan;
 pub mod report;
-#[cfg(feature = "program")]
 pub mod runtime;
 pub mod security;
-#[cfg(feature = "program")]
 pub mod setup;
-pub mod supervisor;
-#[cfg(feature = "program")]
 pub mod takeover;
 pub mod upgrade;
 pub mod workflow;
+
+pub use kafka_node_core::{model, plan, supervisor};

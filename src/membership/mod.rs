@@ -5,8 +5,7 @@ pub mod ensemble;
 pub mod examination;
 pub mod left;
 pub mod moves;
-pub mod placement;
-pub mod report;
-pub mod servers;
 pub mod used;
 pub mod voters;
+
+pub use kafka_node_core::membership::{placement, report, servers};

@@ -6,5 +6,6 @@
 
 pub mod kraft;
 pub mod settings;
-pub mod stages;
 pub mod work;
+
+pub use kafka_node_core::upgrade::stages;

@@ -126,13 +126,13 @@ fn of_program(group: Group) -> BTreeSet<String> {
     };
     let codes = match group {
         Group::Node => {
-            let mut codes = model(include_str!("../../src/model/reason.rs"), &["WaitReason"]);
+            let mut codes = model(include_str!("../../core/src/model/reason.rs"), &["WaitReason"]);
             codes.extend(of_check());
             codes.extend(signatures().map(|signature| signature.code.to_owned()));
             codes
         }
-        Group::Safety => model(include_str!("../../src/model/denial.rs"), &["Denial", "SafetyRemark"]),
-        Group::End => model(include_str!("../../src/model/exit.rs"), &["ExitCause", "HangKind", "SignalReason"]),
+        Group::Safety => model(include_str!("../../core/src/model/denial.rs"), &["Denial", "SafetyRemark"]),
+        Group::End => model(include_str!("../../core/src/model/exit.rs"), &["ExitCause", "HangKind", "SignalReason"]),
         Group::History => {
             // `kafka-node history` prints a boot between two entries; it is not stored.
             let others = ["STEP", "SUPERVISOR_START", "SUPERVISOR_END"].map(|name| constant(HISTORY, name));
@@ -153,7 +153,11 @@ fn of_program(group: Group) -> BTreeSet<String> {
 /// The codes of `kafka-node check`: the strings in kebab case in the files that make findings.
 pub fn of_check() -> BTreeSet<String> {
     let mut codes = BTreeSet::new();
-    for path in files_in("src").iter().filter(|path| path.ends_with(".rs") && !path.contains("tests")) {
+    for path in [files_in("core/src"), files_in("src")]
+        .concat()
+        .iter()
+        .filter(|path| path.ends_with(".rs") && !path.contains("tests"))
+    {
         let text = fs::read_to_string(in_repository(path)).expect("a source file");
         let source = text.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
         let makes_findings = path.starts_with("src/checks/") || path.starts_with("src/cli/check");

@@ -75,7 +75,7 @@ fn every_page_and_figure_is_linked() {
 #[test]
 fn every_page_that_the_program_names_exists() {
     let mut named = Vec::new();
-    for path in ["src", "units", "config", "rpm/pages"].into_iter().flat_map(files_in) {
+    for path in ["core/src", "src", "units", "config", "rpm/pages"].into_iter().flat_map(files_in) {
         let text = String::from_utf8_lossy(&fs::read(in_repository(&path)).expect("a file")).into_owned();
         for word in text.split(|c: char| !c.is_alphanumeric() && !"/.#-_".contains(c)) {
             let word = word.trim_end_matches('.');

@@ -7,7 +7,7 @@
 use std::fs;
 use std::path::Path;
 
-/// The folders of `src` in the order of their imports: a folder imports only earlier ones.
+/// The folders of `core/src` and `src` in the order of their imports: a folder imports only earlier ones.
 const FOLDERS: &[&str] = &[
     "model",
     "config",
@@ -196,7 +196,7 @@ fn every_file_says_what_it_owns(source: &Source) -> Complaints {
 
 fn folders_import_in_one_direction(source: &Source) -> Complaints {
     let rank = |path: &str| FOLDERS.iter().position(|folder| format!("{path}/").starts_with(&format!("{folder}/")));
-    let Some(file) = source.path.strip_prefix("src/") else { return vec![] };
+    let Some(file) = source.path.trim_start_matches("core/").strip_prefix("src/") else { return vec![] };
     let Some(own) = rank(file) else {
         let only_declares = !file.contains('/') || file.ends_with("/mod.rs");
         return if only_declares { vec![] } else { vec![String::from("1: its folder is not in FOLDERS")] };
@@ -228,17 +228,19 @@ fn paths(code: &str) -> Vec<String> {
 }
 
 fn pure_files_are_pure(source: &Source) -> Complaints {
-    if !source.is_pure() {
+    if !source.is_pure() && !source.path.starts_with("core/") {
         return vec![];
     }
-    let words = EFFECTS.iter().chain(NOT_IN_PURE);
+    // In core, the effects of a file are those of a trait that the program and the simulation implement.
+    let is_awaiting = |word: &&&str| !source.is_pure() && (word.contains("async") || word.contains("await"));
+    let words = EFFECTS.iter().chain(NOT_IN_PURE).filter(|word| !is_awaiting(word));
     let found = source.lines().flat_map(|(n, line)| words.clone().filter(move |w| names(line, w)).map(move |w| (n, w)));
     found.map(|(n, word)| format!("{n}: a pure file mentions `{word}`")).collect()
 }
 
 /// The previous rule finds a pure file that mentions an effect.
 fn effects_exist(source: &Source) -> Complaints {
-    let has_effect = source.lines().any(|(_, line)| EFFECTS.iter().any(|word| names(line, word)));
+    let has_effect = source.lines().any(|(_, line)| EFFECTS.iter().chain(&["async fn"]).any(|word| names(line, word)));
     if source.is_pure() || has_effect { vec![] } else { vec![String::from("1: a pure file claims effects")] }
 }
 
@@ -290,7 +292,7 @@ fn applies(rule: &str, source: &Source) -> bool {
 
 #[test]
 fn every_file_follows_the_rules() {
-    let all: Vec<Source> = sources("src").into_iter().chain(sources("tests")).collect();
+    let all: Vec<Source> = ["core/src", "src", "tests"].into_iter().flat_map(sources).collect();
     assert!(all.len() > 20, "only {} files were found", all.len());
     let mut report = String::new();
     for (rule, judge) in RULES {
@@ -299,6 +301,17 @@ fn every_file_follows_the_rules() {
         }
     }
     assert!(report.is_empty(), "\n{report}");
+}
+
+#[test]
+fn core_has_no_library_with_effects_and_the_simulation_has_only_core() {
+    let dependencies = |manifest: &str| {
+        let manifest: toml::Table = toml::from_str(manifest).expect("a manifest");
+        Vec::from_iter(manifest["dependencies"].as_table().expect("a table").keys().cloned())
+    };
+    let of_core = dependencies(include_str!("../../core/Cargo.toml"));
+    assert_eq!(of_core, ["base64", "serde", "serde_json", "thiserror", "toml"]);
+    assert_eq!(dependencies(include_str!("../sim/Cargo.toml")), ["kafka-node-core"]);
 }
 
 /// `judge` must complain about `bad` and not about `good`.
@@ -350,6 +363,9 @@ fn an_effect_in_a_pure_file_is_caught() {
     check(rule, "src/logs/recovery.rs", "async fn f() {}", "fn is_async() {}");
     check(rule, "src/plan/address.rs", "use std::net::TcpStream;", "use std::net::IpAddr;");
     check(rule, "src/logs/lines.rs", "if path.exists() {}", "let existing = 1;");
+    let head = "//! Effects: through `Documents`.\n";
+    let (socket, request) = (format!("{head}use std::net::TcpStream;"), format!("{head}async fn f() {{ g().await }}"));
+    check(rule, "core/src/workflow/worker.rs", &socket, &request);
     check(rule, "src/setup/x.rs", "//! Judges.\nuse std::fs;", "//! Looks.\n//! Effects: reads files.\nuse std::fs;");
 }
 

@@ -80,7 +80,8 @@ fn line(state: NodeState, role: Role, reason: &WaitReason) -> String {
 #[test]
 fn no_label_repeats_what_the_code_or_the_sentence_says() {
     let all = [reasons(Role::ZooKeeper), reasons(Role::Controller)].concat();
-    let codes: BTreeSet<&str> = codes_of(include_str!("../../src/model/reason.rs"), "WaitReason").into_iter().collect();
+    let codes: BTreeSet<&str> =
+        codes_of(include_str!("../../core/src/model/reason.rs"), "WaitReason").into_iter().collect();
     assert_eq!(all.iter().map(WaitReason::code).collect::<BTreeSet<_>>(), codes, "a reason is missing here");
     let states = [NodeState::Waiting, NodeState::Starting, NodeState::Degraded, NodeState::Stopping];
     for reason in &all {

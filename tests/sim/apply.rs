@@ -27,13 +27,13 @@ mod world;
 
 use std::time::Duration;
 
-use kafka_node::membership::apply::document::ApplyDoc;
-use kafka_node::membership::apply::planning::plan;
-use kafka_node::membership::apply::stage::Stage;
-use kafka_node::membership::apply::tasks::{Action, Task, of_duty};
-use kafka_node::membership::moves::{Effect, decide};
-use kafka_node::membership::voters::step::next_request;
-use kafka_node::supervisor::may_go_back;
+use kafka_node_core::membership::apply::document::ApplyDoc;
+use kafka_node_core::membership::apply::planning::plan;
+use kafka_node_core::membership::apply::stage::Stage;
+use kafka_node_core::membership::apply::tasks::{Action, Task, of_duty};
+use kafka_node_core::membership::moves::{Effect, decide};
+use kafka_node_core::membership::voters::step::next_request;
+use kafka_node_core::supervisor::may_go_back;
 
 use crate::invariants::Broken;
 use crate::{from_environment, scaled};

@@ -1,7 +1,7 @@
 //! Combined nodes in the world. Their JVM is a broker with a [`crate::jvm::SharedController`]; this file has the events
 //! of that controller, and the deadlines that only such nodes have.
 
-use kafka_node::model::{QuorumAnswer, Role, RunId};
+use kafka_node_core::model::{QuorumAnswer, Role, RunId};
 
 use crate::clock::Time;
 use crate::ensemble::bit;

@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 
-use kafka_node::model::{BrokerOutcome, Moment, QuorumAnswer, Rng, Role, RunId, SessionId};
-use kafka_node::supervisor::{Action, Event, FoundRuns, Liveness, NodeView, Policy, Probe, Supervisor};
+use kafka_node_core::model::{BrokerOutcome, Moment, QuorumAnswer, Rng, Role, RunId, SessionId};
+use kafka_node_core::supervisor::{Action, Event, FoundRuns, Liveness, NodeView, Policy, Probe, Supervisor};
 
 use crate::slot;
 

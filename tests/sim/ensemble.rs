@@ -10,7 +10,7 @@
 //! register only after the controllers have not heard from the previous run for 5 s, whether that was fenced or stopped
 //! cleanly (Kafka 4).
 
-use kafka_node::model::{Role, RunId};
+use kafka_node_core::model::{Role, RunId};
 
 use crate::clock::{SEC, Time};
 

@@ -1,8 +1,8 @@
 //! Checks health restarts against the real state of the JVMs, which only the world knows: whether a restart is
 //! justified, and whether a justified restart comes in time.
 
-use kafka_node::model::{HangKind, Role, RunId};
-use kafka_node::supervisor::policy;
+use kafka_node_core::model::{HangKind, Role, RunId};
+use kafka_node_core::supervisor::policy;
 
 use crate::clock::{MIN, SEC, Time, to_time};
 use crate::ensemble::bit;

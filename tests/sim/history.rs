@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use kafka_node::config::Gate;
-use kafka_node::model::{
+use kafka_node_core::config::Gate;
+use kafka_node_core::model::{
     DownKind, LockSeen, MarkOutcome, NodeState, Notice, Role, RollVerb, SafetyOutcome, SharedOutcome, SignalReason,
     StepResult, StopCause, SystemOutcome, TokenOutcome, WaitReason,
 };
-use kafka_node::supervisor::{Action, Event, Probe};
+use kafka_node_core::supervisor::{Action, Event, Probe};
 
 use crate::clock::Time;
 use crate::ensemble::{MAX_NODES, Mask, nodes_of};

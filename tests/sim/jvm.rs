@@ -1,7 +1,7 @@
 //! The model JVMs: the phases of a process and its counters. `processes.rs` contains the transitions between the
 //! phases.
 
-use kafka_node::model::{ExitStatus, JvmCounters, ProcessState, Progress, RunId};
+use kafka_node_core::model::{ExitStatus, JvmCounters, ProcessState, Progress, RunId};
 
 use crate::clock::{MS, SEC, Time, to_duration};
 

@@ -96,7 +96,7 @@ mod world;
 
 use std::time::Instant;
 
-use kafka_node::model::{BrokerId, NodeName, Rng, Role};
+use kafka_node_core::model::{BrokerId, NodeName, Rng, Role};
 
 use crate::driver::Flaw;
 use crate::invariants::Broken;
@@ -126,7 +126,7 @@ fn from_environment(name: &str) -> Option<u64> {
 
 /// How many of `full` schedules to run: a hundredth in the unoptimised build of a plain `cargo test`.
 fn scaled(full: u64) -> u64 {
-    if cfg!(debug_assertions) { full / 100 } else { full }
+    if std::env::var_os("KAFKA_NODE_SIM_FULL").is_some() { full } else { full / 100 }
 }
 
 fn run(seed: u64, flaw: Option<Flaw>) -> Result<Counts, Broken> {
@@ -187,7 +187,7 @@ fn combined_schedules() {
 /// A line of a file in `regressions/` starts with a seed. All other text is a comment.
 #[test]
 fn regressions_stay_fixed() {
-    for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/sim/regressions")).unwrap() {
+    for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/regressions")).unwrap() {
         let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
         expect_all_hold(text.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok()));
     }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use kafka_node::model::{
+use kafka_node_core::model::{
     BrokerOutcome, FailoverOutcome, HangKind, MarkOutcome, NodeState, Notice, ProcessState, Progress, QuorumAnswer,
     QuorumRole, RegistrationOutcome, Remedy, Role, RunId, SafetyOutcome, ServiceState, SessionId, SharedOutcome,
     SignalReason, StepResult, TokenOutcome,
 };
-use kafka_node::supervisor::{Action, Event, FoundRuns, NodeView, Policy, Probe, RunFact};
+use kafka_node_core::supervisor::{Action, Event, FoundRuns, NodeView, Policy, Probe, RunFact};
 
 use crate::driver::{CORRECT, Flaw, Memory};
 use crate::schedule::{FIRST_COMBINED_SEED, FIRST_MAINTENANCE_SEED};
@@ -139,7 +139,7 @@ fn caught_killing_two_seconds_after_sigterm() {
 fn caught_taking_every_stop_for_a_shutdown() {
     let change_event = |_: &mut Memory, event: &mut Event| {
         if let Event::System { outcome, .. } = event {
-            *outcome = kafka_node::model::SystemOutcome::GoingDown { powers_off: false };
+            *outcome = kafka_node_core::model::SystemOutcome::GoingDown { powers_off: false };
         }
     };
     expect_caught(Flaw { change_event, ..CORRECT }, "kill_never_while_stop_progresses_unless_the_machine_goes_down");
@@ -644,7 +644,7 @@ fn caught_deferring_a_stop_for_a_quorum_that_cannot_come() {
 fn caught_taking_all_adopted_runs_for_old_ones() {
     let change_event = |_: &mut Memory, event: &mut Event| {
         if let Event::SharedState { outcome: SharedOutcome::Seen(shared), .. } = event
-            && let kafka_node::model::RollTask::Finish { new_runs_from, .. } = &mut shared.roll
+            && let kafka_node_core::model::RollTask::Finish { new_runs_from, .. } = &mut shared.roll
         {
             *new_runs_from = None;
         }

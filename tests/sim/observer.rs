@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
-use kafka_node::config::Gate;
-use kafka_node::model::{
+use kafka_node_core::config::Gate;
+use kafka_node_core::model::{
     BrokerOutcome, ExitCause, ExitStatus, HangKind, Moment, NodeState, Notice, PreflightOutcome, Progress,
     QuorumAnswer, ReadinessLevel, RegistrationOutcome, Role, Roles, RunId, SignalReason, SystemOutcome, WaitReason,
 };
-use kafka_node::supervisor::{Event, FoundRuns, Liveness, Policy, Probe, policy};
+use kafka_node_core::supervisor::{Event, FoundRuns, Liveness, Policy, Probe, policy};
 
 use crate::clock::{MS, SEC, Time, to_time};
 use crate::health::HANG_AFTER;

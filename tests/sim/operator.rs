@@ -1,10 +1,10 @@
 //! What operators and systemd do in a maintenance schedule: stops, reboots, rolling restarts, and the repairs after the
 //! last fault.
 
-use kafka_node::cluster::documents::roll::{RollDoc, RollState, StepState};
-use kafka_node::cluster::safety::verdict;
-use kafka_node::model::{Role, RollVerb, SessionId, StopCause};
-use kafka_node::supervisor::Event;
+use kafka_node_core::cluster::documents::roll::{RollDoc, RollState, StepState};
+use kafka_node_core::cluster::safety::verdict;
+use kafka_node_core::model::{Role, RollVerb, SessionId, StopCause};
+use kafka_node_core::supervisor::Event;
 
 use crate::clock::{MS, SEC, Time};
 use crate::history::Roll;

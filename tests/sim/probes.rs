@@ -1,10 +1,10 @@
 //! The probes: what they find in the world, and how their replies reach the supervisor.
 
-use kafka_node::model::{
+use kafka_node_core::model::{
     BrokerOutcome, ChallengeOutcome, EnsembleView, InSyncOutcome, MachineAnswer, NodeName, Partitions, PeerView,
     PreflightOutcome, QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RunId, SessionId, SharedOutcome, WaitReason,
 };
-use kafka_node::supervisor::{Event, Probe};
+use kafka_node_core::supervisor::{Event, Probe};
 
 use crate::clock::{MS, SEC, Time};
 use crate::ensemble::bit;

@@ -1,7 +1,7 @@
 //! The model JVMs: their phases, their reaction to signals, and what remains after they exit.
 
-use kafka_node::model::{Evidence, ExitStatus, Role, RunId, SessionId, SpawnFailure};
-use kafka_node::supervisor::{Event, Probe};
+use kafka_node_core::model::{Evidence, ExitStatus, Role, RunId, SessionId, SpawnFailure};
+use kafka_node_core::supervisor::{Event, Probe};
 
 use crate::clock::{MIN, MS, SEC, Time};
 use crate::ensemble::{Consequences, Owner, Registration, bit};

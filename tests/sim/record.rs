@@ -3,8 +3,8 @@
 //! The supervisor records a start before it starts the process, the pid and start time immediately after that, and each
 //! fact after the action that caused it. A pid alone proves nothing, because another process may have it by now.
 
-use kafka_node::model::{Role, RunId, SessionId};
-use kafka_node::supervisor::{FoundRun, FoundRuns, Liveness, RunFact};
+use kafka_node_core::model::{Role, RunId, SessionId};
+use kafka_node_core::supervisor::{FoundRun, FoundRuns, Liveness, RunFact};
 
 use crate::clock::{Time, to_duration};
 use crate::jvm::Jvm;

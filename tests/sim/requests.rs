@@ -7,8 +7,8 @@
 //! and the holder tries only once to release it. If the topic cannot be written to, each node has the token in its own
 //! minute.
 
-use kafka_node::model::{BrokerReadiness, FenceOutcome, Role, ServiceState, TokenOutcome};
-use kafka_node::supervisor::{Event, NodeView};
+use kafka_node_core::model::{BrokerReadiness, FenceOutcome, Role, ServiceState, TokenOutcome};
+use kafka_node_core::supervisor::{Event, NodeView};
 
 use crate::clock::{MIN, MS, SEC, Time};
 use crate::ensemble::{Owner, bit};
@@ -250,7 +250,7 @@ impl World {
         if let Some(restarting) = self.restarting {
             // A supervisor that is disconnected or dead, or that took too long, does not block the others.
             let excused = !self.is_connected(restarting.node, restarting.instance)
-                || now - restarting.since >= crate::clock::to_time(kafka_node::supervisor::policy::TOKEN_LIMIT)
+                || now - restarting.since >= crate::clock::to_time(kafka_node_core::supervisor::policy::TOKEN_LIMIT)
                 || self.nodes[restarting.node].alive.as_ref().is_none_or(|alive| alive.observer.stopping);
             let serves = self.is_really_ready(restarting.node, restarting.role);
             if excused || (serves && now - restarting.since > SEC) {

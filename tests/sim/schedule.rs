@@ -1,8 +1,8 @@
 //! A schedule: everything that a seed decides before the simulation starts. Random decisions during the run come from
 //! the same seed.
 
-use kafka_node::config::Gate;
-use kafka_node::model::{ReadinessLevel, Rng, Role, Roles, RollVerb};
+use kafka_node_core::config::Gate;
+use kafka_node_core::model::{ReadinessLevel, Rng, Role, Roles, RollVerb};
 
 use crate::clock::{MIN, MS, SEC, Time};
 use crate::ensemble::{MAX_NODES, Mask, bit};

@@ -1,9 +1,9 @@
 //! Edits of the settings in the usual schedules. A supervisor may load an edit when it starts, and with half of the
 //! edits no JVM starts. Only its former settings then let the node become ready, which every schedule requires.
 
-use kafka_node::model::{ExitCause, Intervention, Notice, Rng, Role, StepResult};
-use kafka_node::model::{RollTask, RollVerb, SharedOutcome};
-use kafka_node::supervisor::{Action, Event, Probe};
+use kafka_node_core::model::{ExitCause, Intervention, Notice, Rng, Role, StepResult};
+use kafka_node_core::model::{RollTask, RollVerb, SharedOutcome};
+use kafka_node_core::supervisor::{Action, Event, Probe};
 
 use crate::driver::{CORRECT, Flaw, Memory};
 use crate::invariants::{Broken, hold};

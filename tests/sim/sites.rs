@@ -7,7 +7,7 @@
 #[path = "sites/world.rs"]
 mod world;
 
-use kafka_node::model::{NotFencedReason, Notice};
+use kafka_node_core::model::{NotFencedReason, Notice};
 
 use crate::clock::{MIN, MS, SEC, Time};
 use crate::schedule::between;

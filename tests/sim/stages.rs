@@ -1,8 +1,8 @@
 //! The faults and the end of a schedule: first a time with faults, then recovery until all nodes are ready, then a
 //! quiet time, then perhaps a stop.
 
-use kafka_node::model::{ExitStatus, ReadinessLevel, Role, StopCause};
-use kafka_node::supervisor::Event;
+use kafka_node_core::model::{ExitStatus, ReadinessLevel, Role, StopCause};
+use kafka_node_core::supervisor::Event;
 
 use crate::clock::{MIN, SEC, Time};
 use crate::ensemble::{MAX_NODES, bit};

@@ -1,20 +1,20 @@
 //! The shared documents in ZooKeeper (maintenance lock, rolling restart, cluster stop, presences), and the requests of
 //! a node that goes down.
 //!
-//! The lock, the rolling restart and the safety check are the real ones of `kafka_node::cluster`. A document is written
+//! The lock, the rolling restart and the safety check are the real ones of `kafka_node_core::cluster`. A document is written
 //! only if its version is unchanged, and a write can arrive after its sender has died.
 
-use kafka_node::cluster::documents::lock::{Holder, LockDoc};
-use kafka_node::cluster::documents::presence::PresenceSeen;
-use kafka_node::cluster::documents::roll::RollDoc;
-use kafka_node::cluster::safety::verdict::{
+use kafka_node_core::cluster::documents::lock::{Holder, LockDoc};
+use kafka_node_core::cluster::documents::presence::PresenceSeen;
+use kafka_node_core::cluster::documents::roll::RollDoc;
+use kafka_node_core::cluster::safety::verdict::{
     self, BrokerSeen, ClusterSnapshot, MemberSeen, MemberState, NodeSeen, SafetyPolicy, TopicSeen,
 };
-use kafka_node::model::{
+use kafka_node_core::model::{
     ClusterStop, LockSeen, MarkOutcome, PartitionSeen, Presence, QuorumAnswer, RollTask, SafetyOutcome, SharedOutcome,
     SharedState, SystemOutcome, TokenOutcome, Witness,
 };
-use kafka_node::supervisor::{Event, Probe};
+use kafka_node_core::supervisor::{Event, Probe};
 
 use crate::clock::{MS, SEC, Time, to_duration};
 use crate::ensemble::{MAX_NODES, Mask, nodes_of};
@@ -195,7 +195,7 @@ impl World {
     fn identity(&self, node: usize) -> [String; 3] {
         let this = &self.nodes[node];
         let [machine, boot] = [this.machine.replacements, this.machine.boots].map(|number| format!("{node}-{number}"));
-        [machine, boot, kafka_node::model::RunId(u64::from(this.instance) << 32).to_string()]
+        [machine, boot, kafka_node_core::model::RunId(u64::from(this.instance) << 32).to_string()]
     }
 
     /// Writes the presence of a supervisor, and reads the shared documents.

@@ -3,8 +3,8 @@
 //! When a supervisor dies, everything in its memory is lost, including actions that it had not executed yet. The record
 //! on disk and the lines in the pipes remain. No process observes the exit of a JVM until the next supervisor starts.
 
-use kafka_node::model::{ExitStatus, Rng, Role, RunId, SessionId};
-use kafka_node::supervisor::{Action, Event, FoundRuns, Liveness, Policy, Probe};
+use kafka_node_core::model::{ExitStatus, Rng, Role, RunId, SessionId};
+use kafka_node_core::supervisor::{Action, Event, FoundRuns, Liveness, Policy, Probe};
 
 use crate::clock::{MS, SEC, Time, to_duration};
 use crate::driver::Driver;

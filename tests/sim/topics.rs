@@ -1,6 +1,6 @@
 //! The model topics, with one partition each: their leaders and in-sync replicas.
 
-use kafka_node::model::{Partitions, Rng};
+use kafka_node_core::model::{Partitions, Rng};
 
 use crate::clock::Time;
 use crate::ensemble::{Mask, bit, nodes_of};

@@ -13,15 +13,15 @@ mod invariants;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use kafka_node::cluster::documents::roll::{RollDoc, RollState};
-use kafka_node::cluster::documents::workflow::Order;
-use kafka_node::model::{MigrationPhase, NodeName, Release, Rng};
-use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
-use kafka_node::upgrade::stages::release_check::CheckAnswer;
-use kafka_node::upgrade::stages::stage::Stage;
-use kafka_node::upgrade::stages::step::{Change, Proof, Task};
-use kafka_node::upgrade::work::planning::{Known, Need, Request, Unplanned, Way, plan, start};
-use kafka_node::upgrade::work::tasks::Work;
+use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
+use kafka_node_core::cluster::documents::workflow::Order;
+use kafka_node_core::model::{MigrationPhase, NodeName, Release, Rng};
+use kafka_node_core::upgrade::stages::document::{Upgrade, UpgradeDoc};
+use kafka_node_core::upgrade::stages::release_check::CheckAnswer;
+use kafka_node_core::upgrade::stages::stage::Stage;
+use kafka_node_core::upgrade::stages::step::{Change, Proof, Task};
+use kafka_node_core::upgrade::work::planning::{Known, Need, Request, Unplanned, Way, plan, start};
+use kafka_node_core::upgrade::work::tasks::Work;
 
 const SCHEDULES: u64 = 3000;
 const EVENTS: u32 = 1200;

@@ -13,8 +13,8 @@ mod world;
 
 use std::time::Duration;
 
-use kafka_node::membership::voters::step::{Step, next_step};
-use kafka_node::supervisor::{Action, Event, FoundRuns, Policy, Probe};
+use kafka_node_core::membership::voters::step::{Step, next_step};
+use kafka_node_core::supervisor::{Action, Event, FoundRuns, Policy, Probe};
 
 use crate::driver::{CORRECT, Flaw};
 use crate::invariants::Broken;

@@ -1,10 +1,10 @@
 //! What restrains the watchdog in the simulated world: the off switch, the budget, failed lookups, stalled disks, and
 //! partitions without another in-sync replica. Each fencing and each restart of a running JVM is checked against them.
 
-use kafka_node::model::{
+use kafka_node_core::model::{
     Denial, FailoverOutcome, HangKind, Intervention, OffScope, Role, StalledDirectory, WatchdogOff,
 };
-use kafka_node::supervisor::{Action, Event, Probe};
+use kafka_node_core::supervisor::{Action, Event, Probe};
 
 use crate::clock::{MIN, SEC, Time, to_duration};
 use crate::health::SLOW_AFTER;

@@ -10,8 +10,8 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::{BinaryHeap, VecDeque};
 use std::ops::Range;
 
-use kafka_node::model::{Moment, Notice, Rng, Role, RunId, SafetyOutcome};
-use kafka_node::supervisor::{Action, Event, NodeView, Probe, RunFact};
+use kafka_node_core::model::{Moment, Notice, Rng, Role, RunId, SafetyOutcome};
+use kafka_node_core::supervisor::{Action, Event, NodeView, Probe, RunFact};
 
 use crate::clock::{MIN, MS, SEC, Time, to_duration};
 use crate::driver::{Driver, Flaw};

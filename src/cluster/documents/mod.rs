@@ -1,12 +1,5 @@
-//! What the nodes agree on, and the rules for changing it: the maintenance lock, the rolling restart, and the state
-//! that each node publishes.
+//! The identity under which this node appears in the shared documents.
 
-pub mod error;
-pub(crate) mod fingerprint;
 pub mod identity;
-pub(crate) mod json;
-pub mod lock;
-pub mod presence;
-pub mod procedure;
-pub mod roll;
-pub mod workflow;
+
+pub use kafka_node_core::cluster::documents::*;

@@ -3,8 +3,8 @@
 
 pub(crate) mod dual_write;
 pub mod election;
-pub(crate) mod failover;
 pub(crate) mod permission;
 pub mod snapshot;
-pub mod verdict;
 pub(crate) mod zookeeper_topics;
+
+pub use kafka_node_core::cluster::safety::{failover, verdict};

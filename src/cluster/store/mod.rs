@@ -18,13 +18,14 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 pub(crate) mod challenge;
-pub(crate) mod claims;
 pub(crate) mod handover;
 pub mod repair;
 pub(crate) mod stop_order;
 pub(crate) mod topic;
 pub(crate) mod watchdog;
 pub(crate) mod znodes;
+
+pub use kafka_node_core::cluster::store::claims;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

@@ -1,22 +1,8 @@
-//! `kafka-node apply`: makes a cluster follow its configuration. `begin` asks all nodes what differs, `planning` turns
-//! that into a list of `stage`s, `document` says which node has which duty, `tasks` lists what that means, and `worker`
-//! carries the list out. `command` and `execute` have the effects on a real cluster.
+//! `kafka-node apply` on a real cluster: the `command`, its `inquiry`, and how a node has to `execute` its tasks.
 
-pub mod begin;
-#[cfg(feature = "program")]
 pub mod command;
-pub mod document;
-mod entries;
-#[cfg(feature = "program")]
 pub mod execute;
 pub mod inquiry;
-pub mod irreversible;
-pub mod planning;
-pub mod seen;
-mod server_changes;
-#[cfg(feature = "program")]
 mod servers;
-pub mod stage;
-pub mod succession;
-pub mod tasks;
-pub mod worker;
+
+pub use kafka_node_core::membership::apply::*;

@@ -9,4 +9,5 @@
 pub(crate) mod change;
 pub(crate) mod directory;
 pub(crate) mod replace;
-pub mod step;
+
+pub use kafka_node_core::membership::voters::step;

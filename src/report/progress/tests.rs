@@ -1,11 +1,14 @@
 //! The progress of a rolling restart and of an upgrade, as a table on a terminal and as lines in a log.
 
+use std::time::Duration;
+
 use super::events::Events;
 use super::table::{Size, last, redraw};
 use super::*;
-use crate::cluster::documents::presence::parse;
+use crate::cluster::documents::presence::{OnlineNode, parse};
+use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::documents::workflow::Obstacle;
-use crate::model::{NodeName, Release, StepResult};
+use crate::model::{NodeName, Release, RollVerb, StepResult};
 use crate::upgrade::stages::document::Upgrade;
 use crate::upgrade::stages::stage::MigrationPath;
 

@@ -1,9 +1,5 @@
-//! What a cluster stores outside of the configuration files, and what Kafka 4 makes of it.
-//!
-//! `stored` is what `apply` reads. `judge` names what blocks an upgrade, and `carry` decides the changes that keep the
-//! behaviour of the cluster. Both are pure.
+//! Reads and changes what a cluster stores outside of the configuration files.
 
 pub mod apply;
-pub mod carry;
-pub mod judge;
-pub mod stored;
+
+pub use kafka_node_core::upgrade::settings::*;

@@ -6,6 +6,6 @@ pub(crate) mod command;
 pub mod execute;
 pub mod features;
 pub mod next_release;
-pub mod planning;
 pub mod recall;
-pub mod tasks;
+
+pub use kafka_node_core::upgrade::work::{planning, tasks};

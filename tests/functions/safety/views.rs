@@ -62,7 +62,7 @@ fn every_code_of_the_judge_has_a_view() {
     let all: String = files().iter().map(|path| std::fs::read_to_string(path).expect("readable")).collect();
     let expected: Vec<&str> = all.lines().filter_map(|line| line.strip_prefix("=> ")).collect();
     // Another node's lock, and problems of this node itself, are not part of the view.
-    for code in codes_of(include_str!("../../../src/model/denial.rs"), "Denial")
+    for code in codes_of(include_str!("../../../core/src/model/denial.rs"), "Denial")
         .into_iter()
         .filter(|code| !["lock-taken", "leaving"].contains(code))
     {

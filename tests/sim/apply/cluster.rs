@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kafka_node::membership::moves::{Key, Observed, PartitionId, Values};
-use kafka_node::membership::placement::{Broker, Directory, Partition};
-use kafka_node::model::controllers::{QuorumSeen, ReplicaSeen};
-use kafka_node::model::settings::{Alteration, Resource};
-use kafka_node::model::{BrokerId, DirectoryId, Rng};
+use kafka_node_core::membership::moves::{Key, Observed, PartitionId, Values};
+use kafka_node_core::membership::placement::{Broker, Directory, Partition};
+use kafka_node_core::model::controllers::{QuorumSeen, ReplicaSeen};
+use kafka_node_core::model::settings::{Alteration, Resource};
+use kafka_node_core::model::{BrokerId, DirectoryId, Rng};
 
 use crate::broker_id;
 use crate::invariants::{Broken, hold};

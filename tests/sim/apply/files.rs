@@ -1,7 +1,7 @@
 //! The configuration files, which are the same on all nodes, and what an operator does to them.
 
-use kafka_node::config::{self, Config};
-use kafka_node::model::BrokerId;
+use kafka_node_core::config::{self, Config};
+use kafka_node_core::model::BrokerId;
 
 use crate::broker_id;
 

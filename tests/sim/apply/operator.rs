@@ -7,15 +7,15 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use kafka_node::cluster::documents::roll::RollState;
-use kafka_node::cluster::documents::workflow::Order;
-use kafka_node::membership::apply::begin::{Command, Comparison, Start};
-use kafka_node::membership::apply::document::{ApplyDoc, Change};
-use kafka_node::membership::apply::planning::Request;
-use kafka_node::membership::apply::stage::Stage;
-use kafka_node::model::{Release, Rng};
-use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
-use kafka_node::workflow::{CommandError, Documents, exclusion};
+use kafka_node_core::cluster::documents::roll::RollState;
+use kafka_node_core::cluster::documents::workflow::Order;
+use kafka_node_core::membership::apply::begin::{Command, Comparison, Start};
+use kafka_node_core::membership::apply::document::{ApplyDoc, Change};
+use kafka_node_core::membership::apply::planning::Request;
+use kafka_node_core::membership::apply::stage::Stage;
+use kafka_node_core::model::{Release, Rng};
+use kafka_node_core::upgrade::stages::document::{Upgrade, UpgradeDoc};
+use kafka_node_core::workflow::{CommandError, Documents, exclusion};
 
 use crate::invariants::Broken;
 use crate::schedule::pick;

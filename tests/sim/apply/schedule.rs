@@ -3,15 +3,15 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use kafka_node::cluster::documents::roll::RollDoc;
-use kafka_node::membership::apply::document::ApplyDoc;
-use kafka_node::membership::apply::planning::Request;
-use kafka_node::membership::apply::worker::ApplyWorker;
-use kafka_node::model::{WorkKind, WorkTask};
-use kafka_node::upgrade::stages::document::UpgradeDoc;
-use kafka_node::upgrade::stages::release_check::CheckAnswer;
-use kafka_node::workflow::LongWork;
-use kafka_node::workflow::worker::{Outcome, Turn, Worker, work};
+use kafka_node_core::cluster::documents::roll::RollDoc;
+use kafka_node_core::membership::apply::document::ApplyDoc;
+use kafka_node_core::membership::apply::planning::Request;
+use kafka_node_core::membership::apply::worker::ApplyWorker;
+use kafka_node_core::model::{WorkKind, WorkTask};
+use kafka_node_core::upgrade::stages::document::UpgradeDoc;
+use kafka_node_core::upgrade::stages::release_check::CheckAnswer;
+use kafka_node_core::workflow::LongWork;
+use kafka_node_core::workflow::worker::{Outcome, Turn, Worker, work};
 
 use crate::invariants::{Broken, hold};
 

@@ -1,21 +1,21 @@
 //! What each effect of a worker or a command does to the model. Their order is that of the product.
 
-use kafka_node::cluster::documents::roll::RollState;
-use kafka_node::membership::apply::begin::Planner;
-use kafka_node::membership::apply::document::{ApplyDoc, Change, EDITED};
-use kafka_node::membership::apply::planning::{self, Known, Planned};
-use kafka_node::membership::apply::seen::Seen;
-use kafka_node::membership::apply::stage::Stage;
-use kafka_node::membership::apply::tasks::{Action, kept_directory};
-use kafka_node::membership::apply::worker::Site;
-use kafka_node::membership::moves::{Decision, Effect, Key, Mode, Moving};
-use kafka_node::membership::placement::Goal;
-use kafka_node::membership::report::NodeReport;
-use kafka_node::membership::voters::step::Request;
-use kafka_node::model::NodeName;
-use kafka_node::model::settings::{Alteration, Resource};
-use kafka_node::workflow::Round;
-use kafka_node::workflow::worker::Outcome;
+use kafka_node_core::cluster::documents::roll::RollState;
+use kafka_node_core::membership::apply::begin::Planner;
+use kafka_node_core::membership::apply::document::{ApplyDoc, Change, EDITED};
+use kafka_node_core::membership::apply::planning::{self, Known, Planned};
+use kafka_node_core::membership::apply::seen::Seen;
+use kafka_node_core::membership::apply::stage::Stage;
+use kafka_node_core::membership::apply::tasks::{Action, kept_directory};
+use kafka_node_core::membership::apply::worker::Site;
+use kafka_node_core::membership::moves::{Decision, Effect, Key, Mode, Moving};
+use kafka_node_core::membership::placement::Goal;
+use kafka_node_core::membership::report::NodeReport;
+use kafka_node_core::membership::voters::step::Request;
+use kafka_node_core::model::NodeName;
+use kafka_node_core::model::settings::{Alteration, Resource};
+use kafka_node_core::workflow::Round;
+use kafka_node_core::workflow::worker::Outcome;
 
 use crate::invariants::{Broken, hold};
 

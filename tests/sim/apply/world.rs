@@ -4,22 +4,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use kafka_node::cluster::documents::roll::{RollDoc, RollState};
-use kafka_node::config::Config;
-use kafka_node::membership::apply::document::ApplyDoc;
-use kafka_node::membership::apply::planning::{self, Known, Planned};
-use kafka_node::membership::apply::worker::TasksOfDuty;
-use kafka_node::membership::moves::{Decision, Key, Mode, Moving, Observed, Values};
-use kafka_node::membership::placement::Goal;
-use kafka_node::membership::report::{NodeReport, Restart};
-use kafka_node::membership::voters::step::Request;
-use kafka_node::model::controllers::QuorumSeen;
-use kafka_node::model::settings::{Alteration, Resource};
-use kafka_node::model::{BrokerId, NodeName, Rng, Role, RollTask, StepResult};
-use kafka_node::plan::log_dirs::{Removed, for_start};
-use kafka_node::supervisor::Change;
-use kafka_node::upgrade::stages::document::UpgradeDoc;
-use kafka_node::workflow::LongWork;
+use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
+use kafka_node_core::config::Config;
+use kafka_node_core::membership::apply::document::ApplyDoc;
+use kafka_node_core::membership::apply::planning::{self, Known, Planned};
+use kafka_node_core::membership::apply::worker::TasksOfDuty;
+use kafka_node_core::membership::moves::{Decision, Key, Mode, Moving, Observed, Values};
+use kafka_node_core::membership::placement::Goal;
+use kafka_node_core::membership::report::{NodeReport, Restart};
+use kafka_node_core::membership::voters::step::Request;
+use kafka_node_core::model::controllers::QuorumSeen;
+use kafka_node_core::model::settings::{Alteration, Resource};
+use kafka_node_core::model::{BrokerId, NodeName, Rng, Role, RollTask, StepResult};
+use kafka_node_core::plan::log_dirs::{Removed, for_start};
+use kafka_node_core::supervisor::Change;
+use kafka_node_core::upgrade::stages::document::UpgradeDoc;
+use kafka_node_core::workflow::LongWork;
 
 use crate::broker_id;
 use crate::invariants::{Broken, hold};

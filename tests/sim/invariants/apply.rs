@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use kafka_node::cluster::documents::roll::RollState;
-use kafka_node::membership::apply::document::Change;
-use kafka_node::membership::apply::stage::Stage;
-use kafka_node::membership::moves::Values;
-use kafka_node::membership::placement::Partition;
+use kafka_node_core::cluster::documents::roll::RollState;
+use kafka_node_core::membership::apply::document::Change;
+use kafka_node_core::membership::apply::stage::Stage;
+use kafka_node_core::membership::moves::Values;
+use kafka_node_core::membership::placement::Partition;
 
 use super::{Verdict, require};
 

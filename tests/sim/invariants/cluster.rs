@@ -1,8 +1,8 @@
 //! The invariants of a cluster: safety check, maintenance lock, rolling restart, cluster stop, and machines that
 //! vanish.
 
-use kafka_node::cluster::documents::roll::RollState;
-use kafka_node::supervisor::{NodeView, SAFETY_LIMIT};
+use kafka_node_core::cluster::documents::roll::RollState;
+use kafka_node_core::supervisor::{NodeView, SAFETY_LIMIT};
 
 use super::{Verdict, require, s};
 use crate::clock::{MIN, SEC, Time};

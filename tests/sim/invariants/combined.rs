@@ -1,7 +1,7 @@
 //! The invariants of a JVM with a controller, and above all of one that has the broker too.
 
-use kafka_node::model::{QuorumAnswer, Role, ServiceState};
-use kafka_node::supervisor::NodeView;
+use kafka_node_core::model::{QuorumAnswer, Role, ServiceState};
+use kafka_node_core::supervisor::NodeView;
 
 use super::{Verdict, require, s};
 use crate::clock::{SEC, Time};

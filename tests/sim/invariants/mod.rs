@@ -8,8 +8,10 @@ mod cluster;
 mod combined;
 mod voters;
 
-use kafka_node::model::{HangKind, Intervention, NodeState, QuorumAnswer, ReadinessLevel, Role, RunId, ServiceState};
-use kafka_node::supervisor::{Action, NodeView, PROBE_LIMIT, ServiceView, policy};
+use kafka_node_core::model::{
+    HangKind, Intervention, NodeState, QuorumAnswer, ReadinessLevel, Role, RunId, ServiceState,
+};
+use kafka_node_core::supervisor::{Action, NodeView, PROBE_LIMIT, ServiceView, policy};
 
 pub use self::apply::*;
 pub use self::cluster::*;

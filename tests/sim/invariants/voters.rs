@@ -1,6 +1,6 @@
 //! The invariants of a dynamic quorum. Those about a change apply when its request is sent.
 
-use kafka_node::model::DirectoryId;
+use kafka_node_core::model::DirectoryId;
 
 use super::{Verdict, require};
 

@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use kafka_node::model::{
+use kafka_node_core::model::{
     BrokerOutcome, ChallengeOutcome, EnsembleView, FenceOutcome, InSyncOutcome, LockSeen, MachineAnswer, Moment,
     NodeName, Notice, OffScope, Partitions, Presence, Progress, RegistrationOutcome, Rng, Role, RollTask, RunId,
     SessionId, SharedOutcome, SharedState, WatchdogOff, Witness,
 };
-use kafka_node::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, Policy, Probe, Supervisor};
+use kafka_node_core::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, Policy, Probe, Supervisor};
 
 use crate::clock::{MS, SEC, Time, to_duration, to_time};
 use crate::requests::OWN_SESSION;
@@ -86,7 +86,7 @@ impl World {
     /// `size` nodes that have run long enough to have probed each other. `prepare` runs before they start.
     pub fn new(size: usize, seed: u64, prepare: impl FnOnce(&mut World)) -> World {
         let text = "zookeeper.connect = \"zk1:2181\"\n[[node]]\nname = \"node0\"\nid = 1\nroles = [\"kafka\"]\n";
-        let config = kafka_node::config::read(&[("a".into(), text)], Some("node0"), &[]).expect("a configuration");
+        let config = kafka_node_core::config::read(&[("a".into(), text)], Some("node0"), &[]).expect("a configuration");
         let nodes = (0..size).map(|_| Node { links: vec![Link::Works; size], ..Node::default() }).collect();
         let (policy, rng) = (Policy::from_config(&config, RunId(2)), Rng::new(seed));
         let mut world = World { now: 0, nodes, rng, fenced: Vec::new(), policy, replies: BTreeMap::new(), zxid: 0 };

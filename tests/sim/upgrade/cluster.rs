@@ -1,10 +1,10 @@
 //! The model of the cluster: what each task of an upgrade does to it, and what its brokers and controllers confirm.
 
-use kafka_node::cluster::documents::procedure::Procedure;
-use kafka_node::cluster::documents::roll::RollDoc;
-use kafka_node::model::{MigrationPhase, NodeName, RollTask, RollVerb, StepResult};
-use kafka_node::upgrade::stages::step::{Change, Proof, Task};
-use kafka_node::upgrade::work::tasks::Work;
+use kafka_node_core::cluster::documents::procedure::Procedure;
+use kafka_node_core::cluster::documents::roll::RollDoc;
+use kafka_node_core::model::{MigrationPhase, NodeName, RollTask, RollVerb, StepResult};
+use kafka_node_core::upgrade::stages::step::{Change, Proof, Task};
+use kafka_node_core::upgrade::work::tasks::Work;
 
 use super::{AT, World};
 

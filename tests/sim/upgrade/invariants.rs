@@ -1,11 +1,11 @@
 //! What must hold after every event of a simulated upgrade. Each invariant of a migration once cost a cluster data
 //! (docs/upgrades.md).
 
-use kafka_node::cluster::documents::procedure::Procedure;
-use kafka_node::model::{MigrationPhase, Release};
-use kafka_node::plan::inter_broker::InterBroker;
-use kafka_node::upgrade::stages::document::Upgrade;
-use kafka_node::upgrade::stages::stage::Stage;
+use kafka_node_core::cluster::documents::procedure::Procedure;
+use kafka_node_core::model::{MigrationPhase, Release};
+use kafka_node_core::plan::inter_broker::InterBroker;
+use kafka_node_core::upgrade::stages::document::Upgrade;
+use kafka_node_core::upgrade::stages::stage::Stage;
 
 use super::{KAFKA_4, RELEASES, World};
 

@@ -3,8 +3,8 @@
 //! Like Kafka, it checks neither that a removed voter is dead nor that the remaining ones are alive. A leader that has
 //! lost its majority still answers for some seconds.
 
-use kafka_node::model::controllers::{QuorumSeen, ReplicaSeen};
-use kafka_node::model::{DirectoryId, Rng};
+use kafka_node_core::model::controllers::{QuorumSeen, ReplicaSeen};
+use kafka_node_core::model::{DirectoryId, Rng};
 
 use crate::clock::{SEC, Time, to_duration};
 use crate::schedule::between;

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use kafka_node::membership::voters::step::Step;
-use kafka_node::model::controllers::{ControllerOutcome, QuorumSeen, answers};
-use kafka_node::model::{
+use kafka_node_core::membership::voters::step::Step;
+use kafka_node_core::model::controllers::{ControllerOutcome, QuorumSeen, answers};
+use kafka_node_core::model::{
     BrokerOutcome, DirectoryId, Evidence, ExitStatus, InSyncOutcome, Intervention, Moment, OffScope, Partitions,
     PreflightOutcome, Progress, QuorumAnswer, RegistrationOutcome, Rng, Role, Roles, RunId, VoteOutcome, WaitReason,
     WatchdogOff,
 };
-use kafka_node::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, Policy, Probe};
+use kafka_node_core::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, Policy, Probe};
 
 use crate::clock::{MIN, MS, SEC, Time, to_duration, to_time};
 use crate::driver::{Driver, Flaw};
@@ -86,7 +86,7 @@ pub struct World {
 impl World {
     pub fn new(seed: u64, flaw: Option<Flaw>, decide: Decide) -> World {
         let text = "zookeeper.connect = \"zk1:2181\"\n[[node]]\nname = \"node0\"\nid = 1\nroles = [\"kafka\"]\n";
-        let config = kafka_node::config::read(&[("a".into(), text)], Some("node0"), &[]).expect("a configuration");
+        let config = kafka_node_core::config::read(&[("a".into(), text)], Some("node0"), &[]).expect("a configuration");
         let mut rng = Rng::new(seed);
         let (combined, size) = (rng.chance(50), pick(&mut rng, &[3, 3, 5]));
         let policy = Policy {

@@ -30,7 +30,7 @@ fn explained() -> Vec<Explained> {
 
 #[test]
 fn every_id_stands_in_the_catalog_once() {
-    let source = include_str!("../../../src/model/notice.rs");
+    let source = include_str!("../../../core/src/model/notice.rs");
     let constants = source.lines().filter(|line| line.starts_with("    pub const "));
     let known: BTreeSet<String> = constants
         .map(|line| line.split("EventId(0x").nth(1).expect("its id").trim_end_matches(");").replace('_', ""))

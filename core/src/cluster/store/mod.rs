@@ -1,0 +1,3 @@
+//! Which of several writes to the shared topic counts.
+
+pub mod claims;

@@ -1,0 +1,366 @@
+//! The shared document of `kafka-node apply`: its question to the nodes, how far the change is, and which node does
+//! what next.
+//!
+//! # Invariants
+//! - One process at a time works for the cluster. It may write only while `beat` has the value that it wrote last, and
+//!   it writes before each effect that must be undone later.
+//! - The work of an aborted change goes on until the cluster has none of its throttles.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::documents::json::{self, ParseError, check_name};
+use crate::cluster::documents::presence::OnlineNode;
+use crate::cluster::documents::procedure::Procedure;
+use crate::cluster::documents::roll::{RollDoc, RollState};
+use crate::cluster::documents::workflow::{Order, Workflow};
+use crate::membership::moves::{Mode, Moving};
+use crate::membership::report::NodeReport;
+use crate::model::documents::APPLY;
+use crate::model::{BrokerId, ChangeSeen, NodeName, WorkKind, WorkTask};
+use crate::report::progress::{State, WorkProgress};
+use crate::workflow::{LongWork, Question};
+
+use super::stage::{Stage, named};
+
+/// The worker writes the document at least this often. Each write is read by all nodes.
+pub const BEAT: Duration = Duration::from_secs(20);
+/// Another node takes the work over after three missing writes, and each further node a little later.
+const TAKEOVER_SECONDS: u64 = 3 * BEAT.as_secs();
+const RANK_SECONDS: u64 = 10;
+/// How often ZooKeeper's servers restart together for one stage before an operator has to look.
+const MOST_RESTARTS: u32 = 3;
+pub const CONTINUED: &str = "another node or command has continued the change meanwhile";
+/// The beginning of the reason why a change has stopped that a new plan can complete.
+pub(super) const OUTDATED: &str = "the plan is outdated, so run kafka-node apply again";
+pub const EDITED: &str =
+    "the plan is outdated, so run kafka-node apply again: this node's files have been edited since";
+/// The beginning of the reason of each rolling restart that is a stage.
+pub(super) const ROLL_REASON: &str = "apply, step";
+const TITLE: &str = "change of the configuration";
+const WHAT: &str = "the plan of apply";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ApplyDoc {
+    /// The question to all nodes what differs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub survey: Option<Survey>,
+    /// The last change, finished or not.
+    pub change: Option<Change>,
+    /// New brokers that an operator wants to stay empty.
+    pub left_empty: Vec<BrokerId>,
+    /// Nodes that were removed, and whose entry the configuration still has.
+    pub left: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Survey {
+    pub id: String,
+    pub reports: Vec<NodeReport>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    #[serde(flatten)]
+    pub flow: Workflow<Stage>,
+    /// Of the configuration that the change leads to.
+    pub fingerprint: String,
+    /// In bytes a second, for each broker.
+    pub throttle: u64,
+    /// The nodes that stay. The first one is the worker, and the others take over in this order.
+    pub workers: Vec<String>,
+    /// Counts the writes of workers.
+    pub beat: u64,
+    pub moving: Moving,
+    /// The change is paused, and no replica moves any more.
+    pub rests: bool,
+    pub parts: Parts,
+}
+
+/// How far the nodes are with their own parts of the next stage.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Parts {
+    pub done: Vec<String>,
+    /// The nodes that wait to restart ZooKeeper together, or have done so.
+    pub ready: Vec<String>,
+    /// How often such a restart had to be repeated.
+    pub repeated: u32,
+}
+
+/// What a node does next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Duty<'a> {
+    /// Its own part of this stage. In `Remove`, that of the node that leaves.
+    Own(&'a Stage),
+    /// This stage, for the cluster.
+    Work(&'a Stage),
+    /// Ends the moves after a pause or an abort.
+    Halt(Mode),
+    /// Gives the change and its rolling restart the same state, after an operator has changed only one of them, or has
+    /// replaced the change.
+    FollowOperator,
+}
+
+impl Procedure for ApplyDoc {
+    const PATH: &str = APPLY;
+    type Seen = ChangeSeen;
+
+    fn parse(bytes: &[u8]) -> Result<ApplyDoc, ParseError> {
+        let doc: ApplyDoc = if bytes.is_empty() { ApplyDoc::default() } else { json::parse(bytes, WHAT)? };
+        doc.change.iter().try_for_each(|change| check_name(&change.flow.id, "id", WHAT))?;
+        Ok(doc)
+    }
+
+    fn render(&self) -> String {
+        json::render(self)
+    }
+
+    fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<ChangeSeen> {
+        let task = |work, id, after_seconds| WorkTask { work, id, after_seconds };
+        let question = self.question_to(node).map(|survey| task(WorkKind::Check, survey.id.clone(), 0));
+        let Some(change) = self.change.as_ref().filter(|change| change.is_active(roll)) else {
+            return question.map(|task| ChangeSeen { task: Some(task), ..ChangeSeen::default() });
+        };
+        // A new id lets the time to wait begin again.
+        let work = change
+            .duty(node, roll)
+            .map(|(_, wait)| task(WorkKind::Begin, format!("{}.{}", change.flow.roll_id(), change.beat), wait));
+        let stage = change.flow.stage().map_or("restore the settings of the moves".to_owned(), Stage::to_string);
+        Some(ChangeSeen {
+            stages: change.flow.stages.len(),
+            done: change.flow.done,
+            status: format!("{stage}: {}", change.flow.current_state(roll)),
+            moves: change.moving.progress.clone().filter(|_| matches!(change.flow.stage(), Some(Stage::Move { .. }))),
+            task: question.or(change.flow.admission()).or(work),
+        })
+    }
+
+    /// A stage whose rolling restart was reset begins again, which does no harm.
+    fn abortable_roll(&self) -> Option<String> {
+        None
+    }
+}
+
+impl LongWork for ApplyDoc {
+    const COMMAND: &str = "apply";
+    const IN_PROGRESS: &str =
+        "a change is in progress: to see it, run kafka-node apply status; to end it, kafka-node apply abort";
+    type Stage = Stage;
+    type Answer = NodeReport;
+
+    fn flow(&self) -> Option<&Workflow<Stage>> {
+        self.change.as_ref().map(|change| &change.flow)
+    }
+
+    fn flow_mut(&mut self) -> Option<&mut Workflow<Stage>> {
+        self.change.as_mut().map(|change| &mut change.flow)
+    }
+
+    fn task(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<WorkTask> {
+        self.seen_by(node, roll)?.task
+    }
+
+    fn question(&self) -> Option<Question<'_, NodeReport>> {
+        self.survey.as_ref().map(|survey| Question { id: &survey.id, subject: String::new(), answers: &survey.reports })
+    }
+
+    fn with_answer(&self, id: &str, report: &NodeReport) -> ApplyDoc {
+        let mut doc = self.clone();
+        if let Some(survey) = doc.survey.as_mut().filter(|survey| survey.id == id) {
+            survey.reports.retain(|other| other.node != report.node);
+            survey.reports.push(report.clone());
+        }
+        doc
+    }
+
+    fn without_question(&self) -> ApplyDoc {
+        ApplyDoc { survey: None, ..self.clone() }
+    }
+}
+
+impl ApplyDoc {
+    /// The survey, unless `node` has answered it.
+    fn question_to(&self, node: &NodeName) -> Option<&Survey> {
+        self.survey.as_ref().filter(|survey| survey.reports.iter().all(|report| report.node != node.as_str()))
+    }
+
+    /// Whether both have the same change, at the same stage and in the same state.
+    pub fn has_same_change(&self, other: &ApplyDoc) -> bool {
+        let [one, other] = [self, other].map(|doc| doc.flow().map(|flow| (flow.roll_id(), &flow.state)));
+        one == other
+    }
+
+    /// Why a node whose files have this `fingerprint` must not begin its step in `roll`, the stage of a change.
+    pub fn refusal_of_step(&self, roll: &RollDoc, fingerprint: &str) -> Option<String> {
+        let is_planned = |change: &Change| change.flow.roll_id() == roll.id && change.fingerprint == fingerprint;
+        (!self.change.as_ref().is_none_or(is_planned)).then(|| EDITED.to_owned())
+    }
+
+    /// Whether `roll` is a stage of any change.
+    pub fn is_own(roll: &RollDoc) -> bool {
+        roll.because.starts_with(ROLL_REASON)
+    }
+
+    /// The document after `edit` of its change. Fails if that is no longer the change and the stage of `known`.
+    pub fn with_change(&self, known: &Change, edit: impl FnOnce(&mut Change) -> bool) -> Result<ApplyDoc, String> {
+        let mut doc = self.clone();
+        let change = doc.change.as_mut().filter(|change| change.flow.roll_id() == known.flow.roll_id());
+        let Some(change) = change.and_then(|change| edit(change).then_some(change)) else {
+            return Err(CONTINUED.to_owned());
+        };
+        if let (Some(Stage::Remove { node, .. }), true) = (known.flow.stage(), change.flow.done > known.flow.done) {
+            doc.left.push(node.clone());
+        }
+        Ok(doc)
+    }
+
+    /// The document after an operator's order, with a new `throttle` if there is one.
+    pub fn ordered(
+        &self,
+        order: Order,
+        throttle: Option<u64>,
+        roll: Option<&RollDoc>,
+        by: &str,
+    ) -> Result<ApplyDoc, String> {
+        let mut doc = self.clone();
+        let change = doc.change.as_mut().filter(|change| !change.flow.is_over(roll));
+        let change = change.ok_or("no change is in progress")?;
+        // A new throttle alone is no reason to refuse.
+        order.check_roll(&change.flow, roll, by).or_else(|reason| throttle.map(drop).ok_or(reason))?;
+        if let RollState::Stopped { .. } = change.flow.state {
+            change.parts = Parts::default();
+        }
+        (change.flow.state, change.rests) = (order.state(by), false);
+        change.throttle = throttle.unwrap_or(change.throttle);
+        Ok(doc)
+    }
+}
+
+impl Change {
+    /// Whether it is not over, or has left something to undo.
+    pub fn is_active(&self, roll: Option<&RollDoc>) -> bool {
+        !self.flow.is_over(None) || !self.moving.is_clean() || self.flow.is_disobeyed(roll) || self.replaces(roll)
+    }
+
+    /// Whether `roll` is the unfinished rolling restart of an earlier change.
+    pub fn replaces(&self, roll: Option<&RollDoc>) -> bool {
+        roll.is_some_and(|roll| !roll.is_over() && ApplyDoc::is_own(roll) && self.flow.own_roll(Some(roll)).is_none())
+    }
+
+    /// Stops the change, unless an operator has paused or aborted it. Always returns `true`.
+    pub fn stop(&mut self, node: &NodeName, reason: &str) -> bool {
+        if self.flow.state == RollState::Running {
+            self.flow.state = RollState::Stopped { node: node.to_string(), reason: reason.to_owned() };
+        }
+        true
+    }
+
+    /// What `node` has to do, and for how many seconds the document must not have changed before.
+    pub fn duty(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<(Duty<'_>, u64)> {
+        let (flow, name) = (&self.flow, node.to_string());
+        let duty = match (&flow.state, flow.stage()) {
+            _ if flow.admission().is_some() => return None,
+            _ if self.replaces(roll) => Duty::FollowOperator,
+            _ if flow.is_disobeyed(roll) || flow.is_over(roll) != flow.is_over(None) => Duty::FollowOperator,
+            _ if flow.is_over(roll) && !self.moving.is_clean() => Duty::Halt(Mode::Abort),
+            (RollState::Paused { .. } | RollState::Stopped { .. }, Some(stage))
+                if stage.moves_replicas() && !self.rests =>
+            {
+                Duty::Halt(Mode::Pause)
+            }
+            (RollState::Running, Some(stage)) if flow.roll_in_progress(roll).is_none() => match stage {
+                Stage::Remove { node, .. } if *node == name => return Some((Duty::Own(stage), 0)),
+                _ if stage.own_parts().is_empty() => Duty::Work(stage),
+                _ => {
+                    let is_due = stage.own_parts().contains(&name) && !self.parts.done.contains(&name);
+                    return is_due.then_some((Duty::Own(stage), 0));
+                }
+            },
+            _ => return None,
+        };
+        let rank = self.workers.iter().position(|worker| *worker == name)? as u64;
+        Some((duty, if rank == 0 { 0 } else { TAKEOVER_SECONDS + (rank - 1) * RANK_SECONDS }))
+    }
+
+    /// Makes `node` the worker and stores `moving`, unless a worker has written since the document had this `beat`.
+    pub fn work(&mut self, node: &NodeName, beat: u64, moving: &Moving) -> bool {
+        let rank = self.workers.iter().position(|worker| worker == node.as_str()).filter(|_| self.beat == beat);
+        let Some(rank) = rank else { return false };
+        self.workers.rotate_left(rank);
+        (self.beat, self.moving) = (beat + 1, moving.clone());
+        true
+    }
+
+    /// Completes the next stage. A change that was aborted meanwhile stays so.
+    pub fn complete(&mut self, at: &str) {
+        let aborted = Some(self.flow.state.clone()).filter(|state| matches!(state, RollState::Aborted { .. }));
+        self.flow.advance(at);
+        self.flow.state = aborted.unwrap_or(self.flow.state.clone());
+        (self.parts, self.moving.progress) = (Parts::default(), None);
+    }
+
+    /// Records that `node` has done its own part. The last node completes the stage.
+    pub fn finish_part(&mut self, node: &NodeName, at: &str) {
+        self.parts.done.push(node.to_string());
+        if self.missing_parts().is_empty() {
+            self.complete(at);
+        }
+    }
+
+    /// The servers have to restart together again, because that of `node` has this `problem`.
+    pub fn repeat_parts(&mut self, node: &NodeName, problem: &str) {
+        self.parts = Parts { repeated: self.parts.repeated + 1, ..Parts::default() };
+        if self.parts.repeated >= MOST_RESTARTS && self.flow.state == RollState::Running {
+            self.flow.state = RollState::Stopped { node: node.to_string(), reason: problem.to_owned() };
+        }
+    }
+
+    fn missing_parts(&self) -> Vec<String> {
+        let all = self.flow.stage().map_or(&[][..], Stage::own_parts);
+        all.iter().filter(|node| !self.parts.done.contains(node)).cloned().collect()
+    }
+
+    /// What the next stage does or waits for, if there is something to say.
+    fn detail(&self) -> Option<String> {
+        let (missing, worker) = (self.missing_parts(), self.workers.first());
+        match &self.moving.progress {
+            _ if self.flow.state != RollState::Running && self.moving.progress.is_none() => None,
+            Some(progress) => Some(progress.to_string()),
+            None if missing.is_empty() => worker.map(|worker| format!("waiting for {worker}")),
+            None => Some(format!("waiting for {}", named(&missing))),
+        }
+    }
+
+    /// A summary and each stage. `now` is RFC 3339 in UTC and is used to show ages.
+    pub fn lines(&self, roll: Option<&RollDoc>, now: &str) -> Vec<String> {
+        let mut lines = self.flow.stage_lines(TITLE, self.detail(), roll, now);
+        if self.flow.is_over(roll) && !self.moving.is_clean() {
+            let reason = self.flow.obstacle.iter().map(|it| format!(": {}", it.reason)).collect::<String>();
+            lines.push(format!("the throttles of its moves have not been removed yet{reason}"));
+        }
+        if let (RollState::Paused { .. }, Some(obstacle), false) = (&self.flow.state, &self.flow.obstacle, self.rests)
+            && !self.moving.is_clean()
+        {
+            lines.push(format!("the moves have not paused yet: {}", obstacle.reason));
+        }
+        // Kafka pauses the cleaning of a log for such a move, and resumes it only if the move completes.
+        if let (RollState::Aborted { .. }, Some(Stage::Move { goal })) =
+            (self.flow.current_state(roll), self.flow.stage())
+            && !goal.directories.is_empty()
+        {
+            lines.push(
+                "after a cancelled move between disks, Kafka deletes no old records of that partition until its broker \
+                 restarts: apply the change again, or run kafka-node roll restart"
+                    .to_owned(),
+            );
+        }
+        lines
+    }
+
+    pub fn progress(&self, roll: Option<&RollDoc>, online: Option<&[OnlineNode]>, now: &str) -> WorkProgress {
+        let usual = (State::Running, self.detail().unwrap_or_default());
+        WorkProgress { title: TITLE.to_owned(), ..WorkProgress::of_workflow(&self.flow, usual, roll, online, now) }
+    }
+}

@@ -1,0 +1,15 @@
+//! `kafka-node apply`: makes a cluster follow its configuration. `begin` asks all nodes what differs, `planning` turns
+//! that into a list of `stage`s, `document` says which node has which duty, `tasks` lists what that means, and `worker`
+//! carries the list out. `command` and `execute` have the effects on a real cluster.
+
+pub mod begin;
+pub mod document;
+mod entries;
+pub mod irreversible;
+pub mod planning;
+pub mod seen;
+mod server_changes;
+pub mod stage;
+pub mod succession;
+pub mod tasks;
+pub mod worker;

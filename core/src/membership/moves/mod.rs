@@ -1,0 +1,24 @@
+//! Decides how the moves that `placement` plans are carried out: in batches and under a throttle.
+//!
+//! The work is a series of rounds. In each, the program reads the cluster, `decision` decides, and the program performs
+//! the effects. A round may be interrupted after any effect, and another node may do the next one.
+
+mod batch;
+mod decision;
+mod feasibility;
+mod hindrance;
+mod progress;
+mod settings;
+mod stalls;
+mod state;
+
+pub use batch::Transfer;
+pub use decision::{Decision, Effect, Mode, decide};
+pub use feasibility::{Facts, Feasibility, judge, trial_throttles};
+pub use progress::Meter;
+pub use settings::{Key, Saved, Values};
+pub use stalls::Stalls;
+pub use state::{Moving, Observed};
+
+pub use crate::model::PartitionId;
+pub use crate::workflow::Round;

@@ -1,0 +1,3 @@
+//! The next `step` in a change of the voters of a dynamic quorum.
+
+pub mod step;

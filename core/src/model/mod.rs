@@ -1,0 +1,76 @@
+//! Types that all folders share: ids of nodes and JVM processes, time, results of probes, reasons to wait, causes of an
+//! exit, and notices.
+//!
+//! Pure: no clock, no random source, no I/O. Absent on purpose: decisions, and types that only one folder uses.
+//!
+//! `thiserror` generates the sentence for each reason and notice, although few of them are errors: that way the
+//! sentence is written next to its variant.
+
+/// Implements `as_str` and `Display` for an enum, with the stable words that status, configuration and journal use.
+macro_rules! words {
+    ($($type:ident { $($variant:ident => $word:literal,)* })*) => {$(
+        impl $type {
+            pub fn as_str(self) -> &'static str {
+                match self { $($type::$variant => $word,)* }
+            }
+        }
+
+        impl std::fmt::Display for $type {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.pad(self.as_str())
+            }
+        }
+    )*};
+}
+
+mod change;
+pub mod checksum;
+mod cluster_state;
+pub mod controllers;
+mod denial;
+pub mod documents;
+mod exit;
+mod fields;
+mod id;
+mod machine;
+mod notice;
+mod outcome;
+mod partition;
+mod reason;
+pub mod settings;
+mod size;
+mod switches;
+mod time;
+mod upgrade;
+mod version;
+mod watchdog;
+mod wording;
+
+pub use change::{ChangeSeen, MoveProgress};
+pub use cluster_state::{
+    ClusterStop, DiskFacts, DownKind, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeFacts, Presence, RollTask,
+    RollVerb, SafetyOutcome, SharedOutcome, SharedState, StepResult, SystemOutcome, Witness,
+};
+pub(crate) use denial::MOST_NAMED;
+pub use denial::{CLUSTER_STOP, Counted, Denial, SafetyMessage, SafetyRemark};
+pub use exit::{Cure, Evidence, ExitCause, ExitStatus, HangKind, SignalReason, Signature, StopCause};
+pub use fields::Fields;
+pub use id::{BrokerId, DirectoryId, MyId, NodeName, Role, Roles, RunFact, RunId, SessionId};
+pub use machine::{ChallengeOutcome, MachineAnswer, NotFencedReason};
+pub use notice::{EventId, Notice, Priority};
+pub use outcome::{
+    BrokerOutcome, BrokerReadiness, EnsembleView, FenceOutcome, FencedBroker, Hidden, InSyncOutcome, JvmCounters,
+    NodeState, Partitions, PeerView, PreflightOutcome, ProcessState, Progress, QuorumAnswer, QuorumRole, RIGHTS,
+    ReadinessLevel, RegistrationOutcome, ServiceState, SpawnFailure, TokenOutcome,
+};
+pub use partition::{PartitionId, PartitionSeen};
+pub use reason::{Drain, WaitReason};
+pub use size::{GIB, HeapOption, MIB, jvm_size, parse_size, size};
+pub use switches::{SwitchChange, Switches, TOKEN_WITHHELD};
+pub use time::{Moment, Rng, Span, date_and_time, since_1970, systemd_span};
+pub use upgrade::{Migration, MigrationPhase, Release, UpgradeSeen, WorkKind, WorkTask};
+pub use version::Version;
+pub use watchdog::{
+    FailoverOutcome, Intervention, OffScope, Remedy, Restraint, StalledDirectory, VoteOutcome, WatchdogOff,
+};
+pub use wording::{reason_line, service_label, with_state};

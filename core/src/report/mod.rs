@@ -1,0 +1,3 @@
+//! What decisions report to people.
+
+pub mod progress;

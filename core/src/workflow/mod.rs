@@ -1,0 +1,85 @@
+//! The engine of long work in stages, such as an upgrade or the change of `kafka-node apply`: the `question` to all
+//! nodes, the `exclusion` of other work, the `orders` of an operator, and the loop of a `worker`.
+//!
+//! The engine reaches the outside only through [`Documents`], so the simulation runs it unchanged. Absent on purpose:
+//! what a stage does, and which node does it.
+
+pub mod documents;
+pub mod exclusion;
+pub mod orders;
+pub mod question;
+pub mod worker;
+
+use thiserror::Error;
+
+use crate::cluster::documents::error::DocumentError;
+use crate::cluster::documents::procedure::Procedure;
+use crate::cluster::documents::roll::RollDoc;
+use crate::cluster::documents::workflow::Workflow;
+use crate::model::{NodeName, WorkTask};
+
+pub use documents::Documents;
+
+/// The shared document of one kind of long work.
+pub trait LongWork: Procedure {
+    /// The command that starts the work.
+    const COMMAND: &'static str;
+    /// Why no other work may begin meanwhile.
+    const IN_PROGRESS: &'static str;
+    type Stage: Clone;
+    /// What one node answers to the question.
+    type Answer: Clone;
+
+    /// The last work, finished or not.
+    fn flow(&self) -> Option<&Workflow<Self::Stage>>;
+    fn flow_mut(&mut self) -> Option<&mut Workflow<Self::Stage>>;
+    fn task(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<WorkTask>;
+
+    fn question(&self) -> Option<Question<'_, Self::Answer>>;
+    /// The document with this answer, if the question `id` is still open.
+    fn with_answer(&self, id: &str, answer: &Self::Answer) -> Self;
+    fn without_question(&self) -> Self;
+}
+
+/// An open question to all nodes.
+#[derive(Debug)]
+pub struct Question<'a, A> {
+    pub id: &'a str,
+    /// Two questions about the same subject have the same answers.
+    pub subject: String,
+    pub answers: &'a [A],
+}
+
+/// How far one round of a task has got.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Round {
+    Done,
+    Continues,
+    Waits(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum CommandError {
+    /// The cluster does not respond, and nothing was changed.
+    #[error("{0}")]
+    Unavailable(String),
+    /// Nothing was changed, but the same command can succeed later.
+    #[error("{0}")]
+    TryLater(String),
+    #[error("{0}")]
+    Failed(String),
+    /// The operator did not agree.
+    #[error("nothing was changed")]
+    Declined,
+}
+
+impl CommandError {
+    pub fn unavailable(error: impl ToString) -> CommandError {
+        CommandError::Unavailable(error.to_string())
+    }
+
+    /// The failed change of the document of `W`, which may have been `done` nevertheless.
+    pub fn unknown<W: LongWork>(done: &str, error: &DocumentError) -> CommandError {
+        CommandError::Failed(format!("{}\n  help: kafka-node {} status", error.describe(done), W::COMMAND))
+    }
+}
