@@ -45,11 +45,11 @@ struct LastCheck {
 
 impl LastCheck {
     /// Notes the `offline` directories of `run`, and says whether to try to record them now. A try may read all topics,
-    /// and may fail for as long as the disk is broken, so the pauses double up to five minutes.
+    /// and may fail for as long as the disk is broken, so the pauses double up to eight checks.
     fn is_to_record(&mut self, run: RunId, offline: &[PathBuf]) -> bool {
         let is_new = self.offline != offline || self.run != Some(run);
         (self.offline, self.repeats) = (offline.to_vec(), if is_new { 0 } else { self.repeats + 1 });
-        is_new || !offline.is_empty() && (self.repeats.is_power_of_two() || self.repeats.is_multiple_of(64))
+        is_new || !offline.is_empty() && (self.repeats.is_power_of_two() || self.repeats.is_multiple_of(8))
     }
 }
 
@@ -124,8 +124,8 @@ mod tests {
     fn the_cluster_is_asked_ever_more_rarely_about_the_same_offline_directory() {
         let mut last = LastCheck { run: Some(RunId(1)), ..LastCheck::default() };
         let mut tries =
-            |run, offline: &[PathBuf]| Vec::from_iter((0..200).filter(|_| last.is_to_record(RunId(run), offline)));
-        assert_eq!(tries(1, &["/a".into()]), [0, 1, 2, 4, 8, 16, 32, 64, 128, 192]);
+            |run, offline: &[PathBuf]| Vec::from_iter((0..40).filter(|_| last.is_to_record(RunId(run), offline)));
+        assert_eq!(tries(1, &["/a".into()]), [0, 1, 2, 4, 8, 16, 24, 32]);
         assert_eq!(tries(1, &["/a".into(), "/b".into()])[..2], [0, 1]);
         assert_eq!(tries(1, &[]), [0]);
     }
