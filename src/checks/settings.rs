@@ -236,9 +236,20 @@ pub fn several_directories(plan: &Plan, features: &BTreeMap<String, i16>) -> Opt
     Some(of(Role::Kafka, Finding::new(Refuse, "directories-unsupported", text, remedy)))
 }
 
+/// The refusals for quorum members whose directory has another name. Only the disks can show that it is the same one, or
+/// that the old one stays: `on_disk` is `None` if they were too slow.
+pub fn moved_quorum_data(by_name: &[Role], on_disk: Option<&[Role]>) -> Vec<Finding> {
+    let unproven = |role: &Role| Finding {
+        text: format!("the metadata of {role} may get another directory, and the disks did not respond in time"),
+        remedy: "try again".to_owned(),
+        ..moved(*role)
+    };
+    on_disk.map_or_else(|| by_name.iter().map(unproven).collect(), |roles| roles.iter().copied().map(moved).collect())
+}
+
 /// The finding if the running quorum member in the JVM of `role` would get another directory. An empty one or an older
 /// copy looks like a good one, and after a power cut all members would start with theirs.
-pub fn moved_quorum_data(role: Role) -> Finding {
+fn moved(role: Role) -> Finding {
     let (code, what, data) = match role {
         Role::ZooKeeper => ("zookeeper-data-moved", "[zookeeper] data_dir or dataLogDir", "version-2"),
         Role::Controller => ("metadata-log-moved", "[controller] data_dir", "the directory"),

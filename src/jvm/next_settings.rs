@@ -144,7 +144,8 @@ fn quorum_data(properties: &[(String, String)]) -> Option<[PathBuf; 2]> {
 fn moved_members(plan: &Plan, running: &Running, resolve: fn(PathBuf) -> PathBuf) -> Vec<Role> {
     let moved = plan.services.iter().filter(|next| {
         let old = running.jvm(next.role()).and_then(|jvm| quorum_data(&jvm.properties));
-        old.zip(quorum_data(&former::properties(next))).is_some_and(|(old, new)| old.map(resolve) != new.map(resolve))
+        old.zip(quorum_data(&former::properties(next)))
+            .is_some_and(|(old, new)| old != new && old.map(resolve) != new.map(resolve))
     });
     moved.map(ServiceSpec::role).collect()
 }
@@ -229,8 +230,7 @@ impl Change<'_> {
         found
     }
 
-    /// Refuses another directory for a running ZooKeeper server or controller. Only the disks can show that it is the
-    /// same one, or that the old one stays; if they are slow, the refusal stands.
+    /// Refuses another directory for a running ZooKeeper server or controller.
     fn of_quorum_data(&self) -> Vec<Finding> {
         let (plan, running) = (self.plan.clone(), self.running.clone());
         let by_name = moved_members(&plan, &running, |path| path);
@@ -242,8 +242,7 @@ impl Change<'_> {
             let kept = is_combined.then(|| with_kept(&plan, &started::last_log_dirs(&plan.config))).flatten();
             moved_members(&kept.unwrap_or(plan), &running, |path| fs::canonicalize(&path).unwrap_or(path))
         });
-        let moved = look.wait(Deadline::after(QUERY_LIMIT)).unwrap_or(by_name);
-        moved.into_iter().map(settings::moved_quorum_data).collect()
+        settings::moved_quorum_data(&by_name, look.wait(Deadline::after(QUERY_LIMIT)).as_deref())
     }
 
     /// Refuses a `[zookeeper] connect` that leads to another cluster. A broker cannot go back from that.

@@ -172,6 +172,17 @@ fn settings_that_kafka_accepts_but_cannot_work_with_are_found() {
 }
 
 #[test]
+fn slow_disks_do_not_lift_the_refusal_of_a_moved_quorum_directory() {
+    let found = |on_disk| {
+        let all = kafka_node::checks::settings::moved_quorum_data(&[Role::ZooKeeper], on_disk);
+        Vec::from_iter(all.into_iter().map(|it| (it.weight, it.code, it.remedy.starts_with("undo"))))
+    };
+    assert_eq!(found(Some(&[])), []);
+    assert_eq!(found(Some(&[Role::ZooKeeper])), [(Weight::Refuse, "zookeeper-data-moved", true)]);
+    assert_eq!(found(None), [(Weight::Refuse, "zookeeper-data-moved", false)]);
+}
+
+#[test]
 fn the_metadata_log_stays_where_it_is() {
     let moves = |lines: &str| misplaced_metadata(&plan(lines), Path::new("/a")).is_some();
     let (prepended, chosen) = ("kafka.log_dirs = ['/b', '/a']\n", "kafka.properties.'metadata.log.dir'");
