@@ -263,5 +263,10 @@ mod tests {
         assert_eq!(judged.judge(Before::Stop, files("128m"), |_| refusal.clone()), refusal);
         assert_eq!(judged.known(Before::Stop, files("128m")), Some(refusal));
         assert_eq!(judged.known(Before::Stop, files("1g")), None, "the edit was undone");
+
+        let checks = std::cell::Cell::new(0);
+        let load = || files(if checks.get() == 0 { "1g" } else { "128m" })();
+        let check = |_| if checks.replace(checks.get() + 1) == 0 { Ok(()) } else { Err("too small".to_owned()) };
+        assert!(judged.judge(Before::Stop, load, check).is_err(), "an edit during the check");
     }
 }
