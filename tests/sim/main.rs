@@ -61,10 +61,11 @@
 //! - The effect of a signal on a pid that no longer belongs to the run: `tests/processes/process.rs` covers it.
 //!
 //! # Replay
-//! `KAFKA_NODE_SIM_SEED=n cargo test --test sim replay --
-//! --nocapture` prints all events of a seed. `KAFKA_NODE_SIM_SCHEDULES=n` sets how many seeds `schedules` runs, `KAFKA_NODE_SIM_MAINTENANCE=n` how many `maintenance_schedules` runs, `KAFKA_NODE_SIM_COMBINED=n` how many `combined_schedules` runs; `KAFKA_NODE_SIM_FIRST=n`
-//! skips the first n seeds of each. A seed that broke an invariant is added to `regressions/` in the commit with the
-//! fix.
+//! `KAFKA_NODE_SIM_SEED=n cargo test --test sim replay -- --nocapture` prints all events of a seed.
+//! `KAFKA_NODE_SIM_SCHEDULES=n` sets how many seeds `schedules` runs, `KAFKA_NODE_SIM_MAINTENANCE=n` how many
+//! `maintenance_schedules` runs, and `KAFKA_NODE_SIM_COMBINED=n` how many `combined_schedules` runs.
+//! `KAFKA_NODE_SIM_FIRST=n` skips the first n seeds of each. A seed that broke an invariant is added to `regressions/`
+//! in the commit with the fix.
 
 mod apply;
 mod clock;
@@ -94,6 +95,7 @@ mod voters;
 mod watchdog;
 mod world;
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use kafka_node_core::model::{BrokerId, NodeName, Rng, Role};
@@ -106,6 +108,9 @@ use crate::world::{Counts, Trace, World};
 /// The two services of a node in the models. `Role::ZooKeeper` also means a controller where the quorum consists of
 /// controllers: see [`slot`].
 const ROLES: [Role; 2] = [Role::ZooKeeper, Role::Kafka];
+
+/// A test ends after this number of broken seeds.
+const MOST_FAILURES: usize = 20;
 
 /// The index of a service on its node. A node has at most one quorum member, of either kind, and one broker.
 fn slot(role: Role) -> usize {
@@ -124,7 +129,7 @@ fn from_environment(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// How many of `full` schedules to run: a hundredth in the unoptimised build of a plain `cargo test`.
+/// How many of `full` schedules to run: a hundredth, unless `KAFKA_NODE_SIM_FULL` is set as in `cargo xtask test`.
 fn scaled(full: u64) -> u64 {
     if std::env::var_os("KAFKA_NODE_SIM_FULL").is_some() { full } else { full / 100 }
 }
@@ -133,18 +138,28 @@ fn run(seed: u64, flaw: Option<Flaw>) -> Result<Counts, Broken> {
     World::new(seed, flaw, Trace::Off).run()
 }
 
-/// Runs the seeds, and returns their totals.
+/// Runs the seeds, and returns their totals. A failure reports the first broken seed. For work on the models, it also
+/// lists the seeds that break each invariant.
 fn expect_all_hold(seeds: impl Iterator<Item = u64>) -> Counts {
-    let mut all = Counts::default();
+    let (mut all, mut failures) = (Counts::default(), Vec::new());
     for seed in seeds {
-        let counts = run(seed, None).unwrap_or_else(|broken| panic!("{}", report(seed, &broken)));
+        let counts = run(seed, None).unwrap_or_else(|broken| {
+            failures.push((seed, broken));
+            Counts::default()
+        });
+        if failures.len() == MOST_FAILURES {
+            break;
+        }
         all.events += counts.events;
         all.spawns += counts.spawns;
         all.permissions += counts.permissions;
         all.roll_steps += counts.roll_steps;
         all.lasted += counts.lasted;
     }
-    all
+    let Some((first, broken)) = failures.first() else { return all };
+    let mut seeds = BTreeMap::<&str, Vec<u64>>::new();
+    failures.iter().for_each(|(seed, broken)| seeds.entry(broken.invariant).or_default().push(*seed));
+    panic!("{}\nbroken seeds, at most {MOST_FAILURES}: {seeds:?}", report(*first, broken));
 }
 
 /// Runs a failed seed again with a trace, and describes the failure.
@@ -163,7 +178,9 @@ fn report(seed: u64, broken: &Broken) -> String {
 fn run_schedules(first: u64, number: u64) -> Counts {
     let (first, began) = (first + from_environment("KAFKA_NODE_SIM_FIRST").unwrap_or(0), Instant::now());
     let counts = expect_all_hold(first..first + number);
-    println!("sim: {number} schedules from seed {first}, {counts:?}, {:.1} s", began.elapsed().as_secs_f64());
+    let seconds = began.elapsed().as_secs_f64();
+    let rate = counts.events as f64 / seconds;
+    println!("sim: {number} schedules from seed {first}, {counts:?}, {seconds:.1} s, {rate:.0} events/s");
     counts
 }
 
@@ -219,39 +236,14 @@ fn the_same_seed_produces_the_same_events() {
     }
 }
 
+/// With `KAFKA_NODE_SIM_SEED`, this test is the command that a failure prints.
 #[test]
-fn replay() {
-    let Some(seed) = from_environment("KAFKA_NODE_SIM_SEED") else { return };
+fn a_replay_ends_like_the_run_without_a_trace() {
+    let seed = from_environment("KAFKA_NODE_SIM_SEED").unwrap_or(0);
     let mut world = World::new(seed, None, Trace::Printed);
     println!("{:?}", world.schedule);
     let end = world.run();
     println!("{end:?}\n{}", world.views());
+    assert_eq!(end, run(seed, None), "the trace changes seed {seed}");
     assert!(end.is_ok(), "seed {seed} broke an invariant");
-}
-
-/// Counts the seeds that break each invariant and prints the first ones, for work on the model. It asserts nothing
-/// beyond `schedules`.
-#[test]
-fn survey() {
-    let Some(number) = from_environment("KAFKA_NODE_SIM_SURVEY") else { return };
-    let first = from_environment("KAFKA_NODE_SIM_FIRST").unwrap_or(0);
-    let mut broken = std::collections::BTreeMap::<&str, Vec<u64>>::new();
-    for seed in first..first + number {
-        if let Err(failure) = run(seed, None) {
-            broken.entry(failure.invariant).or_default().push(seed);
-        }
-    }
-    for (invariant, seeds) in broken {
-        println!("{invariant}: {} seeds, first {:?}", seeds.len(), &seeds[..seeds.len().min(8)]);
-    }
-}
-
-#[test]
-fn events_per_second() {
-    let number = from_environment("KAFKA_NODE_SIM_SCHEDULES").unwrap_or(scaled(200)).min(2000);
-    let began = Instant::now();
-    let counts = expect_all_hold(0..number);
-    let seconds = began.elapsed().as_secs_f64();
-    println!("sim: {} events, {seconds:.2} s, {:.0} events/s", counts.events, counts.events as f64 / seconds);
-    assert!(counts.events > 0);
 }

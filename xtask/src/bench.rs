@@ -92,15 +92,16 @@ pub fn run(task: &Task, figure: &Figure) -> Result<()> {
     }
 }
 
-/// Runs the simulation's own benchmark, which prints `sim: N events, S s, R events/s`. The name of the test may precede
-/// it on the line.
+/// Runs the first schedules of the simulation, in the build that the tests use. It prints `sim: .., R events/s`, and the
+/// name of the test may precede that on the line.
 fn sim(task: &Task) -> Result<()> {
-    task.print("sim: building the simulation, optimised, and running it");
-    let mut command = cargo(task, &["test", "--profile", "fast", "--package", "kafka-node", "--test", "sim"]);
-    let out = process::output(command.args(["--", "--nocapture", "events_per_second"]))?;
+    task.print("sim: building the simulation and running it");
+    let mut command =
+        cargo(task, &["test", "--workspace", "--test", "sim", "--", "--nocapture", "--exact", "schedules"]);
+    let out = process::output(command.env("KAFKA_NODE_SIM_SCHEDULES", "200"))?;
     let figures = out.lines().filter_map(|line| line.find("sim: ").map(|at| &line[at..]));
     let figures: Vec<&str> = figures.filter(|text| text.contains("events/s")).collect();
-    ensure!(!figures.is_empty(), "find a line `sim: N events, S s, R events/s` in\n{out}");
+    ensure!(!figures.is_empty(), "find a line `sim: .., R events/s` in\n{out}");
     task.print(figures.join("\n"));
     Ok(())
 }
