@@ -200,7 +200,8 @@ impl Documents for Link {
     }
 
     async fn online(&self) -> Result<Vec<OnlineNode>, DocumentError> {
-        let line = br#"{"machine": "m", "boot": "b", "version": "0.4.0", "well": true, "words": "", "config": ""}"#;
+        let line =
+            br#"{"v": 1, "machine": "m", "boot": "b", "version": "0.4.0", "well": true, "words": "", "config": ""}"#;
         let presence = presence::parse(Default::default(), line, Duration::ZERO).expect("a presence");
         let online = |world: &mut World| {
             let up = (0..world.machines.len()).filter(|node| world.cluster.nodes[*node].is_up);
