@@ -97,7 +97,7 @@ pub fn run(task: &Task, figure: &Figure) -> Result<()> {
 fn sim(task: &Task) -> Result<()> {
     task.print("sim: building the simulation and running it");
     let mut command =
-        cargo(task, &["test", "--workspace", "--test", "sim", "--", "--nocapture", "--exact", "schedules"]);
+        cargo(task, &[&["test"], &crate::suite::SIM[..], &["--", "--nocapture", "--exact", "schedules"]].concat());
     let out = process::output(command.env("KAFKA_NODE_SIM_SCHEDULES", "200"))?;
     let figures = out.lines().filter_map(|line| line.find("sim: ").map(|at| &line[at..]));
     let figures: Vec<&str> = figures.filter(|text| text.contains("events/s")).collect();

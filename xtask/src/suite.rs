@@ -23,6 +23,8 @@ use results::Counts;
 
 /// The test programs that the step `test` runs. `kafka` and `sim` have steps of their own.
 const QUICK: [&str; 3] = ["functions", "processes", "system"];
+/// The optimised simulation. It has a build directory of its own, so it is built beside the other steps.
+pub const SIM: [&str; 4] = ["--package", "kafka-node-sim", "--profile", "fast"];
 /// The examples that tests run as child processes. The other examples are for benchmarks.
 const CHILDREN: [&str; 5] = ["fake-jvm", "journal-child", "notify-child", "orphan", "pages"];
 /// The module of the program `kafka` with the long tests.
@@ -164,7 +166,7 @@ impl Suite<'_> {
             Step::Test => {
                 // `cargo test` does not build the examples when tests are named.
                 process::run(&mut build_programs(task))?;
-                let mut targets = vec!["--lib", "--bin", "xtask"];
+                let mut targets = vec!["--workspace", "--lib", "--bin", "xtask"];
                 targets.extend(QUICK.iter().flat_map(|test| ["--test", test]));
                 let variables = self.variables()?;
                 return self.follow(step, tests(task, &targets).envs(variables));
@@ -188,7 +190,7 @@ impl Suite<'_> {
 
     /// Runs tests of the program `kafka`. Each test has a thread, and waits there for its share of the program's JVMs.
     fn on_kafka(&mut self, step: Step, filter: &[&str]) -> Result<String> {
-        let mut command = tests(self.task, &["--test", "kafka"]);
+        let mut command = tests(self.task, &["--workspace", "--test", "kafka"]);
         command.args(["--test-threads", "256"]).args(filter);
         command.envs(self.variables()?).env("KAFKA_NODE_TEST_WAITS", self.file(step, "waits"));
         self.follow(step, &mut command)
@@ -245,10 +247,10 @@ fn build_programs(task: &Task) -> Command {
     command
 }
 
-/// Builds those and all tests. One command keeps all cores busy. `--benches` selects `system` and `kafka`.
+/// Builds those and the other tests. One command keeps all cores busy. `--benches` selects `system` and `kafka`.
 fn build_all(task: &Task) -> Command {
     let mut command = build_programs(task);
-    command.args(["--tests", "--benches"]);
+    command.args(["--tests", "--benches", "--exclude", "kafka-node-sim"]);
     command
 }
 
@@ -256,14 +258,14 @@ fn build_all(task: &Task) -> Command {
 /// RUSTC_BOOTSTRAP. A runner sets it, because cargo would build libraries again if it had the variable itself.
 fn tests(task: &Task, targets: &[&str]) -> Command {
     let runner = r#"target."cfg(unix)".runner = ["env", "RUSTC_BOOTSTRAP=1"]"#;
-    let mut command = cargo(task, &["test", "--workspace", "--no-fail-fast", "--config", runner]);
+    let mut command = cargo(task, &["test", "--no-fail-fast", "--config", runner]);
     command.args(targets).args(["--", "-Zunstable-options", "--report-time"]);
     command
 }
 
 /// Runs the simulations with all their schedules.
 fn simulations(task: &Task) -> Command {
-    job::at_lowest_priority(tests(task, &["--test", "sim"]).env("KAFKA_NODE_SIM_FULL", "1"))
+    job::at_lowest_priority(tests(task, &SIM).env("KAFKA_NODE_SIM_FULL", "1"))
 }
 
 /// Downloads what the tests on real JVMs need.
