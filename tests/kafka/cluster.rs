@@ -1,6 +1,7 @@
 //! Whole clusters with real supervisors: here with ZooKeeper 3.5.8 and Kafka 2.6.0, in `kraft` with
 //! Kafka 4. All others are in `long`.
 
+pub mod archives;
 mod bed;
 mod claims;
 mod kraft;
@@ -19,8 +20,8 @@ use serde_json::Value;
 use crate::budget;
 use crate::server_jvm::START;
 
-const JAVA_11: &str = "KAFKA_NODE_TEST_JAVA_11";
-const JAVA_17: &str = "KAFKA_NODE_TEST_JAVA_17";
+pub const JAVA_11: &str = "KAFKA_NODE_TEST_JAVA_11";
+pub const JAVA_17: &str = "KAFKA_NODE_TEST_JAVA_17";
 const STOP: Duration = Duration::from_secs(90);
 
 fn ready(status: &Value) -> bool {
@@ -59,7 +60,7 @@ fn archive_of_kafka(bed: &Bed, n: usize, end: &str) -> PathBuf {
 #[test]
 fn three_nodes_started_in_reverse_order_serve_prove_it_and_stop_cleanly() {
     budget::take(6, 130);
-    let mut bed = Bed::new("127.0.41", 3, JAVA_17, "");
+    let mut bed = Bed::new("127.0.41", 3, JAVA_17, "").with_own_archives();
     bed.start(3);
     let waiting =
         bed.until(3, "waiting for a quorum", START, |s| waits_for(s, "quorum") && s["node"]["state"] == "waiting");

@@ -24,6 +24,7 @@ use kafka_node::upgrade::settings::apply;
 use kafka_node::upgrade::stages::document::UpgradeDoc;
 
 use crate::budget;
+use crate::cluster::{JAVA_17, archives};
 use crate::server_jvm::{START, provided};
 
 const CLUSTER: &str = "kafka-node-test-quorum";
@@ -88,7 +89,8 @@ impl Jvm {
     pub fn run(release: &str, file: &Path, path: PathBuf) -> Jvm {
         let log = fs::File::create(&path).expect("its log");
         let mut shell = Command::new("sh");
-        shell.args(["-c", SHELL, "sh", &format!("{}/bin/java", provided("KAFKA_NODE_TEST_JAVA_17"))]);
+        shell.args(["-c", SHELL, "sh", &format!("{}/bin/java", provided(JAVA_17))]);
+        shell.args(archives::option(JAVA_17, release));
         shell.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dlog4j2.level=INFO", "-cp"]);
         shell.arg(format!("{}/libs/*", provided(release))).arg("kafka.Kafka").arg(file);
         let errors = log.try_clone().expect("its log again");

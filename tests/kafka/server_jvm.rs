@@ -9,6 +9,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::cluster::{JAVA_11, archives};
+
 /// The arguments are the directory, `java` and its arguments. The code after `read` runs when the test process has
 /// ended.
 const SHELL: &str = r#"dir=$1; shift; "$@" </dev/null & pid=$!; read -r _; kill -9 $pid; wait $pid"#;
@@ -42,7 +44,8 @@ pub fn start(
     let log = fs::File::create(&path).expect("the log");
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("{SHELL}{}", if removes { "; rm -rf \"$dir\"" } else { "" }), "sh"]).arg(dir);
-    shell.arg(format!("{}/bin/java", provided("KAFKA_NODE_TEST_JAVA_11"))).args(options);
+    shell.arg(format!("{}/bin/java", provided(JAVA_11))).args(options);
+    shell.args(archives::option_if_made(JAVA_11, "KAFKA_NODE_TEST_KAFKA_HOME"));
     shell.args(["-XX:TieredStopAtLevel=1", "-cp", &libs()]).args(main);
     shell.stdout(log.try_clone().expect("the log again")).stderr(log).stdin(Stdio::piped());
     // A separate process group, so that Ctrl-C in the terminal does not kill the shell before it has cleaned up.

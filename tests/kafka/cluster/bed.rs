@@ -6,12 +6,16 @@
 
 use std::fmt::Write as _;
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
+use kafka_node::config::{Config, ConfigError, Source};
+use kafka_node::machine::last_broker::load_in_phase;
 use serde_json::Value;
 
+use super::archives;
 use crate::budget;
 use crate::pause::{pause, pause_between_commands};
 use crate::server_jvm::provided;
@@ -20,6 +24,7 @@ use crate::server_jvm::provided;
 pub struct Bed {
     dir: tempfile::TempDir,
     running: Vec<Option<Child>>,
+    shares_archives: bool,
 }
 
 /// Up to six JVMs start on two cores, and the second compiler would use most of their time.
@@ -32,6 +37,8 @@ impl Bed {
         budget::take(2 * nodes, 20 * nodes as u32);
         let dir = tempfile::Builder::new().prefix("kafka-node-test-").tempdir().expect("a temporary directory");
         let root = dir.path().display();
+        // With a later release beside its own, a new node would first ask the cluster about upgrades, for 8 s.
+        symlink(provided("KAFKA_NODE_TEST_KAFKA_HOME"), dir.path().join("home")).expect("a link");
         let mut text = String::from("[cluster]\nname = \"test\"\n");
         for n in 1..=nodes {
             let _ = write!(text, "[[node]]\nname = \"kafkanode{n}\"\naddress = \"{net}.{n}\"\nid = {n}\n");
@@ -42,15 +49,25 @@ impl Bed {
         let _ = write!(
             text,
             "[java]\nhome = \"{}\"\n[zookeeper]\ndata_dir = \"{root}/{{node}}/zookeeper\"\nheap = \"128m\"\n{QUICK}\n\
-             [kafka]\nhome = \"{}\"\nlog_dirs = [\"{root}/{{node}}/kafka-a\", \"{root}/{{node}}/kafka-b\"]\nheap = \"256m\"\n{QUICK}\n\
+             [kafka]\nhome = \"{root}/home\"\nlog_dirs = [\"{root}/{{node}}/kafka-a\", \"{root}/{{node}}/kafka-b\"]\nheap = \"256m\"\n{QUICK}\n\
              bind = \"address\"\nadvertised = \"address\"\n\
              [http]\nlisten = \"{{address}}:9645\"\n[paths]\nruntime_dir = \"{root}/{{node}}/run\"\nstate_dir = \"{root}/{{node}}/state\"\n\
              cache_dir = \"{root}/{{node}}/cache\"\nallow_temporary = true\n{more}",
             provided(java),
-            provided("KAFKA_NODE_TEST_KAFKA_HOME"),
         );
         fs::write(dir.path().join("kafka-node.toml"), text).expect("the configuration");
-        Bed { dir, running: (0..nodes).map(|_| None).collect() }
+        Bed { dir, running: (0..nodes).map(|_| None).collect(), shares_archives: true }
+    }
+
+    /// The nodes get none of the shared class data archives, so they create their own.
+    pub fn with_own_archives(mut self) -> Bed {
+        self.shares_archives = false;
+        self
+    }
+
+    /// The configuration of node `n`, as its supervisor would load it now.
+    pub fn load(&self, n: usize) -> Result<Config, ConfigError> {
+        load_in_phase(&Source { path: self.config(), node: Some(format!("kafkanode{n}")), host_names: Vec::new() })
     }
 
     /// A `kafka-node` command with the configuration of this cluster, as node `n`. `KAFKA_NODE_TEST_BINARY` names
@@ -66,6 +83,9 @@ impl Bed {
 
     /// Starts the supervisor of node `n`.
     pub fn start(&mut self, n: usize) {
+        if let Some(config) = self.load(n).ok().filter(|_| self.shares_archives) {
+            archives::link(&config, config.kafka.home.starts_with(self.dir.path()));
+        }
         let log = fs::File::options().create(true).append(true).open(self.log(n)).expect("the log file");
         let errors = log.try_clone().expect("the log file again");
         let child = self.command(n).arg("run").stdout(log).stderr(errors).spawn().expect("kafka-node run");

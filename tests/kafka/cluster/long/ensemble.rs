@@ -1,14 +1,12 @@
 //! An ensemble of ZooKeeper 3.5.8 grows and shrinks one server at a time, although its file changes in one edit.
 
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::cluster::store::Store;
-use kafka_node::config::{Config, Source};
-use kafka_node::machine::last_broker::load_in_phase;
+use kafka_node::config::Config;
 use kafka_node::membership::ensemble::{choose_members, has_members, restart_together};
 use kafka_node::model::{NodeName, TokenOutcome};
 use nix::sys::signal::Signal;
@@ -18,7 +16,6 @@ use crate::budget;
 use crate::cluster::bed::{Bed, pid_of, signal};
 use crate::cluster::{JAVA_17, START, ready};
 use crate::pause::pause;
-use crate::server_jvm::provided;
 
 const NET: &str = "127.0.117";
 
@@ -36,8 +33,7 @@ fn edit(bed: &Bed, nodes: usize, staying: usize) {
 }
 
 fn config(bed: &Bed, n: usize) -> Config {
-    let source = Source { path: bed.config(), node: Some(format!("kafkanode{n}")), host_names: Vec::new() };
-    load_in_phase(&source).expect("a valid configuration")
+    bed.load(n).expect("a valid configuration")
 }
 
 fn names(count: usize) -> Vec<NodeName> {
@@ -152,11 +148,6 @@ fn three_servers_become_five_and_three_again_and_a_new_leader_takes_writes() {
 fn servers_that_are_left_with_two_lists_of_members_elect_a_leader_and_complete_the_change() {
     budget::take(4, 50);
     let mut bed = Bed::new(NET, 4, JAVA_17, "");
-    // With a later release beside its own, each node would first ask the cluster about upgrades, for 8 s.
-    let (shared, own) = (provided("KAFKA_NODE_TEST_KAFKA_HOME"), bed.config().with_file_name("kafka"));
-    symlink(&shared, &own).expect("a link");
-    let text = fs::read_to_string(bed.config()).expect("readable").replace(&shared, &own.to_string_lossy());
-    fs::write(bed.config(), text).expect("written");
     edit(&bed, 4, 3);
     (1..=4).for_each(|n| bed.start(n));
     (1..=4).for_each(|n| drop(bed.until(n, "serving", START, serves)));

@@ -119,11 +119,12 @@ fn one_command_upgrades_all_nodes() {
     assert_nothing_left(&bed);
 }
 
-/// Kafka 3.7 has the same requests as 3.8, so only the protocol tells them apart.
+/// Kafka 3.7 has the same requests as 3.8, so only the protocol tells them apart. This upgrade creates its own
+/// class data archives.
 #[test]
 fn an_upgrade_leads_from_a_release_in_between_and_back_to_it() {
     budget::take(3, 140);
-    let mut bed = Bed::new("127.0.56", 1, JAVA_17, "[reboot]\nsettle = \"0s\"\n");
+    let mut bed = Bed::new("127.0.56", 1, JAVA_17, "[reboot]\nsettle = \"0s\"\n").with_own_archives();
     let [_, new] = releases(&bed);
     let (old, home) = (provided("KAFKA_NODE_TEST_KAFKA_3_7_HOME"), bed.config().with_file_name("kafka"));
     fs::remove_file(&home).and_then(|()| symlink(&old, &home)).expect("a link");
