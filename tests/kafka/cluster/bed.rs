@@ -6,7 +6,9 @@
 
 use std::fmt::Write as _;
 use std::fs;
+use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::symlink;
+use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant, SystemTime};
@@ -112,10 +114,18 @@ impl Bed {
         }
     }
 
-    /// The output of `status --json` for node `n`; `Null` if its supervisor does not respond.
+    /// What `status --json` would print for node `n`; `Null` if its supervisor does not respond. It reads the control
+    /// socket as plain JSON, so the supervisor may be of another build.
     pub fn status(&self, n: usize) -> Value {
-        let output = self.command(n).args(["status", "--json"]).output().expect("kafka-node status");
-        serde_json::from_slice(&output.stdout).unwrap_or(Value::Null)
+        let ask = || -> io::Result<Value> {
+            let mut socket = UnixStream::connect(self.node_dir(n).join("run/control.sock"))?;
+            socket.set_read_timeout(Some(Duration::from_secs(5)))?;
+            socket.write_all(b"{\"verb\":\"status\"}\n")?;
+            let mut line = String::new();
+            BufReader::new(socket).read_line(&mut line)?;
+            Ok(serde_json::from_str::<Value>(&line)?["status"].take())
+        };
+        ask().unwrap_or(Value::Null)
     }
 
     /// Waits until the status of node `n` meets the condition `fact`, which `what` describes.

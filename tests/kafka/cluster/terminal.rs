@@ -26,6 +26,13 @@ fn a_cluster_is_awaited_and_watched_and_its_reboot_needs_a_confirmation() {
     println!("{}\n{table}", remarks.join("\n"));
     assert!(output.status.success() && table.contains("  healthy  2.6.0\n"), "{}", bed.story(1));
 
+    // The other tests read the control socket in place of this command.
+    let printed: Value = serde_json::from_str(&say(&bed, 1, &["status", "--json"]).1).expect("JSON");
+    assert_eq!(
+        printed["services"]["kafka"]["pid"].as_u64().expect("a broker"),
+        bed.status(1)["services"]["kafka"]["pid"]
+    );
+
     let mut watch = bed.command(1);
     let mut watch =
         watch.args(["status", "--cluster", "--watch", "--json"]).stdout(Stdio::piped()).spawn().expect("it runs");

@@ -200,7 +200,6 @@ fn a_supervisor_that_is_killed_or_reloaded_costs_no_jvm_and_what_dies_meanwhile_
     let good = fs::read_to_string(bed.config()).expect("the configuration");
     fs::write(bed.config(), format!("{good}nonsense = 1\n")).expect("a broken configuration");
     signal(supervisor(&reloaded), Signal::SIGHUP);
-    // status needs the file too
     bed.until(1, "refusing the reload", START, |_| bed.log_text(1).contains("reload failed"));
     fs::write(bed.config(), good.replace("/state\"", "/moved\"")).expect("another state_dir");
     let (succeeds, said) = crate::cluster::claims::say(&bed, 1, &["check", "--reload"]);
