@@ -23,33 +23,17 @@ use crate::budget;
 use crate::pause::let_pass;
 
 #[test]
-fn three_nodes_stopped_one_after_the_other_wait_for_nobody_and_stop_cleanly() {
-    let mut bed = Bed::new("127.0.44", 3, JAVA_11, "");
-    for overlap in [false, true] {
-        [1, 2, 3].iter().for_each(|n| bed.start(*n));
-        [1, 2, 3].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
-        let mut asked = Vec::new();
-        for n in [1, 2, 3] {
-            asked.push(SystemTime::now());
-            bed.terminate(n);
-            if overlap {
-                // The last broker loses its quorum in the middle of its stop.
-                let_pass(Duration::from_secs(if n < 3 { 6 } else { 0 }));
-            } else {
-                ends_cleanly(&mut bed, n, asked[n - 1]);
-            }
-        }
-        if overlap {
-            [1, 2, 3].iter().for_each(|n| ends_cleanly(&mut bed, *n, asked[n - 1]));
-        }
-        assert_nothing_left(&bed);
-    }
+fn three_nodes_come_late_show_their_view_lose_their_quorum_and_stop_in_turn() {
+    budget::take(6, 240);
+    let mut bed = Bed::new(view::NET, 3, JAVA_11, view::SETTINGS);
+    a_node_alone_for_forty_seconds_serves_once_the_others_come(&mut bed);
+    view::shows_what_is_wounded_and_an_election_gives_leadership_back(&mut bed);
+    a_node_outlives_the_loss_of_the_others(&mut bed);
+    view::is_unread_without_servers(&bed);
+    stops_in_turn_wait_for_nobody(&mut bed);
 }
 
-#[test]
-fn a_node_alone_for_forty_seconds_serves_once_the_others_come_and_outlives_their_loss() {
-    budget::take(6, 130);
-    let mut bed = Bed::new("127.0.42", 3, JAVA_11, "");
+fn a_node_alone_for_forty_seconds_serves_once_the_others_come(bed: &mut Bed) {
     // Otherwise the server of a new node starts only with a second one.
     std::fs::write(bed.node_dir(1).join("run/start-empty"), "").expect("written");
     bed.start(1);
@@ -67,10 +51,14 @@ fn a_node_alone_for_forty_seconds_serves_once_the_others_come_and_outlives_their
         let status = bed.until(n, "ready", START, ready);
         assert_eq!(status["services"]["kafka"]["restarts"], 0, "{status:#}");
     }
-    // The other nodes lose the quorum for longer than a broker's session timeout. This node must not restart anything.
+    let status = bed.status(1);
+    assert_eq!(pid_of(&status, "zookeeper"), zookeeper, "ZooKeeper was restarted while alone: {status:#}");
+}
+
+/// The other nodes lose the quorum for longer than a broker's session timeout. This node must not restart anything.
+fn a_node_outlives_the_loss_of_the_others(bed: &mut Bed) {
     let before = bed.status(1);
-    assert_eq!(pid_of(&before, "zookeeper"), zookeeper, "ZooKeeper was restarted while alone: {before:#}");
-    stop_all_cleanly(&mut bed, &[2, 3]);
+    stop_all_cleanly(bed, &[2, 3]);
     bed.until(1, "degraded", START, |s| s["node"]["state"] == "degraded" && waits_for(s, "quorum"));
     bed.throughout(1, "the same two JVMs", Duration::from_secs(25), |s| {
         pid_of(s, "zookeeper") == pid_of(&before, "zookeeper") && pid_of(s, "kafka") == pid_of(&before, "kafka")
@@ -79,8 +67,30 @@ fn a_node_alone_for_forty_seconds_serves_once_the_others_come_and_outlives_their
     let after = bed.until(1, "ready again", START, ready);
     assert_eq!(pid_of(&after, "kafka"), pid_of(&before, "kafka"), "the broker was restarted: {after:#}");
     bed.until(3, "ready again", START, ready);
-    stop_all_cleanly(&mut bed, &[1, 3]);
-    assert_nothing_left(&bed);
+    stop_all_cleanly(bed, &[1, 3]);
+    assert_nothing_left(bed);
+}
+
+fn stops_in_turn_wait_for_nobody(bed: &mut Bed) {
+    for overlap in [false, true] {
+        [1, 2, 3].iter().for_each(|n| bed.start(*n));
+        [1, 2, 3].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
+        let mut asked = Vec::new();
+        for n in [1, 2, 3] {
+            asked.push(SystemTime::now());
+            bed.terminate(n);
+            if overlap {
+                // The last broker loses its quorum in the middle of its stop.
+                let_pass(Duration::from_secs(if n < 3 { 6 } else { 0 }));
+            } else {
+                ends_cleanly(bed, n, asked[n - 1]);
+            }
+        }
+        if overlap {
+            [1, 2, 3].iter().for_each(|n| ends_cleanly(bed, *n, asked[n - 1]));
+        }
+        assert_nothing_left(bed);
+    }
 }
 
 #[test]

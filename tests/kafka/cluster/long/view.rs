@@ -11,7 +11,7 @@ use kafka_node::client::kafka::requests::NewTopic;
 use kafka_node::cluster::safety::election::elect_preferred;
 use kafka_node::cluster::safety::snapshot::read_snapshot;
 use kafka_node::cluster::safety::verdict::{ClusterSnapshot, MemberState, TopicSeen};
-use kafka_node::config::{self, Config, Source};
+use kafka_node::config::Config;
 use kafka_node::model::{BrokerId, NodeName, PartitionSeen, QuorumRole};
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{
@@ -22,10 +22,17 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use nix::sys::signal::Signal;
 
 use crate::cluster::bed::{Bed, pid_of, signal};
-use crate::cluster::{JAVA_11, START, assert_nothing_left, ready, stop_all_cleanly};
+use crate::cluster::{START, ready};
 use crate::pause::pause;
 
 const LIMIT: Duration = Duration::from_secs(10);
+pub const NET: &str = "127.0.71";
+pub const SETTINGS: &str = "[kafka.properties]\n\"auto.leader.rebalance.enable\" = false\n";
+
+type Configs = &'static [(&'static str, &'static str)];
+/// Each with its number of replicas.
+const TOPICS: [(&str, i16, Configs); 3] =
+    [("spread", 3, &[]), ("alone", 1, &[]), ("strict", 3, &[("min.insync.replicas", "3")])];
 
 /// The cluster as node 1 sees it.
 struct Looker {
@@ -34,8 +41,7 @@ struct Looker {
 }
 
 fn load(bed: &Bed, n: usize) -> Config {
-    let source = Source { path: bed.config(), node: Some(format!("kafkanode{n}")), host_names: Vec::new() };
-    config::load(&source).unwrap_or_else(|errors| panic!("{errors}"))
+    bed.load(n).unwrap_or_else(|errors| panic!("{errors}"))
 }
 
 impl Looker {
@@ -67,7 +73,7 @@ impl Looker {
     }
 
     fn address(&self, broker: BrokerId) -> String {
-        format!("127.0.71.{broker}:{}", self.config.nodes[0].listeners[0].bind.port)
+        format!("{NET}.{broker}:{}", self.config.nodes[0].listeners[0].bind.port)
     }
 
     /// The election of node `n`, as if the configuration allowed it.
@@ -108,16 +114,13 @@ fn serves(state: &MemberState) -> bool {
     matches!(state, MemberState::Serving { zxid: Some(zxid), .. } if *zxid > 0)
 }
 
-#[test]
-fn the_view_shows_what_is_wounded_and_an_election_gives_leadership_back() {
-    let mut bed = Bed::new("127.0.71", 3, JAVA_11, "[kafka.properties]\n\"auto.leader.rebalance.enable\" = false\n");
-    [1, 2, 3].iter().for_each(|n| bed.start(*n));
-    [1, 2, 3].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
-    let looker = Looker::new(&bed);
+/// All three nodes are ready before and after it, and have no topic.
+pub fn shows_what_is_wounded_and_an_election_gives_leadership_back(bed: &mut Bed) {
+    let looker = Looker::new(bed);
     let controller = looker.until("a controller", |view| view.controller.is_some()).controller.expect("seen");
     make_topics(&looker, controller);
     healthy(&looker);
-    moving(&bed, &looker, controller);
+    moving(bed, &looker, controller);
     bed.terminate(3);
     bed.ended(3, START);
     lacking_node_3(&looker);
@@ -126,21 +129,21 @@ fn the_view_shows_what_is_wounded_and_an_election_gives_leadership_back() {
     let back = looker.until("whole again", whole);
     let due = displaced(&back);
     assert!(due > 0, "{back:#?}");
-    assert_eq!(looker.runtime.block_on(elect_preferred(&load(&bed, 3), LIMIT)), Ok(0), "the operator forbade it");
-    assert_eq!(looker.elect(&bed, 1), Ok(0), "these are the partitions of another node");
-    assert_eq!(looker.elect(&bed, 3), Ok(due));
+    assert_eq!(looker.runtime.block_on(elect_preferred(&load(bed, 3), LIMIT)), Ok(0), "the operator forbade it");
+    assert_eq!(looker.elect(bed, 1), Ok(0), "these are the partitions of another node");
+    assert_eq!(looker.elect(bed, 3), Ok(due));
     looker.until("led by the preferred", |view| whole(view) && displaced(view) == 0);
-    assert_eq!(looker.elect(&bed, 3), Ok(0), "there is nothing to do");
-    stop_all_cleanly(&mut bed, &[1, 2, 3]);
-    assert_nothing_left(&bed);
-    unread(&looker.config, &looker.look());
+    assert_eq!(looker.elect(bed, 3), Ok(0), "there is nothing to do");
+    let controller = looker.until("a controller", |view| view.controller.is_some()).controller.expect("seen");
+    for (name, ..) in TOPICS {
+        looker.runtime.block_on(looker.client(controller).delete_topic(name, LIMIT)).expect("a deletion");
+    }
+    looker.until("without topics", |view| view.unread.is_empty() && view.topics.is_empty());
 }
 
 fn make_topics(looker: &Looker, controller: BrokerId) {
     let mut client = looker.client(controller);
-    let topics: [(_, i16, &[_]); 3] =
-        [("spread", 3, &[]), ("alone", 1, &[]), ("strict", 3, &[("min.insync.replicas", "3")])];
-    for (name, replicas, configs) in topics {
+    for (name, replicas, configs) in TOPICS {
         let topic = NewTopic { name, partitions: 6, replicas, configs };
         looker.runtime.block_on(client.create_topic(&topic, LIMIT)).expect("a topic");
     }
@@ -201,15 +204,16 @@ fn lacking_node_3(looker: &Looker) {
 }
 
 /// If no server responds, each part of the view reports that, and the nodes are still listed.
-fn unread(config: &Config, view: &ClusterSnapshot) {
+pub fn is_unread_without_servers(bed: &Bed) {
+    let looker = Looker::new(bed);
+    let view = &looker.look();
     assert_eq!(view.unread.len(), 2, "{view:#?}");
     assert!(view.unread[0].starts_with("no broker responds: ApiVersions request to "), "{view:#?}");
     assert!(view.unread[1].contains("in ZooKeeper"), "{view:#?}");
-    assert_eq!(view.brokers.len(), config.nodes.len());
+    assert_eq!(view.brokers.len(), looker.config.nodes.len());
     assert_eq!(states(view), [MemberState::Silent; 3]);
 }
 
-/// Only tests reassign replicas; kafka-node never does.
 fn reassign(controller: &str, topic: &str, partition: i32, to: BrokerId) {
     const VERSION: i16 = 0;
     let replicas = vec![kafka_protocol::messages::BrokerId(to.0)];
