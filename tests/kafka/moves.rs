@@ -197,7 +197,7 @@ impl<'a> Cluster<'a> {
 }
 
 /// In memory, because no replica moves to a disk that is nearly full.
-fn directory() -> tempfile::TempDir {
+pub fn directory() -> tempfile::TempDir {
     tempfile::Builder::new().prefix("kafka-node-test-").tempdir_in("/dev/shm").expect("a temporary directory")
 }
 

@@ -1,7 +1,9 @@
 //! `apply --yes` from automation on three nodes, beside an operator who pauses, aborts, edits again and upgrades.
+//! One change moves replicas to another broker.
 
 use std::fs;
 use std::process::{Child, Stdio};
+use std::time::Duration;
 
 use kafka_node::client::kafka::broker::BrokerClient;
 use kafka_node::client::kafka::requests::NewTopic;
@@ -16,6 +18,7 @@ use crate::quorum::until;
 
 const NODES: [usize; 3] = [1, 2, 3];
 const NET: &str = "127.0.175";
+const PARTITIONS: i32 = 3;
 
 fn edit(bed: &Bed, text: &str) {
     fs::write(bed.config().with_file_name("conf.d/edit.toml"), text).expect("a drop-in");
@@ -58,25 +61,62 @@ fn brokers(bed: &Bed) -> [Option<u64>; 3] {
     NODES.map(|n| pid_of(&bed.status(n), "kafka"))
 }
 
-/// Gives each broker a replica, and then moves those of the third away, as an operator's own tool would.
+fn client(id: i32) -> BrokerClient {
+    BrokerClient::new(format!("{NET}.{id}:9092"))
+}
+
+fn replicas(status: &Value) -> Option<i64> {
+    status["figures"]["partitions"]["replicas"].as_i64()
+}
+
+/// The only record of a partition.
+fn record(index: i32) -> (Vec<u8>, Vec<u8>) {
+    (index.to_be_bytes().to_vec(), vec![7; 50_000])
+}
+
+/// Gives each broker replicas, and then moves those of the third away, as an operator's own tool would.
 #[tokio::main(flavor = "current_thread")]
 async fn empty_third_broker(bed: &Bed) {
-    let client = |id: i32| BrokerClient::new(format!("{NET}.{id}:9092"));
     let controller = async || Some(client(client(1).metadata(Some(&[]), STOP).await.ok()?.controller?.0));
-    let topic = NewTopic { name: "t", partitions: 1, replicas: 3, configs: &[] };
+    let topic = NewTopic { name: "t", partitions: PARTITIONS, replicas: 3, configs: &[] };
     until("a topic", async || controller().await?.create_topic(&topic, STOP).await.ok()).await;
-    let replicas = |status: &Value| status["figures"]["partitions"]["replicas"].clone();
-    bed.until(3, "with a replica", START, |status| replicas(status) == 1);
-    let targets = [(("t".to_owned(), 0), Some(vec![BrokerId(1), BrokerId(2)]))];
+    bed.until(3, "with replicas", START, |status| replicas(status) == Some(PARTITIONS.into()));
+    for index in 0..PARTITIONS {
+        until("a write", async || leader(index).await?.produce("t", index, &[record(index)], STOP).await.ok()).await;
+    }
+    let target = |index| (("t".to_owned(), index), Some(vec![BrokerId(1), BrokerId(2)]));
+    let targets = Vec::from_iter((0..PARTITIONS).map(target));
     until("a reassignment", async || controller().await?.reassign(&targets, STOP).await.ok()).await;
-    bed.until(3, "empty", START, |status| replicas(status) == 0);
+    bed.until(3, "empty", START, |status| replicas(status) == Some(0));
+}
+
+async fn leader(index: i32) -> Option<BrokerClient> {
+    let partitions = client(1).partitions("t", STOP).await.ok()??;
+    Some(client(partitions.iter().find(|it| it.index == index)?.leader?.0))
+}
+
+/// The supervisors move replicas to the third broker. Every partition keeps its record and its number of replicas.
+#[tokio::main(flavor = "current_thread")]
+async fn fill_third_broker(bed: &Bed) {
+    expect(bed, "apply --yes --fill kafkanode3", 0, "the change is done");
+    bed.until(3, "with its third of the replicas", START, |status| replicas(status) == Some(2));
+    let partitions = client(3).partitions("t", STOP).await.expect("metadata").expect("the topic");
+    assert!(partitions.iter().all(|it| it.replicas.len() == 2 && it.in_sync.len() == 2), "{partitions:#?}");
+    for index in 0..PARTITIONS {
+        let read = async || leader(index).await?.fetch("t", index, 0, Duration::ZERO, STOP).await.ok()?.records.pop();
+        assert!(until("a record", read).await.1 == record(index), "partition {index} has another record");
+    }
 }
 
 #[test]
 fn automation_makes_one_change_and_undoes_nothing() {
-    budget::take(6, 150);
+    budget::take(6, 170);
+    let disks = crate::moves::directory();
     let mut bed = Bed::new(NET, 3, JAVA_11, "[reboot]\nsettle = '1s'\n");
     fs::create_dir(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
+    let log_dirs = format!("kafka.log_dirs = [{:?}]", disks.path().join("{node}"));
+    fs::write(bed.config().with_file_name("conf.d/disks.toml"), log_dirs).expect("a drop-in");
+    NODES.iter().for_each(|n| fs::create_dir(disks.path().join(format!("kafkanode{n}"))).expect("a log directory"));
     NODES.iter().for_each(|n| bed.start(*n));
     NODES.iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
     let before = brokers(&bed);
@@ -89,6 +129,7 @@ fn automation_makes_one_change_and_undoes_nothing() {
 
     empty_third_broker(&bed);
     expect(&bed, "apply --yes", 0, "add --fill kafkanode3");
+    fill_third_broker(&bed);
 
     // The order to wait comes before the first restart, because another machine has the lock.
     lock::take(&bed);
