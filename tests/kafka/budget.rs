@@ -1,7 +1,7 @@
 //! How many JVMs the tests of this program run at once, and which test is next.
 //!
 //! A test takes its share before its first JVM, and has it until its thread ends. With a thread for each test
-//! (`--test-threads 128`) the longest tests begin first. With fewer threads only the order differs.
+//! (`--test-threads 256`) the longest tests begin first. With fewer threads only the order differs.
 
 use std::cell::OnceCell;
 use std::cmp::Reverse;
@@ -28,7 +28,7 @@ thread_local! {
 }
 
 /// Waits until this test may run `jvms` JVMs. A JVM that never idles, such as that of a check, counts twice. `seconds`
-/// is roughly how long the test takes, and decides only the order.
+/// is roughly how long the test takes, and decides only the order. An odd share leaves a place unused in most runs.
 ///
 /// Only the first call of a test counts, so a test can ask for another share than its helpers would.
 pub fn take(jvms: usize, seconds: u32) {

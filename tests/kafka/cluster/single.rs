@@ -74,7 +74,7 @@ fn changes_that_would_do_harm_or_nothing_are_named_before_a_restart() {
 
 #[test]
 fn apply_restarts_only_the_jvm_that_differs() {
-    budget::take(3, 70);
+    budget::take(2, 70);
     let mut bed = Bed::new("127.0.157", 1, JAVA_17, "[reboot]\nsettle = \"0s\"\n");
     bed.start(1);
     let pids = |bed: &Bed| ["zookeeper", "kafka"].map(|service| pid_of(&bed.until(1, "ready", START, ready), service));

@@ -100,7 +100,7 @@ async fn lock_for_dead_machine(config: &Config) -> TokenOutcome {
 
 #[test]
 fn three_servers_become_five_and_three_again_and_a_new_leader_takes_writes() {
-    budget::take(5, 90);
+    budget::take(6, 90);
     let mut bed = Bed::new(NET, 5, JAVA_17, "[reboot]\nsettle = '0s'\n");
     edit(&bed, 3, 3);
     (1..=3).for_each(|n| bed.start(n));

@@ -42,7 +42,7 @@ fn services(bed: &Bed) -> Vec<String> {
 
 #[test]
 fn a_cluster_with_zookeeper_becomes_one_without_it_and_returns_before_that() {
-    budget::take(3, 330);
+    budget::take(2, 330);
     let mut bed = bed();
     bed.start(1);
     assert_eq!(services(&bed), ["kafka", "zookeeper"]);

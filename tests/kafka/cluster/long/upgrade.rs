@@ -123,7 +123,7 @@ fn one_command_upgrades_all_nodes() {
 /// class data archives.
 #[test]
 fn an_upgrade_leads_from_a_release_in_between_and_back_to_it() {
-    budget::take(3, 140);
+    budget::take(2, 140);
     let mut bed = Bed::new("127.0.56", 1, JAVA_17, "[reboot]\nsettle = \"0s\"\n").with_own_archives();
     let [_, new] = releases(&bed);
     let (old, home) = (provided("KAFKA_NODE_TEST_KAFKA_3_7_HOME"), bed.config().with_file_name("kafka"));
