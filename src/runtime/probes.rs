@@ -6,29 +6,27 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+mod queries;
+
 use std::collections::HashMap;
 use std::future::{Future, pending};
 use std::mem::{Discriminant, discriminant};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex as Lock, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
 
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::Mutex;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use crate::checks::{self, preflight};
 use crate::client::connection::connector::Connector;
-use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::prober::BrokerProber;
 use crate::client::zookeeper::session::ZooKeeperSession;
-use crate::client::zookeeper::srvr;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::watch::controllers::Controllers;
 use crate::cluster::watch::empty_member::{EmptyMember, Format};
-use crate::cluster::watch::isr::in_sync;
-use crate::cluster::watch::liveness::{BrokerLiveness, LATE_LIMIT, MemberLiveness};
+use crate::cluster::watch::liveness::{BrokerLiveness, MemberLiveness};
 use crate::cluster::watch::peer_machine::PeerMachine;
 use crate::cluster::watch::removed_directories;
 use crate::jvm::hsperf;
@@ -38,15 +36,11 @@ use crate::machine::disks::Disks;
 use crate::machine::progress::{self, ProcessCounters};
 use crate::machine::reboot;
 use crate::membership::voters::{directory, replace};
-use crate::model::ChangeSeen;
 use crate::model::{
-    Denial, EnsembleView, FenceOutcome, MachineAnswer, NodeName, PeerView, Priority, ProcessState, Progress,
-    QuorumAnswer, RegistrationOutcome, Role, RunId, SafetyOutcome, UpgradeSeen,
+    ChangeSeen, NodeName, PreflightOutcome, Priority, ProcessState, Progress, Role, RunId, UpgradeSeen, WaitReason,
 };
-use crate::model::{PreflightOutcome, WaitReason};
 use crate::plan::Plan;
 use crate::report::figures::ResponseTimes;
-use crate::supervisor::policy::MACHINE_LIMIT;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
 
 use super::certificates::WatchedCertificates;
@@ -60,10 +54,6 @@ use super::share::SharedDocuments;
 /// Time limit for closing the ZooKeeper session. A server confirms it within milliseconds, but if the last server has
 /// just stopped, no confirmation arrives.
 const CLOSE_LIMIT: Duration = Duration::from_millis(500);
-
-/// How long a probe of this node's JVM waits for a reply. It ends before [`PROBE_LIMIT`], when its result would be
-/// unknown.
-const REPLY_LIMIT: Duration = Duration::from_secs(4);
 
 /// The probes in progress, and the connections and facts that are kept between probes.
 pub struct Probes {
@@ -186,91 +176,26 @@ impl Probes {
         let late = probe.unanswered("no response in time");
         match probe {
             Probe::Preflight { .. } => {} // `preflight` needs the plan of the start
+            Probe::Disks => {}            // `probe_disks` needs the running services
             Probe::QuorumMember { role, run } => {
-                let (address, response_times) = (self.address(Role::ZooKeeper), Arc::clone(&self.response_times));
-                let controllers = self.controllers.clone().or(self.new_controllers.clone());
-                // On a node with a broker, `Probe::InSync` examines the certificates.
-                if !self.plan.config.this_node().roles.kafka {
-                    tokio::spawn(self.certificates.clone().look());
-                }
-                let member = self.member(role, run);
-                self.begin(kind, late, async move {
-                    let begun = Instant::now();
-                    let request = async move {
-                        match controllers.filter(|_| role == Role::Controller) {
-                            Some(controllers) => controllers.own().await,
-                            None => srvr::probe(&address, LATE_LIMIT).await,
-                        }
-                    };
-                    let outcome = member.lock().await.probe(REPLY_LIMIT, request).await;
-                    record_response_time(&response_times, role, begun);
-                    Event::QuorumMember { run, outcome }
-                });
-            }
-            Probe::Ensemble => {
-                let (other_voters, session) = (self.other_voters.clone(), Arc::clone(&self.session));
-                let (is_external, connector) = (self.plan.config.ensemble.is_external, self.to_zookeeper.clone());
-                let controllers = self.controllers.clone();
-                self.begin(kind, late, async move {
-                    if let Some(controllers) = controllers {
-                        return Event::Ensemble { view: controllers.others().await };
-                    }
-                    // Servers that kafka-node does not manage may not support srvr. The ensemble is available if a
-                    // session works.
-                    let served = async { is_external && session.brokers(PROBE_LIMIT).await.is_ok() };
-                    let (other_voters, session) = tokio::join!(ensemble(connector, other_voters), served);
-                    Event::Ensemble { view: EnsembleView { peers: other_voters, session } }
-                });
-            }
-            Probe::Machines { ask, nodes } => {
-                let machines: Vec<_> = nodes.iter().map(|node| self.machines.get(node).cloned()).collect();
-                self.begin(kind, late, async move {
-                    let probes = machines.into_iter().map(async |machine| Some(machine?.probe(MACHINE_LIMIT).await));
-                    let answers = in_parallel(probes).await.into_iter().map(Option::flatten);
-                    Event::Machines { ask, answers: answers.map(|it| it.unwrap_or(MachineAnswer::Unknown)).collect() }
-                });
-            }
-            Probe::Challenge { ask, node } => {
-                let session = Arc::clone(&self.session);
-                self.begin(kind, late, async move {
-                    Event::Challenge { ask, outcome: session.challenge(&node, PROBE_LIMIT).await }
-                });
+                let query = self.query_member(role, run);
+                self.begin(kind, late, query);
             }
             Probe::Broker { run } => {
-                let (connection, response_times) = (self.connections(run).liveness, Arc::clone(&self.response_times));
-                self.begin(kind, late, async move {
-                    let begun = Instant::now();
-                    let outcome = connection.lock().await.probe(REPLY_LIMIT).await;
-                    record_response_time(&response_times, Role::Kafka, begun);
-                    Event::Broker { run, outcome }
-                });
+                let query = self.query_broker(run);
+                self.begin(kind, late, query);
             }
             Probe::InSync { run } => {
-                let (connection, directories) = (self.connections(run).in_sync, self.directories.clone());
-                let (controllers, certificates) = (self.controllers.clone(), self.certificates.clone());
-                let session = controllers.is_none().then(|| Arc::clone(&self.session));
-                let broker = self.plan.config.this_node().broker;
-                self.begin(kind, late, async move {
-                    let mut outcome =
-                        in_sync(&mut *connection.lock().await, session.as_deref(), broker, PROBE_LIMIT).await;
-                    if let Some(controllers) = controllers {
-                        outcome = controllers.confirm(outcome).await;
-                    }
-                    tokio::spawn(directories.look(run, connection));
-                    tokio::spawn(certificates.look());
-                    Event::InSync { run, outcome }
-                });
+                let query = self.query_in_sync(run);
+                self.begin(kind, late, query);
             }
+            Probe::Ensemble => self.begin(kind, late, self.query_ensemble()),
+            Probe::Machines { ask, nodes } => self.begin(kind, late, self.query_machines(ask, &nodes)),
+            Probe::Challenge { ask, node } => self.begin(kind, late, self.challenge(ask, node)),
+            Probe::Registration { ask } => self.begin(kind, late, self.query_registration(ask)),
+            Probe::Fence { ask, session, exited } => self.begin(kind, late, self.fence(ask, session, exited)),
             Probe::Safety { ask, powers_off, limit } => {
-                // A stop must not wait for the check of an earlier request, nor the end of the process for this one.
-                let (child, (sender, outcome)) = (self.child.clone(), oneshot::channel());
-                let check = move || drop(sender.send(child.gate(powers_off, limit)));
-                let _ = thread::Builder::new().name("gate".to_owned()).spawn(check);
-                self.begin(kind, None, async move {
-                    let what = "kafka-node cannot start a thread".to_owned();
-                    let failed = |_| SafetyOutcome::Denied(vec![Denial::ViewUnread { what }.message()]);
-                    Event::Safety { ask, outcome: outcome.await.unwrap_or_else(failed) }
-                });
+                self.begin(kind, None, self.check_safety(ask, powers_off, limit))
             }
             Probe::Failover { ask } => {
                 let child = self.child.clone();
@@ -283,7 +208,6 @@ impl Probes {
                     outcome: replace::vote(&plan.config, replace, &journal),
                 });
             }
-            Probe::Disks => {} // `probe_disks` needs the running services
             Probe::Elect { ask } => {
                 let (child, journal) = (self.child.clone(), self.journal.clone());
                 self.begin_blocking(kind, move || Event::Elect { ask, moved: elect(&child, &journal) });
@@ -301,36 +225,6 @@ impl Probes {
                     role,
                     run,
                     progress: with_counters(pid, reported),
-                });
-            }
-            Probe::Registration { ask } => {
-                let (session, broker) = (Arc::clone(&self.session), self.plan.config.this_node().broker);
-                let without_zookeeper = self.controllers.is_some();
-                self.begin(kind, late, async move {
-                    let outcome = match without_zookeeper {
-                        // A starting broker itself waits until the controllers have dropped its previous registration.
-                        true => RegistrationOutcome::Absent,
-                        false => session.registration(broker, PROBE_LIMIT).await,
-                    };
-                    Event::Registration { ask, outcome }
-                });
-            }
-            Probe::Fence { ask, session: broker_session, exited } => {
-                let (session, controllers) = (Arc::clone(&self.session), self.controllers.clone());
-                let broker = self.plan.config.this_node().broker;
-                self.begin(kind, late, async move {
-                    let outcome = match controllers {
-                        Some(controllers) => controllers.fence(broker_session).await,
-                        None if session.has_acls() && exited => {
-                            session.unregister(broker, broker_session, PROBE_LIMIT).await
-                        }
-                        None if session.has_acls() => FenceOutcome::Forbidden(
-                            "wait until the session expires (zookeeper.session.timeout.ms); kafka-node cannot close it, because zookeeper.set.acl is set"
-                                .to_owned(),
-                        ),
-                        None => session.fence(broker_session, PROBE_LIMIT).await,
-                    };
-                    Event::Fence { ask, outcome }
                 });
             }
             Probe::SharedState { .. }
@@ -478,33 +372,6 @@ impl Probes {
         }
         self.plan.service(role).map(|service| service.probe_address.clone()).unwrap_or_default()
     }
-
-    fn member(&mut self, role: Role, run: RunId) -> Arc<Mutex<MemberLiveness>> {
-        if let Some((_, member)) = self.members.get(&role).filter(|(of, _)| *of == run) {
-            return Arc::clone(member);
-        }
-        let member = Arc::new(Mutex::new(MemberLiveness::new(self.address(role))));
-        self.members.insert(role, (run, Arc::clone(&member)));
-        member
-    }
-
-    fn connections(&mut self, run: RunId) -> BrokerConnections {
-        match &self.connections {
-            Some(connections) if connections.run == run => connections.clone(),
-            _ => {
-                let broker = self.plan.config.this_node().broker;
-                let connector = Connector::of(&self.plan.config);
-                let prober = || connector.prober(self.address(Role::Kafka), broker);
-                let connections = BrokerConnections {
-                    run,
-                    liveness: Arc::new(Mutex::new(BrokerLiveness::new(prober()))),
-                    in_sync: Arc::new(Mutex::new(prober())),
-                };
-                self.connections = Some(connections.clone());
-                connections
-            }
-        }
-    }
 }
 
 /// Checks the machine for a start of `role`. This supervisor itself listens on `own_port`. Blocks.
@@ -526,12 +393,6 @@ fn of_cluster(plan: &Plan, role: Role, last: &[PathBuf], member: &mut EmptyMembe
             }
         });
     checks::outcome(obstacle.as_slice())
-}
-
-/// Records the response time of a probe that started at `begun`, whether the service responded or not.
-fn record_response_time(response_times: &Lock<Vec<ResponseTimes>>, role: Role, begun: Instant) {
-    let mut response_times = response_times.lock().unwrap_or_else(PoisonError::into_inner);
-    response_times.iter_mut().filter(|of| of.service == role.as_str()).for_each(|of| of.add(begun.elapsed()));
 }
 
 /// Moves leaderships back to the preferred replicas and logs the result. Returns whether any moved. Blocks.
@@ -563,13 +424,4 @@ fn with_counters(pid: Option<i32>, reported: Progress) -> Progress {
         Ok(ProcessCounters { cpu, storage_bytes, state }) => Progress { cpu, storage_bytes, state, jvm, ..reported },
         Err(_) => Progress { state: ProcessState::Unknown, jvm, ..reported },
     }
-}
-
-/// Queries all other members of the ensemble, in the order of the configuration.
-async fn ensemble(connector: Connector, other_voters: Vec<(NodeName, String)>) -> Vec<PeerView> {
-    let (names, addresses): (Vec<_>, Vec<_>) = other_voters.into_iter().unzip();
-    let each = addresses.into_iter().zip(std::iter::repeat(connector));
-    let answers = in_parallel(each.map(async |(at, by)| srvr::survey(&by, &at, PROBE_LIMIT).await.0)).await;
-    let peer = |(name, answer): (_, Option<_>)| PeerView { name, answer: answer.unwrap_or(QuorumAnswer::TimedOut) };
-    names.into_iter().zip(answers).map(peer).collect()
 }
