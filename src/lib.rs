@@ -16,6 +16,7 @@ pub mod cli;
 pub mod client;
 pub mod cluster;
 pub mod config;
+pub mod inspection;
 pub mod jvm;
 pub mod logs;
 pub mod machine;

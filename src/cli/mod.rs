@@ -11,7 +11,6 @@
 mod apply;
 mod can_reboot;
 pub mod check;
-mod check_secrets;
 mod child;
 mod cluster_status;
 mod common;

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::checks::judge_release;
 use crate::config::Config;
+use crate::inspection::node::other_brokers;
 use crate::jvm::archive::Archive;
 use crate::jvm::pending::{Comparison, compare};
 use crate::machine::host::{self, HostRoot};
@@ -21,7 +22,6 @@ use crate::plan::{self, Plan};
 use crate::report::ask;
 
 use super::Exit;
-use super::check::other_brokers;
 use super::common::{fail, print, print_error};
 
 pub(super) fn plan(config: Config, only_differences: bool, json: bool) -> Exit {

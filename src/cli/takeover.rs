@@ -19,6 +19,7 @@ use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::SafetyPolicy;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
+use crate::inspection::node::{access, examine};
 use crate::jvm::next_settings::judge_options;
 use crate::machine::deadline::{Deadline, poll, poll_forever};
 use crate::machine::host::{HostRoot, as_root};
@@ -34,7 +35,6 @@ use crate::takeover::switch::{
 
 use super::Exit;
 use super::can_reboot::help;
-use super::check::{access, examine};
 use super::common::{block_on, confirm, fail, print, print_error, signalled, with_store};
 
 /// Interval between two safety checks.

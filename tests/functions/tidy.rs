@@ -35,6 +35,7 @@ const FOLDERS: &[&str] = &[
     "membership/voters",
     "membership/moves",
     "membership",
+    "inspection",
     "setup",
     "takeover",
     "runtime",

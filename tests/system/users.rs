@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use kafka_node::checks::Weight;
 use kafka_node::checks::survey::{HostAccess, closed_configuration};
-use kafka_node::cli::check::examine;
 use kafka_node::client::connection::connector::Connector;
+use kafka_node::inspection::node::examine;
 use kafka_node::machine::host::HostRoot;
 use kafka_node::machine::programs::SystemPrograms;
 

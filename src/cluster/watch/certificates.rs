@@ -1,5 +1,5 @@
 //! The certificates of this node's broker and controller: what their key stores contain, what they serve, and how they
-//! load a new certificate without a restart. `cli::check` and `runtime::certificates` call it.
+//! load a new certificate without a restart. `inspection::certificates` and `runtime::certificates` call it.
 //!
 //! Kafka reads a key store again when `ssl.keystore.location` of the listener is set to the same path. The reply proves
 //! nothing, because Kafka 4.4 reports no error for a store that it cannot load. So kafka-node examines the store first,

@@ -1,5 +1,5 @@
 //! Checks whether the JVMs of this node would accept their JAAS files and properties at the next start, for
-//! `cli::check_secrets` and for `cli::run` before a step of a rolling restart. A running JVM keeps what it has read.
+//! `inspection::secrets` and `jvm::restart_check`. A running JVM keeps what it has read.
 //!
 //! Absent on purpose: what the login modules make of their options, and what only the JVM can read.
 

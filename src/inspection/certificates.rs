@@ -1,0 +1,100 @@
+//! The findings about this node's certificates.
+//!
+//! Effects: the clock; reads key stores; connects to this node's listeners.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use crate::checks::{Finding, Weight};
+use crate::cluster::watch::certificates::{self, ListenerCertificate, StoreSource};
+use crate::config::Config;
+use crate::security::access::AccessError;
+use crate::security::listener_stores::Harm;
+
+/// A certificate is reported if it expires within this time.
+const EXPIRES_SOON: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// Empty if the certificates cannot be examined within `limit`. Blocks.
+pub(super) fn findings(config: &Config, limit: Duration) -> Vec<Finding> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let Ok(runtime) = runtime else { return Vec::new() };
+    let examined = runtime.block_on(async { tokio::time::timeout(limit, certificates::examine(config)).await });
+    runtime.shutdown_background();
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().cast_signed();
+    examined.unwrap_or_default().iter().filter_map(|it| certificate_finding(it, now)).collect()
+}
+
+/// A finding for each certificate of this node that is invalid, not loaded, or expires soon. `now` is in seconds since
+/// 1970.
+fn certificate_finding(certificate: &ListenerCertificate, now: i64) -> Option<Finding> {
+    let ListenerCertificate { listener, file, expires, problem, .. } = certificate;
+    let place = format!("certificate of the listener {listener} in {file}");
+    let days = expires.map(|expires| (expires - now).div_euclid(24 * 3600));
+    let service = certificate.service();
+    let remedy = match certificate.source {
+        StoreSource::Configuration | StoreSource::Dynamic => {
+            format!("replace the key store file; kafka-node makes the {service} load the new file within a minute")
+        }
+        StoreSource::DynamicSecret => "renew the certificate with kafka-configs.sh".to_owned(),
+        StoreSource::ForZooKeeper => "replace the key store file, then run kafka-node apply".to_owned(),
+    };
+    match (certificate.code(), problem.as_ref().filter(|it| !it.is_limit()), days) {
+        (Some(code), Some(problem), _) => {
+            let weight = if certificate.harm == Harm::Start { Weight::Refuse } else { Weight::Warn };
+            let remedy = match problem {
+                AccessError::Store { .. } => "correct this store, or its ssl.* properties".to_owned(),
+                _ => remedy,
+            };
+            Some(Finding::new(weight, code, format!("{place}: {}", problem.about(certificate.role)), remedy))
+        }
+        (Some(code), None, _) => {
+            let text = format!("{place}: the {service} still serves the previous certificate");
+            Some(Finding::new(
+                Weight::Warn,
+                code,
+                text,
+                format!("if the {service} still serves the old certificate after a minute, restart this node"),
+            ))
+        }
+        (None, _, Some(days))
+            if expires.is_some_and(|expires| expires - now < EXPIRES_SOON.as_secs().cast_signed()) =>
+        {
+            let text = format!("{place}: expires in {days} days");
+            Some(Finding::new(Weight::Advise, "certificate-expires", text, remedy))
+        }
+        (None, ..) if matches!(certificate.source, StoreSource::Dynamic | StoreSource::DynamicSecret) => {
+            let text = format!("{place}: a dynamic setting of the {service} overrides the configured key store");
+            let remedy = "put this key store into the configuration too, and keep the configured one valid until then";
+            Some(Finding::new(Weight::Advise, "certificate-dynamic", text, remedy))
+        }
+        (None, ..) => problem.as_ref().map(|limit| {
+            let remedy = "if kafka-node has no access, use a store that it supports (docs/security-reference.md)";
+            Finding::new(Weight::Advise, "certificate-unsupported", format!("{place}: {limit}"), remedy)
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_store_that_kafka_cannot_load_is_refused_and_a_limit_of_kafka_node_is_not() {
+        let address = std::net::TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a free port");
+        let findings = |file: &str, key_password: &str| {
+            let text = format!(
+                "[[node]]\nname = \"a\"\nid = 1\n[kafka.properties]\nlisteners = \"SSL://{address}\"\n\
+                 \"security.inter.broker.protocol\" = \"SSL\"\n\"ssl.endpoint.identification.algorithm\" = \"\"\n\
+                 \"ssl.keystore.location\" = \"{}/tests/stores/{file}\"\n\"ssl.keystore.password\" = \"changeit\"\n\
+                 \"ssl.key.password\" = \"{key_password}\"\n",
+                env!("CARGO_MANIFEST_DIR")
+            );
+            let config = crate::config::read(&[("test".to_owned(), text)], Some("a"), &[]);
+            let findings = findings(&config.unwrap_or_else(|error| panic!("{error}")), Duration::from_millis(2500));
+            findings.iter().map(|it| (it.weight, it.code)).collect::<Vec<_>>()
+        };
+        assert_eq!(findings("aes.p12", "otherpass"), [(Weight::Refuse, "certificate-unreadable")]);
+        assert_eq!(findings("costly.p12", "changeit"), [(Weight::Advise, "certificate-unsupported")]);
+    }
+}

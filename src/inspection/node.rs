@@ -1,0 +1,246 @@
+//! Collects the facts of this machine and of the cluster, and returns the findings about this node's next start, for
+//! `kafka-node check` and `takeover`.
+//!
+//! All queries run at the same time and have a timeout, so that an unreachable node, name server or disk delays the
+//! report only by a few seconds.
+//!
+//! Effects: the clock; queries to the cluster; Java, which checks its options and the properties.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::checks::survey::{self, HostAccess};
+use crate::checks::{
+    CLUSTER_DEFAULTS, Finding, LOOPBACK_CODE, ListedTopic, Survey, Weight, judge_cluster_defaults, judge_features,
+    judge_release, judge_survey, missing_classes, native_libraries, service_user, sorted,
+};
+use crate::client::connection::connector::Connector;
+use crate::client::kafka::inter_broker::ask_others;
+use crate::client::kafka::rights::DeniedRights;
+use crate::client::kafka::settings::{Resource, Settings};
+use crate::cluster::safety::snapshot::min_insync;
+use crate::cluster::watch::{empty_member, removed_directories};
+use crate::config::Config;
+use crate::jvm::next_settings::{Occasion, judge_settings};
+use crate::jvm::started;
+use crate::machine::background::spawn;
+use crate::machine::deadline::Deadline;
+use crate::machine::host::{self, HostError, HostRoot, as_root};
+use crate::machine::java;
+use crate::machine::programs::SystemPrograms;
+use crate::model::{NodeName, Version, WaitReason};
+use crate::plan::inter_broker::BrokerProtocol;
+use crate::plan::{self, Java, KafkaInstall, Plan};
+use crate::report::ask;
+use crate::report::status::{StatusReport, jvms};
+
+use super::{certificates, secrets};
+
+/// Timeout of all queries.
+const LIMIT: Duration = Duration::from_millis(3500);
+/// Timeout of a system program.
+const PROGRAM_LIMIT: Duration = Duration::from_millis(3000);
+/// Timeout for all brokers together, and for one of them including the connection.
+const ALL_BROKERS_LIMIT: Duration = Duration::from_millis(2500);
+const BROKER_LIMIT: Duration = Duration::from_millis(800);
+/// The code of the findings about missing rights.
+const RIGHTS_CODE: &str = "authorizer-rights";
+
+/// All findings, the most severe first. Blocks for some seconds.
+pub(crate) fn findings(config: Config) -> Vec<Finding> {
+    // If the node runs, its own JVMs use the ports, which is no finding.
+    let running = ask::status(&config.paths.runtime_dir).ok();
+    let (mut findings, plan) = examine(config, &access(), running.as_ref());
+    let losses = plan.clone().map(|plan| spawn(move || data_loss_findings(&plan)));
+    let judged = plan.map(|plan| judge_settings(&plan, Occasion::Check)).unwrap_or_default();
+    // A proof replaces the warning about the same address.
+    findings.retain(|it| it.code != LOOPBACK_CODE || judged.iter().all(|proof| proof.code != LOOPBACK_CODE));
+    findings.splice(..0, judged);
+    findings.extend(losses.and_then(|losses| losses.wait(Deadline::after(LIMIT * 2))).unwrap_or_default());
+    sorted(findings)
+}
+
+/// The findings about a start that could lose metadata or records.
+fn data_loss_findings(plan: &Plan) -> Vec<Finding> {
+    let members = plan.services.iter().flat_map(|service| service.roles.iter());
+    let members = members.filter_map(|role| empty_member::finding(plan, role));
+    members.chain(removed_directories::finding(&plan.config, started::last_log_dirs(&plan.config))).collect()
+}
+
+pub(crate) fn access() -> HostAccess {
+    HostAccess { root: HostRoot::machine(), as_root: as_root(), programs: || Box::new(SystemPrograms(PROGRAM_LIMIT)) }
+}
+
+/// All findings that need no JVM; and the plan, if Java and Kafka were found.
+pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusReport>) -> (Vec<Finding>, Option<Plan>) {
+    let mut findings = Vec::new();
+    if let Some(report) = running {
+        let pid = report.node.supervisor_pid;
+        let text =
+            format!("kafka-node already runs this node (pid {pid}); this check applies to the next start of the node");
+        findings.push(Finding::new(Weight::Note, "running-already", text, ""));
+    }
+    let facts = host::facts(&config, &access.root);
+    let usable = facts.is_ok();
+    let facts = facts.or_else(|error| {
+        let java_error = match error {
+            HostError::Home(..) => java::find(&config, &access.root, None).err().map(HostError::Java),
+            HostError::Memory { .. } | HostError::Java(_) => None,
+        };
+        findings.extend([error].into_iter().chain(java_error).map(|error| {
+            let code = match error {
+                HostError::Memory { .. } => "memory-unknown",
+                HostError::Java(_) => "java",
+                HostError::Home(..) => "kafka-home",
+            };
+            Finding::new(Weight::Refuse, code, error.to_string(), "")
+        }));
+        // Without Java or Kafka nothing can start, but continue with the other checks to report all problems at once.
+        let java = Java { home: "/".into(), version: "11".into(), major: 11, found: String::new() };
+        host::facts_with(&access.root, java, KafkaInstall::default())
+    });
+    // Without Java, the warnings of the plan would be about a placeholder.
+    let mut warnings = config.warnings.clone();
+    let plan = facts.ok().map(|mut facts| {
+        // Root runs the check for the user that runs the service.
+        let user = service_user(&survey::unit(&access.root)).filter(|_| access.as_root);
+        facts.user = user.unwrap_or(facts.user);
+        plan::make(config, facts)
+    });
+    if let Some(plan) = &plan {
+        let config = plan.config.clone();
+        let others = spawn(move || other_brokers(&config));
+        let config = plan.config.clone();
+        let certificates = spawn(move || certificates::findings(&config, ALL_BROKERS_LIMIT));
+        let (config, user) = (plan.config.clone(), plan.facts.user.clone());
+        let secrets = spawn(move || secrets::findings(&config, &user));
+        let for_thread = plan.clone();
+        let libraries = spawn(move || [missing_classes(&for_thread), native_libraries(&for_thread)].concat());
+        let (machine_facts, features, defaults, denied) = collect_facts(&plan.config, access, running.is_some());
+        findings.extend(
+            judge_survey(plan, &machine_facts).into_iter().filter(|finding| !is_about_our_jvm(finding, running)),
+        );
+        if let Some(denied) = denied {
+            // This is more precise than what follows from the configuration.
+            findings.retain(|finding| finding.code != RIGHTS_CODE);
+            findings.push(Finding::new(Weight::Advise, RIGHTS_CODE, denied.text(), denied.remedy()));
+        }
+        findings.extend(survey::closed_configuration(&plan.config, &plan.facts.user));
+        findings.extend(judge_features(plan, &features));
+        findings.extend(judge_cluster_defaults(plan, &defaults));
+        findings.extend(certificates.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
+        findings.extend(secrets.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
+        findings.extend(libraries.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
+        findings.extend(judge_release(plan, &others.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default()));
+        if usable {
+            findings.extend(java_for_next_release(plan, &access.root));
+            warnings.clone_from(&plan.warnings);
+        }
+    }
+    findings.extend(warnings.iter().map(Finding::from));
+    (sorted(findings), plan.filter(|_| usable))
+}
+
+/// The finding if a newer release of Kafka is unpacked, but no Java of this machine can run it.
+fn java_for_next_release(plan: &Plan, root: &HostRoot) -> Option<Finding> {
+    let current = Version::of(plan.facts.kafka.kafka.as_deref()?);
+    let next = host::releases(&plan.config)
+        .into_iter()
+        .max_by_key(|it| Version::of(it))
+        .filter(|it| Version::of(it) > current)?;
+    let remedy = java::find(&plan.config, root, Some(&next)).err()?;
+    let text =
+        format!("Kafka {next} is unpacked, but this node's Java cannot run it; change Java before you upgrade Kafka");
+    Some(Finding::new(Weight::Advise, "java-for-upgrade", text, remedy))
+}
+
+/// The feature levels of a KRaft cluster; empty with ZooKeeper, or if no broker responds.
+type Features = BTreeMap<String, i16>;
+
+/// What a running cluster reports.
+struct ClusterFacts {
+    topics: (Vec<ListedTopic>, usize),
+    features: Features,
+    defaults: Settings,
+    denied: Option<DeniedRights>,
+}
+
+/// Collects the facts of machine and cluster at the same time.
+fn collect_facts(
+    config: &Config,
+    access: &HostAccess,
+    running: bool,
+) -> (Survey, Features, Settings, Option<DeniedRights>) {
+    let deadline = Deadline::after(LIMIT);
+    let thread_config = config.clone();
+    let cluster = spawn(move || cluster(&thread_config));
+    let machine_facts = survey::examine(access, config, deadline);
+    match cluster.wait(deadline).flatten() {
+        Some(ClusterFacts { topics, features, defaults, denied }) => {
+            (Survey { topics: Some(topics), running, ..machine_facts }, features, defaults, denied)
+        }
+        None => (Survey { topics: None, running, ..machine_facts }, Features::new(), Settings::new(), None),
+    }
+}
+
+/// Queries this node's own broker first; `None` if no broker responds.
+fn cluster(config: &Config) -> Option<ClusterFacts> {
+    let this_node = &config.this_node().name;
+    let mut nodes: Vec<_> =
+        config.nodes.iter().filter_map(|node| Some((&node.name, node.client_listener()?))).collect();
+    nodes.sort_by_key(|(name, _)| *name != this_node);
+    let connector = Connector::of(config);
+    // In a large cluster only some settings arrive in time. The other facts must not be lost for that.
+    let settings_until = Deadline::after(ALL_BROKERS_LIMIT - BROKER_LIMIT / 2);
+    let first_answer = async {
+        for (_, listener) in nodes {
+            let mut broker = connector.client(listener.advertised.to_string());
+            if let Ok(metadata) = broker.metadata(None, BROKER_LIMIT).await {
+                let features = match config.cluster_id() {
+                    Some(_) => broker.features(BROKER_LIMIT).await.unwrap_or_default(),
+                    None => Features::new(),
+                };
+                let denied = broker.denied_rights(BROKER_LIMIT).await.ok().flatten();
+                let defaults = broker.settings(&[Resource::Cluster], &CLUSTER_DEFAULTS, BROKER_LIMIT).await;
+                let defaults = defaults.unwrap_or_default().pop().unwrap_or_default().cluster;
+                let minimums = min_insync(&broker, &metadata, settings_until).await;
+                let listed = metadata.topics.into_iter().filter_map(|(name, topic)| {
+                    let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).min()?;
+                    let min_insync = minimums.get(&name).and_then(|number| number.as_ref().ok()).copied();
+                    Some(ListedTopic { name, internal: topic.internal, replicas, min_insync })
+                });
+                let topics = (listed.collect(), metadata.brokers.len());
+                return Some(ClusterFacts { topics, features, defaults, denied });
+            }
+        }
+        None
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+    let answer = runtime.block_on(async { tokio::time::timeout(ALL_BROKERS_LIMIT, first_answer).await.ok().flatten() });
+    // Do not wait for a thread that hangs in a DNS lookup.
+    runtime.shutdown_background();
+    answer
+}
+
+/// The releases of the brokers on the other nodes. Empty in a KRaft cluster, where no setting depends on them.
+pub(crate) fn other_brokers(config: &Config) -> Vec<(NodeName, Option<BrokerProtocol>)> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let Some(runtime) = runtime.ok().filter(|_| config.uses_zookeeper()) else { return Vec::new() };
+    let releases = runtime.block_on(ask_others(config, BROKER_LIMIT));
+    runtime.shutdown_background();
+    releases
+}
+
+/// Whether the finding is about a JVM that the running kafka-node has started, or about a port on which it listens in
+/// the place of a quorum member without data.
+fn is_about_our_jvm(finding: &Finding, running: Option<&StatusReport>) -> bool {
+    match (&finding.wait, running) {
+        (Some(WaitReason::EarlierRun { pid }), Some(report)) => jvms(report).iter().any(|(_, ours)| ours == pid),
+        (Some(WaitReason::PortHeld { holder, .. }), Some(report)) => {
+            holder.starts_with(&format!("pid {} ", report.node.supervisor_pid))
+        }
+        _ => false,
+    }
+}
