@@ -1,5 +1,5 @@
-//! `kafka-node check`: whether this node can start. Prints all findings of `inspection::node` at once, each with what to
-//! do, and changes nothing.
+//! `kafka-node check`: whether this node can start. Prints all findings of `inspection::node` at once, each with what
+//! to do, and changes nothing.
 
 use serde_json::json;
 

@@ -14,14 +14,15 @@ use crate::cluster::safety::snapshot::check_failover;
 use crate::cluster::safety::verdict::outcome_from_json;
 use crate::cluster::store::Store;
 use crate::config::Config;
+use crate::inspection;
 use crate::machine::processes::set_own_name;
 use crate::membership::apply::{self, document::ApplyDoc};
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::fulfil;
 use crate::upgrade::work::{execute, recall};
 
+use super::Exit;
 use super::common::{block_on, fail, print};
-use super::{Exit, cluster_status};
 
 pub(super) fn child() -> Exit {
     // The kernel has named this process after /proc/self/exe.
@@ -58,7 +59,10 @@ async fn answer(config: &Config, request: Request) -> Reply {
             reply.map(|reply| Reply::Shared(reply, brokers))
         }
         Request::Elect => elect_preferred(config, limit).await.map(Reply::Elected),
-        Request::ReadCluster => Ok(Reply::Cluster(cluster_status::json(config, &store, limit).await)),
+        Request::ReadCluster => {
+            let status = inspection::cluster::read(config, &store, true, limit).await;
+            Ok(Reply::Cluster(format!("{:#}", status.json())))
+        }
         Request::ApplyWork { due } => apply::execute::work(config, &store, &due).await.map(Reply::Worked),
         Request::Release => Ok(Reply::Release(recall::from_cluster(config, limit).await)),
         Request::UpgradeWork { due } => execute::work::<ApplyDoc>(config, due.as_ref()).await.map(Reply::Worked),

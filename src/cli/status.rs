@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use serde_json::json;
 
+use crate::inspection::Obstacle;
 use crate::machine::clock::from_rfc3339;
 use crate::model::ChangeSeen;
 use crate::model::{BrokerReadiness, Role, Span, systemd_span};
@@ -20,7 +21,7 @@ use crate::report::status::{EventReport, KafkaReport, StatusReport, WaitingRepor
 
 use super::common::{Row, table};
 use super::display::colour::Colours;
-use super::display::repeat::{Obstacle, Reading, wait, watch};
+use super::display::repeat::{Reading, wait, watch};
 use super::{Exit, NodePaths, plan};
 
 /// Events in `status`; `--json` has more.

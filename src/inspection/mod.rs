@@ -3,5 +3,19 @@
 //! Absent on purpose: the text for a terminal (`cli`).
 
 mod certificates;
+pub(crate) mod cluster;
 pub mod node;
 mod secrets;
+
+/// A reason why a node or the cluster is not healthy.
+pub(crate) struct Obstacle {
+    /// Stays the same while only times and counts in the text change.
+    pub key: String,
+    pub text: String,
+}
+
+impl Obstacle {
+    pub(crate) fn new(key: &str, text: &str) -> Obstacle {
+        Obstacle { key: key.to_owned(), text: text.replace(char::is_control, "?") }
+    }
+}

@@ -6,6 +6,7 @@ use std::io::IsTerminal;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::inspection::Obstacle;
 use crate::machine::deadline::Deadline;
 use crate::model::{Priority, Span};
 
@@ -25,18 +26,6 @@ pub(in crate::cli) struct Reading {
     pub errors: Vec<String>,
     /// Why the node or the cluster is not healthy; empty if it is.
     pub obstacles: Vec<Obstacle>,
-}
-
-pub(in crate::cli) struct Obstacle {
-    /// Stays the same while only times and counts in the text change.
-    pub key: String,
-    pub text: String,
-}
-
-impl Obstacle {
-    pub(in crate::cli) fn new(key: &str, text: &str) -> Obstacle {
-        Obstacle { key: key.to_owned(), text: text.replace(char::is_control, "?") }
-    }
 }
 
 impl Reading {

@@ -1,5 +1,5 @@
 //! Compares the configurations of two nodes by the fingerprints (hashes) that the nodes publish. `verdict` and
-//! `cli::cluster_status` call it.
+//! `status --cluster` call it.
 
 /// `None` if the fingerprints were created in different ways, for example by the first release and a later one. Then
 /// they cannot be compared.

@@ -1,0 +1,122 @@
+//! Reads the state of all configured nodes and the shared documents, for `kafka-node status --cluster` and the web
+//! page. `health` judges the result, and `json` renders it.
+//!
+//! Effects: queries the quorum members, a broker and the other nodes.
+
+mod health;
+mod json;
+
+use std::time::Duration;
+
+use crate::cluster::documents::identity::wall_clock;
+use crate::cluster::documents::lock::LockDoc;
+use crate::cluster::documents::presence::OnlineNode;
+use crate::cluster::documents::roll::RollDoc;
+use crate::cluster::safety::snapshot::read_snapshot;
+use crate::cluster::safety::verdict::{ClusterSnapshot, MemberState};
+use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
+use crate::config::{Config, Node};
+use crate::membership::apply::document::{ApplyDoc, Change};
+use crate::model::{PartitionSeen, Role, WatchdogOff};
+use crate::report::peers;
+use crate::report::status::StatusReport;
+use crate::upgrade::stages::document::UpgradeDoc;
+
+pub(crate) use health::{UNREAD, state};
+
+/// The results of all queries.
+pub(crate) struct ClusterStatus<'a> {
+    pub config: &'a Config,
+    pub view: ClusterSnapshot,
+    pub online_nodes: Result<Vec<Result<OnlineNode, String>>, StoreError>,
+    pub lock: Result<LockDoc, StoreError>,
+    pub roll: Result<Option<RollDoc>, StoreError>,
+    pub upgrade: Result<UpgradeDoc, StoreError>,
+    pub apply: Result<ApplyDoc, StoreError>,
+    pub watchdog: Result<Option<WatchdogOff>, StoreError>,
+    pub under_replicated: usize,
+    /// Partitions without a leader.
+    pub offline_partitions: usize,
+    /// The wall clock after the queries.
+    pub now: String,
+    /// What each node reports over HTTP; empty without `--json`.
+    pub reports: Vec<Option<StatusReport>>,
+}
+
+/// Reads the cluster within `limit`; `with_reports` also asks each node over HTTP.
+pub(crate) async fn read<'a>(
+    config: &'a Config,
+    store: &Store,
+    with_reports: bool,
+    limit: Duration,
+) -> ClusterStatus<'a> {
+    let reports = async { if with_reports { peers::reports(config).await } else { Vec::new() } };
+    let (view, online_nodes, lock, roll, upgrade, apply, watchdog, reports) = tokio::join!(
+        read_snapshot(config, limit),
+        store.presences(REQUEST_TIMEOUT),
+        store.read_lock(REQUEST_TIMEOUT),
+        store.read_roll(REQUEST_TIMEOUT),
+        store.read::<UpgradeDoc>(REQUEST_TIMEOUT),
+        store.read::<ApplyDoc>(REQUEST_TIMEOUT),
+        store.read_watchdog(REQUEST_TIMEOUT),
+        reports
+    );
+    let partitions = || view.topics.iter().flat_map(|topic| &topic.partitions);
+    let under_replicated =
+        partitions().filter(|it| it.replicas.iter().any(|broker| !it.in_sync.contains(broker))).count();
+    let offline_partitions = partitions().filter(|it| it.leader.is_none()).count();
+    ClusterStatus {
+        config,
+        watchdog,
+        online_nodes,
+        lock,
+        roll,
+        upgrade,
+        apply,
+        under_replicated,
+        offline_partitions,
+        view,
+        now: wall_clock(),
+        reports,
+    }
+}
+
+impl ClusterStatus<'_> {
+    /// The node's presence: the status that its running kafka-node publishes for the other nodes.
+    pub(crate) fn presence(&self, node: &Node) -> Option<&OnlineNode> {
+        self.online_nodes.iter().flatten().flatten().find(|online| online.node == node.name)
+    }
+
+    pub(crate) fn member(&self, node: &Node) -> Option<MemberState> {
+        self.view.members.iter().find(|member| member.node == node.name).map(|member| member.state)
+    }
+
+    pub(crate) fn registered(&self, node: &Node) -> Option<bool> {
+        // If the registrations could not be read, the view counts all brokers as registered.
+        let registration = self.view.brokers.iter().find(|broker| broker.node == node.name)?;
+        self.online_nodes.is_ok().then_some(registration.registered)
+    }
+
+    /// The number of partitions that the broker leads, and of its replicas that are out of sync.
+    pub(crate) fn partitions_of(&self, node: &Node) -> (usize, usize) {
+        let partitions = || self.view.topics.iter().flat_map(|topic| &topic.partitions);
+        let behind = |it: &&PartitionSeen| it.replicas.contains(&node.broker) && !it.in_sync.contains(&node.broker);
+        (partitions().filter(|it| it.leader == Some(node.broker)).count(), partitions().filter(behind).count())
+    }
+
+    pub(crate) fn is_controller(&self, node: &Node) -> bool {
+        node.roles.has(Role::Kafka) && self.view.controller == Some(node.broker)
+    }
+
+    /// The upgrade that is in progress, as text.
+    pub(crate) fn upgrade(&self) -> Result<Option<Vec<String>>, &StoreError> {
+        let roll = self.roll.as_ref().ok().and_then(Option::as_ref);
+        let upgrade = self.upgrade.as_ref()?.upgrade.as_ref().filter(|upgrade| !upgrade.is_over(roll));
+        Ok(upgrade.map(|upgrade| upgrade.lines(roll, &self.now)))
+    }
+
+    /// The change of `apply` that is in progress.
+    pub(crate) fn change(&self, roll: Option<&RollDoc>) -> Option<&Change> {
+        self.apply.as_ref().ok()?.change.as_ref().filter(|change| change.is_active(roll))
+    }
+}
