@@ -1,5 +1,7 @@
 //! Whether a running node may be reloaded or restarted with the configuration of the files. The supervisor asks before
 //! each of the two, `roll` and `apply` before they begin. Every function blocks, and fails with the reason.
+//!
+//! Effects: through `next_settings`, `started` and `cluster::watch`, which read files, run Java and ask the cluster.
 
 use std::path::PathBuf;
 

@@ -242,7 +242,13 @@ fn pure_files_are_pure(source: &Source) -> Complaints {
 /// The previous rule finds a pure file that mentions an effect.
 fn effects_exist(source: &Source) -> Complaints {
     let has_effect = source.lines().any(|(_, line)| EFFECTS.iter().chain(&["async fn"]).any(|word| names(line, word)));
-    if source.is_pure() || has_effect { vec![] } else { vec![String::from("1: a pure file claims effects")] }
+    // No word shows an effect that another module has for the file, so the head names that module.
+    let is_indirect = source.text.contains("\n//! Effects: through `");
+    if source.is_pure() || has_effect || is_indirect {
+        vec![]
+    } else {
+        vec![String::from("1: a pure file claims effects")]
+    }
 }
 
 /// Returns `true` if the head of the file lists its effects.

@@ -2,6 +2,8 @@
 //! `inspection::secrets` and `jvm::restart_check`. A running JVM keeps what it has read.
 //!
 //! Absent on purpose: what the login modules make of their options, and what only the JVM can read.
+//!
+//! Effects: through `security`, which reads the JAAS files and the files of config providers.
 
 use crate::config::{Config, PLANNED_LOGIN, pairs};
 use crate::model::Role;

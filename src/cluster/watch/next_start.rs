@@ -3,6 +3,8 @@
 //!
 //! Only problems that affect Kafka itself count. A store that Java can read but kafka-node cannot must not block
 //! rolling restarts.
+//!
+//! Effects: through `certificates` and `security`, which read the stores and the files of config providers.
 
 use crate::config::Config;
 use crate::security::listener_stores::Harm;
