@@ -13,6 +13,7 @@ use crate::cluster::safety::permission::check_safety;
 use crate::cluster::safety::snapshot::check_failover;
 use crate::cluster::safety::verdict::outcome_from_json;
 use crate::cluster::store::Store;
+use crate::cluster::watch::questions::ask_directly;
 use crate::config::Config;
 use crate::inspection;
 use crate::machine::processes::set_own_name;
@@ -64,6 +65,7 @@ async fn answer(config: &Config, request: Request) -> Reply {
             Ok(Reply::Cluster(format!("{:#}", status.json())))
         }
         Request::ApplyWork { due } => apply::execute::work(config, &store, &due).await.map(Reply::Worked),
+        Request::Broker(question) => ask_directly(config, question).map(Reply::Broker),
         Request::Release => Ok(Reply::Release(recall::from_cluster(config, limit).await)),
         Request::UpgradeWork { due } => execute::work::<ApplyDoc>(config, due.as_ref()).await.map(Reply::Worked),
     };

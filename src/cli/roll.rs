@@ -14,6 +14,7 @@ use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::order;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store};
+use crate::cluster::watch::questions::ask_directly;
 use crate::config::Config;
 use crate::jvm::next_settings::Occasion;
 use crate::jvm::restart_check::{check_restart, check_settings};
@@ -186,10 +187,10 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
 fn check_this_node(next: Config, verb: RollVerb) -> Result<Vec<String>, String> {
     let facts = facts(&next, &HostRoot::machine()).ok();
     if verb != RollVerb::Reload {
-        check_restart(&next, facts.as_ref())?;
+        check_restart(&next, facts.as_ref(), ask_directly)?;
     }
     let occasion = if verb == RollVerb::Reload { Occasion::Reload } else { Occasion::Restart };
-    facts.map_or(Ok(Vec::new()), |facts| check_settings(&make(next, facts), occasion))
+    facts.map_or(Ok(Vec::new()), |facts| check_settings(&make(next, facts), occasion, ask_directly))
 }
 
 /// Why a stage of an upgrade forbids another rolling restart now; `None` during the soak time.

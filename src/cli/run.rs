@@ -19,7 +19,7 @@ use crate::membership::left;
 use crate::model::{Priority, Role, RollVerb, WaitReason};
 use crate::plan::{self, Plan};
 use crate::report::ask;
-use crate::runtime::child::release_by_cluster;
+use crate::runtime::child::{ask_in_child, release_by_cluster};
 use crate::runtime::{self, Before, NodeEnd, Obstacle, OrphansEnd, SuccessorCheck};
 use crate::security::providers;
 use crate::upgrade::kraft::copies;
@@ -199,10 +199,10 @@ fn check_files(config: Config, before: Before, state_dirs: &[PathBuf]) -> Result
     let occasion = match before {
         Before::HandOver => None,
         Before::Reload => Some(Occasion::Reload).filter(|_| !waits_with(&config)),
-        Before::Stop => check_restart(&config, facts.as_ref().ok()).map(|()| Some(Occasion::Restart))?,
+        Before::Stop => check_restart(&config, facts.as_ref().ok(), ask_in_child).map(|()| Some(Occasion::Restart))?,
         Before::RollStep(RollVerb::Reload) => check_credentials(&config).map(|()| Some(Occasion::Reload))?,
         Before::RollStep(RollVerb::Restart | RollVerb::Reboot) => {
-            check_restart(&config, facts.as_ref().ok()).map(|()| Some(Occasion::Restart))?
+            check_restart(&config, facts.as_ref().ok(), ask_in_child).map(|()| Some(Occasion::Restart))?
         }
     };
     if preflight::changed_voters(&config, config.quorum()).is_some() {
@@ -211,7 +211,8 @@ fn check_files(config: Config, before: Before, state_dirs: &[PathBuf]) -> Result
     check_jvms(&config)?;
     let facts = facts.map_err(|error| error.to_string())?;
     check_state_dir(&config, state_dirs)?;
-    let warnings = occasion.map_or(Ok(Vec::new()), |occasion| check_settings(&plan::make(config, facts), occasion))?;
+    let warnings = occasion
+        .map_or(Ok(Vec::new()), |occasion| check_settings(&plan::make(config, facts), occasion, ask_in_child))?;
     warnings.iter().for_each(|warning| print_remark(Priority::Warning, warning));
     Ok(())
 }

@@ -21,6 +21,7 @@ use crate::client::kafka::inter_broker::ask_others;
 use crate::client::kafka::rights::DeniedRights;
 use crate::client::kafka::settings::{Resource, Settings};
 use crate::cluster::safety::snapshot::min_insync;
+use crate::cluster::watch::questions::ask_directly;
 use crate::cluster::watch::{empty_member, removed_directories};
 use crate::config::Config;
 use crate::jvm::next_settings::{Occasion, judge_settings};
@@ -54,7 +55,7 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     let running = ask::status(&config.paths.runtime_dir).ok();
     let (mut findings, plan) = examine(config, &access(), running.as_ref());
     let losses = plan.clone().map(|plan| spawn(move || data_loss_findings(&plan)));
-    let judged = plan.map(|plan| judge_settings(&plan, Occasion::Check)).unwrap_or_default();
+    let judged = plan.map(|plan| judge_settings(&plan, Occasion::Check, ask_directly)).unwrap_or_default();
     // A proof replaces the warning about the same address.
     findings.retain(|it| it.code != LOOPBACK_CODE || judged.iter().all(|proof| proof.code != LOOPBACK_CODE));
     findings.splice(..0, judged);
@@ -66,7 +67,9 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
 fn data_loss_findings(plan: &Plan) -> Vec<Finding> {
     let members = plan.services.iter().flat_map(|service| service.roles.iter());
     let members = members.filter_map(|role| empty_member::finding(plan, role));
-    members.chain(removed_directories::finding(&plan.config, started::last_log_dirs(&plan.config))).collect()
+    members
+        .chain(removed_directories::finding(&plan.config, started::last_log_dirs(&plan.config), ask_directly))
+        .collect()
 }
 
 pub(crate) fn access() -> HostAccess {

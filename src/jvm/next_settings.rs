@@ -20,9 +20,9 @@ use ring::digest::{SHA256, digest};
 use crate::checks::preflight::{self, METADATA_LOG};
 use crate::checks::settings::{self, Caused, operator_properties};
 use crate::checks::{Finding, Weight, judge, missing_classes, option_findings, sorted};
-use crate::client::kafka::bootstrap::connect;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::znode;
+use crate::cluster::watch::questions::{Answer, Ask, Question};
 use crate::cluster::watch::removed_directories::with_kept;
 use crate::config::{Config, METADATA_DIR, Running, Server};
 use crate::machine::atomic_write::{Durability, write_whole};
@@ -71,7 +71,7 @@ struct Change<'a> {
 }
 
 /// The findings about `plan`, the most severe first. A refusal forbids `occasion`. Blocks for some seconds.
-pub fn judge_settings(plan: &Plan, occasion: Occasion) -> Vec<Finding> {
+pub fn judge_settings(plan: &Plan, occasion: Occasion, ask: Ask) -> Vec<Finding> {
     let is_service = fs::metadata(&plan.config.paths.runtime_dir).is_ok_and(|it| it.uid() == geteuid().as_raw());
     let (compared, running) = (compare(plan).unwrap_or_default(), started::running(&plan.config));
     let change = Change { plan, occasion, compared, running, is_service };
@@ -93,7 +93,7 @@ pub fn judge_settings(plan: &Plan, occasion: Occasion) -> Vec<Finding> {
         (service.role(), spawn(move || verdict(&plan, &own, stores)))
     });
     let asked: Vec<_> = asked.collect();
-    let mut found = change.of_broker();
+    let mut found = change.of_broker(ask);
     found.extend(change.of_quorum_data());
     found.extend(change.of_zookeeper());
     found.extend(change.of_machine());
@@ -194,7 +194,7 @@ impl Change<'_> {
         !self.runs(role) || !self.differences(role).all(is_tuning)
     }
 
-    fn of_broker(&self) -> Vec<Finding> {
+    fn of_broker(&self, ask: Ask) -> Vec<Finding> {
         let (plan, config) = (self.plan, &self.plan.config);
         if plan.service(Role::Kafka).is_none() {
             return Vec::new();
@@ -223,9 +223,10 @@ impl Change<'_> {
         // A removed directory stays beside its successor while it has replicas.
         let has_several = || config.kafka.log_dirs.len() > 1 || with_kept(plan, &last).is_some();
         if config.uses_controllers() && last.len() < 2 && has_several() {
-            let (running, deadline) = (config.as_running(&self.running), Deadline::after(QUERY_LIMIT));
-            let ask = async move || connect(&running, deadline).await.ok()?.features(deadline.left()).await.ok();
-            found.extend(settings::several_directories(plan, &block_on(deadline, ask).flatten().unwrap_or_default()));
+            let answer = ask(&config.as_running(&self.running), Question::Features);
+            if let Ok(Answer::Features(features)) = answer {
+                found.extend(settings::several_directories(plan, &features));
+            }
         }
         found
     }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use crate::checks::{Finding, MOVED_CONTROLLER, Weight, preflight};
 use crate::cluster::watch::logins::check_logins;
+use crate::cluster::watch::questions::Ask;
 use crate::cluster::watch::{next_start, removed_directories};
 use crate::config::Config;
 use crate::plan::{HostFacts, Plan};
@@ -40,18 +41,18 @@ pub fn check_credentials(config: &Config) -> Result<(), String> {
 }
 
 /// For the survey of `apply`: fails if a JVM would not start with `plan`. Returns what the operator should know.
-pub fn check_next_start(plan: &Plan) -> Result<Vec<String>, String> {
+pub fn check_next_start(plan: &Plan, ask: Ask) -> Result<Vec<String>, String> {
     // A node that leaves is only reloaded.
     let mut notes =
-        check_settings(plan, if plan.config.this_node().leaves { Occasion::Reload } else { Occasion::Apply })?;
+        check_settings(plan, if plan.config.this_node().leaves { Occasion::Reload } else { Occasion::Apply }, ask)?;
     let ignored = plan.config.warnings.iter().filter(|warning| warning.text.contains("has no effect"));
     notes.extend(ignored.take(MOST_FINDINGS).map(|warning| Finding::from(warning).text));
     Ok(notes)
 }
 
 /// Fails if the settings of `plan` forbid `occasion`. Returns the warnings about them.
-pub fn check_settings(plan: &Plan, occasion: Occasion) -> Result<Vec<String>, String> {
-    let findings = judge_settings(plan, occasion);
+pub fn check_settings(plan: &Plan, occasion: Occasion, ask: Ask) -> Result<Vec<String>, String> {
+    let findings = judge_settings(plan, occasion, ask);
     let lines = |weight: Weight| -> Vec<String> {
         let line = |Finding { code, text, remedy, .. }: &Finding| match remedy.is_empty() {
             true => format!("{code}: {text}"),
@@ -64,11 +65,11 @@ pub fn check_settings(plan: &Plan, occasion: Occasion) -> Result<Vec<String>, St
 }
 
 /// Fails if a rolling restart must not apply `config` to this node.
-pub fn check_restart(config: &Config, facts: Option<&HostFacts>) -> Result<(), String> {
+pub fn check_restart(config: &Config, facts: Option<&HostFacts>, ask: Ask) -> Result<(), String> {
     let running = started::running(config);
     config.check_rolling(&running)?;
     let zookeeper = facts.and_then(|facts| facts.kafka.zookeeper.as_deref());
     zookeeper.map_or(Ok(()), |version| config.check_added_server(&running, version))?;
-    let lost = removed_directories::finding(config, started::last_log_dirs(config));
+    let lost = removed_directories::finding(config, started::last_log_dirs(config), ask);
     lost.map_or(Ok(()), |finding| Err(format!("{}: {}; {}", finding.code, finding.text, finding.remedy)))
 }

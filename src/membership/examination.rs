@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use crate::checks::{DirectoryState, PeerPort, TOO_MANY_VOTERS, Weight, data_directories, preflight, survey};
 use crate::client::connection::dial::{self, NoConnection};
+use crate::cluster::watch::questions::ask_directly;
 use crate::config::{Config, METADATA_DIR, QuorumKind, Running, StartedWith, has_both_roles};
 use crate::jvm::pending::compare;
 use crate::jvm::restart_check::{check_jvms, check_next_start, check_state_dir};
@@ -161,7 +162,7 @@ fn examine_jvms(report: &mut NodeReport, loaded: &Config, files: &Config, runnin
     if !files.this_node().leaves && (!report.restarts.is_empty() || has_new_role) {
         config.check_rolling(running)?;
     }
-    report.notes.extend(check_next_start(&plan)?);
+    report.notes.extend(check_next_start(&plan, ask_directly)?);
     Ok(())
 }
 

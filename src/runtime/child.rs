@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::watch::questions::{Answer, CLUSTER_LIMIT, OTHER_REPLY, Question};
 use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
 use crate::machine::{background, programs};
@@ -52,6 +53,8 @@ pub enum Request {
     ApplyWork { due: WorkTask },
     /// Read which release the last upgrade has chosen for this node.
     Release,
+    /// Ask a broker for a check of this node.
+    Broker(Question),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -66,6 +69,7 @@ pub enum Reply {
     Cluster(String),
     Worked(Outcome),
     Release(Option<Release>),
+    Broker(Answer),
     Failed(String),
 }
 
@@ -88,6 +92,7 @@ impl Request {
             Request::Failover => Duration::from_secs(8),
             // If partitions are left after this time, the supervisor asks again.
             Request::Elect => Duration::from_secs(6),
+            Request::Broker(_) => CLUSTER_LIMIT,
             Request::Release => Duration::from_secs(12),
             Request::ReadCluster => Duration::from_secs(20),
             // The class data archives of both JVMs take a minute on a busy node.
@@ -193,8 +198,13 @@ pub fn release_by_cluster(config: &Config) -> Option<Release> {
     if let Reply::Release(release) = Child::of(config).ask(Request::Release) { release } else { None }
 }
 
-pub(super) const OTHER_REPLY: &str =
-    "the reply does not fit the request: this is a bug in kafka-node, please report it";
+/// Lets a child ask a broker of `config`. A child that fails or cannot start counts as a cluster that does not respond.
+pub fn ask_in_child(config: &Config, question: Question) -> Result<Answer, String> {
+    match Child::of(config).ask(Request::Broker(question)) {
+        Reply::Broker(answer) => Ok(answer),
+        other => Err(other.failure()),
+    }
+}
 
 fn run(call: &Call) -> Result<Reply, String> {
     let input = serde_json::to_string(call).map_err(|error| error.to_string())?;

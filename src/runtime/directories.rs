@@ -1,7 +1,8 @@
 //! Log directories that the running broker has taken offline. The broker reports which ones; a check of the directories
 //! finds the reason and the solution. `probes` starts the check, and `node` adds the result to the status.
 //!
-//! Effects: queries the broker, checks directories on a thread, and writes each change to the log.
+//! Effects: queries the broker, and the cluster through a child process; checks directories on a thread; writes each
+//! change to the log.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -20,6 +21,8 @@ use crate::machine::background;
 use crate::model::{Priority, Role, RunId, WaitReason};
 use crate::plan::{OFFLINE, Plan};
 use crate::supervisor::{NodeView, PROBE_LIMIT, Waiting};
+
+use super::child::ask_in_child;
 
 /// Interval between two checks. A broker notices within 5 s that it cannot write to a directory
 /// (`replica.high.watermark.checkpoint.interval.ms`).
@@ -75,7 +78,9 @@ impl FailedDirectories {
         if self.last().is_to_record(run, &offline) {
             let (plan, offline) = (Arc::clone(&self.plan), offline.clone());
             background::spawn(move || {
-                record_offline(&plan.config.paths.state_dir, &offline, || others_are_in_sync(&plan.config));
+                record_offline(&plan.config.paths.state_dir, &offline, || {
+                    others_are_in_sync(&plan.config, ask_in_child)
+                });
             });
         }
         let reasons = if offline.is_empty() { Vec::new() } else { self.reasons(offline).await };

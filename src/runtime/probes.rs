@@ -44,7 +44,7 @@ use crate::report::figures::ResponseTimes;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
 
 use super::certificates::WatchedCertificates;
-use super::child::Child;
+use super::child::{Child, ask_in_child};
 use super::directories::FailedDirectories;
 use super::disks;
 use super::follower::Follower;
@@ -388,7 +388,7 @@ fn of_cluster(plan: &Plan, role: Role, last: &[PathBuf], member: &mut EmptyMembe
     let obstacle =
         Role::ALL.into_iter().rev().filter(|it| plan.config.this_node().jvm_with(role).has(*it)).find_map(|role| {
             match role {
-                Role::Kafka => removed_directories::finding(&plan.config, last.to_vec()),
+                Role::Kafka => removed_directories::finding(&plan.config, last.to_vec(), ask_in_child),
                 Role::ZooKeeper | Role::Controller => member.obstacle(plan, role, &format),
             }
         });

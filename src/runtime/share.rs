@@ -20,6 +20,7 @@ use tokio::time::sleep;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::store::{Store, StoreError};
+use crate::cluster::watch::questions::OTHER_REPLY;
 use crate::config::Config;
 use crate::machine::last_broker::{chosen_file, chosen_release};
 use crate::membership::apply::document::ApplyDoc;
@@ -32,7 +33,7 @@ use crate::supervisor::{Event, PROBE_LIMIT, Probe};
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::upgrade::work::choose::choose;
 
-use super::child::{Child, OTHER_REPLY};
+use super::child::Child;
 use super::follower::Follower;
 use super::node::{Before, SuccessorCheck};
 use super::turns::{FENCINGS, RESTARTS};

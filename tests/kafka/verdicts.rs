@@ -3,6 +3,7 @@
 use std::fs;
 
 use kafka_node::checks::{Finding, Weight};
+use kafka_node::cluster::watch::questions::ask_directly;
 use kafka_node::jvm::next_settings::{Occasion, judge_settings};
 use kafka_node::machine::host::{HostRoot, facts};
 use kafka_node::plan::make;
@@ -30,7 +31,7 @@ fn judged(release: &str, lines: &str) -> Vec<String> {
     );
     let config = read("127.0.178.9", &text);
     let facts = facts(&config, &HostRoot::machine()).expect("a release and a Java");
-    let found = judge_settings(&make(config, facts), Occasion::Check);
+    let found = judge_settings(&make(config, facts), Occasion::Check, ask_directly);
     assert_eq!(fs::read_dir(dir.path()).expect("the directory").count(), 0);
     let line = |Finding { weight, text, remedy, .. }: &Finding| match weight {
         Weight::Refuse => text.replace("kafka-node.toml", ""),

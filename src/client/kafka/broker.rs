@@ -2,8 +2,8 @@
 //! to every call, and returns errors that name the broker and the API. The requests themselves are in `requests`.
 //!
 //! `kafka-protocol` allocates memory by lengths that it reads from the network, so a malicious broker can crash this
-//! process. Therefore it is only used in the process of a command (`verify`, `can-reboot`), not in the supervisor,
-//! whose probes use `wire`. The one exception is `cluster::watch::removed_directories`.
+//! process. Therefore it is only used in the process of a command or a child (`runtime::child`), not in the supervisor,
+//! whose probes use `wire`.
 //!
 //! Effects: TCP connections to brokers.
 

@@ -9,4 +9,5 @@ pub mod liveness;
 pub mod logins;
 pub mod next_start;
 pub(crate) mod peer_machine;
+pub mod questions;
 pub mod removed_directories;

@@ -16,8 +16,6 @@ use serde::Deserialize;
 
 use crate::checks::preflight::{self, METADATA_LOG, left_behind};
 use crate::checks::{DirectoryState, Finding, removed_directory, with_duplicates};
-use crate::client::kafka::bootstrap::connect;
-use crate::client::kafka::requests::Reason;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::znode::read_all;
 use crate::config::{Config, METADATA_DIR, OFFLINE};
@@ -29,16 +27,14 @@ use crate::model::Role;
 use crate::plan::log_dirs::{Removed, for_start};
 use crate::plan::{Plan, make};
 
-/// The time limits for a directory and for the cluster. Together they are below the limit of a supervisor's probe.
+use super::questions::{Answer, Ask, CLUSTER_LIMIT, LATE, OTHER_REPLY, Partition, Question};
+
+/// The time limit for a directory. Together with that for the cluster it is below the limit of a supervisor's probe.
 const DISK_LIMIT: Duration = Duration::from_millis(1500);
-const CLUSTER_LIMIT: Duration = Duration::from_secs(3);
 /// How long a start waits for a slow disk, or for a mount after the boot, as it does for a configured directory.
 const DISK_PATIENCE: Duration = Duration::from_secs(90);
 
 const REPORTED: &str = "offline-directories";
-
-/// Topic and index.
-type Partition = (String, i32);
 
 /// `plan` with the removed directories that stay; `None` if none does. Blocks.
 pub fn with_kept(plan: &Plan, last: &[PathBuf]) -> Option<Plan> {
@@ -68,7 +64,7 @@ pub fn remarks(plan: &Plan, kept: &Plan) -> Vec<String> {
 }
 
 /// The finding about the first removed directory that cannot stay, although it has partitions. Blocks.
-pub fn finding(config: &Config, last: Vec<PathBuf>) -> Option<Finding> {
+pub fn finding(config: &Config, last: Vec<PathBuf>, ask: Ask) -> Option<Finding> {
     let removed = online(&last).into_iter().filter(|path| !config.kafka.log_dirs.contains(path));
     removed.filter(|_| config.this_node().roles.kafka).find_map(|path| {
         let obstacle = match examine(config, &path) {
@@ -79,11 +75,10 @@ pub fn finding(config: &Config, last: Vec<PathBuf>) -> Option<Finding> {
         let (moved, directory) = (config.clone(), path.clone());
         let found = spawn(move || (left_behind(&moved, &directory), duplicates(&moved, &directory)));
         let (left, twice) = found.wait(Deadline::after(DISK_LIMIT)).filter(|(left, _)| !left.is_empty())?;
-        let (moved, asked, own) = (config.clone(), left.clone(), config.this_node().broker.0);
+        let own = config.this_node().broker.0;
         let unknown =
             |left: &[Partition], why: &str| removed_directory(&path, left, Some(&format!("{obstacle}; {why}")));
-        let replicas = block_on(Deadline::after(CLUSTER_LIMIT), async move || in_sync(&moved, &asked).await);
-        let found = match replicas.unwrap_or_else(|| Err("the cluster did not respond in time".to_owned())) {
+        let found = match in_sync(config, left.clone(), ask) {
             Ok(replicas) => {
                 removed_directory(&path, &whose_isr(&left, &replicas, |isr| isr.iter().all(|it| *it == own)), None)
                     .or_else(|| {
@@ -114,16 +109,8 @@ pub fn record_offline(state_dir: &Path, offline: &[PathBuf], can_spare: impl FnO
 }
 
 /// Whether the cluster answers that no other replica would have to truncate its log to this broker's. Blocks.
-pub fn others_are_in_sync(config: &Config) -> bool {
-    let (config, deadline) = (config.clone(), Deadline::after(CLUSTER_LIMIT));
-    let own = config.this_node().broker;
-    let ask = async move || connect(&config, deadline).await.ok()?.metadata(None, deadline.left()).await.ok();
-    block_on(deadline, ask).flatten().is_some_and(|cluster| {
-        let mut partitions = cluster.topics.values().flat_map(|topic| &topic.partitions);
-        // With eligible leader replicas, the ISR of a partition without a leader is empty.
-        !partitions
-            .any(|it| it.replicas.len() > 1 && it.replicas.contains(&own) && it.in_sync.iter().all(|id| *id == own))
-    })
+pub fn others_are_in_sync(config: &Config, ask: Ask) -> bool {
+    matches!(ask(config, Question::OthersInSync), Ok(Answer::OthersInSync(true)))
 }
 
 fn reported(state_dir: &Path) -> Vec<PathBuf> {
@@ -180,23 +167,16 @@ fn whose_isr(partitions: &[Partition], in_sync: &[Option<Vec<i32>>], is: impl Fn
 }
 
 /// The in-sync replicas of each partition; `None` for one that no longer exists.
-async fn in_sync(config: &Config, partitions: &[Partition]) -> Result<Vec<Option<Vec<i32>>>, String> {
+fn in_sync(config: &Config, partitions: Vec<Partition>, ask: Ask) -> Result<Vec<Option<Vec<i32>>>, String> {
     if config.uses_zookeeper() {
-        return in_zookeeper(config, partitions).await;
+        let config = config.clone();
+        let replicas = block_on(Deadline::after(CLUSTER_LIMIT), async move || in_zookeeper(&config, &partitions).await);
+        return replicas.unwrap_or_else(|| Err(LATE.to_owned()));
     }
-    let deadline = Deadline::after(CLUSTER_LIMIT);
-    let mut topics: Vec<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
-    topics.dedup();
-    let cluster = connect(config, deadline).await?.metadata(Some(&topics), deadline.left()).await;
-    let cluster = cluster.map_err(|error| error.to_string())?;
-    if let Some((_, error)) = cluster.refused.iter().find(|(_, error)| !error.is(Reason::UnknownTopicOrPartition)) {
-        return Err(error.to_string());
+    match ask(config, Question::InSync(partitions))? {
+        Answer::InSync(replicas) => Ok(replicas),
+        Answer::OthersInSync(_) | Answer::Features(_) => Err(OTHER_REPLY.to_owned()),
     }
-    let replicas = |(topic, index): &Partition| {
-        let partition = cluster.topics.get(topic)?.partitions.iter().find(|partition| partition.index == *index)?;
-        Some(partition.in_sync.iter().map(|broker| broker.0).collect())
-    };
-    Ok(partitions.iter().map(replicas).collect())
 }
 
 async fn in_zookeeper(config: &Config, partitions: &[Partition]) -> Result<Vec<Option<Vec<i32>>>, String> {

@@ -10,6 +10,7 @@ use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::order;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
+use crate::cluster::watch::questions::ask_directly;
 use crate::config::Config;
 use crate::jvm::next_settings::Occasion;
 use crate::jvm::restart_check::check_settings;
@@ -125,7 +126,7 @@ impl Site for RealSite<'_> {
                 }
                 // The supervisor would refuse too, but only its journal would say why.
                 let facts = facts(&files, &HostRoot::machine()).map_err(|error| error.to_string())?;
-                check_settings(&make(files, facts), Occasion::Reload)?;
+                check_settings(&make(files, facts), Occasion::Reload, ask_directly)?;
                 outcome.reloads = true;
                 return Ok(Round::Continues);
             }

@@ -3,6 +3,7 @@
 use std::fs;
 
 use kafka_node::checks::Weight;
+use kafka_node::cluster::watch::questions::ask_directly;
 use kafka_node::cluster::watch::removed_directories::finding;
 use kafka_node::config;
 use zookeeper_client::{Acls, CreateMode};
@@ -28,7 +29,7 @@ async fn a_directory_may_go_when_another_broker_has_each_partition_in_sync() {
         let kept = dir.path().join("kept");
         let text = format!("zookeeper.connect = \"{connect}\"\nkafka.log_dirs = [{kept:?}]\n{}{}", node(1), node(2));
         let config = config::read(&[("a".to_owned(), &text)], Some("n1"), &[]).expect("valid");
-        finding(&config, vec![kept, old.clone(), dir.path().join("dead-disk")])
+        finding(&config, vec![kept, old.clone(), dir.path().join("dead-disk")], ask_directly)
     };
     let refusal = judged(&room.connect_string()).expect("a finding");
     assert!(refusal.weight == Weight::Refuse && refusal.text.ends_with("has the only copy of t-1"), "{refusal}");

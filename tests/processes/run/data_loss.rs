@@ -81,9 +81,8 @@ fn members_that_lost_their_disks_form_no_cluster_until_an_operator_says_so() {
     assert!(!nodes[0].path("run/start-empty").exists(), "it allows one start");
 }
 
-#[test]
-fn a_broker_does_not_start_without_the_directory_that_has_its_only_copy() {
-    let mut node = Node::new(99, "");
+/// Gives the node a broker, whose last start had the directory `old` beside `new`.
+fn remove_a_directory_with_a_duplicate(node: &Node) {
     let (old, new) = (node.path("old"), node.path("new"));
     // With the duplicate, the directory cannot stay in `log.dirs`.
     let partitions = [old.join("orders-0"), old.join("copied-0"), new.join("copied-0")];
@@ -94,9 +93,15 @@ fn a_broker_does_not_start_without_the_directory_that_has_its_only_copy() {
     let broker = format!("[kafka]\nheap = \"256m\"\nbind = \"address\"\nlog_dirs = [\"{}\"]\n", new.display());
     let text = text.replace("roles = [\"zookeeper\"]\n", "").replace("[kafka]\n", &broker);
     fs::write(node.path("kafka-node.toml"), text).expect("written");
+}
+
+#[test]
+fn a_broker_does_not_start_without_the_directory_that_has_its_only_copy() {
+    let mut node = Node::new(99, "");
+    remove_a_directory_with_a_duplicate(&node);
     node.run();
     node.status_with("refusing", |status| waits_for(status, "has the only copy of orders-0"));
-    fs::rename(old.join("orders-0"), new.join("orders-0")).expect("moved");
+    fs::rename(node.path("old/orders-0"), node.path("new/orders-0")).expect("moved");
     node.status_with("the next step of a start", |status| waits_for(status, "registration-unread"));
 }
 
@@ -134,6 +139,22 @@ fn a_controller_without_data_does_not_start_alone() {
     node.terminate();
     node.end();
     assert!(!has_run(&status), "{status:#}");
+}
+
+#[test]
+fn a_kraft_broker_waits_while_the_cluster_cannot_say_who_has_the_partitions_of_a_removed_directory() {
+    let mut node = Node::new(109, "");
+    install_kafka_4(&node, "kafka");
+    fs::remove_file(node.path("kafka/libs/kafka_2.13-2.6.0.jar")).expect("removed");
+    remove_a_directory_with_a_duplicate(&node);
+    let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
+    let other = "[[node]]\nname = \"n110\"\naddress = \"127.0.34.110\"\nid = 110\n[cluster]\nid = \"orders\"\n";
+    let text = text.replace("id = 109\n", "id = 109\nroles = [\"kafka\"]\n").replace("[zookeeper]", "[controller]");
+    fs::write(node.path("kafka-node.toml"), text + other).expect("written");
+    node.run();
+    // The reason comes from the child process, which has tried to find a broker.
+    let status = node.status_with("waiting", |status| waits_for(status, "may have the only copy of orders-0"));
+    assert!(waits_for(&status, "no controller is active"), "{status:#}");
 }
 
 #[test]
