@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::checks::{Finding, Weight, service_user, survey};
 use crate::config::{self, Config, Source};
 use crate::machine::host::{HostRoot, as_root, releases};
-use crate::machine::last_broker::chosen_release;
+use crate::machine::node_release::chosen_release;
 use crate::machine::programs::SystemPrograms;
 use crate::model::{MigrationPhase, Priority, Version};
 use crate::setup::{IdOffer, Machine, Outcome, Request, SetupStep, State, checksum, lock, offer_id, own_program};

@@ -29,7 +29,7 @@ use nix::unistd::geteuid;
 
 use crate::machine::cgroup::memory_directory;
 use crate::machine::host::HostRoot;
-use crate::machine::progress::bounded;
+use crate::machine::process_counters::bounded;
 use crate::model::ExitStatus;
 use crate::plan::ServiceSpec;
 

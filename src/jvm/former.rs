@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::{Texts, load_texts};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::host::{self, HostRoot};
-use crate::machine::last_broker::release_text;
+use crate::machine::node_release::release_text;
 use crate::machine::proc::NODE_TAG;
 use crate::model::Role;
 use crate::plan::properties::parse;

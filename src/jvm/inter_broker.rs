@@ -18,7 +18,7 @@ use crate::client::kafka::inter_broker::ask_others;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::logs::entries::Journal;
 use crate::machine::atomic_write::{Durability, write_whole};
-use crate::machine::last_broker::{has_data, last_run, memory, release_of};
+use crate::machine::node_release::{has_data, last_run, memory, release_of};
 use crate::model::Priority;
 use crate::plan::inter_broker::{BrokerProtocol, ClusterProtocol, InterBroker, LastRun, is_ours};
 use crate::plan::{self, Plan, ServiceSpec};

@@ -9,7 +9,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use crate::machine::last_broker::open_jar;
+use crate::machine::node_release::open_jar;
 use crate::machine::processes::{command_line, may_be_truncated, running};
 use crate::model::Role;
 use crate::plan::diff::{Difference, Started, differences};

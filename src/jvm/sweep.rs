@@ -22,7 +22,7 @@ use thiserror::Error;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::machine::progress;
+use crate::machine::process_counters;
 use crate::machine::reboot::ask_going_down;
 use crate::model::{Moment, Progress, Role, RunId, SystemOutcome};
 use crate::supervisor::policy::{PROGRESS_INTERVAL, SHUTDOWN_INTERVAL};
@@ -145,7 +145,7 @@ async fn exits_in_time(process: &mut RunProcess, grace: Duration) -> bool {
     let (mut asked, mut shutdown) = (Moment::ZERO, None);
     loop {
         let now = Moment::from_origin(begun.elapsed());
-        if let Ok(read) = progress::read(Path::new("/proc"), process.id.pid) {
+        if let Ok(read) = process_counters::read(Path::new("/proc"), process.id.pid) {
             let (cpu, storage_bytes, state) = (read.cpu, read.storage_bytes, read.state);
             timer.look(now, Progress { cpu, storage_bytes, state, ..Progress::default() });
         }

@@ -17,7 +17,7 @@ use nix::unistd::{Gid, Uid, User, geteuid, initgroups, setgid, setuid};
 use thiserror::Error;
 
 use crate::config::Config;
-use crate::machine::last_broker::{chosen_release, last_run};
+use crate::machine::node_release::{chosen_release, last_run};
 use crate::model::{Release, Version};
 use crate::plan::features::suits_config;
 use crate::plan::inter_broker::ClusterProtocol;

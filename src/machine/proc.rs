@@ -23,7 +23,7 @@ use nix::unistd::{Pid, geteuid};
 
 use crate::model::{Role, RunId};
 
-use super::progress::Stat;
+use super::process_counters::Stat;
 
 /// Environment variable: `<role>/<run id in hex>`.
 const RUN: &str = "KAFKA_NODE_RUN";

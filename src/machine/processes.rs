@@ -10,7 +10,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use super::progress::Stat;
+use super::process_counters::Stat;
 
 /// Maximum number of bytes to read of a command line in memory: the default limit of Linux.
 const ARGUMENTS_CAP: u64 = 2 * 1024 * 1024;

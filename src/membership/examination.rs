@@ -20,7 +20,7 @@ use crate::jvm::restart_check::{check_jvms, check_next_start, check_state_dir};
 use crate::jvm::{RunFile, find_process, started};
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::installed::successor_runs;
-use crate::machine::last_broker::{load_in_phase, release_of};
+use crate::machine::node_release::{load_in_phase, release_of};
 use crate::machine::programs::SystemPrograms;
 use crate::model::Role;
 use crate::plan::diff::{BOOTSTRAP, Difference, OPTION};

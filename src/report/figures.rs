@@ -19,7 +19,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::jvm::hsperf;
-use crate::machine::progress::Stat;
+use crate::machine::process_counters::Stat;
 use crate::model::{ChangeSeen, Partitions, SafetyMessage, UpgradeSeen};
 
 /// How long an answer waits for the measurement.

@@ -18,7 +18,7 @@ use crate::jvm::pending::{Comparison, compare};
 use crate::logs::lock;
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostRoot};
-use crate::machine::last_broker::{chosen_file, load_in_phase, release_of};
+use crate::machine::node_release::{chosen_file, load_in_phase, release_of};
 use crate::model::{DiskFacts, NodeFacts};
 use crate::plan::{Plan, make};
 use crate::report::figures::{DiskFigures, disk};

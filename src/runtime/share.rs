@@ -22,7 +22,7 @@ use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::store::{Store, StoreError};
 use crate::cluster::watch::questions::OTHER_REPLY;
 use crate::config::Config;
-use crate::machine::last_broker::{chosen_file, chosen_release};
+use crate::machine::node_release::{chosen_file, chosen_release};
 use crate::membership::apply::document::ApplyDoc;
 use crate::membership::apply::execute::refusal_of_step;
 use crate::model::ChangeSeen;

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 
 use crate::checks::used_paths::used_paths;
 use crate::machine::kafka_jar;
-use crate::machine::last_broker::{chosen_file, offsets_file, read_release};
+use crate::machine::node_release::{chosen_file, offsets_file, read_release};
 use crate::machine::programs::Programs;
 use crate::model::{MigrationPhase, Release, Version};
 use crate::plan::features::{may_change, suits_config};

@@ -13,8 +13,8 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::str::FromStr;
 
+use crate::machine::process_counters::Stat;
 use crate::machine::processes::{command_line, may_be_truncated, pids, strings};
-use crate::machine::progress::Stat;
 use crate::model::Role;
 
 use super::command::{JSVC, Jvm, ServiceManager, WITH_VALUE, owned, without_jsvc};

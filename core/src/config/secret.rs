@@ -1,7 +1,7 @@
 //! Which keys and texts contain secrets, how they are printed, and the list of secret values that no log may show. Code
 //! that prints a property, a variable or a command line calls it.
 //!
-//! kafka-node itself prints only values that are known to be `harmless`. The output of a JVM can only be searched for
+//! kafka-node itself prints only the harmless `printable_values`. The output of a JVM can only be searched for
 //! values, so there it hides those that are known to be secrets: hiding an ordinary word would ruin the log.
 //!
 //! Absent on purpose: masking the output (`logs`), and secrets in files that the configuration refers to, such as key
@@ -11,8 +11,8 @@ use std::fmt;
 
 use crate::model::Role;
 
-use super::harmless;
 use super::passwords::{WORDS, contains_password, url_users};
+use super::printable_values;
 use super::secret_files::{FROM_FILE, why_unread};
 use super::valid::{Config, JvmOption, Property};
 
@@ -33,12 +33,12 @@ pub fn is_secret(key: &str) -> bool {
 
 /// Whether the value of a property or a JVM option may be printed.
 pub fn may_show(key: &str, value: &str) -> bool {
-    !is_secret(key) && !contains_secret(value) && harmless::is_setting(key, value)
+    !is_secret(key) && !contains_secret(value) && printable_values::is_setting(key, value)
 }
 
 /// Whether the value of an environment variable may be printed.
 pub fn may_show_variable(name: &str, value: &str) -> bool {
-    harmless::is_variable(name) && !contains_secret(value)
+    printable_values::is_variable(name) && !contains_secret(value)
 }
 
 impl Property {

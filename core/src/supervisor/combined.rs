@@ -9,8 +9,8 @@
 use crate::model::{Moment, Notice, QuorumAnswer, Role, Roles, RunId, ServiceState, WaitReason};
 
 use super::event::{Probe, ServiceView};
-use super::living::LiveRun;
 use super::poll_timer::{Poll, PollTimer};
+use super::running::LiveRun;
 use super::service::{Context, Service, State};
 
 /// What is known of the controller of one run, besides its role in the quorum.

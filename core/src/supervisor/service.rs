@@ -9,7 +9,7 @@
 //!            |          +-- stop, hang --> Stopping (SIGTERM, then SIGKILL) --(exited)--> Down, or Backoff
 //!            +--- stop --> Down
 //! ```
-//! Timers are fields of the state that armed them, so leaving the state clears them. `waiting.rs`, `living.rs` and
+//! Timers are fields of the state that armed them, so leaving the state clears them. `waiting.rs`, `running.rs` and
 //! `stop.rs` implement the states Waiting, Running and Stopping.
 
 use std::collections::VecDeque;
@@ -23,9 +23,9 @@ use crate::model::{
 use super::combined::SharedController;
 use super::event::{Action, FoundRuns, Probe};
 use super::fallback::Fallback;
-use super::living::LiveRun;
 use super::policy::{EAGER_INTERVAL, ELECTION_PAUSE, Policy};
 use super::poll_timer::{Backoff, earliest};
+use super::running::LiveRun;
 use super::stop::StoppingRun;
 use super::waiting::Wait;
 

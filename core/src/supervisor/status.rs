@@ -7,8 +7,8 @@ use crate::model::{
 };
 
 use super::event::{Action, NodeView, ServiceView, Waiting};
-use super::living::LiveRun;
 use super::node::Supervisor;
+use super::running::LiveRun;
 use super::service::{Level, Service, State};
 use super::stop::Quorum;
 

@@ -21,10 +21,10 @@ use super::down_request::{DownRequest, Phase, Purpose};
 use super::event::{Action, Probe, RunFact};
 use super::kill_timer::{KillTimer, KillVerdict};
 use super::leaving::Leaving;
-use super::living::LiveRun;
 use super::node::Supervisor;
 use super::policy::{DEFER_PATIENCE, FENCE_AT_STOP, KILL_AGAIN, PROGRESS_INTERVAL, QUORUMLESS, STOP_QUORUMLESS};
 use super::poll_timer::{Poll, PollTimer, earliest};
+use super::running::LiveRun;
 use super::service::{Context, Run, Service, State};
 
 /// What follows when both services have stopped.

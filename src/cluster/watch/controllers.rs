@@ -20,7 +20,7 @@ use crate::client::kafka::quorum::{self, Controller, ControllerOutcome};
 use crate::config::Config;
 use crate::logs::entries::Journal;
 use crate::machine::deadline::Deadline;
-use crate::machine::last_broker::chosen_release;
+use crate::machine::node_release::chosen_release;
 use crate::model::{
     BrokerId, EnsembleView, FenceOutcome, InSyncOutcome, MigrationPhase, NodeName, PeerView, Priority, QuorumAnswer,
     Role, SessionId,

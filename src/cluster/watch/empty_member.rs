@@ -33,7 +33,7 @@ use crate::client::zookeeper::srvr;
 use crate::config::{Config, Node};
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
-use crate::machine::last_broker::has_data;
+use crate::machine::node_release::has_data;
 use crate::model::{DirectoryId, MigrationPhase, NodeName, QuorumAnswer, Role};
 use crate::plan::Plan;
 

@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background;
 use crate::machine::deadline::Deadline;
-use crate::machine::last_broker::{
+use crate::machine::node_release::{
     chosen_file, chosen_release, copies_in_data, offsets_file, read_release, release_text,
 };
 use crate::model::{MigrationPhase, Release};

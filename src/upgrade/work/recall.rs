@@ -14,7 +14,7 @@ use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::{HostRoot, facts, releases};
-use crate::machine::last_broker::{chosen_file, chosen_release, last_run};
+use crate::machine::node_release::{chosen_file, chosen_release, last_run};
 use crate::model::{MigrationPhase, Release, Role, Version};
 use crate::upgrade::stages::document::UpgradeDoc;
 

@@ -1,5 +1,5 @@
 //! Decides whether a running JVM is hung, from its responses, the state of its threads, its CPU and storage traffic,
-//! and its counters of pauses. `living` supplies these facts; `suspicion` and `restart_hung` act on them. `late` is the
+//! and its counters of pauses. `running` gives these facts; `suspicion` and `restart_hung` act on them. `late` is the
 //! total time by which the supervisor's own loop woke up too late.
 //!
 //! # States and events

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use crate::model::{Moment, Notice, Remedy, Role, TokenOutcome};
 use crate::supervisor::event::{Action, Probe};
-use crate::supervisor::living::LiveRun;
 use crate::supervisor::node::Supervisor;
 use crate::supervisor::policy::{TOKEN_AGAIN, TOKEN_FRESH, TOKEN_LIMIT, TOKEN_RENEW};
 use crate::supervisor::poll_timer::{PollTimer, earliest};
+use crate::supervisor::running::LiveRun;
 use crate::supervisor::service::Context;
 
 #[derive(Debug, Default)]
