@@ -43,7 +43,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::config::{self, Config, Source};
 use crate::jvm::started;
-use crate::machine::node_release;
+use crate::machine::node_config;
 use crate::report::ask;
 use crate::runtime::child::Request;
 
@@ -466,7 +466,7 @@ impl SourceArgs {
 
 /// Loads the configuration, or prints all of its errors.
 fn load(source: &SourceArgs) -> Result<Config, Exit> {
-    node_release::load_in_phase(&source.resolve()).map_err(|errors| fail(Exit::BadConfig, &errors.to_string()))
+    node_config::load_in_phase(&source.resolve()).map_err(|errors| fail(Exit::BadConfig, &errors.to_string()))
 }
 
 /// The directories of this node.
@@ -481,7 +481,7 @@ struct NodePaths {
 /// Runs a command that also works with an invalid configuration while kafka-node runs: the directories are then those
 /// of the running kafka-node.
 fn with_paths(source: &SourceArgs, command: impl FnOnce(NodePaths) -> Exit) -> Exit {
-    let errors = match node_release::load_in_phase(&source.resolve()) {
+    let errors = match node_config::load_in_phase(&source.resolve()) {
         Ok(config) => {
             let (name, paths) = (config.this_node().name.to_string(), &config.paths);
             let (runtime_dir, state_dir) = (paths.runtime_dir.clone(), paths.state_dir.clone());
@@ -511,7 +511,7 @@ fn load_running(source: &SourceArgs) -> Result<Config, Exit> {
 
 /// As [`load_running`], but prints no errors.
 fn reload_running(source: &SourceArgs) -> Option<Config> {
-    node_release::load_in_phase(&source.resolve()).ok().map(|config| as_running(&config))
+    node_config::load_in_phase(&source.resolve()).ok().map(|config| as_running(&config))
 }
 
 fn as_running(config: &Config) -> Config {

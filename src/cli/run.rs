@@ -14,7 +14,7 @@ use crate::jvm::{RunFile, alive};
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
 use crate::machine::reboot::wall;
-use crate::machine::{NodeLock, StartError, host, installed, jvm_options, node_release};
+use crate::machine::{NodeLock, StartError, host, installed, jvm_options, node_config};
 use crate::membership::left;
 use crate::model::{Priority, Role, RollVerb, WaitReason};
 use crate::plan::{self, Plan};
@@ -149,7 +149,7 @@ fn has_running_jvm(config: &Config) -> bool {
 fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> SuccessorCheck {
     let (source, judged) = (source.clone(), LastJudged::default());
     Arc::new(move |before| {
-        let load = || node_release::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string());
+        let load = || node_config::load_in_phase(&source.resolve()).map_err(|errors| errors.to_string());
         if let Some(known) = judged.known(before, load) {
             return known;
         }

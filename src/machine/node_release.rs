@@ -9,12 +9,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::config::{self, Config, ConfigError, Source};
+use crate::config::Config;
 use crate::model::{Migration, MigrationPhase, Release};
 use crate::plan::inter_broker::{KEY, LastRun};
 use crate::plan::properties::parse;
 
-use super::{chosen_members, kafka_jar};
+use super::kafka_jar;
 
 /// The file that records what this node's broker last ran with.
 pub fn memory(config: &Config) -> PathBuf {
@@ -63,27 +63,6 @@ pub fn read_release(text: &[u8]) -> Option<Release> {
     let migration =
         phase.zip(value(CLUSTER)).map(|(phase, cluster)| Migration { phase, cluster, bridge: value(BRIDGE) });
     Some(Release { kafka: value("kafka").filter(|version| !version.is_empty())?, protocol: value(KEY), migration })
-}
-
-/// Loads the configuration of this node as it is in its phase of the migration from ZooKeeper to KRaft, and with the
-/// present members of ZooKeeper's ensemble.
-pub fn load_in_phase(source: &Source) -> Result<Config, ConfigError> {
-    in_phase(config::load(source)?)
-}
-
-/// Puts `config`, which is in no phase yet, into the phase that an upgrade has chosen for this node.
-pub fn in_phase(config: Config) -> Result<Config, ConfigError> {
-    let config = chosen_members::apply(config);
-    let migration = chosen_release(&config).and_then(|release| release.migration);
-    if migration.as_ref().is_some_and(|migration| migration.phase < MigrationPhase::Done) && config.uses_controllers() {
-        return Err(ConfigError::new(
-            "[cluster] id is set, but the cluster has not finished its migration from ZooKeeper: remove [cluster] id; kafka-node setup adds it after the migration",
-        ));
-    }
-    match migration.filter(|_| config.uses_zookeeper()) {
-        Some(Migration { phase, cluster, .. }) => config.origin.in_phase(Some((phase, cluster))).config(),
-        None => Ok(config),
-    }
 }
 
 /// The text that [`read_release`] parses.

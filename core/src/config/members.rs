@@ -1,6 +1,6 @@
 //! The ZooKeeper servers that are members of the ensemble at present. The files have the state after a change, but
 //! ZooKeeper can gain or lose only one server at a time. So `kafka-node apply` stores a list of the members on each
-//! node, and `machine::node_release` applies it when the configuration is loaded.
+//! node, and `machine::node_config` applies it when the configuration is loaded.
 //!
 //! A node that is not in the list still runs the server that the files give it. Only its own `zookeeper.properties`
 //! lists that server, so the members let it follow without a vote, and no client uses it.

@@ -1,6 +1,6 @@
 //! A cluster on its way from ZooKeeper to KRaft has two configurations at the same time. Both are read from the same
 //! files: one as the files say, with ZooKeeper, and one as if they already had a `[cluster] id`. So every rule of a
-//! KRaft cluster also applies to the controllers of a migration. `machine::node_release` combines the two for the
+//! KRaft cluster also applies to the controllers of a migration. `machine::node_config` combines the two for the
 //! present phase; `setup` rewrites the file afterwards.
 
 use crate::model::{MigrationPhase, Role};

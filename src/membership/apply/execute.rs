@@ -15,7 +15,7 @@ use crate::config::Config;
 use crate::jvm::next_settings::Occasion;
 use crate::jvm::restart_check::check_settings;
 use crate::machine::host::{HostRoot, facts};
-use crate::machine::node_release::load_in_phase;
+use crate::machine::node_config::load_in_phase;
 use crate::membership::examination;
 use crate::membership::moves::{Decision, Effect, Mode, Mover, Moving, forget_broker, observe};
 use crate::membership::placement::{Goal, Layout};

@@ -13,7 +13,7 @@ use crate::client::kafka::requests::Reason;
 use crate::client::kafka::settings::{Alteration, Resource};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
-use crate::machine::node_release::load_in_phase;
+use crate::machine::node_config::load_in_phase;
 use crate::model::{BrokerId, Role};
 use crate::upgrade::kraft::inventory;
 use crate::upgrade::kraft::proofs::with_session;

@@ -12,7 +12,8 @@ use tokio::time::timeout;
 use crate::client::connection::dial::{self, NoConnection};
 use crate::config::Config;
 use crate::machine::host::{HostRoot, facts};
-use crate::machine::node_release::{chosen_release, last_run, load_in_phase, offsets_file, release_of};
+use crate::machine::node_config::load_in_phase;
+use crate::machine::node_release::{chosen_release, last_run, offsets_file, release_of};
 use crate::model::{Migration, MigrationPhase, Release, Role};
 use crate::plan::inter_broker::InterBroker;
 use crate::report::ask;
@@ -148,7 +149,7 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
-    use crate::machine::node_release::in_phase;
+    use crate::machine::node_config::in_phase;
     use crate::upgrade::work::choose::save;
 
     use super::*;

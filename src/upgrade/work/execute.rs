@@ -14,7 +14,7 @@ use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::order;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Config;
-use crate::machine::node_release::in_phase;
+use crate::machine::node_config::in_phase;
 use crate::model::{NodeName, WorkKind, WorkTask};
 use crate::upgrade::kraft::{copies, inventory, proofs};
 use crate::upgrade::settings::apply;

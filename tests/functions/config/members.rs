@@ -5,7 +5,7 @@ use std::path::Path;
 
 use kafka_node::checks::preflight::changed_voters;
 use kafka_node::config::{Config, Source, read};
-use kafka_node::machine::node_release::load_in_phase;
+use kafka_node::machine::node_config::load_in_phase;
 use kafka_node::membership::ensemble::choose_members;
 use kafka_node::membership::servers::restarts_together;
 use kafka_node::model::{NodeName, Role, RunId};

@@ -14,7 +14,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
 use kafka_node::config::{Config, ConfigError, Source};
-use kafka_node::machine::node_release::load_in_phase;
+use kafka_node::machine::node_config::load_in_phase;
 use serde_json::Value;
 
 use super::archives;

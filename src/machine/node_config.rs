@@ -1,0 +1,31 @@
+//! The configuration of this node: that of the files, with what an upgrade (`node_release`) and `apply`
+//! (`chosen_members`) have chosen for the node.
+//!
+//! Effects: through `loader` and those two modules, which read the configuration files and `state_dir`.
+
+use crate::config::{self, Config, ConfigError, Source};
+use crate::model::{Migration, MigrationPhase};
+
+use super::chosen_members;
+use super::node_release::chosen_release;
+
+/// Loads the configuration of this node as it is in its phase of the migration from ZooKeeper to KRaft, and with the
+/// present members of ZooKeeper's ensemble.
+pub fn load_in_phase(source: &Source) -> Result<Config, ConfigError> {
+    in_phase(config::load(source)?)
+}
+
+/// Puts `config`, which is in no phase yet, into the phase that an upgrade has chosen for this node.
+pub fn in_phase(config: Config) -> Result<Config, ConfigError> {
+    let config = chosen_members::apply(config);
+    let migration = chosen_release(&config).and_then(|release| release.migration);
+    if migration.as_ref().is_some_and(|migration| migration.phase < MigrationPhase::Done) && config.uses_controllers() {
+        return Err(ConfigError::new(
+            "[cluster] id is set, but the cluster has not finished its migration from ZooKeeper: remove [cluster] id; kafka-node setup adds it after the migration",
+        ));
+    }
+    match migration.filter(|_| config.uses_zookeeper()) {
+        Some(Migration { phase, cluster, .. }) => config.origin.in_phase(Some((phase, cluster))).config(),
+        None => Ok(config),
+    }
+}
