@@ -1,6 +1,8 @@
 //! The kind of cluster: whether ZooKeeper or KRaft controllers keep its metadata, or both during a migration. It is
-//! chosen once, when the configuration is read. Other folders ask the functions here, so a new kind has to be handled
-//! only in this file.
+//! chosen once, when the configuration is read.
+//!
+//! Code that chooses between behaviours matches on [`ClusterKind`] without a wildcard, so that the compiler lists the
+//! places that a new kind affects. The functions here are for single facts, such as whether a setting exists.
 
 use crate::model::{MigrationPhase, Role};
 
@@ -10,20 +12,28 @@ use super::valid::{Config, QuorumKind};
 pub enum ClusterKind {
     /// ZooKeeper also stores the id of the cluster.
     ZooKeeper,
-    /// On the way from ZooKeeper to KRaft. `other` is the configuration for the kind of quorum that the broker does not
-    /// use in this phase.
-    Migrating { phase: MigrationPhase, id: String, other: Box<Config> },
+    /// On the way to KRaft; this node's broker still uses ZooKeeper.
+    ZooKeeperInMigration(Migrating),
+    /// On the way from ZooKeeper; this node's broker already uses the controllers.
+    KraftInMigration(Migrating),
     /// `id` is `[cluster] id`, or the id that ZooKeeper had before a migration.
     Kraft { id: String },
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Migrating {
+    pub(super) phase: MigrationPhase,
+    pub(super) id: String,
+    /// The configuration for the kind of quorum that the broker does not use in this phase.
+    pub(super) other: Box<Config>,
 }
 
 impl Config {
     /// The role of the quorum members that the brokers use.
     pub fn quorum(&self) -> Role {
         match &self.kind {
-            ClusterKind::ZooKeeper => Role::ZooKeeper,
-            ClusterKind::Migrating { phase, .. } if *phase < MigrationPhase::Brokers => Role::ZooKeeper,
-            ClusterKind::Migrating { .. } | ClusterKind::Kraft { .. } => Role::Controller,
+            ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => Role::ZooKeeper,
+            ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => Role::Controller,
         }
     }
 
@@ -45,15 +55,15 @@ impl Config {
     /// The id of the cluster, if its brokers use controllers.
     pub fn cluster_id(&self) -> Option<&str> {
         match &self.kind {
-            ClusterKind::ZooKeeper => None,
-            ClusterKind::Migrating { id, .. } | ClusterKind::Kraft { id } => self.uses_controllers().then_some(id),
+            ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => None,
+            ClusterKind::KraftInMigration(Migrating { id, .. }) | ClusterKind::Kraft { id } => Some(id),
         }
     }
 
     /// The phase of the migration; `None` if the node takes part in none.
     pub fn phase(&self) -> Option<MigrationPhase> {
         match &self.kind {
-            ClusterKind::Migrating { phase, .. } => Some(*phase),
+            ClusterKind::ZooKeeperInMigration(it) | ClusterKind::KraftInMigration(it) => Some(it.phase),
             ClusterKind::ZooKeeper | ClusterKind::Kraft { .. } => None,
         }
     }
@@ -66,7 +76,10 @@ impl Config {
 
     /// The configuration with ZooKeeper, if the cluster still has ZooKeeper.
     pub fn with_zookeeper(&self) -> Option<&Config> {
-        if self.uses_zookeeper() { Some(self) } else { self.other() }
+        match self.kind {
+            ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => Some(self),
+            ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => self.other(),
+        }
     }
 
     /// The configuration with ZooKeeper, as long as controllers or brokers write to it.
@@ -76,7 +89,10 @@ impl Config {
 
     /// The configuration with controllers, if the cluster has them or will have them.
     pub fn with_controllers(&self) -> Option<&Config> {
-        if self.uses_controllers() { Some(self) } else { self.other() }
+        match self.kind {
+            ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => self.other(),
+            ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => Some(self),
+        }
     }
 
     /// The configuration of the node after the migration, if the cluster has controllers or will have them.
@@ -87,7 +103,7 @@ impl Config {
 
     fn other(&self) -> Option<&Config> {
         match &self.kind {
-            ClusterKind::Migrating { other, .. } => Some(other),
+            ClusterKind::ZooKeeperInMigration(it) | ClusterKind::KraftInMigration(it) => Some(&it.other),
             ClusterKind::ZooKeeper | ClusterKind::Kraft { .. } => None,
         }
     }
@@ -95,7 +111,7 @@ impl Config {
     /// The second configuration of a migration.
     pub fn other_mut(&mut self) -> Option<&mut Config> {
         match &mut self.kind {
-            ClusterKind::Migrating { other, .. } => Some(other),
+            ClusterKind::ZooKeeperInMigration(it) | ClusterKind::KraftInMigration(it) => Some(&mut it.other),
             ClusterKind::ZooKeeper | ClusterKind::Kraft { .. } => None,
         }
     }

@@ -7,7 +7,7 @@ use crate::model::{MigrationPhase, Role};
 
 use super::cluster_id::{header, with_cluster_id};
 use super::endpoints::Ensemble;
-use super::kind::ClusterKind;
+use super::kind::{ClusterKind, Migrating};
 use super::valid::{Config, Tables};
 
 /// The broker's properties that tune its connection to ZooKeeper. They apply until the broker uses the controllers.
@@ -59,13 +59,17 @@ pub fn rewritten(name: &str, text: &str, cluster: &str) -> Option<String> {
 impl Config {
     /// The configuration of a node in `phase`, from the one `with` ZooKeeper and the one `without` it.
     pub fn in_migration(phase: MigrationPhase, with: Config, without: Config) -> Config {
-        let (main, other) = match phase {
-            MigrationPhase::Withdrawn | MigrationPhase::Enabled | MigrationPhase::Copying => (with, without),
-            MigrationPhase::Brokers | MigrationPhase::Finalized => (without, with),
-            MigrationPhase::Done => return without,
-        };
-        let id = main.cluster_id().or(other.cluster_id()).unwrap_or_default().to_owned();
-        Config { kind: ClusterKind::Migrating { phase, id, other: Box::new(other) }, ..main }
+        let id = without.cluster_id().or(with.cluster_id()).unwrap_or_default().to_owned();
+        let migrating = |other| Migrating { phase, id, other: Box::new(other) };
+        match phase {
+            MigrationPhase::Withdrawn | MigrationPhase::Enabled | MigrationPhase::Copying => {
+                Config { kind: ClusterKind::ZooKeeperInMigration(migrating(without)), ..with }
+            }
+            MigrationPhase::Brokers | MigrationPhase::Finalized => {
+                Config { kind: ClusterKind::KraftInMigration(migrating(with)), ..without }
+            }
+            MigrationPhase::Done => without,
+        }
     }
 
     /// The configuration for `kafka-node setup` before a migration: each node with a ZooKeeper server also gets the

@@ -43,7 +43,7 @@ pub use defaults::{DEFAULT_FILE, Key, keys, reference};
 pub(crate) use endpoints::DEFAULT_PROTOCOLS;
 pub use endpoints::{Endpoint, Ensemble, Listener, MECHANISMS, Server};
 pub use file::{ConfigError, LARGEST_FILE};
-pub use kind::ClusterKind;
+pub use kind::{ClusterKind, Migrating};
 pub use loopback::PLANNED_LOGIN;
 pub(crate) use loopback::{LOGIN_KEY, PLANNED_USER};
 pub(crate) use members::{INIT_TICKS, TICK_MILLIS};
