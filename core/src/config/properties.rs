@@ -14,6 +14,7 @@ use super::controller_listeners::is_inherited;
 use super::controller_properties::{authorize_brokers, is_shared};
 use super::endpoints::{CLIENT_LISTENER, Endpoint, Listener, has_plaintext_at, listeners};
 use super::file::{ConfigError, Files};
+use super::kind::ClusterKind;
 use super::passwords::names_password;
 use super::valid::{Config, Node, NodeTable, Property, QuorumKind};
 use super::zookeeper_ports::is_loopback;
@@ -301,18 +302,19 @@ fn on_controller(config: &Config, node: &Node, key: &str) -> Option<Reserved> {
 }
 
 fn on_kafka(config: &Config, node: &Node, by_keys: &KeyListener, key: &str) -> Option<Reserved> {
-    if config.uses_controllers() {
-        let of_kraft = match key {
+    let of_kind = match config.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => None,
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => match key {
             "process.roles" => reserved(
                 [if node.is_combined() { "broker,controller" } else { "broker" }.to_owned()],
                 "set the roles of the [[node]] instead, and for both in one JVM [controller] combined",
             ),
             "node.id" => reserved([node.broker.to_string()], "set the id or broker_id of the [[node]] instead"),
             _ => on_kraft(config, key),
-        };
-        if of_kraft.is_some() {
-            return of_kraft;
-        }
+        },
+    };
+    if of_kind.is_some() {
+        return of_kind;
     }
     match key {
         "broker.id" => reserved([node.broker.to_string()], "set the id or broker_id of the [[node]] instead"),

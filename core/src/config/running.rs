@@ -16,6 +16,7 @@ use crate::model::{BrokerId, Role};
 use super::combined;
 use super::controller_listeners::ControllerListener;
 use super::endpoints::{self, Endpoint, Ensemble, Listener, Server};
+use super::kind::ClusterKind;
 use super::loopback::{self, LOGIN_KEY};
 use super::valid::{Config, JvmOption, KafkaClient, Node, Property, value};
 
@@ -109,10 +110,14 @@ impl Config {
             let path = |path: &str| PathBuf::from(path.strip_prefix(OFFLINE).unwrap_or(path));
             self.kafka.log_dirs = list.split(',').map(path).collect();
         }
-        match (self.uses_controllers(), value(&properties, "zookeeper.connect").and_then(Ensemble::parse)) {
-            (true, _) => self.follow_voters(&properties),
-            (false, Some(ensemble)) if !ensemble.servers.is_empty() => self.follow_connect(ensemble, &properties),
-            (false, _) => {}
+        match self.kind {
+            ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {
+                let ensemble = value(&properties, "zookeeper.connect").and_then(Ensemble::parse);
+                if let Some(ensemble) = ensemble.filter(|ensemble| !ensemble.servers.is_empty()) {
+                    self.follow_connect(ensemble, &properties);
+                }
+            }
+            ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => self.follow_voters(&properties),
         }
         let id = value(&properties, "node.id").or(value(&properties, "broker.id")).and_then(|id| id.parse().ok());
         (self.kafka.jvm_options, self.kafka.properties) = (broker.options(), properties.clone());

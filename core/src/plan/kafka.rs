@@ -5,7 +5,7 @@
 //! value of Kafka's stock file that only repeats the default or, like `group.initial.rebalance.delay.ms=0`, is meant
 //! for development.
 
-use crate::config::{Config, Endpoint, Listener};
+use crate::config::{ClusterKind, Config, Endpoint, Listener};
 use crate::model::{Role, Version};
 
 use super::inter_broker::{self, InterBroker};
@@ -36,12 +36,13 @@ pub(super) fn properties(config: &Config, facts: &HostFacts, memory: &MemoryBudg
     let (node, cores, install) = (config.this_node(), facts.cores, &facts.kafka);
     let kraft = config.uses_controllers();
     let mut file = Properties::default();
-    if kraft {
-        without_zookeeper(&mut file, config);
-    } else {
-        let why = "instead of the default 5000: when all nodes stop, the last brokers cannot move their partition leaders to another broker, and retry \
-                   three times with this pause";
-        file.set_default("controlled.shutdown.retry.backoff.ms", "1000", why);
+    match config.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {
+            let why = "instead of the default 5000: when all nodes stop, the last brokers cannot move their partition leaders to another broker, and retry \
+                       three times with this pause";
+            file.set_default("controlled.shutdown.retry.backoff.ms", "1000", why);
+        }
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => without_zookeeper(&mut file, config),
     }
     let id_key = if node.id == node.broker.0 { "[[node]] id" } else { "[[node]] broker_id" };
     file.own(if kraft { "node.id" } else { "broker.id" }, node.broker.to_string(), id_key);

@@ -18,7 +18,7 @@ use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::quorum::{self, Controller, ControllerOutcome};
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::safety::snapshot::without_left;
-use crate::config::{Config, Node};
+use crate::config::{ClusterKind, Config, Node};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::processes::running;
 use crate::model::{BrokerId, Priority, Role, systemd_span};
@@ -187,9 +187,9 @@ impl Verifier<'_> {
 
     async fn run_checks(&mut self) {
         self.jvms();
-        match self.config.uses_controllers() {
-            true => self.controllers().await,
-            false => self.registrations().await,
+        match self.config.kind {
+            ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => self.registrations().await,
+            ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => self.controllers().await,
         }
         if self.config.this_node().loopback_listener().is_some() {
             self.brokers.retain(|broker| broker.id == self.config.this_node().broker);

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use crate::client::connection::connector::Connector;
 use crate::client::zookeeper::session::ZooKeeperSession;
-use crate::config::{Config, Listener, Node};
+use crate::config::{ClusterKind, Config, Listener, Node};
 use crate::machine::deadline::Deadline;
 use crate::model::Role;
 
@@ -74,13 +74,15 @@ async fn connect_at(
             return Some(client);
         }
     }
-    let mut further = if config.uses_zookeeper() && !nodes.is_empty() {
-        let session = ZooKeeperSession::of(config);
-        let registered = session.addresses(&listener.name, patience(deadline)).await;
-        let _ = timeout(patience(deadline), session.close()).await;
-        registered.unwrap_or_default()
-    } else {
-        config.bootstrap.clone()
+    let mut further = match config.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) if nodes.is_empty() => config.bootstrap.clone(),
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {
+            let session = ZooKeeperSession::of(config);
+            let registered = session.addresses(&listener.name, patience(deadline)).await;
+            let _ = timeout(patience(deadline), session.close()).await;
+            registered.unwrap_or_default()
+        }
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => config.bootstrap.clone(),
     };
     // The known addresses of all listeners have been tried or will be, each with its own protocol.
     let known = |address: &String| {
@@ -123,9 +125,15 @@ pub(crate) const FIRST_REPLY_DIVISOR: u32 = 4;
 /// each broker answers from its own copy of the metadata, even if it no longer receives updates. So in that case only
 /// brokers are used whose copy is up to date according to the controllers.
 pub(crate) async fn connect(config: &Config, deadline: Deadline) -> Result<BrokerClient, String> {
-    if config.uses_zookeeper() {
-        return connect_to_any(config, deadline, |_| true).await;
+    match config.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {
+            connect_to_any(config, deadline, |_| true).await
+        }
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => connect_to_fresh(config, deadline).await,
     }
+}
+
+async fn connect_to_fresh(config: &Config, deadline: Deadline) -> Result<BrokerClient, String> {
     // With TLS, this first connection also decrypts the stores.
     let divisor = if config.controller.listener.has_tls() { FIRST_REPLY_DIVISOR / 2 } else { FIRST_REPLY_DIVISOR };
     let leader = quorum::leader(&Controller::all(config), deadline.left() / divisor).await;

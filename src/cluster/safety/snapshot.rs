@@ -30,7 +30,7 @@ use crate::client::zookeeper::srvr;
 use crate::cluster::store::stop_order::cluster_stop;
 use crate::cluster::store::topic::TOPIC;
 use crate::cluster::store::{CLUSTER_STOP, CLUSTER_TIMEOUT, Registered, Store, StoreError, powered_off};
-use crate::config::{Config, Node};
+use crate::config::{ClusterKind, Config, Node};
 use crate::machine::deadline::Deadline;
 use crate::model::{
     BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, NodeName, PartitionSeen, QuorumAnswer, QuorumRole, Role,
@@ -65,7 +65,10 @@ pub async fn read_snapshot(config: &Config, limit: Duration) -> ClusterSnapshot 
         store.registered(limit.min(REGISTERED_LIMIT)),
         read_topics(deciding, deadline, true, &mut view)
     );
-    let has_controllers = deciding.uses_controllers();
+    let has_controllers = match deciding.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => false,
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => true,
+    };
     if registered.is_ok() && !has_controllers {
         let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));
         let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |partition| (topic, partition)));
@@ -91,7 +94,10 @@ pub async fn read_snapshot(config: &Config, limit: Duration) -> ClusterSnapshot 
             add_registered(&mut view, config, registered);
         }
         Err(error) => {
-            let home = if config.uses_controllers() { TOPIC } else { "ZooKeeper" };
+            let home = match config.kind {
+                ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => "ZooKeeper",
+                ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => TOPIC,
+            };
             view.unread.push(format!("cannot list the brokers and nodes registered in {home}: {error}"));
             // It is unknown which brokers are registered. Count all of them as registered; the text above reports the
             // problem.
@@ -117,16 +123,20 @@ pub async fn check_failover(config: &Config, store: &Store, limit: Duration) -> 
     let broker = config.this_node().broker;
     read_topics(deciding, deadline, false, &mut view).await;
     let mut lagging = Vec::new();
-    if deciding.uses_controllers() {
-        // A broker whose disk is stalled too stays in its ISRs, but falls behind in the metadata log.
-        let leader = quorum::leader(&Controller::all(deciding), deadline.left()).await;
-        let brokers = config.nodes_with(Role::Kafka).map(|node| node.broker);
-        lagging.extend(brokers.filter(|broker| !leader.as_ref().is_some_and(|(_, quorum)| quorum.is_fresh(broker.0))));
-    } else {
-        let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));
-        let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |partition| (topic, partition)));
-        let partitions = partitions.filter(|(_, partition)| partition.replicas.contains(&broker));
-        view.unread.extend(correct_isrs(store, partitions, deadline).await.err());
+    match deciding.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {
+            let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));
+            let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |partition| (topic, partition)));
+            let partitions = partitions.filter(|(_, partition)| partition.replicas.contains(&broker));
+            view.unread.extend(correct_isrs(store, partitions, deadline).await.err());
+        }
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => {
+            // A broker whose disk is stalled too stays in its ISRs, but falls behind in the metadata log.
+            let leader = quorum::leader(&Controller::all(deciding), deadline.left()).await;
+            let brokers = config.nodes_with(Role::Kafka).map(|node| node.broker);
+            lagging
+                .extend(brokers.filter(|broker| !leader.as_ref().is_some_and(|(_, quorum)| quorum.is_fresh(broker.0))));
+        }
     }
     judge_failover(&view, broker, &lagging)
 }
@@ -195,9 +205,16 @@ async fn members(config: &Config, limit: Duration) -> Vec<MemberSeen> {
 
 /// The state of each member of one quorum, as the member reports it.
 async fn members_of(config: &Config, limit: Duration) -> Vec<MemberSeen> {
-    if config.uses_controllers() {
-        return controllers(config, limit.min(MEMBER_LIMIT)).await;
+    match config.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => servers(config, limit).await,
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => {
+            controllers(config, limit.min(MEMBER_LIMIT)).await
+        }
     }
+}
+
+/// As [`members`], for ZooKeeper's ensemble.
+async fn servers(config: &Config, limit: Duration) -> Vec<MemberSeen> {
     let (servers, connector) = (&config.ensemble.servers, Connector::for_zookeeper(config));
     let requests = servers.iter().map(|server| {
         let (address, connector) = (server.at.to_string(), connector.clone());

@@ -35,7 +35,7 @@ use thiserror::Error;
 
 use crate::client::zookeeper::session::{StepError, ZooKeeperError, ZooKeeperSession};
 use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE};
-use crate::config::Config;
+use crate::config::{ClusterKind, Config};
 use crate::machine::deadline::Deadline;
 use crate::model::ChangeSeen;
 use crate::model::{
@@ -207,11 +207,14 @@ pub enum Store {
 impl Store {
     /// The store of the cluster in `config`. It connects at the first request.
     pub fn of(config: &Config) -> Store {
-        let session = config.with_live_zookeeper().map(|config| Arc::new(ZooKeeperSession::of(config)));
-        match session {
-            Some(session) if config.uses_controllers() => Store::Moving(session, Topic::of(config)),
-            Some(session) => Store::ZooKeeper(session),
-            None => Store::Topic(Topic::of(config)),
+        let session = |config| Arc::new(ZooKeeperSession::of(config));
+        match config.kind {
+            ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => Store::ZooKeeper(session(config)),
+            ClusterKind::KraftInMigration(_) => match config.with_live_zookeeper() {
+                Some(zookeeper) => Store::Moving(session(zookeeper), Topic::of(config)),
+                None => Store::Topic(Topic::of(config)),
+            },
+            ClusterKind::Kraft { .. } => Store::Topic(Topic::of(config)),
         }
     }
 

@@ -17,7 +17,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::client::kafka::quorum::{self, Controller, ControllerOutcome};
-use crate::config::Config;
+use crate::config::{ClusterKind, Config};
 use crate::logs::entries::Journal;
 use crate::machine::deadline::Deadline;
 use crate::machine::node_release::chosen_release;
@@ -65,11 +65,15 @@ pub(crate) struct Controllers {
 }
 
 impl Controllers {
-    /// `None` if the cluster uses ZooKeeper.
+    /// `None` if the broker uses ZooKeeper. The supervisor then probes and fences through its session.
     pub(crate) fn of(config: &Config) -> Option<Controllers> {
+        let cluster = match config.kind {
+            ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => return None,
+            ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => config.cluster_id()?.to_owned(),
+        };
         let this = config.this_node();
         Some(Controllers {
-            cluster: config.cluster_id().map(str::to_owned)?,
+            cluster,
             all: Controller::all(config),
             names: config.nodes_with(Role::Controller).map(|node| node.name.clone()).collect(),
             own_id: if this.roles.controller { this.controller } else { NO_CONTROLLER },

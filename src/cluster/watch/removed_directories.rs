@@ -18,7 +18,7 @@ use crate::checks::preflight::{self, METADATA_LOG, left_behind};
 use crate::checks::{DirectoryState, Finding, removed_directory, with_duplicates};
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::znode::read_all;
-use crate::config::{Config, METADATA_DIR, OFFLINE};
+use crate::config::{ClusterKind, Config, METADATA_DIR, OFFLINE};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
@@ -168,14 +168,18 @@ fn whose_isr(partitions: &[Partition], in_sync: &[Option<Vec<i32>>], is: impl Fn
 
 /// The in-sync replicas of each partition; `None` for one that no longer exists.
 fn in_sync(config: &Config, partitions: Vec<Partition>, ask: Ask) -> Result<Vec<Option<Vec<i32>>>, String> {
-    if config.uses_zookeeper() {
-        let config = config.clone();
-        let replicas = block_on(Deadline::after(CLUSTER_LIMIT), async move || in_zookeeper(&config, &partitions).await);
-        return replicas.unwrap_or_else(|| Err(LATE.to_owned()));
-    }
-    match ask(config, Question::InSync(partitions))? {
-        Answer::InSync(replicas) => Ok(replicas),
-        Answer::OthersInSync(_) | Answer::Features(_) => Err(OTHER_REPLY.to_owned()),
+    match config.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {
+            let (config, deadline) = (config.clone(), Deadline::after(CLUSTER_LIMIT));
+            let replicas = block_on(deadline, async move || in_zookeeper(&config, &partitions).await);
+            replicas.unwrap_or_else(|| Err(LATE.to_owned()))
+        }
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => {
+            match ask(config, Question::InSync(partitions))? {
+                Answer::InSync(replicas) => Ok(replicas),
+                Answer::OthersInSync(_) | Answer::Features(_) => Err(OTHER_REPLY.to_owned()),
+            }
+        }
     }
 }
 

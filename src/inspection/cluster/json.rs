@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::documents::fingerprint::is_same_configuration;
 use crate::cluster::safety::verdict::MemberState;
-use crate::config::Node;
+use crate::config::{ClusterKind, Node};
 use crate::model::Role;
 use crate::report::peers;
 use crate::report::progress::WorkProgress;
@@ -58,9 +58,11 @@ impl ClusterStatus<'_> {
     fn node_json(&self, node: &Node) -> Value {
         // With ZooKeeper, whether this broker is the controller. With KRaft, the state of this node's controller.
         let member = self.member(node).map(code);
-        let (zookeeper, controller) = match self.config.quorum() {
-            Role::Controller => (Value::Null, json!(member)),
-            _ => (json!(member), json!(node.roles.has(Role::Kafka).then(|| self.is_controller(node)))),
+        let (zookeeper, controller) = match self.config.kind {
+            ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => (Value::Null, json!(member)),
+            ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {
+                (json!(member), json!(node.roles.has(Role::Kafka).then(|| self.is_controller(node))))
+            }
         };
         json!({
             "name": node.name.as_str(),

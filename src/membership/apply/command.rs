@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::checks::credentials::outdated;
 use crate::client::kafka::quorum::{self, Controller, QuorumSeen};
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store};
-use crate::config::Config;
+use crate::config::{ClusterKind, Config};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::HostRoot;
 use crate::membership::moves::{examine, observe};
@@ -70,7 +70,10 @@ impl Planner for RealPlanner<'_> {
 impl RealPlanner<'_> {
     /// The quorum of controllers. Its leader may be one whose role the files no longer have.
     async fn quorum(&self, reports: &[NodeReport]) -> Option<QuorumSeen> {
-        let mut config = self.config.uses_controllers().then(|| self.config.clone())?;
+        let mut config = match self.config.kind {
+            ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => return None,
+            ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => self.config.clone(),
+        };
         for node in &mut config.nodes {
             let report = reports.iter().find(|report| report.node == node.name.as_str());
             node.roles.controller |= report.is_some_and(|report| report.runs.contains(&Role::Controller));

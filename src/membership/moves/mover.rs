@@ -15,7 +15,7 @@ use crate::client::zookeeper::znode;
 use crate::cluster::safety::election::elect;
 use crate::cluster::safety::snapshot::ask_controller;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store};
-use crate::config::Config;
+use crate::config::{ClusterKind, Config};
 use crate::machine::deadline::Deadline;
 use crate::membership::placement::Goal;
 use crate::model::{BrokerId, Moment};
@@ -90,9 +90,12 @@ pub async fn forget_broker(
     let values = saved.chain(observed.can_cordon.then_some((Key::Cordon.name(), None))).collect();
     // First, because the controller changes only the settings of a registered broker.
     alter_stopped(config, store, Alteration { resource: resource.clone(), values }, |_| false).await?;
-    if config.uses_controllers() {
-        let unregistered = active_controller(config).await?.unregister(broker, REQUEST_TIMEOUT).await;
-        unregistered.map_err(|error| error.to_string())?;
+    match config.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {}
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => {
+            let unregistered = active_controller(config).await?.unregister(broker, REQUEST_TIMEOUT).await;
+            unregistered.map_err(|error| error.to_string())?;
+        }
     }
     moving.saved.retain(|it| it.on != resource);
     Ok(())

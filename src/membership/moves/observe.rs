@@ -22,7 +22,7 @@ use crate::client::zookeeper::session::ZooKeeperError;
 use crate::client::zookeeper::znode::read_all;
 use crate::cluster::safety::snapshot::{ask_controller, correct_isrs, hidden_topics};
 use crate::cluster::store::{REQUEST_TIMEOUT, Store};
-use crate::config::Config;
+use crate::config::{ClusterKind, Config};
 use crate::machine::deadline::Deadline;
 use crate::membership::placement::{Broker, Directory, Partition, Space};
 use crate::model::{BrokerId, Role};
@@ -84,7 +84,10 @@ pub(super) async fn read(
     }
     let each = metadata.topics.iter_mut().map(|(name, topic)| (name.as_str(), &mut topic.partitions));
     correct_isrs(store, each.flat_map(|(name, list)| list.iter_mut().map(move |it| (name, it))), deadline).await?;
-    let features = if config.uses_controllers() { client.features(deadline.left()).await } else { Ok(BTreeMap::new()) };
+    let features = match config.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => Ok(BTreeMap::new()),
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => client.features(deadline.left()).await,
+    };
     let level = features.map_err(text)?.get("metadata.version").copied().unwrap_or(0);
     let (can_cordon, refuses_cordoned) = (level >= CORDONS_SINCE, level > CORDONS_SINCE);
 

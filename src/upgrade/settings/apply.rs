@@ -11,7 +11,7 @@ use crate::client::kafka::bootstrap::connect;
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::requests::Reason;
 use crate::client::kafka::settings::{Alteration, Resource};
-use crate::config::Config;
+use crate::config::{ClusterKind, Config};
 use crate::machine::deadline::Deadline;
 use crate::machine::node_config::load_in_phase;
 use crate::model::{BrokerId, Role};
@@ -28,17 +28,20 @@ const DEFAULT: &str = "<default>";
 
 /// The stored settings, with the brokers' files as their next start will have them.
 pub async fn read(config: &Config, limit: Duration) -> Result<Stored, String> {
-    let mut stored = if config.uses_zookeeper() {
-        // ZooKeeper has the settings of a broker that is down too.
-        let running = match Brokers::find(config, limit).await {
-            Ok(mut brokers) => brokers.read(config).await?,
-            Err(_) => without_brokers(config),
-        };
-        of_zookeeper(config, running, limit).await?
-    } else {
-        let mut brokers = Brokers::find(config, limit).await?;
-        let stored = brokers.read(config).await?;
-        brokers.add_topics(config, stored).await?
+    let mut stored = match config.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {
+            // ZooKeeper has the settings of a broker that is down too.
+            let running = match Brokers::find(config, limit).await {
+                Ok(mut brokers) => brokers.read(config).await?,
+                Err(_) => without_brokers(config),
+            };
+            of_zookeeper(config, running, limit).await?
+        }
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => {
+            let mut brokers = Brokers::find(config, limit).await?;
+            let stored = brokers.read(config).await?;
+            brokers.add_topics(config, stored).await?
+        }
     };
     // Each restart of the upgrade reads the files. If they are invalid, the check of the node says so.
     let files = load_in_phase(&config.origin.source());

@@ -13,7 +13,7 @@ use crate::cluster::safety::dual_write::await_written;
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::order;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
-use crate::config::Config;
+use crate::config::{ClusterKind, Config};
 use crate::machine::node_config::in_phase;
 use crate::model::{NodeName, WorkKind, WorkTask};
 use crate::upgrade::kraft::{copies, inventory, proofs};
@@ -192,7 +192,10 @@ impl UpgradeWorker<'_> {
             Proof::Releases => {
                 // Without ZooKeeper brokers do not tell their release. They are in sync, which the rolling restart has
                 // checked.
-                let brokers = if config.uses_zookeeper() { ask_all(config, BROKER).await } else { Vec::new() };
+                let brokers = match config.kind {
+                    ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => ask_all(config, BROKER).await,
+                    ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => Vec::new(),
+                };
                 if let Some(stopped) = work.judge_releases(&brokers)? {
                     self.store.edit(REQUEST_TIMEOUT, |doc| Ok(work.stop(doc, &stopped))).await?;
                     self.say(work, stopped.to_string());

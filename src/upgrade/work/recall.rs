@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::client::kafka::bootstrap::connect_to_any;
 use crate::cluster::store::Store;
-use crate::config::Config;
+use crate::config::{ClusterKind, Config};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::{HostRoot, facts, releases};
 use crate::machine::node_release::{chosen_file, chosen_release, last_run};
@@ -78,7 +78,11 @@ pub async fn from_cluster(config: &Config, limit: Duration) -> Option<Release> {
         Err(())
     };
     // ZooKeeper refuses sessions during an election, and the stop of this node may have caused one.
-    let (doc, roll) = if config.uses_zookeeper() { poll(last_try, PAUSE, read).await } else { read().await }.ok()?;
+    let (doc, roll) = match config.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => poll(last_try, PAUSE, read).await,
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => read().await,
+    }
+    .ok()?;
     doc.upgrade?.release_of(&config.this_node().name, roll.as_ref())
 }
 
