@@ -245,8 +245,8 @@ fn every_key_of_the_status_is_on_its_page() {
         ("report/figures", ""),
         ("report/watchdog", ""),
         ("report/history", "Entry "),
-        ("model/watchdog", "WatchdogOff "),
-        ("model/cluster_state", "ClusterStop "),
+        ("../core/src/model/watchdog", "WatchdogOff "),
+        ("../core/src/model/cluster_state", "ClusterStop "),
     ] {
         let (text, before) = (source(file), keys.len());
         let serialized =
