@@ -400,7 +400,7 @@ pub fn make_run_dir(task: &Task, name: &str) -> Result<PathBuf> {
 /// Stops leftover processes and removes the directory. If `keep` is set, first copies the logs to a directory of that
 /// name in the cache.
 pub fn clear_run_dir(task: &Task, dir: &Path, keep: Option<&str>) -> Result<()> {
-    let swept = process::stop_leftovers(None);
+    let swept = process::stop_leftovers(&[]);
     if let Some(name) = keep {
         let to = task.log(name).with_extension("");
         // Remove the logs of the last run, so that they do not mix with these.

@@ -114,7 +114,7 @@ fn perform(task: &Task, options: &Options, binary: &Path, fetched: &Fetched, dir
     let begun = Instant::now();
     let times = cluster.stop_after(task, served)?;
     all_clean(dir)?;
-    process::stop_leftovers(None)?;
+    process::stop_leftovers(&[])?;
     task.print(format!("demo: {CLEAN_STOP} is in all three log directories, no process is left"));
     task.print(format!("demo: done. {times}, clean stop {}", seconds(begun.elapsed())));
     Ok(())

@@ -184,11 +184,11 @@ pub fn command_line(pid: u32) -> String {
     String::from_utf8_lossy(&line).replace('\0', " ")
 }
 
-/// All descendants of a process, without the process itself, and without `spared` and its descendants.
-fn descendants(root: u32, spared: Option<ProcessId>) -> Vec<Stat> {
+/// All descendants of a process, without the process itself, and without `spared` and their descendants.
+fn descendants(root: u32, spared: &[ProcessId]) -> Vec<Stat> {
     let (all, mut found, mut parents) = (all(), Vec::new(), vec![root]);
     while let Some(parent) = parents.pop() {
-        let children = all.iter().filter(|stat| stat.parent == parent && Some(stat.id) != spared);
+        let children = all.iter().filter(|stat| stat.parent == parent && !spared.contains(&stat.id));
         parents.extend(children.clone().map(|stat| stat.id.pid));
         found.extend(children.cloned());
     }
@@ -211,7 +211,7 @@ pub fn cpu_time(pid: u32) -> Duration {
 
 /// A process and all its descendants.
 pub fn tree(root: u32) -> Vec<u32> {
-    [vec![root], descendants(root, None).iter().map(|stat| stat.id.pid).collect()].concat()
+    [vec![root], descendants(root, &[]).iter().map(|stat| stat.id.pid).collect()].concat()
 }
 
 /// The CPU time of a process and all its descendants, counted like [`cpu_time`].
@@ -247,7 +247,7 @@ pub fn adopt_orphans() -> Result<()> {
 
 /// The descendants of this task that are still running. The function also reaps dead children other than `spared`, so
 /// call it only after waiting for every child whose exit status is needed.
-fn live_descendants(spared: Option<ProcessId>) -> Vec<Stat> {
+fn live_descendants(spared: &[ProcessId]) -> Vec<Stat> {
     let (dead, live): (Vec<Stat>, _) =
         descendants(std::process::id(), spared).into_iter().partition(|stat| stat.state == 'Z');
     for pid in dead.iter().filter_map(|stat| i32::try_from(stat.id.pid).ok()) {
@@ -257,8 +257,8 @@ fn live_descendants(spared: Option<ProcessId>) -> Vec<Stat> {
     live
 }
 
-/// Waits until all descendants of this task have exited, or the timeout is over. `spared` is a child that may continue.
-pub fn wait_for_descendants(spared: Option<ProcessId>) {
+/// Waits until all descendants of this task have exited, or the timeout is over. The children `spared` may continue.
+pub fn wait_for_descendants(spared: &[ProcessId]) {
     wait_while(|| !live_descendants(spared).is_empty());
 }
 
@@ -270,9 +270,9 @@ fn wait_while(is_running: impl Fn() -> bool) {
     }
 }
 
-/// Stops all descendants of this task that are still running, except the child `spared` with its descendants. Fails and
-/// names them if there were any.
-pub fn stop_leftovers(spared: Option<ProcessId>) -> Result<()> {
+/// Stops all descendants of this task that are still running, except the children `spared` with their descendants.
+/// Fails and names them if there were any.
+pub fn stop_leftovers(spared: &[ProcessId]) -> Result<()> {
     let found = live_descendants(spared);
     let named = |stat: &Stat| {
         let line: String = command_line(stat.id.pid).chars().take(100).collect();
@@ -332,7 +332,7 @@ mod tests {
         let family = crate::task::wait(Duration::from_secs(60), "a grandchild", || {
             Ok(Some(tree(child.id())).filter(|family| family.len() == 2))
         });
-        let found = [None, ProcessId::of(child.id())].map(|spared| descendants(std::process::id(), spared));
+        let found = [None, ProcessId::of(child.id())].map(|spared| descendants(std::process::id(), spared.as_slice()));
         stop(&mut child);
         let family = family?;
         assert_eq!(found.map(|found| found.iter().filter(|stat| family.contains(&stat.id.pid)).count()), [2, 0]);

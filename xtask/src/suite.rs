@@ -5,6 +5,7 @@
 mod job;
 mod results;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::process::Command;
@@ -50,7 +51,7 @@ pub struct Options {
 }
 
 /// The steps of the test command, in the order in which they run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 enum Step {
     /// Download Kafka, ZooKeeper, Java 11, Java 17 and promtool into the cache; install the other programs that tests
     /// run
@@ -83,22 +84,21 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     let only = options.only.or(options.long.then_some(Step::Long));
     let is_usual = |step| ![Step::Long, Step::Size, Step::Bed].contains(&step);
     let steps = Step::value_variants().iter().copied().filter(|step| only.map_or(is_usual(*step), |it| *step == it));
-    let mut suite = Suite { task, all: options.all, early: None, variables: None, slowest: Vec::new() };
+    let mut suite = Suite { task, all: options.all, early: BTreeMap::new(), variables: None, slowest: Vec::new() };
     let command = if options.all { "cargo xtask test --all" } else { "cargo xtask test" };
     let done = run_all(task, command, steps.map(|step| (name(&step), step)), |step| {
         // The build needs none of the downloads. The simulations use the processor time that the other steps leave.
-        match step {
-            Step::Fetch if only.is_none() => suite.start_early(Step::Build, &mut build_all(task))?,
-            Step::Test if only.is_none() => suite.start_early(Step::Sim, &mut simulations(task))?,
-            _ => {}
+        if step == Step::Fetch && only.is_none() {
+            suite.start_early(Step::Build, &mut build_all(task))?;
+            suite.start_early(Step::Sim, &mut simulations(task))?;
         }
         let done = suite.perform(step);
         // A step that leaves processes running fails, even if it reported success.
-        let swept = process::stop_leftovers(suite.spared());
+        let swept = process::stop_leftovers(&suite.spared());
         done.and_then(|note| swept.map(|()| note))
     });
     // After an interrupt, a job may still be stopping.
-    if let Some((_, job)) = suite.early {
+    for job in suite.early.into_values() {
         let _ = job.follow(io::sink());
     }
     if !suite.slowest.is_empty() {
@@ -143,8 +143,8 @@ struct Suite<'a> {
     task: &'a Task,
     /// The step `kafka` includes the long tests, so that the short ones fill the gaps between them.
     all: bool,
-    /// The job of a later step, which already runs beside the current one.
-    early: Option<(Step, Job)>,
+    /// The jobs of later steps, which already run beside the current one.
+    early: BTreeMap<Step, Job>,
     variables: Option<Variables>,
     /// The lines about the slowest tests of the finished steps.
     slowest: Vec<String>,
@@ -208,17 +208,17 @@ impl Suite<'_> {
     }
 
     fn start_early(&mut self, step: Step, command: &mut Command) -> Result<()> {
-        self.early = Some((step, self.start(step, command)?));
+        self.early.insert(step, self.start(step, command)?);
         Ok(())
     }
 
     /// Runs the command of a step, unless it was started early, and prints its output.
     fn follow(&mut self, step: Step, command: &mut Command) -> Result<String> {
-        let early = self.early.take_if(|(early, _)| *early == step).map(|(_, job)| job);
+        let early = self.early.remove(&step);
         let was_early = early.is_some();
         let finished = early.map_or_else(|| self.start(step, command), Ok)?.follow(io::stdout())?;
         // The shells of shared JVMs begin to clean up only when the test program has ended.
-        process::wait_for_descendants(self.spared());
+        process::wait_for_descendants(&self.spared());
         let slowest = results::slowest(&finished.output, &files::read(self.file(step, "waits"))?);
         let line = |(time, test)| format!("{:<14} {:>8}  {test}", name(&step), seconds(time));
         self.slowest.extend(slowest.into_iter().map(line));
@@ -230,9 +230,9 @@ impl Suite<'_> {
         Ok(note)
     }
 
-    /// The process that is no leftover of the current step.
-    fn spared(&self) -> Option<ProcessId> {
-        self.early.as_ref().map(|(_, job)| job.process)
+    /// The processes that are no leftovers of the current step.
+    fn spared(&self) -> Vec<ProcessId> {
+        self.early.values().map(|job| job.process).collect()
     }
 
     fn file(&self, step: Step, extension: &str) -> PathBuf {
