@@ -15,5 +15,6 @@ pub mod model;
 pub mod plan;
 pub mod report;
 pub mod supervisor;
+pub mod takeover;
 pub mod upgrade;
 pub mod workflow;

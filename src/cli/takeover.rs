@@ -28,10 +28,9 @@ use crate::model::{Denial, Role, WaitReason};
 use crate::report::ask;
 use crate::report::status::StatusReport;
 use crate::supervisor::SAFETY_LIMIT;
-use crate::takeover::switch::{
-    Machine, OldService, Step, UNIT, changes, delete_record, missing, old_services, perform, read_record,
-    steps_to_kafka_node, steps_to_old, write_record,
-};
+use crate::takeover::service::OldService;
+use crate::takeover::steps::{Step, UNIT, perform, steps_to_kafka_node, steps_to_old};
+use crate::takeover::switch::{Machine, changes, delete_record, missing, old_services, read_record, write_record};
 
 use super::Exit;
 use super::can_reboot::help;

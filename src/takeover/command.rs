@@ -5,80 +5,13 @@
 //! started it, with a stock script, a vendor's script or no script.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::{Component, Path, PathBuf};
-
-use serde::{Deserialize, Serialize};
 
 use crate::model::Role;
 use crate::plan::properties::parse;
 
 use super::import::{ReadFile, split_words};
-
-/// One JVM that runs, or that a unit would start. The names of the fields are those of `takeover.json`.
-///
-/// `Debug` prints no options or environment variables, because they may contain secrets.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Jvm {
-    /// The service that the JVM runs.
-    pub role: Role,
-    /// 0 if the JVM does not run.
-    pub pid: i32,
-    /// Start time in clock ticks since boot. Together with the pid, it identifies the process.
-    pub start_time: u64,
-    /// The absolute path of `java`. The path on the command line is preferred, because it may be a link that stays
-    /// valid after an update. If that path is relative, this is the kernel's path of the program.
-    pub program: PathBuf,
-    /// Java's options in their original order, without the class path.
-    pub args: Vec<String>,
-    /// The entries of the class path, as absolute paths.
-    pub class_path: Vec<PathBuf>,
-    /// The main class, which identifies the service; or the path of a jar that names it.
-    pub main_class: String,
-    /// The absolute path of the properties file.
-    pub properties: PathBuf,
-    /// The `--override key=value` arguments, which take precedence over the properties file.
-    pub overrides: Vec<(String, String)>,
-    /// All environment variables of the JVM.
-    pub environment: BTreeMap<String, String>,
-    /// The working directory.
-    pub directory: PathBuf,
-    /// The name of `uid`, or the number if `/etc/passwd` has no name for it.
-    pub user: String,
-    /// The user id.
-    pub uid: u32,
-    /// The group id.
-    pub gid: u32,
-    /// The maximum number of open files; `u64::MAX` if unlimited, 0 if unknown.
-    pub open_files: u64,
-    /// The target of the standard output: a file, `/dev/null`, `socket:[1]`.
-    pub output: PathBuf,
-    /// The program that would restart the JVM.
-    #[serde(rename = "keeper")]
-    pub manager: ServiceManager,
-}
-
-/// The program that restarts a JVM when it exits.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ServiceManager {
-    /// Systemd, with the name of the unit.
-    Unit(String),
-    /// Another program, as text: `supervisord (pid 12)`.
-    #[serde(rename = "Parent")]
-    Other(String),
-    /// No program: a shell or script started the JVM, and exited.
-    #[serde(rename = "Nobody")]
-    None,
-}
-
-impl fmt::Display for ServiceManager {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ServiceManager::Unit(name) | ServiceManager::Other(name) => f.write_str(name),
-            ServiceManager::None => f.write_str("no unit"),
-        }
-    }
-}
+use super::service::{Jvm, ServiceManager};
 
 /// Main classes of both services, including those of vendors. If a JVM has another main class, its properties file
 /// identifies the service.
@@ -106,113 +39,80 @@ pub(super) const WITH_VALUE: [&str; 9] = [
 /// The names of `jsvc`, which starts a JVM itself.
 pub(super) const JSVC: [&str; 2] = ["jsvc", "jsvc.exec"];
 
-impl Jvm {
-    /// Returns the JVM that a command line starts in `directory`, if it is one of the services. The main class
-    /// identifies the service; for any other class, the properties file does.
-    pub(super) fn recognized(
-        words: &[String],
-        directory: &Path,
-        environment: BTreeMap<String, String>,
-        read: ReadFile<'_>,
-    ) -> Option<Jvm> {
-        let words = &with_argument_files(words, directory, read);
-        if let Some(main) = words.iter().position(|word| main_role(word).is_some()) {
-            return Jvm::parse(words, (main, main_role(words.get(main)?)?), directory, environment);
-        }
-        let mut at = 1;
-        while let Some(option) = words.get(at).filter(|word| word.starts_with('-')) {
-            at += if WITH_VALUE.contains(&option.as_str()) { 2 } else { 1 };
-        }
-        let is_java = words.first()?.rsplit('/').next() == Some("java");
-        let file = words.get(at + 1).filter(|word| is_java && !word.starts_with('-'))?;
-        let role = role_of_properties(&read(&absolute(directory, file))?)?;
-        Jvm::parse(words, (at, role), directory, environment)
+/// Returns the JVM that a command line starts in `directory`, if it is one of the services. The main class
+/// identifies the service; for any other class, the properties file does.
+pub(super) fn recognized(
+    words: &[String],
+    directory: &Path,
+    environment: BTreeMap<String, String>,
+    read: ReadFile<'_>,
+) -> Option<Jvm> {
+    let words = &with_argument_files(words, directory, read);
+    if let Some(main) = words.iter().position(|word| main_role(word).is_some()) {
+        return parse_words(words, (main, main_role(words.get(main)?)?), directory, environment);
     }
-
-    /// Parses a command line whose main class is at the index `main`. Fields that are not on the command line stay
-    /// empty.
-    fn parse(
-        words: &[String],
-        (main, role): (usize, Role),
-        directory: &Path,
-        environment: BTreeMap<String, String>,
-    ) -> Option<Jvm> {
-        let program = Path::new(words.first().filter(|word| word.rsplit('/').next() == Some("java"))?);
-        let (mut args, mut class_path) = (Vec::new(), environment.get("CLASSPATH").map(String::as_str));
-        let mut options = words.get(1..main)?.iter();
-        while let Some(option) = options.next() {
-            match option.as_str() {
-                "-cp" | "-classpath" | "--class-path" => class_path = options.next().map(String::as_str),
-                // With `-jar`, the jar replaces the class path.
-                "-jar" if words.get(main)?.ends_with(".jar") => class_path = words.get(main).map(String::as_str),
-                "-p" => args.extend(options.next().map(|path| format!("--module-path={path}"))),
-                // Join option and value, because `jvm_options` has one string for each option.
-                name if WITH_VALUE.contains(&name) => {
-                    args.extend(options.next().map(|value| format!("{name}={value}")))
-                }
-                name => match name.strip_prefix("--class-path=") {
-                    Some(path) => class_path = Some(path),
-                    None => args.push(option.clone()),
-                },
-            }
-        }
-        let (properties, overrides) = words.get(main + 1..)?.split_first()?;
-        let mut overrides = overrides.iter();
-        let overrides = std::iter::from_fn(|| match overrides.next()?.as_str() {
-            "--override" => Some(overrides.next().map(String::as_str)),
-            word => Some(word.strip_prefix("--override=")),
-        });
-        let overrides = overrides.flatten().filter_map(|pair| pair.split_once('=')).map(owned).collect();
-        let parts = class_path.into_iter().flat_map(|path| path.split(':')).filter(|part| !part.is_empty());
-        Some(Jvm {
-            role,
-            pid: 0,
-            start_time: 0,
-            program: program.to_path_buf(),
-            args,
-            class_path: parts.map(|part| absolute(directory, part)).collect(),
-            main_class: words.get(main)?.clone(),
-            properties: absolute(directory, properties),
-            overrides,
-            environment,
-            directory: directory.to_path_buf(),
-            user: String::new(),
-            uid: 0,
-            gid: 0,
-            open_files: 0,
-            output: PathBuf::new(),
-            manager: ServiceManager::None,
-        })
+    let mut at = 1;
+    while let Some(option) = words.get(at).filter(|word| word.starts_with('-')) {
+        at += if WITH_VALUE.contains(&option.as_str()) { 2 } else { 1 };
     }
-
-    /// The arguments after the program, with which the JVM can be started again.
-    pub fn arguments(&self) -> Vec<String> {
-        let class_path: Vec<_> = self.class_path.iter().map(|part| part.to_string_lossy()).collect();
-        let properties = self.properties.to_string_lossy().into_owned();
-        let class_options = if self.main_class.ends_with(".jar") {
-            vec!["-jar".to_owned()]
-        } else {
-            vec!["-cp".to_owned(), class_path.join(":")]
-        };
-        let started = class_options.into_iter().chain([self.main_class.clone(), properties]);
-        let overrides = self.overrides.iter().map(|(key, value)| format!("{key}={value}"));
-        let overrides = overrides.flat_map(|pair| ["--override".to_owned(), pair]);
-        self.args.iter().cloned().chain(started).chain(overrides).collect()
-    }
+    let is_java = words.first()?.rsplit('/').next() == Some("java");
+    let file = words.get(at + 1).filter(|word| is_java && !word.starts_with('-'))?;
+    let role = role_of_properties(&read(&absolute(directory, file))?)?;
+    parse_words(words, (at, role), directory, environment)
 }
 
-/// For example `kafka (pid 812, kafka.service, /etc/kafka/server.properties)`.
-impl fmt::Display for Jvm {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Jvm { role, pid, properties, manager, .. } = self;
-        write!(f, "{role} (pid {pid}, {manager}, {})", properties.display())
+/// Parses a command line whose main class is at the index `main`. Fields that are not on the command line stay
+/// empty.
+fn parse_words(
+    words: &[String],
+    (main, role): (usize, Role),
+    directory: &Path,
+    environment: BTreeMap<String, String>,
+) -> Option<Jvm> {
+    let program = Path::new(words.first().filter(|word| word.rsplit('/').next() == Some("java"))?);
+    let (mut args, mut class_path) = (Vec::new(), environment.get("CLASSPATH").map(String::as_str));
+    let mut options = words.get(1..main)?.iter();
+    while let Some(option) = options.next() {
+        match option.as_str() {
+            "-cp" | "-classpath" | "--class-path" => class_path = options.next().map(String::as_str),
+            // With `-jar`, the jar replaces the class path.
+            "-jar" if words.get(main)?.ends_with(".jar") => class_path = words.get(main).map(String::as_str),
+            "-p" => args.extend(options.next().map(|path| format!("--module-path={path}"))),
+            // Join option and value, because `jvm_options` has one string for each option.
+            name if WITH_VALUE.contains(&name) => args.extend(options.next().map(|value| format!("{name}={value}"))),
+            name => match name.strip_prefix("--class-path=") {
+                Some(path) => class_path = Some(path),
+                None => args.push(option.clone()),
+            },
+        }
     }
-}
-
-impl fmt::Debug for Jvm {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
+    let (properties, overrides) = words.get(main + 1..)?.split_first()?;
+    let mut overrides = overrides.iter();
+    let overrides = std::iter::from_fn(|| match overrides.next()?.as_str() {
+        "--override" => Some(overrides.next().map(String::as_str)),
+        word => Some(word.strip_prefix("--override=")),
+    });
+    let overrides = overrides.flatten().filter_map(|pair| pair.split_once('=')).map(owned).collect();
+    let parts = class_path.into_iter().flat_map(|path| path.split(':')).filter(|part| !part.is_empty());
+    Some(Jvm {
+        role,
+        pid: 0,
+        start_time: 0,
+        program: program.to_path_buf(),
+        args,
+        class_path: parts.map(|part| absolute(directory, part)).collect(),
+        main_class: words.get(main)?.clone(),
+        properties: absolute(directory, properties),
+        overrides,
+        environment,
+        directory: directory.to_path_buf(),
+        user: String::new(),
+        uid: 0,
+        gid: 0,
+        open_files: 0,
+        output: PathBuf::new(),
+        manager: ServiceManager::None,
+    })
 }
 
 /// Converts a command line of `jsvc` with a known main class to one of `java`. Other command lines stay as they are.

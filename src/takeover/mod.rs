@@ -9,3 +9,5 @@ pub mod import;
 pub mod running;
 pub mod switch;
 mod tree;
+
+pub use kafka_node_core::takeover::{service, steps};

@@ -17,8 +17,9 @@ use crate::machine::process_counters::Stat;
 use crate::machine::processes::{command_line, may_be_truncated, pids, strings};
 use crate::model::Role;
 
-use super::command::{JSVC, Jvm, ServiceManager, WITH_VALUE, owned, without_jsvc};
+use super::command::{JSVC, WITH_VALUE, owned, recognized, without_jsvc};
 use super::import::{effective, started_by};
+use super::service::{Jvm, ServiceManager};
 use super::tree::{below, read_text};
 
 /// Programs that restart their child process when it exits. The kernel keeps only 15 characters of a process name.
@@ -60,13 +61,13 @@ fn jvm(root: &Path, pid: i32) -> Result<Option<Jvm>, String> {
     if let Some((first, java)) = words.first_mut().zip(java).filter(|(first, _)| !Path::new(first).ends_with("java")) {
         *first = java.display().to_string();
     }
-    if Jvm::recognized(&words, &directory, BTreeMap::new(), &mut properties).is_none() {
+    if recognized(&words, &directory, BTreeMap::new(), &mut properties).is_none() {
         let Some(complete) = complete_words(root, pid, &command)? else { return Ok(None) };
         words = complete;
     }
     let variables = strings(&read("environ")?);
     let variables = variables.iter().filter_map(|pair| pair.split_once('=')).map(owned).collect();
-    let Some(jvm) = Jvm::recognized(&words, &link("cwd")?, variables, &mut properties) else { return Ok(None) };
+    let Some(jvm) = recognized(&words, &link("cwd")?, variables, &mut properties) else { return Ok(None) };
     let chroot = link("root")?;
     if chroot != Path::new("") && chroot != Path::new("/") {
         return Err(format!(
@@ -101,7 +102,7 @@ fn jvm(root: &Path, pid: i32) -> Result<Option<Jvm>, String> {
     };
     // An exiting process loses its files in `/proc` one by one, the command line among the first. So discard the result
     // if the command line has changed.
-    Ok(Some(jvm.with_role(root)).filter(|_| command_line(&at("")).is_ok_and(|now| now == command)))
+    Ok(Some(with_role(jvm, root)).filter(|_| command_line(&at("")).is_ok_and(|now| now == command)))
 }
 
 /// Completes the arguments of a JVM whose command line the kernel truncates before the main class. If the JVM seems to
@@ -165,16 +166,14 @@ fn exhibitor(root: &Path) -> Option<String> {
     })
 }
 
-impl Jvm {
-    /// Sets the role to controller if the properties file below `root` says so, because brokers and controllers have
-    /// the same main class.
-    pub(super) fn with_role(mut self, root: &Path) -> Jvm {
-        let text = read_text(root, &below(root, &self.properties)).unwrap_or_default();
-        if effective(&self, text.as_bytes()).get("process.roles").is_some_and(|roles| roles == "controller") {
-            self.role = Role::Controller;
-        }
-        self
+/// Sets the role to controller if the properties file below `root` says so, because brokers and controllers have
+/// the same main class.
+pub(super) fn with_role(mut jvm: Jvm, root: &Path) -> Jvm {
+    let text = read_text(root, &below(root, &jvm.properties)).unwrap_or_default();
+    if effective(&jvm, text.as_bytes()).get("process.roles").is_some_and(|roles| roles == "controller") {
+        jvm.role = Role::Controller;
     }
+    jvm
 }
 
 /// The first word after `key:` in `/proc/PID/status`.

@@ -30,8 +30,9 @@ use crate::machine::proc::NODE_TAG;
 use crate::machine::processes::boot_time;
 use crate::model::Role;
 use crate::plan::properties::parse;
-use crate::takeover::command::{Jvm, ServiceManager, absolute};
-use crate::takeover::running::jvms;
+use crate::takeover::command::absolute;
+use crate::takeover::running::{jvms, with_role};
+use crate::takeover::service::{Jvm, ServiceManager};
 use crate::takeover::tree::below;
 
 use super::controller::split_listeners;
@@ -370,7 +371,7 @@ impl Reader<'_> {
             let script = if role == Role::ZooKeeper { role } else { Role::Kafka };
             let stock = format!("[Service]\nUser=kafka\nExecStart=/opt/kafka/bin/{script}-server-start.sh");
             if let Starts::Service(jvm) = unit::starts(NO_UNIT, &stock, &mut |_| None, &mut Vec::new()) {
-                let stock = jvm.with_role(self.root);
+                let stock = with_role(*jvm, self.root);
                 let is_here = running.is_empty() && stock.role == role && self.below(&stock.properties).exists();
                 found.extend((given || is_here).then_some(Jvm { role, ..stock }));
             }

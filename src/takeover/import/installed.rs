@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use crate::checks::unit_lines;
 use crate::config::masked_line;
 use crate::model::Role;
-use crate::takeover::command::{Jvm, ServiceManager};
+use crate::takeover::running::with_role;
+use crate::takeover::service::{Jvm, ServiceManager};
 use crate::takeover::tree::{below, followed, read_text};
 
 use super::scripts::mentions;
@@ -67,7 +68,7 @@ pub(super) fn installed(root: &Path, given: &[PathBuf], running: &[Jvm]) -> Inst
         let mut needs = Vec::new();
         let command = match read(root, name, path, &mut needs) {
             Starts::Service(jvm) if !name.ends_with("@.service") => {
-                installed.services.push((jvm.with_role(root), needs));
+                installed.services.push((with_role(*jvm, root), needs));
                 continue;
             }
             Starts::Service(_) => "only as an instance, but no instance is enabled".to_owned(),

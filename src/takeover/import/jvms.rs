@@ -11,7 +11,8 @@ use serde_json::Value;
 use crate::config::{masked_command, masked_variable};
 use crate::model::{HeapOption, Role, jvm_size, parse_size};
 use crate::plan::properties::parse;
-use crate::takeover::command::{Jvm, ServiceManager, absolute};
+use crate::takeover::command::absolute;
+use crate::takeover::service::{Jvm, ServiceManager};
 
 use super::files::as_property;
 use super::lines::known;

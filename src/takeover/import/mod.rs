@@ -32,7 +32,7 @@ use serde::Serialize;
 use crate::config::{HIDDEN, may_show};
 use crate::model::Role;
 
-use super::command::Jvm;
+use super::service::Jvm;
 
 use draft::Draft;
 

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::checks::unit_lines;
-use crate::takeover::command::{Jvm, ServiceManager};
+use crate::takeover::command::recognized;
+use crate::takeover::service::{Jvm, ServiceManager};
 
 use super::scripts::{command_line, mentions};
 use super::shell::{ReadFile, Shell, Started, UNKNOWN, base, is_name};
@@ -89,7 +90,7 @@ pub(super) fn starts(name: &str, text: &str, read: ReadFile<'_>, needs: &mut Vec
         let Some(words) = words else { continue };
         let is_known = chroot.is_none() && !words.iter().any(|word| word.contains(UNKNOWN));
         shell.environment.retain(|_, value| !value.contains(UNKNOWN));
-        let jvm = Jvm::recognized(&words, &shell.directory, shell.environment.clone(), shell.read);
+        let jvm = recognized(&words, &shell.directory, shell.environment.clone(), shell.read);
         if let Some(jvm) = jvm.filter(|_| is_known) {
             return Starts::Service(Box::new(Jvm {
                 user: shell.user.as_deref().and_then(|user| user.split(':').next()).unwrap_or("root").to_owned(),

@@ -33,11 +33,10 @@ use crate::machine::proc::{NODE_TAG, is_running};
 use crate::machine::programs::{Programs, SystemPrograms};
 use crate::model::Role;
 use crate::setup::own_program;
-use crate::takeover::command::{Jvm, ServiceManager};
 use crate::takeover::import::{self, VOTERS, effective};
 use crate::takeover::running::jvms;
-
-use super::{Executor, OldService, UNIT};
+use crate::takeover::service::{Jvm, OldService, ServiceManager};
+use crate::takeover::steps::{Executor, UNIT};
 
 /// Only root may read the record: the environment variables and options of a JVM may contain secrets.
 const MODE: u32 = 0o600;
@@ -293,6 +292,7 @@ mod tests {
     use std::os::unix::fs::{PermissionsExt, symlink};
 
     use super::*;
+    use crate::takeover::command::recognized;
 
     /// A shell with the name `java`. It prints a variable and its working directory, and exits on SIGTERM.
     fn jvm(dir: &Path) -> Jvm {
@@ -302,7 +302,7 @@ mod tests {
         let command = [&java, "-c", script, "kafka.Kafka", "server.properties"].map(str::to_owned);
         let variables = [("WORD", "heard"), ("PATH", "/usr/bin:/bin")];
         let variables: BTreeMap<_, _> = variables.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        let jvm = Jvm::recognized(&command, dir, variables, &mut |_| None).expect("a broker");
+        let jvm = recognized(&command, dir, variables, &mut |_| None).expect("a broker");
         let output = dir.join("kafka.out");
         fs::write(&output, "before\n").expect("written");
         let (uid, gid) = (geteuid().as_raw(), nix::unistd::getegid().as_raw());

@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use kafka_node::takeover::command::ServiceManager;
 use kafka_node::takeover::running::jvms;
+use kafka_node::takeover::service::ServiceManager;
 
 use super::tree::Tree;
 

@@ -6,7 +6,8 @@ use std::fs;
 use kafka_node::config;
 use kafka_node::machine::host::HostRoot;
 use kafka_node::machine::programs::{ProgramOutput, Programs};
-use kafka_node::takeover::switch::{old_services, steps_to_kafka_node};
+use kafka_node::takeover::steps::steps_to_kafka_node;
+use kafka_node::takeover::switch::old_services;
 
 use super::layouts::layouts;
 use super::tree::Tree;

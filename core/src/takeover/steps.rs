@@ -1,0 +1,133 @@
+//! The steps that replace the old services by kafka-node, and those of the way back. The operator reads them before
+//! they run.
+//!
+//! A step that was already done changes nothing when it is repeated, so the progress is not stored. After an
+//! interruption, the same command continues the move, and the opposite command reverts it.
+//!
+//! # Invariants
+//! - A service never runs twice, once from each side.
+//! - The next boot starts only one side. Both sides are enabled only between two `systemctl` commands. If the machine
+//!   boots at that moment, kafka-node waits for the ports and reports that.
+//! - A broker stops before its ZooKeeper server, and starts after it.
+//! - The data belongs to the user that starts the services. Nothing else about the data changes.
+//! - Old units and properties files are never modified.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use super::service::{Jvm, OldService, ServiceManager};
+
+/// The unit that runs kafka-node.
+pub const UNIT: &str = "kafka-node.service";
+
+/// One step of a move.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Runs a program.
+    Run(Vec<String>),
+    /// Stops an old service, and waits until its JVM has exited.
+    Stop(OldService),
+    /// Starts an old service as it ran before.
+    Start(OldService),
+}
+
+/// Executes the steps. Tests use a simulated machine.
+pub trait Executor {
+    /// Runs a program, which must succeed.
+    fn run(&mut self, command: &[String]) -> Result<(), String>;
+    /// Waits until this JVM has exited. If the JVM has no unit, or still runs after its unit has stopped, it first
+    /// receives SIGTERM.
+    fn stop_jvm(&mut self, jvm: &Jvm) -> Result<(), String>;
+    /// Starts this JVM as it was started before, unless it already runs.
+    fn start_jvm(&mut self, jvm: &Jvm) -> Result<(), String>;
+}
+
+/// The steps from the old services to kafka-node. `old` is in the order in which the services start; `user` runs
+/// kafka-node.
+pub fn steps_to_kafka_node(old: &[OldService], user: &str) -> Vec<Step> {
+    let mut steps = vec![systemctl(&["enable", UNIT])];
+    steps.extend(for_enabled_units("disable", old, |service| service.unit()));
+    steps.extend(old.iter().rev().cloned().map(Step::Stop));
+    steps.extend(old.iter().flat_map(|service| change_owner(service, &format!("{user}:{user}"))));
+    steps.push(systemctl(&["start", "--no-block", UNIT]));
+    steps
+}
+
+/// The steps from kafka-node to the old services.
+pub fn steps_to_old(old: &[OldService]) -> Vec<Step> {
+    let mut steps: Vec<Step> =
+        for_enabled_units("enable", old, |service| service.enable.as_deref()).into_iter().collect();
+    steps.extend([systemctl(&["disable", UNIT]), systemctl(&["stop", UNIT])]);
+    // Stop the JVMs of a supervisor that crashed earlier.
+    steps.push(Step::Run(owned(&["kafka-node", "sweep", "--now"])));
+    steps.extend(
+        old.iter().flat_map(|service| change_owner(service, &format!("{}:{}", service.jvm.uid, service.jvm.gid))),
+    );
+    steps.extend(old.iter().cloned().map(Step::Start));
+    steps
+}
+
+/// Executes the steps in order, until one fails. Each step is passed to `say` before it is executed.
+pub fn perform(steps: &[Step], executor: &mut dyn Executor, say: &mut dyn FnMut(&str)) -> Result<(), String> {
+    steps.iter().try_for_each(|step| {
+        say(&step.to_string());
+        match step {
+            Step::Run(command) => executor.run(command),
+            Step::Stop(OldService { jvm, .. }) => {
+                if let ServiceManager::Unit(unit) = &jvm.manager {
+                    executor.run(&owned(&["systemctl", "stop", unit]))?;
+                }
+                executor.stop_jvm(jvm)
+            }
+            Step::Start(OldService { jvm, .. }) => match &jvm.manager {
+                ServiceManager::Unit(unit) => executor.run(&owned(&["systemctl", "start", unit])),
+                ServiceManager::Other(_) | ServiceManager::None => executor.start_jvm(jvm),
+            },
+        }
+    })
+}
+
+fn owned(command: &[&str]) -> Vec<String> {
+    command.iter().map(|word| (*word).to_owned()).collect()
+}
+
+fn systemctl(arguments: &[&str]) -> Step {
+    Step::Run(owned(&[&["systemctl"], arguments].concat()))
+}
+
+/// Use one command for all units, so that at boot either all of them start or none.
+fn for_enabled_units(verb: &str, old: &[OldService], name: fn(&OldService) -> Option<&str>) -> Option<Step> {
+    let mut units: Vec<&str> = old.iter().filter(|service| service.enable.is_some()).filter_map(name).collect();
+    units.dedup();
+    (!units.is_empty()).then(|| systemctl(&[&[verb], units.as_slice()].concat()))
+}
+
+fn change_owner(service: &OldService, owner: &str) -> Vec<Step> {
+    let chown = |path: &PathBuf| {
+        Step::Run(owned(&["chown", "--recursive", "--no-dereference", owner, &path.display().to_string()]))
+    };
+    service.data.iter().map(chown).collect()
+}
+
+/// Prints the step as a shell command, if there is one for it.
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Step::Run(command) => write!(f, "$ {}", command.join(" ")),
+            Step::Stop(service) => match service.unit() {
+                Some(unit) => write!(f, "$ systemctl stop {unit}"),
+                None => {
+                    write!(
+                        f,
+                        "$ kill -TERM {}  # stop {}, and wait until it has exited",
+                        service.jvm.pid, service.jvm.role
+                    )
+                }
+            },
+            Step::Start(service) => match service.unit() {
+                Some(unit) => write!(f, "$ systemctl start {unit}"),
+                None => write!(f, "start {} with {}, as before", service.jvm.role, service.jvm.properties.display()),
+            },
+        }
+    }
+}
