@@ -10,4 +10,4 @@ pub mod running;
 pub mod switch;
 mod tree;
 
-pub use kafka_node_core::takeover::{service, steps};
+pub use kafka_node_core::takeover::{procedure, service, steps};

@@ -67,11 +67,10 @@ pub fn steps_to_old(old: &[OldService]) -> Vec<Step> {
     steps
 }
 
-/// Executes the steps in order, until one fails. Each step is passed to `say` before it is executed.
-pub fn perform(steps: &[Step], executor: &mut dyn Executor, say: &mut dyn FnMut(&str)) -> Result<(), String> {
-    steps.iter().try_for_each(|step| {
-        say(&step.to_string());
-        match step {
+impl Step {
+    /// Executes this step.
+    pub fn perform(&self, executor: &mut dyn Executor) -> Result<(), String> {
+        match self {
             Step::Run(command) => executor.run(command),
             Step::Stop(OldService { jvm, .. }) => {
                 if let ServiceManager::Unit(unit) = &jvm.manager {
@@ -84,7 +83,7 @@ pub fn perform(steps: &[Step], executor: &mut dyn Executor, say: &mut dyn FnMut(
                 ServiceManager::Other(_) | ServiceManager::None => executor.start_jvm(jvm),
             },
         }
-    })
+    }
 }
 
 fn owned(command: &[&str]) -> Vec<String> {

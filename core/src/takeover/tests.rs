@@ -1,13 +1,17 @@
-//! Simulates moves in both directions. Each move is interrupted after every step by a kill or a reboot, again and
-//! again.
+//! Carries out takeovers in both directions on a model of a node. Each effect fails, is interrupted, or is the one
+//! before which the command is killed; then the machine may reboot, and either command runs again, until no new state
+//! is found.
+//!
+//! The model's cluster keeps its quorum without this node. Its kafka-node releases the lock only between two commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use crate::model::Role;
 
+use super::procedure::{Effect, Facts, Failure, Problem, Refusal, Site, Takeover};
 use super::service::{Jvm, OldService, ServiceManager};
-use super::steps::{Executor, Step, UNIT, perform, steps_to_kafka_node, steps_to_old};
+use super::steps::{Executor, Step, UNIT, steps_to_kafka_node, steps_to_old};
 
 /// The two sides that can run the services, as indexes.
 const OLD: usize = 0;
@@ -44,8 +48,8 @@ fn units(data: &[&str]) -> Vec<OldService> {
     ROLES.map(|role| service(role, unit(role), data)).to_vec()
 }
 
-/// The state of a node that a move changes.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The state of a node that a takeover changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct World {
     enabled: [bool; 2],
     /// Which services run, by side and role.
@@ -54,16 +58,17 @@ struct World {
     supervisor: bool,
     /// The side that owns the data; `None` if both sides run as the same user.
     owner: Option<usize>,
-    /// The number of steps until the move is killed.
-    left: usize,
+    in_sync: bool,
+    /// This node has the maintenance lock.
+    lock: bool,
+    record: bool,
 }
 
 impl World {
-    fn step(&mut self, change: impl FnOnce(&mut World)) -> Result<(), String> {
-        self.left = self.left.checked_sub(1).ok_or("killed")?;
-        change(self);
-        self.goes_on();
-        Ok(())
+    fn facts(&self, old: &[OldService]) -> Facts {
+        let running = old.iter().zip(self.runs[OLD]).filter(|(_, runs)| *runs).map(|(it, _)| it.clone()).collect();
+        let recorded = if self.record { old.to_vec() } else { Vec::new() };
+        Facts { recorded, running, supervised: self.supervisor, user: "kafka".to_owned() }
     }
 
     /// Simulates what the machine does without a command, and checks the invariants.
@@ -77,6 +82,7 @@ impl World {
         assert!(!(old[0] && new[0] || old[1] && new[1]), "a service runs twice: {self:?}");
         assert!((old[0] || new[0]) || !(old[1] || new[1]), "a broker without its ZooKeeper: {self:?}");
         assert!(self.enabled[OLD] || self.enabled[NEW], "nothing starts with the machine: {self:?}");
+        assert!(self.record || self.is_moved(OLD), "no record for the way back: {self:?}");
         for side in [OLD, NEW] {
             assert!(self.runs[side] == [false; 2] || self.may_use_data(side), "on foreign data: {self:?}");
         }
@@ -95,12 +101,18 @@ impl World {
     }
 
     fn boots(&mut self) {
-        (self.runs, self.supervisor) = ([[false; 2]; 2], false);
+        (self.runs, self.supervisor, self.in_sync) = ([[false; 2]; 2], false, false);
         let enabled = self.enabled;
         for side in [OLD, NEW].into_iter().filter(|side| enabled[*side]) {
             [0, 1].into_iter().for_each(|role| self.start(side, role));
         }
         self.goes_on();
+    }
+
+    /// Later, a node that runs is in sync, and kafka-node has released its lock.
+    fn settles(&mut self) {
+        self.in_sync = self.runs.contains(&[true; 2]);
+        self.lock &= self.runs[NEW] != [true; 2];
     }
 
     fn is_moved(&self, side: usize) -> bool {
@@ -110,16 +122,130 @@ impl World {
     }
 }
 
-impl Executor for World {
+/// What happens to one effect.
+#[derive(Clone, Debug, PartialEq)]
+enum Fate {
+    Done,
+    /// The command is killed before the effect.
+    Killed,
+    Fails(Failure),
+    /// The effect changes the world, but reports a failure.
+    FailsLate(Failure),
+}
+
+/// One command on the model.
+struct Command {
+    world: World,
+    /// kafka-node exits at its start.
+    refuses: bool,
+    unit_failed: bool,
+    /// This command has run the safety check.
+    is_safe: bool,
+    /// The fate of each effect in turn. Further effects are done.
+    fates: Vec<Fate>,
+    next: usize,
+    /// The other fates that those further effects could have had.
+    alternatives: Vec<Vec<Fate>>,
+    has_stepped: bool,
+    problems: Vec<Problem>,
+}
+
+impl Command {
+    fn is_killed(&self) -> bool {
+        self.fates[..self.next].contains(&Fate::Killed)
+    }
+
+    /// Makes `change`, or not, as the next fate says. `failures` are those that the real effect can have.
+    fn attempt(&mut self, failures: &[Failure], change: impl FnOnce(&mut Command)) -> Result<(), Failure> {
+        if self.is_killed() {
+            return Err(error());
+        }
+        if self.next == self.fates.len() {
+            let failing = failures.iter().flat_map(|it| [Fate::Fails(it.clone()), Fate::FailsLate(it.clone())]);
+            self.alternatives.extend(failing.chain([Fate::Killed]).map(|fate| [&self.fates[..], &[fate]].concat()));
+            self.fates.push(Fate::Done);
+        }
+        let (fate, before) = (self.fates[self.next].clone(), self.world);
+        self.next += 1;
+        if matches!(fate, Fate::Done | Fate::FailsLate(_)) {
+            change(self);
+            self.world.goes_on();
+        }
+        for side in [OLD, NEW].into_iter().filter(|side| self.world.runs[*side] < before.runs[*side]) {
+            assert!(self.world.lock, "a stop without the lock: {before:?}");
+            assert!(self.is_safe || before.runs[side] != [true; 2], "a stop without the safety check: {before:?}");
+            self.world.in_sync = false;
+        }
+        match fate {
+            Fate::Done => Ok(()),
+            Fate::Killed => Err(error()),
+            Fate::Fails(failure) | Fate::FailsLate(failure) => Err(failure),
+        }
+    }
+
+    fn step(&mut self, change: impl FnOnce(&mut Command)) -> Result<(), String> {
+        self.has_stepped = true;
+        self.attempt(&[error()], change).map_err(|_| "failed".to_owned())
+    }
+
+    fn await_side(&mut self, side: usize) -> Result<(), Failure> {
+        assert!(self.is_killed() || self.world.runs[side] == [true; 2], "a wait for ever: {:?}", self.world);
+        self.attempt(&[CTRL_C], |it| it.world.in_sync = true)
+    }
+}
+
+const CTRL_C: Failure = Failure::Interrupted("SIGINT");
+
+fn error() -> Failure {
+    Failure::Error("failed".to_owned())
+}
+
+impl Site for Command {
+    fn execute(&mut self, effect: &Effect) -> Result<(), Failure> {
+        match effect {
+            Effect::LockWhenSafe => {
+                self.attempt(&[error(), CTRL_C, Failure::Unsafe], |it| it.world.lock = true)?;
+                self.is_safe = true;
+                Ok(())
+            }
+            Effect::TryLock => self.attempt(&[error(), CTRL_C], |it| it.world.lock = true),
+            Effect::WithdrawLock => self.attempt(&[error()], |Command { world, .. }| {
+                world.lock = false;
+            }),
+            Effect::WriteRecord(_) => self.attempt(&[error()], |it| it.world.record = true),
+            Effect::Step(step) => step.perform(self).map_err(Failure::Error),
+            Effect::AwaitKafkaNode if self.unit_failed => self.attempt(&[CTRL_C], |_| {}).and(Err(Failure::UnitFailed)),
+            Effect::AwaitKafkaNode => self.await_side(NEW),
+            Effect::AwaitOld => self.await_side(OLD),
+            Effect::ReleaseLock => self.attempt(&[error(), CTRL_C], |Command { world, .. }| {
+                assert!(world.in_sync, "the lock is released too early: {world:?}");
+                world.lock = false;
+            }),
+            Effect::DeleteRecord => self.attempt(&[error()], |Command { world, .. }| {
+                assert!(!world.lock, "without the record, the way back cannot release the lock: {world:?}");
+                world.record = false;
+            }),
+        }
+    }
+
+    fn progress(&mut self, _: &str) {}
+
+    fn problem(&mut self, problem: &Problem) {
+        self.problems.push(problem.clone());
+    }
+}
+
+impl Executor for Command {
     fn run(&mut self, command: &[String]) -> Result<(), String> {
         let command: Vec<&str> = command.iter().map(String::as_str).collect();
-        self.step(|world| match command.as_slice() {
+        self.step(|Command { world, refuses, unit_failed, .. }| match command.as_slice() {
             ["systemctl", verb, units @ ..] => {
                 for unit in units.iter().filter(|unit| **unit != "--no-block") {
                     let side = usize::from(*unit == UNIT);
                     let role = usize::from(unit.starts_with("kafka"));
                     match *verb {
                         "enable" | "disable" => world.enabled[side] = *verb == "enable",
+                        "start" if side == NEW && *refuses => *unit_failed = !world.supervisor,
                         "start" => world.start(side, role),
                         "stop" if side == NEW => (world.supervisor, world.runs[NEW]) = (false, [false; 2]),
                         "stop" => world.runs[OLD][role] = false,
@@ -134,75 +260,139 @@ impl Executor for World {
     }
 
     fn stop_jvm(&mut self, jvm: &Jvm) -> Result<(), String> {
-        self.step(|world| world.runs[OLD][usize::from(jvm.role == Role::Kafka)] = false)
+        self.step(|it| it.world.runs[OLD][usize::from(jvm.role == Role::Kafka)] = false)
     }
 
     fn start_jvm(&mut self, jvm: &Jvm) -> Result<(), String> {
-        self.step(|world| world.runs[OLD][usize::from(jvm.role == Role::Kafka)] = true)
+        self.step(|it| it.world.runs[OLD][usize::from(jvm.role == Role::Kafka)] = true)
     }
 }
 
-/// Explores every state that a node can reach: runs either command, kills it after each number of steps, with and
-/// without a reboot, and continues from the new state. `way` returns the steps to a side. Returns the number of states.
-fn explore(owner: Option<usize>, way: impl Fn(usize) -> Vec<Step>) -> usize {
-    let begin = World { enabled: [true, false], runs: [[true; 2], [false; 2]], supervisor: false, owner, left: 0 };
-    let (mut seen, mut open) = (BTreeSet::from([begin.clone()]), vec![begin]);
+/// Carries out the move to `side` with every possible fate of its effects, checks each result, and returns the states
+/// in which it leaves the node.
+fn outcomes(world: World, takeover: &Takeover, side: usize, refuses: bool) -> Vec<World> {
+    let (mut open, mut found) = (vec![Vec::new()], Vec::new());
+    while let Some(fates) = open.pop() {
+        let mut command = Command {
+            world,
+            refuses,
+            unit_failed: false,
+            is_safe: false,
+            fates,
+            next: 0,
+            alternatives: Vec::new(),
+            has_stepped: false,
+            problems: Vec::new(),
+        };
+        let result = takeover.carry_out(&mut command).map_err(|problem| *problem);
+        if !command.is_killed() {
+            check_result(world, side, &command, result);
+        }
+        open.append(&mut command.alternatives);
+        found.push(command.world);
+    }
+    found
+}
+
+fn check_result(before: World, side: usize, command: &Command, result: Result<(), Problem>) {
+    let Command { world, fates, problems, .. } = command;
+    let story = || format!("to side {side} from {before:?} with {fates:?}: {result:?}, {world:?}");
+    if fates.iter().all(|fate| *fate == Fate::Done) {
+        let (side, failure) = if command.unit_failed { (OLD, Some(&Failure::UnitFailed)) } else { (side, None) };
+        assert_eq!(result.as_ref().err().map(|it| &it.failure), failure, "{}", story());
+        assert!(world.is_moved(side) && world.in_sync, "done, and not moved: {}", story());
+        assert_eq!([world.lock, world.record], [side == NEW; 2], "{}", story());
+        return;
+    }
+    let (withdrawals, others): (Vec<_>, Vec<_>) = problems.iter().partition(|it| it.effect == Effect::WithdrawLock);
+    assert!(result.is_err() && result.as_ref().err() == others.last().copied(), "a hidden failure: {}", story());
+    if result.as_ref().is_err_and(|it| matches!(it.effect, Effect::LockWhenSafe | Effect::TryLock)) {
+        assert_eq!(World { lock: before.lock, ..*world }, before, "something was changed: {}", story());
+    }
+    if !command.has_stepped && world.runs.contains(&[true; 2]) {
+        assert!(!world.lock || !withdrawals.is_empty(), "the lock is leaked: {}", story());
+    }
+}
+
+/// Explores every state that a node can reach, and returns their number. `edit` may change the effects of the move to
+/// a side.
+fn explore(old: &[OldService], edit: impl Fn(usize, &mut Vec<Effect>)) -> usize {
+    let owner = old.iter().any(|service| !service.data.is_empty()).then_some(OLD);
+    let begin = World {
+        enabled: [true, false],
+        runs: [[true; 2], [false; 2]],
+        supervisor: false,
+        owner,
+        in_sync: true,
+        lock: false,
+        record: false,
+    };
+    let (mut seen, mut open) = (BTreeSet::from([begin]), vec![begin]);
     while let Some(world) = open.pop() {
-        for side in [OLD, NEW] {
-            for left in 0.. {
-                let mut next = World { left, ..world.clone() };
-                let done = perform(&way(side), &mut next, &mut |_| {}).is_ok();
-                let mut rebooted = next.clone();
-                rebooted.boots();
-                for next in [next, rebooted] {
-                    assert!(!done || next.is_moved(side), "done, and not moved: {next:?}");
-                    let next = World { left: 0, ..next };
-                    if seen.insert(next.clone()) {
-                        open.push(next);
-                    }
+        let (mut rebooted, mut settled) = (world, world);
+        rebooted.boots();
+        settled.settles();
+        let mut found = vec![rebooted, settled];
+        for (side, refuses) in [(OLD, false), (NEW, false), (NEW, true)] {
+            match Takeover::new(&world.facts(old), side == OLD) {
+                Ok(mut takeover) => {
+                    edit(side, &mut takeover.effects);
+                    found.extend(outcomes(world, &takeover, side, refuses));
                 }
-                if done {
-                    break;
-                }
+                Err(refusal) => assert!(refusal == Refusal::NoRecord && world.is_moved(OLD), "{refusal}: {world:?}"),
             }
         }
+        open.extend(found.into_iter().filter(|next| seen.insert(*next)));
     }
     seen.len()
 }
 
-fn way(side: usize, old: &[OldService]) -> Vec<Step> {
-    if side == NEW { steps_to_kafka_node(old, "kafka") } else { steps_to_old(old) }
-}
-
 #[test]
-fn a_move_that_is_cut_off_anywhere_goes_on_or_back() {
-    for (data, owner) in [(&["/data"][..], Some(OLD)), (&[], None)] {
-        let seen = explore(owner, |side| way(side, &units(data)));
-        assert!(seen > 10, "only {seen} states");
+fn a_move_that_fails_or_is_cut_off_anywhere_goes_on_or_back() {
+    for data in [&["/data"][..], &[]] {
+        let seen = explore(&units(data), |_, _| {});
+        assert!(seen > 20, "only {seen} states");
     }
 }
 
-/// If two adjacent steps are swapped, an invariant fails, except for pairs whose order does not matter.
+/// If two adjacent effects are swapped, an invariant fails, except for pairs whose order does not matter.
 #[test]
 fn a_wrong_order_is_found_out() {
     let mut old = units(&[]);
     old[1].data.push("/data".into());
-    let caught = |of: usize| -> Vec<usize> {
-        let swapped = |at: usize| {
-            let old = &old;
-            move |side: usize| {
-                let mut steps = way(side, old);
+    let harmless = |of: usize| -> Vec<usize> {
+        let facts = Facts { recorded: old.clone(), running: Vec::new(), supervised: false, user: String::new() };
+        let effects = Takeover::new(&facts, of == OLD).expect("a takeover").effects;
+        let is_harmless = |at: &usize| {
+            let swap = |side: usize, effects: &mut Vec<Effect>| {
                 if side == of {
-                    steps.swap(at, at + 1);
+                    effects.swap(*at, at + 1);
                 }
-                steps
-            }
+            };
+            std::panic::catch_unwind(|| explore(&old, swap)).is_ok()
         };
-        let is_caught = |at: &usize| std::panic::catch_unwind(|| explore(Some(OLD), swapped(*at))).is_err();
-        (0..way(of, &old).len() - 1).filter(is_caught).collect()
+        (0..effects.len() - 1).filter(is_harmless).collect()
     };
-    assert_eq!(caught(NEW), [0, 2, 3, 4]);
-    assert_eq!(caught(OLD), [0, 4, 5]);
+    // The old units may be disabled before or after the broker's stop.
+    assert_eq!(harmless(NEW), [3]);
+    // The record exists already. kafka-node may be disabled before or after its stop, and in the model it leaves no JVM
+    // to sweep.
+    assert_eq!(harmless(OLD), [0, 1, 3, 4, 5]);
+}
+
+#[test]
+fn only_a_first_takeover_is_checked_and_only_a_node_that_is_up_waits() {
+    let old = units(&[]);
+    let needs = |recorded: &[OldService], running: &[OldService], supervised, back| {
+        let facts = Facts { recorded: recorded.to_vec(), running: running.to_vec(), supervised, user: String::new() };
+        Takeover::new(&facts, back).map(|it| (it.needs_check, it.needs_safety()))
+    };
+    assert_eq!(needs(&[], &old, false, false), Ok((true, true)));
+    assert_eq!(needs(&old, &old[..1], false, false), Ok((false, false)));
+    assert_eq!(needs(&old, &[], true, true), Ok((false, true)));
+    assert_eq!(needs(&old, &old, false, true), Ok((false, false)));
+    assert_eq!(needs(&[], &[], true, false), Err(Refusal::NoServices));
+    assert_eq!(needs(&[], &old, false, true), Err(Refusal::NoRecord));
 }
 
 #[test]

@@ -1,7 +1,12 @@
 //! `kafka-node takeover`: stops the services that were started without kafka-node, and starts kafka-node instead, on
 //! the same data. `--back` does the reverse.
+//!
+//! `procedure` decides what happens, and in which order. Here, `preview` finds its facts and what would change, and
+//! `site` carries it out, with `act` for the old services and their record.
 
 mod act;
+pub(crate) mod preview;
+pub(crate) mod site;
 
 use crate::cluster::safety::verdict::{ClusterSnapshot, SafetyPolicy};
 use crate::plan::ServiceSpec;
@@ -10,8 +15,7 @@ use crate::plan::diff::{Difference, OPTION, Started, differences};
 use super::import::{as_property, is_same, known};
 use super::service::Jvm;
 
-pub use act::{Machine, old_services};
-pub(crate) use act::{delete_record, read_record, write_record};
+pub use act::old_services;
 
 /// Lists what changes for a service under kafka-node, one line for each change: its user, its limit of open files, its
 /// options and its properties. `properties` is the content of the old properties file. Jars and the options of the

@@ -1,0 +1,81 @@
+//! What a takeover finds out before it changes anything. All checks run while the old services are still up.
+//!
+//! Effects: reads files and the status of kafka-node, runs system programs; those of `kafka-node check`.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use crate::checks::{Finding, Weight, service_user, survey};
+use crate::cluster::store::CLUSTER_TIMEOUT;
+use crate::config::Config;
+use crate::inspection::node::{access, examine};
+use crate::jvm::next_settings::judge_options;
+use crate::machine::host::HostRoot;
+use crate::machine::programs::{Programs, SystemPrograms};
+use crate::model::WaitReason;
+use crate::report::ask;
+use crate::takeover::procedure::Facts;
+use crate::takeover::service::Jvm;
+use crate::takeover::steps::UNIT;
+
+use super::act::{old_services, read_record};
+use super::changes;
+
+/// What would be different under kafka-node.
+pub(crate) struct Preview {
+    /// Each running service with its changes, one line for each.
+    pub changes: Vec<(Jvm, Vec<String>)>,
+    /// The warnings and obstacles of `check` that remain when the old services have stopped.
+    pub findings: Vec<Finding>,
+}
+
+impl Preview {
+    /// kafka-node would wait instead of failing for some findings, but the node would be down meanwhile.
+    pub(crate) fn can_start(&self) -> bool {
+        self.findings.iter().all(|finding| finding.weight < Weight::Wait)
+    }
+}
+
+/// Finds the old services, and the state of kafka-node.
+pub(crate) fn facts(config: &Config) -> Result<Facts, String> {
+    let root = HostRoot::machine();
+    let user = service_user(&survey::unit(&root))
+        .ok_or_else(|| format!("{UNIT} does not exist or has no User=: install the kafka-node package first"))?;
+    let unchanged = |error| format!("nothing was changed: {error}");
+    let recorded = read_record(&config.paths.state_dir).map_err(unchanged)?;
+    let running = old_services(config, &root, &mut SystemPrograms(CLUSTER_TIMEOUT), &user).map_err(unchanged)?;
+    let supervised = ask::status(&config.paths.runtime_dir).is_ok_and(|report| report.node.state != "stopping");
+    Ok(Facts { recorded, running, supervised, user })
+}
+
+/// Compares the running services with kafka-node's plan, and checks whether kafka-node could start in their place.
+pub(crate) fn preview(config: &Config, Facts { running, user, .. }: &Facts) -> Preview {
+    let (mut findings, plan) = examine(config.clone(), &access(), None);
+    let mut changed = Vec::new();
+    if let Some(plan) = plan {
+        let limit = SystemPrograms(CLUSTER_TIMEOUT).run(&["systemctl", "show", "--property=LimitNOFILE", UNIT]);
+        let limit = limit.map(|answer| answer.out.trim().replace("LimitNOFILE=", "")).unwrap_or_default();
+        for service in running {
+            let Some(spec) = plan.service(service.jvm.role) else { continue };
+            let properties = std::fs::read(&service.jvm.properties).unwrap_or_default();
+            changed.push((service.jvm.clone(), changes(spec, &service.jvm, properties, user, &limit)));
+        }
+        findings.extend(judge_options(&plan));
+    }
+    // Root has read them. A failure of runuser itself has a message, and proves nothing.
+    let is_closed = |path: &&str| {
+        let tested = SystemPrograms(CLUSTER_TIMEOUT).run(&["runuser", "-u", user, "--", "test", "-r", path]);
+        tested.is_ok_and(|answer| answer.code == Some(1) && answer.err.is_empty())
+    };
+    findings.extend(config.origin.paths().filter(|path| path.starts_with('/')).filter(is_closed).map(|path| {
+        let remedy = format!("chgrp kafka {path} && chmod g+r {path}; the same for its directory, with g+rx");
+        Finding::new(Weight::Refuse, "configuration", format!("user {user} cannot read {path}"), remedy)
+    }));
+    let is_own_port = |finding: &Finding| {
+        let Some(WaitReason::PortHeld { holder, .. }) = &finding.wait else { return false };
+        running.iter().any(|service| holder.starts_with(&format!("pid {} ", service.jvm.pid)))
+    };
+    // The old services use the ports, the memory and the data until they stop.
+    findings.retain(|it| !is_own_port(it) && !["directory-owner", "memory-busy"].contains(&it.code));
+    findings.retain(|it| it.weight >= Weight::Warn);
+    Preview { changes: changed, findings }
+}
