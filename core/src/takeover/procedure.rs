@@ -25,6 +25,8 @@ pub struct Facts {
     pub running: Vec<OldService>,
     /// kafka-node runs, and is not stopping.
     pub supervised: bool,
+    /// kafka-node reports that the node is ready.
+    pub ready: bool,
     /// The user that runs kafka-node.
     pub user: String,
 }
@@ -122,7 +124,8 @@ impl Takeover {
             true => way_back.clone(),
             false => with_steps(steps_to_kafka_node(&old, &facts.user), [Effect::AwaitKafkaNode]),
         };
-        let withdrawal = vec![Effect::WithdrawLock];
+        // A node that is down may have the lock from an earlier command, and keeps it until it is healthy.
+        let withdrawal = if all_run || facts.ready { vec![Effect::WithdrawLock] } else { Vec::new() };
         let effects = begin.into_iter().chain(switch).collect();
         Ok(Takeover { needs_check: !back && all_run, effects, withdrawal, way_back })
     }

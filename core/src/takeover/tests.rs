@@ -68,7 +68,13 @@ impl World {
     fn facts(&self, old: &[OldService]) -> Facts {
         let running = old.iter().zip(self.runs[OLD]).filter(|(_, runs)| *runs).map(|(it, _)| it.clone()).collect();
         let recorded = if self.record { old.to_vec() } else { Vec::new() };
-        Facts { recorded, running, supervised: self.supervisor, user: "kafka".to_owned() }
+        Facts {
+            recorded,
+            running,
+            supervised: self.supervisor,
+            ready: self.runs[NEW] == [true; 2],
+            user: "kafka".to_owned(),
+        }
     }
 
     /// Simulates what the machine does without a command, and checks the invariants.
@@ -210,6 +216,7 @@ impl Site for Command {
             }
             Effect::TryLock => self.attempt(&[error(), CTRL_C], |it| it.world.lock = true),
             Effect::WithdrawLock => self.attempt(&[error()], |Command { world, .. }| {
+                assert!(world.runs.contains(&[true; 2]), "a node that is down loses the lock: {world:?}");
                 world.lock = false;
             }),
             Effect::WriteRecord(_) => self.attempt(&[error()], |it| it.world.record = true),
@@ -361,7 +368,8 @@ fn a_wrong_order_is_found_out() {
     let mut old = units(&[]);
     old[1].data.push("/data".into());
     let harmless = |of: usize| -> Vec<usize> {
-        let facts = Facts { recorded: old.clone(), running: Vec::new(), supervised: false, user: String::new() };
+        let facts =
+            Facts { recorded: old.clone(), running: Vec::new(), supervised: false, ready: false, user: String::new() };
         let effects = Takeover::new(&facts, of == OLD).expect("a takeover").effects;
         let is_harmless = |at: &usize| {
             let swap = |side: usize, effects: &mut Vec<Effect>| {
@@ -384,7 +392,13 @@ fn a_wrong_order_is_found_out() {
 fn only_a_first_takeover_is_checked_and_only_a_node_that_is_up_waits() {
     let old = units(&[]);
     let needs = |recorded: &[OldService], running: &[OldService], supervised, back| {
-        let facts = Facts { recorded: recorded.to_vec(), running: running.to_vec(), supervised, user: String::new() };
+        let facts = Facts {
+            recorded: recorded.to_vec(),
+            running: running.to_vec(),
+            supervised,
+            ready: false,
+            user: String::new(),
+        };
         Takeover::new(&facts, back).map(|it| (it.needs_check, it.needs_safety()))
     };
     assert_eq!(needs(&[], &old, false, false), Ok((true, true)));
