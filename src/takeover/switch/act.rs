@@ -163,10 +163,24 @@ fn check_kraft(config: &Config, root: &HostRoot, jvm: &Jvm, properties: &import:
 }
 
 /// The real machine. Tests of the steps use a simulated one.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Machine {
     /// How long a JVM may take to exit.
-    pub grace: Duration,
+    grace: Duration,
+    /// The words that replace `kafka-node` in a step.
+    kafka_node: Vec<String>,
+}
+
+impl Machine {
+    pub fn of(config: &Config) -> Machine {
+        // Without a package, this program is not among those of the system. A step runs in `/` and without this
+        // command's options and environment, so it must be given the configuration and the node.
+        let file = config.origin.paths().next().unwrap_or_default();
+        let file = std::path::absolute(file).unwrap_or_else(|_| file.into());
+        let [program, file] = [own_program(), file].map(|path| path.display().to_string());
+        let kafka_node = vec![program, format!("--config={file}"), format!("--node={}", config.this_node().name)];
+        Machine { grace: config.stop.grace, kafka_node }
+    }
 }
 
 /// The pid of an old service if it runs, even if it was restarted since the record was written.
@@ -177,10 +191,11 @@ fn running_pid(jvm: &Jvm) -> Result<Option<i32>, String> {
 
 impl Executor for Machine {
     fn run(&mut self, command: &[String]) -> Result<(), String> {
-        // Without a package, this program is not among those of the system.
-        let own = own_program().display().to_string();
-        let mut command: Vec<&str> = command.iter().map(String::as_str).collect();
-        command.iter_mut().take(1).filter(|name| **name == "kafka-node").for_each(|name| *name = &own);
+        let command = match command {
+            [name, arguments @ ..] if name == "kafka-node" => [&self.kafka_node[..], arguments].concat(),
+            _ => command.to_vec(),
+        };
+        let command: Vec<&str> = command.iter().map(String::as_str).collect();
         let mut answer = SystemPrograms(PROGRAM).run(&command)?;
         if answer.code.is_none() {
             // Ctrl-C in the terminal also kills systemctl, but systemd continues the job. So run systemctl again to
@@ -316,7 +331,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let real = fs::canonicalize(dir.path()).expect("it is there");
         let jvm = jvm(&real);
-        let mut machine = Machine { grace: Duration::from_secs(60) };
+        let mut machine = Machine { grace: Duration::from_secs(60), kafka_node: Vec::new() };
         machine.start_jvm(&jvm).expect("started");
         let until = Deadline::after(Duration::from_secs(60));
         let expected = format!("before\nheard {}\n", real.display());
