@@ -11,6 +11,7 @@ mod loopback;
 mod migration;
 mod refused;
 mod secured;
+mod takeover;
 mod upgrade;
 mod view;
 mod zookeeper_tls;
