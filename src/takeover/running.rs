@@ -10,8 +10,10 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
+
+use thiserror::Error;
 
 use crate::machine::process_counters::Stat;
 use crate::machine::processes::{command_line, may_be_truncated, pids, strings};
@@ -27,13 +29,20 @@ const SUPERVISORS: [&str; 6] = ["supervisord", "runsv", "s6-supervise", "supervi
 /// Units in which a login shell or a script runs. These units do not restart a JVM that was started there.
 const LOGIN_UNITS: [&str; 8] = ["user@", "ssh", "cron", "atd", "rc-local", "getty@", "serial-getty@", "ambari-agent"];
 
+/// Why the settings of a JVM are unknown.
+#[derive(Debug, Error)]
+pub enum ReadError {
+    /// An ordinary user may read only a few files about the processes of other users.
+    #[error("{} cannot be read: permission denied", .0.display())]
+    Denied(PathBuf),
+    /// The way in which the JVM runs, and what to do.
+    #[error("{0}")]
+    Unsupported(String),
+}
+
 /// Returns every JVM of the two services, in the order of their pids. `root` is `/`, or the root of a similar directory
 /// tree.
-///
-/// # Errors
-/// The file of a JVM that cannot be read: an ordinary user may read only a few files about the processes of other
-/// users.
-pub fn jvms(root: &Path) -> Result<Vec<Jvm>, String> {
+pub fn jvms(root: &Path) -> Result<Vec<Jvm>, ReadError> {
     let mut jvms = pids(&root.join("proc"))
         .into_iter()
         .filter_map(|pid| jvm(root, pid).transpose())
@@ -46,7 +55,7 @@ pub fn jvms(root: &Path) -> Result<Vec<Jvm>, String> {
 }
 
 /// Returns `None` for any other process, and for a process that exited while it was read.
-fn jvm(root: &Path, pid: i32) -> Result<Option<Jvm>, String> {
+fn jvm(root: &Path, pid: i32) -> Result<Option<Jvm>, ReadError> {
     let at = |name: &str| root.join(format!("proc/{pid}/{name}"));
     let read = |name: &str| unless_denied(&at(name), fs::read(at(name)));
     let link = |name: &str| unless_denied(&at(name), fs::read_link(at(name)));
@@ -70,12 +79,12 @@ fn jvm(root: &Path, pid: i32) -> Result<Option<Jvm>, String> {
     let Some(jvm) = recognized(&words, &link("cwd")?, variables, &mut properties) else { return Ok(None) };
     let chroot = link("root")?;
     if chroot != Path::new("") && chroot != Path::new("/") {
-        return Err(format!(
+        return Err(ReadError::Unsupported(format!(
             "{} (pid {pid}) runs with the root directory {}, which kafka-node does not support: start it without RootDirectory= and with full paths \
              in its properties file, then try again",
             jvm.role,
             chroot.display()
-        ));
+        )));
     }
     let status = text("status")?;
     let (uid, gid) = (number(&status, "Uid"), number(&status, "Gid"));
@@ -107,7 +116,7 @@ fn jvm(root: &Path, pid: i32) -> Result<Option<Jvm>, String> {
 
 /// Completes the arguments of a JVM whose command line the kernel truncates before the main class. If the JVM seems to
 /// be one of the services, the missing arguments are taken from its unit.
-fn complete_words(root: &Path, pid: i32, command: &[u8]) -> Result<Option<Vec<String>>, String> {
+fn complete_words(root: &Path, pid: i32, command: &[u8]) -> Result<Option<Vec<String>>, ReadError> {
     let mut words = strings(command);
     let is_java = words.first().is_some_and(|word| word.rsplit('/').next() == Some("java"));
     let names_a_service = words.iter().any(|word| word.contains("kafka") || word.contains("zookeeper"));
@@ -116,10 +125,10 @@ fn complete_words(root: &Path, pid: i32, command: &[u8]) -> Result<Option<Vec<St
     }
     let cgroup = fs::read_to_string(root.join(format!("proc/{pid}/cgroup"))).unwrap_or_default();
     let ServiceManager::Unit(name) = unit_of(&cgroup) else {
-        return Err(format!(
+        return Err(ReadError::Unsupported(format!(
             "cannot read the settings of a JVM: the kernel shows only the first {} bytes of the command line of pid {pid}; run this command as root, or start that JVM with a shorter class path",
             command.len()
-        ));
+        )));
     };
     let Some(jvm) = started_by(root, &name) else { return Ok(None) };
     // The last argument is truncated. That is usually the class path, the longest argument, so drop everything from it
@@ -131,11 +140,9 @@ fn complete_words(root: &Path, pid: i32, command: &[u8]) -> Result<Option<Vec<St
 }
 
 /// A missing file counts as empty: its process has exited, or the directory tree is an incomplete copy.
-fn unless_denied<T: Default>(path: &Path, read: io::Result<T>) -> Result<T, String> {
+fn unless_denied<T: Default>(path: &Path, read: io::Result<T>) -> Result<T, ReadError> {
     match read {
-        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-            Err(format!("{} cannot be read: permission denied", path.display()))
-        }
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(ReadError::Denied(path.to_owned())),
         read => Ok(read.unwrap_or_default()),
     }
 }

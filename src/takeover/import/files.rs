@@ -31,7 +31,7 @@ use crate::machine::processes::boot_time;
 use crate::model::Role;
 use crate::plan::properties::parse;
 use crate::takeover::command::absolute;
-use crate::takeover::running::{jvms, with_role};
+use crate::takeover::running::{ReadError, jvms, with_role};
 use crate::takeover::service::{Jvm, ServiceManager};
 use crate::takeover::tree::below;
 
@@ -60,9 +60,9 @@ pub(super) fn find(
     units: &[PathBuf],
     pids: &[i32],
 ) -> Result<Found, Vec<String>> {
-    let mut running = jvms(root).map_err(|error| match error.ends_with("permission denied") {
-        true => vec![format!("{error}; run import as root")],
-        false => vec![error],
+    let mut running = jvms(root).map_err(|error| match error {
+        ReadError::Denied(_) => vec![format!("{error}; run import as root")],
+        ReadError::Unsupported(text) => vec![text],
     })?;
     running.retain(|jvm| pids.is_empty() || pids.contains(&jvm.pid));
     if let Some(Jvm { role, pid, .. }) = running.iter().find(|jvm| jvm.environment.contains_key(NODE_TAG)) {

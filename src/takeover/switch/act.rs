@@ -56,7 +56,7 @@ pub fn old_services(
     programs: &mut dyn Programs,
     user: &str,
 ) -> Result<Vec<OldService>, String> {
-    let mut running = jvms(&root.root)?;
+    let mut running = jvms(&root.root).map_err(|error| error.to_string())?;
     let roles = config.this_node().roles;
     running.retain(|jvm| roles.has(jvm.role) && !jvm.environment.contains_key(NODE_TAG));
     running.sort_by_key(|jvm| jvm.role);
@@ -186,7 +186,7 @@ impl Machine {
 /// The pid of an old service if it runs, even if it was restarted since the record was written.
 fn running_pid(jvm: &Jvm) -> Result<Option<i32>, String> {
     let same = |other: &Jvm| (other.role, &other.properties) == (jvm.role, &jvm.properties);
-    Ok(jvms(Path::new("/"))?.into_iter().find(same).map(|jvm| jvm.pid))
+    Ok(jvms(Path::new("/")).map_err(|error| error.to_string())?.into_iter().find(same).map(|jvm| jvm.pid))
 }
 
 impl Executor for Machine {

@@ -92,7 +92,7 @@ fn programs_that_restart_a_jvm_are_found() {
 #[test]
 fn a_jvm_in_another_root_directory_is_refused() {
     let tree = Tree::unpacked("=== proc/812\njava\nkafka.Kafka\n/a\n=== proc/812/root -> /srv/k\n");
-    let words = jvms(&tree.at("")).expect_err("refused");
+    let words = jvms(&tree.at("")).expect_err("refused").to_string();
     assert!(words.starts_with("kafka (pid 812) runs with the root directory /srv/k"), "{words}");
 }
 
