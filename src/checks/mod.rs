@@ -95,12 +95,15 @@ pub struct Finding {
     /// The reason that the supervisor reports while it waits. Set if the finding holds a service back.
     #[serde(skip)]
     pub wait: Option<WaitReason>,
+    /// The pid of the process that uses a port of this node, if the finding is about that.
+    #[serde(skip)]
+    pub port_holder: Option<i32>,
 }
 
 impl Finding {
     /// A finding about the whole node.
     pub fn new(weight: Weight, code: &'static str, text: impl Into<String>, remedy: impl Into<String>) -> Finding {
-        Finding { code, role: None, weight, text: text.into(), remedy: remedy.into(), wait: None }
+        Finding { code, role: None, weight, text: text.into(), remedy: remedy.into(), wait: None, port_holder: None }
     }
 
     fn waits_for(self, reason: WaitReason) -> Finding {

@@ -100,7 +100,8 @@ fn port_in_use(service: &ServiceSpec, key: &str, listener: &Listener) -> Finding
         Some((pid, command)) => (format!("pid {pid} ({})", shown(command)), format!("stop pid {pid}, or change {key}")),
     };
     let text = format!("{key} {port} is already used by {holder}");
-    Finding::new(Refuse, "port-held", text, remedy).waits_for(WaitReason::PortHeld { port, holder })
+    let finding = Finding::new(Refuse, "port-held", text, remedy).waits_for(WaitReason::PortHeld { port, holder });
+    Finding { port_holder: listener.holder.as_ref().map(|(pid, _)| *pid), ..finding }
 }
 
 fn shown(command: &[String]) -> String {

@@ -241,8 +241,8 @@ pub(crate) fn other_brokers(config: &Config) -> Vec<(NodeName, Option<BrokerProt
 fn is_about_our_jvm(finding: &Finding, running: Option<&StatusReport>) -> bool {
     match (&finding.wait, running) {
         (Some(WaitReason::EarlierRun { pid }), Some(report)) => jvms(report).iter().any(|(_, ours)| ours == pid),
-        (Some(WaitReason::PortHeld { holder, .. }), Some(report)) => {
-            holder.starts_with(&format!("pid {} ", report.node.supervisor_pid))
+        (Some(WaitReason::PortHeld { .. }), Some(report)) => {
+            finding.port_holder.is_some_and(|pid| u32::try_from(pid) == Ok(report.node.supervisor_pid))
         }
         _ => false,
     }

@@ -11,7 +11,6 @@ use crate::inspection::node::{access, examine};
 use crate::jvm::next_settings::judge_options;
 use crate::machine::host::HostRoot;
 use crate::machine::programs::{Programs, SystemPrograms};
-use crate::model::WaitReason;
 use crate::report::ask;
 use crate::takeover::procedure::Facts;
 use crate::takeover::service::Jvm;
@@ -72,10 +71,7 @@ pub(crate) fn preview(config: &Config, Facts { running, user, .. }: &Facts) -> P
         let remedy = format!("chgrp kafka {path} && chmod g+r {path}; the same for its directory, with g+rx");
         Finding::new(Weight::Refuse, "configuration", format!("user {user} cannot read {path}"), remedy)
     }));
-    let is_own_port = |finding: &Finding| {
-        let Some(WaitReason::PortHeld { holder, .. }) = &finding.wait else { return false };
-        running.iter().any(|service| holder.starts_with(&format!("pid {} ", service.jvm.pid)))
-    };
+    let is_own_port = |finding: &Finding| running.iter().any(|service| finding.port_holder == Some(service.jvm.pid));
     // The old services use the ports, the memory and the data until they stop.
     findings.retain(|it| !is_own_port(it) && !["directory-owner", "memory-busy"].contains(&it.code));
     findings.retain(|it| it.weight >= Weight::Warn);
