@@ -84,7 +84,8 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     let only = options.only.or(options.long.then_some(Step::Long));
     let is_usual = |step| ![Step::Long, Step::Size, Step::Bed].contains(&step);
     let steps = Step::value_variants().iter().copied().filter(|step| only.map_or(is_usual(*step), |it| *step == it));
-    let mut suite = Suite { task, all: options.all, early: BTreeMap::new(), variables: None, slowest: Vec::new() };
+    let (slowest, panics) = (Vec::new(), Vec::new());
+    let mut suite = Suite { task, all: options.all, early: BTreeMap::new(), variables: None, slowest, panics };
     let command = if options.all { "cargo xtask test --all" } else { "cargo xtask test" };
     let done = run_all(task, command, steps.map(|step| (name(&step), step)), |step| {
         // The build needs none of the downloads. The simulations use the processor time that the other steps leave.
@@ -103,6 +104,9 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     }
     if !suite.slowest.is_empty() {
         task.print(format!("== slowest tests, without their wait for a turn ==\n{}", suite.slowest.join("\n")));
+    }
+    if !suite.panics.is_empty() {
+        task.print(format!("== why tests failed; all output is in target/suite ==\n{}", suite.panics.join("\n")));
     }
     done
 }
@@ -148,6 +152,8 @@ struct Suite<'a> {
     variables: Option<Variables>,
     /// The lines about the slowest tests of the finished steps.
     slowest: Vec<String>,
+    /// The first lines of the panics of failed tests.
+    panics: Vec<String>,
 }
 
 /// The environment variables that tell the tests where the downloads are.
@@ -222,6 +228,7 @@ impl Suite<'_> {
         let slowest = results::slowest(&finished.output, &files::read(self.file(step, "waits"))?);
         let line = |(time, test)| format!("{:<14} {:>8}  {test}", name(&step), seconds(time));
         self.slowest.extend(slowest.into_iter().map(line));
+        self.panics.extend(results::panics(&finished.output));
         let counts = (step != Step::Build).then(|| Counts::of(&finished.output));
         let beside = was_early.then(|| format!("{} in all, beside the steps above", seconds(finished.time)));
         let note = counts.iter().map(Counts::to_string).chain(beside).collect::<Vec<_>>().join("; ");

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 
+use super::results::is_reminder;
 use crate::files;
 use crate::process::{self, ProcessId};
 use crate::task::POLL;
@@ -42,12 +43,18 @@ impl Job {
     /// Copies the log to `out` from its beginning, until the command has exited.
     pub fn follow(self, mut out: impl Write) -> Result<Finished> {
         let mut log = File::open(&self.log).with_context(|| format!("open {}", self.log.display()))?;
-        let mut output = Vec::new();
+        let (mut output, mut printed) = (Vec::new(), 0);
         loop {
-            let (has_exited, printed) = (self.waiter.is_finished(), output.len());
+            let has_exited = self.waiter.is_finished();
             log.read_to_end(&mut output)?;
-            // If stdout is closed (`| head`), the job must still be awaited.
-            let _ = out.write_all(&output[printed..]);
+            let lines = output[printed..].split_inclusive(|byte| *byte == b'\n');
+            for line in lines.filter(|line| has_exited || line.ends_with(b"\n")) {
+                printed += line.len();
+                if !is_reminder(line) {
+                    // If stdout is closed (`| head`), the job must still be awaited.
+                    let _ = out.write_all(line);
+                }
+            }
             if has_exited {
                 break;
             }

@@ -1,10 +1,13 @@
-//! Reads the output of `cargo test`: how many tests passed, and which ones took longest.
+//! Reads the output of `cargo test`: how many tests passed, which ones took longest, and why others failed.
 
 use std::fmt;
 use std::time::Duration;
 
 /// The number of slow tests that are shown for each step.
 const SLOWEST: usize = 5;
+/// How much of a panic is repeated at the end.
+const PANIC_LINES: usize = 8;
+const PANIC_COLUMNS: usize = 400;
 
 /// The sums of all "test result:" lines.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -49,6 +52,20 @@ pub fn slowest(output: &str, waits: &str) -> Vec<(Duration, String)> {
     tests
 }
 
+/// The beginning of each panic in the output of failed tests, with its place.
+pub fn panics(output: &str) -> Vec<String> {
+    let lines: Vec<&str> = output.lines().collect();
+    let is_panic = |line: &str| line.starts_with("thread '") && line.contains(" panicked at ");
+    let starts = (0..lines.len()).filter(|index| is_panic(lines[*index]));
+    let shown = starts.flat_map(|start| lines[start..].iter().take_while(|line| !line.is_empty()).take(PANIC_LINES));
+    shown.map(|line| line.chars().take(PANIC_COLUMNS).collect()).collect()
+}
+
+/// Whether a line only says that a test still runs. Most tests with JVMs say so while they wait for their turn.
+pub fn is_reminder(line: &[u8]) -> bool {
+    line.starts_with(b"test ") && line.ends_with(b" has been running for over 60 seconds\n")
+}
+
 /// Reads `Running tests/NAME/main.rs (target/debug/deps/NAME-HASH)`.
 fn program_of(line: &str) -> Option<&str> {
     let (_, file) = line.split_once("Running")?.1.strip_suffix(')')?.rsplit_once("/deps/")?;
@@ -88,6 +105,13 @@ test result: nonsense
     #[test]
     fn results_are_counted_from_cargos_own_lines() {
         assert_eq!(Counts::of(OUTPUT), Counts { passed: 6, failed: 1, ignored: 1 });
+    }
+
+    #[test]
+    fn a_panic_is_found_with_its_first_lines() {
+        let output = "---- a stdout ----\nsaid\nthread 'a' panicked at a.rs:1:2:\nnot ready\n\nfailures:\n    a\n";
+        assert_eq!(panics(output), ["thread 'a' panicked at a.rs:1:2:", "not ready"]);
+        assert_eq!(OUTPUT.split_inclusive('\n').filter(|line| is_reminder(line.as_bytes())).count(), 1);
     }
 
     #[test]
