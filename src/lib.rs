@@ -8,6 +8,8 @@
 
 // No file may have effects, unless its head says which (`//! Effects: ..`) and allows them.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+// The futures of the safety check nest deeper than the default permits.
+#![recursion_limit = "256"]
 // A panic needs `#[expect(.., reason = "why it cannot happen")]`.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
 

@@ -54,7 +54,7 @@ pub(crate) use release::protocol_unknown;
 pub use release::{CLUSTER_DEFAULTS, judge_cluster_defaults, judge_features, judge_release};
 pub use sandbox::{UnitFacts, forbidden_paths, to_resolve};
 pub use start::spec_for_start;
-pub(crate) use unit::{service_user, unit_lines};
+pub(crate) use unit::service_user;
 pub use used_paths::UsedPath;
 pub(crate) use voters::{
     EmptyStart, MOVED_CONTROLLER, START_EMPTY, TOO_MANY_VOTERS, VOTERS, Voter, empty_dynamic_start, empty_member,

@@ -7,6 +7,7 @@ use crate::machine::Fact;
 use crate::model::{parse_size, size, systemd_span};
 use crate::plan::Plan;
 use crate::plan::memory::jvm_memory;
+use crate::plan::unit_file::unit_lines;
 
 use super::Weight::{Note, Refuse, Warn};
 use super::{Findings, Survey};
@@ -201,26 +202,6 @@ impl UnitSettings {
 /// The user that the service runs as, if the unit names one.
 pub fn service_user(unit: &[(String, Fact<String>)]) -> Option<String> {
     UnitSettings::read(unit)?.last(&["User"]).map(|setting| setting.value.clone()).filter(|user| !user.is_empty())
-}
-
-/// The lines of a unit with their numbers: trimmed and without comments. A line that ends in a backslash is joined with
-/// the next one.
-pub fn unit_lines(text: &str) -> Vec<(usize, String)> {
-    let mut lines: Vec<(usize, String)> = Vec::new();
-    let mut continues = false;
-    for (line, number) in text.lines().map(str::trim).zip(1..) {
-        // A continued line may contain comment lines, which do not end it.
-        if line.starts_with(['#', ';']) {
-            continue;
-        }
-        let part = line.strip_suffix('\\');
-        match lines.last_mut().filter(|_| continues) {
-            Some((_, last)) => *last = format!("{last} {}", part.unwrap_or(line)),
-            None => lines.push((number, part.unwrap_or(line).to_owned())),
-        }
-        continues = part.is_some();
-    }
-    lines
 }
 
 /// Whether systemd reads the value as true: `yes`, `true`, `on`, `1`.

@@ -4,10 +4,9 @@
 //! A file in this folder has no side effects, unless its first lines list them. The command line and exit codes are in
 //! `cli`.
 
-pub mod command;
 pub mod import;
 pub mod running;
 pub mod switch;
 mod tree;
 
-pub use kafka_node_core::takeover::{procedure, service, steps};
+pub use kafka_node_core::takeover::{command, procedure, service, steps};

@@ -22,6 +22,7 @@ pub mod properties;
 pub mod records;
 pub mod removed;
 pub mod spec;
+pub mod unit_file;
 mod zookeeper;
 
 pub use crate::config::OFFLINE;

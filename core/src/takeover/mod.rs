@@ -1,6 +1,8 @@
-//! The decisions of `kafka-node takeover`, which replaces services that were started without kafka-node, on the same
+//! The decisions of `kafka-node import` and `takeover`, which replace services that were started without kafka-node, on the same
 //! data.
 
+pub mod command;
+pub mod import;
 pub mod procedure;
 pub mod service;
 pub mod steps;

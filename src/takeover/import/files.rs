@@ -11,7 +11,6 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
@@ -19,6 +18,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kafka_protocol::messages::VotersRecord;
 use nix::unistd::Group;
 
 use crate::checks::identity_file;
@@ -30,7 +30,6 @@ use crate::machine::proc::NODE_TAG;
 use crate::machine::processes::boot_time;
 use crate::model::Role;
 use crate::plan::properties::parse;
-use crate::takeover::command::absolute;
 use crate::takeover::running::{ReadError, jvms, with_role};
 use crate::takeover::service::{Jvm, ServiceManager};
 use crate::takeover::tree::below;
@@ -38,16 +37,12 @@ use crate::takeover::tree::below;
 use super::controller::split_listeners;
 use super::installed::{Installed, Unclear, installed, own_settings};
 use super::jvms::{is_stock, log4j};
+use super::properties::{data, effective};
 use super::unit::{self, Starts};
-use super::{Effective, FileContent, Found, Service, Warning};
+use super::{Effective, FileContent, Found, Service, Voter, Warning};
 
 /// The maximum size of a file that import reads, in bytes.
 const MAX_SIZE: u64 = 1 << 20;
-/// Properties whose values are directories.
-const DIRECTORIES: [&str; 5] = ["dataDir", "dataLogDir", "log.dir", "log.dirs", "metadata.log.dir"];
-
-/// Numeric properties that import compares with others.
-const NUMBERS: [&str; 3] = ["broker.id", "node.id", "clientPort"];
 
 /// The unit name of a service that no unit starts, but that the stock scripts would start.
 const NO_UNIT: &str = "";
@@ -147,78 +142,12 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<FileContent>, Vec<String>> {
     if reader.errors.is_empty() { Ok(texts) } else { Err(reader.errors) }
 }
 
-/// A UTF-8 byte order mark as Java reads it. Java decodes each byte as one character, so the mark becomes the beginning
-/// of the first key.
-pub(super) const BYTE_ORDER_MARK: &str = "\u{ef}\u{bb}\u{bf}";
-
-/// Whether the text after a byte order mark is empty or a comment, and not a key.
-pub(super) fn is_comment(key: &str) -> bool {
-    key.is_empty() || key.starts_with(['#', '!'])
-}
-
-/// Properties that ZooKeeper reads only from its file. For any other line `NAME`, ZooKeeper sets the system property
-/// `zookeeper.NAME` (`QuorumPeerConfig.parseProperties`, 3.4 to 3.9).
-const FILE_ONLY: &str = "dataDir dataLogDir clientPort clientPortAddress clientPortListenBacklog secureClientPort secureClientPortAddress tickTime \
-                          maxClientCnxns minSessionTimeout maxSessionTimeout initLimit syncLimit electionAlg quorumListenOnAllIPs peerType \
-                          syncEnabled dynamicConfigFile autopurge.snapRetainCount autopurge.purgeInterval standaloneEnabled reconfigEnabled \
-                          sslQuorum sslQuorumReloadCertFiles portUnification localSessionsEnabled localSessionsUpgradingEnabled \
-                          connectToLearnerMasterLimit observerMasterPort metricsProvider.className oraclePath quorum.cnxn.threads.size \
-                          quorum.auth.enableSasl quorum.auth.serverRequireSasl quorum.auth.learnerRequireSasl quorum.auth.learner.loginContext \
-                          quorum.auth.server.loginContext quorum.auth.kerberos.servicePrincipal";
-/// Prefixes of the system properties that ZooKeeper's log4j file uses. log4j reads them before ZooKeeper reads its
-/// properties file.
-const OF_LOG4J: [&str; 5] = ["log.", "root.logger", "console.", "tracelog.", "auditlog."];
-
-/// The ZooKeeper property that a Java option sets: `-Dzookeeper.NAME=value` is the same as the line `NAME=value`.
-pub(in crate::takeover) fn as_property(role: Role, option: &str) -> Option<(&str, &str)> {
-    let (name, value) = option.strip_prefix("-Dzookeeper.").filter(|_| role == Role::ZooKeeper)?.split_once('=')?;
-    let is_line = !FILE_ONLY.split_whitespace().any(|key| key == name)
-        && !["server.", "group.", "weight."].iter().chain(&OF_LOG4J).any(|beginning| name.starts_with(beginning));
-    is_line.then_some((name, value))
-}
-
-/// The effective properties of a service, from `text` (its properties file) and its Java options. If ZooKeeper has a
-/// value in both, the file takes precedence.
-pub(in crate::takeover) fn effective(jvm: &Jvm, text: &[u8]) -> Effective {
-    let options = jvm.args.iter().filter_map(|option| as_property(jvm.role, option));
-    let options = options.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    let pairs = parse(text).into_iter().filter(|(key, _)| !key.strip_prefix(BYTE_ORDER_MARK).is_some_and(is_comment));
-    let pairs = pairs.map(|(key, value)| (key, value.trim().to_owned()));
-    let mut properties: Effective = options.chain(pairs).chain(jvm.overrides.iter().cloned()).collect();
-    // An empty `process.roles` counts as not set: such a broker uses ZooKeeper.
-    properties.retain(|key, value| key != "process.roles" || !value.is_empty());
-    if let Some(roles) = properties.get_mut("process.roles") {
-        let each: BTreeSet<&str> = roles.split(',').map(str::trim).collect();
-        *roles = Vec::from_iter(each).join(",");
-    }
-    // Kafka accepts both names for the same id.
-    let (id_key, alias_key) =
-        if properties.contains_key("process.roles") { ("node.id", "broker.id") } else { ("broker.id", "node.id") };
-    if let Some(id) = properties.get(alias_key).cloned()
-        && properties.entry(id_key.to_owned()).or_insert_with(|| id.clone()) == &id
-    {
-        properties.remove(alias_key);
-    }
-    // Java parses 07 and +7 as 7.
-    for (_, value) in properties.iter_mut().filter(|(key, _)| NUMBERS.contains(&key.as_str())) {
-        *value = value.parse().map_or(value.clone(), |number: i64| number.to_string());
-    }
-    for (_, value) in properties.iter_mut().filter(|(key, _)| DIRECTORIES.contains(&key.as_str())) {
-        let each = value.split(',').map(str::trim).filter(|dir| !dir.is_empty());
-        *value = each.map(|dir| absolute(&jvm.directory, dir).display().to_string()).collect::<Vec<_>>().join(",");
-    }
-    properties
-}
-
-/// The configured data directories of a service. A controller uses only the first one.
-pub(in crate::takeover) fn data(role: Role, properties: &Effective) -> Vec<&str> {
-    let (keys, default, most) = match role {
-        Role::ZooKeeper => (&["dataDir"][..], "/tmp/zookeeper", 1),
-        Role::Controller => (&["metadata.log.dir", "log.dirs", "log.dir"][..], "/tmp/kafka-logs", 1),
-        Role::Kafka => (&["log.dirs", "log.dir"][..], "/tmp/kafka-logs", usize::MAX),
-    };
-    let value = keys.iter().find_map(|key| properties.get(*key));
-    value.map_or(default, String::as_str).split(',').take(most).collect()
+fn voters_of(record: VotersRecord) -> Vec<Voter> {
+    let each = record.voters.iter().map(|voter| {
+        let endpoints = voter.endpoints.iter().map(|it| (it.name.to_string(), it.host.to_string(), it.port));
+        Voter { id: voter.voter_id.0, endpoints: endpoints.collect() }
+    });
+    each.collect()
 }
 
 fn describe(Jvm { pid, manager, properties, .. }: &Jvm) -> String {
@@ -293,8 +222,9 @@ impl Reader<'_> {
         dirs.extend(metadata.filter(|dir| !dirs.contains(dir)));
         let log = metadata.map(|dir| self.below(dir).join(METADATA_LOG)).filter(|log| log.is_dir());
         let quorum_state = log.as_ref().and_then(|log| self.read_optional(&log.join("quorum-state")));
-        let voters =
-            log.and_then(|log| metadata_log::voters(&log).map_err(|error| self.add_error(&log, &error)).ok()?);
+        let voters = log
+            .and_then(|log| metadata_log::voters(&log).map_err(|error| self.add_error(&log, &error)).ok()?)
+            .map(voters_of);
         let files = dirs.into_iter().map(|dir| self.below(dir).join(identity_file(jvm.role)));
         let files: Vec<PathBuf> = files.collect();
         let identity = files.iter().filter_map(|file| self.read_optional(file)).collect();

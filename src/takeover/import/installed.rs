@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::checks::unit_lines;
 use crate::config::masked_line;
 use crate::model::Role;
+use crate::plan::unit_file::unit_lines;
 use crate::takeover::running::with_role;
 use crate::takeover::service::{Jvm, ServiceManager};
 use crate::takeover::tree::{below, followed, read_text};

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::checks::unit_lines;
+use crate::plan::unit_file::unit_lines;
 use crate::takeover::command::recognized;
 use crate::takeover::service::{Jvm, ServiceManager};
 
@@ -15,7 +15,7 @@ use super::scripts::{command_line, mentions};
 use super::shell::{ReadFile, Shell, Started, UNKNOWN, base, is_name};
 
 /// What a unit would start.
-pub(super) enum Starts {
+pub enum Starts {
     /// One of the services.
     Service(Box<Jvm>),
     /// This command seems to start a service, but its JVM cannot be determined.
@@ -31,7 +31,7 @@ const OTHERS: &str = "exporter connect mirror rest registry ksql manager -ui ui-
 
 /// Returns what the unit `name` starts. `read` returns the text of a file. Files that the unit requires but that do not
 /// exist are added to `needs`.
-pub(super) fn starts(name: &str, text: &str, read: ReadFile<'_>, needs: &mut Vec<PathBuf>) -> Starts {
+pub fn starts(name: &str, text: &str, read: ReadFile<'_>, needs: &mut Vec<PathBuf>) -> Starts {
     let settings = settings(name, text);
     let values =
         |key: &'static str| settings.iter().filter(move |(name, _)| name == key).map(|(_, value)| value.as_str());
@@ -111,7 +111,7 @@ pub(super) fn starts(name: &str, text: &str, read: ReadFile<'_>, needs: &mut Vec
 
 /// Whether a unit seems to run a broker or ZooKeeper, judging by the name of the unit or of its program. Used if the
 /// program cannot be read.
-pub(super) fn is_named(unit: &str, command: &str) -> bool {
+pub fn is_named(unit: &str, command: &str) -> bool {
     let unit = unit.trim_end_matches(".service").to_lowercase();
     let program = command.split_whitespace().next().unwrap_or_default().to_lowercase();
     let names_a_service = |name: &str| ["kafka", "zookeeper", "exhibitor"].iter().any(|service| name.contains(service));
@@ -123,7 +123,7 @@ pub(super) fn is_named(unit: &str, command: &str) -> bool {
 
 /// The settings in the `[Service]` section, with specifiers expanded. An empty value removes the earlier values of the
 /// same setting.
-pub(super) fn settings(name: &str, text: &str) -> Vec<(String, String)> {
+pub fn settings(name: &str, text: &str) -> Vec<(String, String)> {
     let (mut settings, mut is_service) = (Vec::<(String, String)>::new(), true);
     for (_, line) in unit_lines(text) {
         if line.starts_with('[') {
@@ -200,7 +200,7 @@ fn arguments(command: &str, environment: &BTreeMap<String, String>) -> Vec<Strin
 
 /// Splits `text` at whitespace, as systemd does. Quotes keep a word together and are removed; a backslash begins a C
 /// escape.
-pub(in crate::takeover) fn words(text: &str) -> Vec<String> {
+pub fn words(text: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut quote = None;

@@ -14,8 +14,8 @@ use crate::plan::properties::parse;
 use crate::takeover::command::absolute;
 use crate::takeover::service::{Jvm, ServiceManager};
 
-use super::files::as_property;
 use super::lines::known;
+use super::properties::as_property;
 use super::unit::words;
 use super::{Import, NoteKind, Service, printable};
 
@@ -72,7 +72,7 @@ fn is_added(jvm: &Jvm, entry: &Path) -> bool {
 }
 
 /// The option that names the log4j file of a JVM, and the path of that file.
-pub(super) fn log4j(jvm: &Jvm) -> Option<(&String, PathBuf)> {
+pub fn log4j(jvm: &Jvm) -> Option<(&String, PathBuf)> {
     jvm.args.iter().find_map(|option| {
         let file = LOG4J.iter().find_map(|name| option.strip_prefix(name))?;
         Some((option, absolute(&jvm.directory, file.trim_start_matches("file:"))))
@@ -80,7 +80,7 @@ pub(super) fn log4j(jvm: &Jvm) -> Option<(&String, PathBuf)> {
 }
 
 /// Whether a log4j file has only lines from the files that Kafka and ZooKeeper ship.
-pub(super) fn is_stock(text: &str) -> bool {
+pub fn is_stock(text: &str) -> bool {
     let plain = |line: &str| line.split('=').map(str::trim).collect::<Vec<_>>().join("=");
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', '!']));
     // In YAML, a level belongs to the logger that the lines above it name.

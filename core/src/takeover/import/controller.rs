@@ -20,12 +20,12 @@ pub(super) const NOW_EFFECTIVE: &str = "but kafka-node gives it to them, and the
     should take effect; otherwise set Kafka's default in [controller.properties]";
 
 /// Whether a JVM with these properties runs both broker and controller.
-pub(in crate::takeover) fn is_combined(properties: &Effective) -> bool {
+pub fn is_combined(properties: &Effective) -> bool {
     properties.get("process.roles").is_some_and(|roles| roles == "broker,controller")
 }
 
 /// Returns the controllers' entries of both lists, and removes them from a broker's, where kafka-node adds them itself.
-pub(super) fn split_listeners(properties: &mut Effective) -> Effective {
+pub fn split_listeners(properties: &mut Effective) -> Effective {
     let prefix = format!("{}://", properties.get(NAMES).map_or("", String::as_str)).to_ascii_uppercase();
     let has_broker = properties.get("process.roles").is_some_and(|roles| roles.contains("broker"));
     let mut entries = Effective::new();

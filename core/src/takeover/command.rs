@@ -25,7 +25,7 @@ const MAIN_CLASSES: [(&str, Role); 5] = [
     ("org.apache.zookeeper.server.ZooKeeperServerMain", Role::ZooKeeper),
 ];
 /// Java options whose value is the next argument.
-pub(super) const WITH_VALUE: [&str; 9] = [
+pub const WITH_VALUE: [&str; 9] = [
     "-cp",
     "-classpath",
     "--class-path",
@@ -37,11 +37,11 @@ pub(super) const WITH_VALUE: [&str; 9] = [
     "--add-reads",
 ];
 /// The names of `jsvc`, which starts a JVM itself.
-pub(super) const JSVC: [&str; 2] = ["jsvc", "jsvc.exec"];
+pub const JSVC: [&str; 2] = ["jsvc", "jsvc.exec"];
 
 /// Returns the JVM that a command line starts in `directory`, if it is one of the services. The main class
 /// identifies the service; for any other class, the properties file does.
-pub(super) fn recognized(
+pub fn recognized(
     words: &[String],
     directory: &Path,
     environment: BTreeMap<String, String>,
@@ -116,7 +116,7 @@ fn parse_words(
 }
 
 /// Converts a command line of `jsvc` with a known main class to one of `java`. Other command lines stay as they are.
-pub(super) fn without_jsvc(words: &[String]) -> Vec<String> {
+pub fn without_jsvc(words: &[String]) -> Vec<String> {
     let is_jsvc = words.first().is_some_and(|program| JSVC.iter().any(|name| Path::new(program).ends_with(name)));
     let main = words.iter().position(|word| main_role(word).is_some()).filter(|_| is_jsvc);
     let Some((options, rest)) = main.map(|main| words.split_at(main)) else { return words.to_vec() };
@@ -136,7 +136,7 @@ pub(super) fn without_jsvc(words: &[String]) -> Vec<String> {
 }
 
 /// The service to which a main class belongs.
-pub(super) fn main_role(class: &str) -> Option<Role> {
+pub fn main_role(class: &str) -> Option<Role> {
     MAIN_CLASSES.iter().find(|(name, _)| *name == class).map(|(_, role)| *role)
 }
 
@@ -165,7 +165,7 @@ fn role_of_properties(text: &str) -> Option<Role> {
 
 /// Converts a path to an absolute path, relative to `directory`, and removes the `..` that scripts leave in it
 /// (`/opt/kafka/bin/../libs`).
-pub(super) fn absolute(directory: &Path, path: &str) -> PathBuf {
+pub fn absolute(directory: &Path, path: &str) -> PathBuf {
     let mut absolute = PathBuf::new();
     for part in directory.join(path).components() {
         match part {
@@ -177,6 +177,6 @@ pub(super) fn absolute(directory: &Path, path: &str) -> PathBuf {
     absolute
 }
 
-pub(super) fn owned((key, value): (&str, &str)) -> (String, String) {
+pub fn owned((key, value): (&str, &str)) -> (String, String) {
     (key.to_owned(), value.to_owned())
 }

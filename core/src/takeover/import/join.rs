@@ -94,7 +94,7 @@ fn has_both(node: &DraftNode) -> bool {
     node.has(Role::Kafka) && node.has(Role::Controller)
 }
 
-pub(super) fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
+pub fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
     let (sources, invalid): (Vec<_>, Vec<_>) = files.iter().map(NodeFile::read).partition(Result::is_ok);
     if !invalid.is_empty() {
         return Err(invalid.into_iter().filter_map(Result::err).collect());

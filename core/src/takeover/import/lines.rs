@@ -12,7 +12,7 @@ use crate::plan::{HostFacts, Java, KafkaInstall, Plan, ServiceSpec, make};
 use super::broker::host_and_port;
 use super::controller::split_listeners;
 use super::draft::DraftNode;
-use super::files::{BYTE_ORDER_MARK, is_comment};
+use super::properties::{BYTE_ORDER_MARK, is_comment};
 use super::voters::{BOOTSTRAP, VOTERS};
 use super::{Effective, FileContent, Import, NoteKind, Service, shown};
 
@@ -333,13 +333,13 @@ pub(super) fn labelled(role: Role, property: &str) -> String {
 
 /// Whether a service behaves the same with the value `planned`, or without the line: the old value is Kafka's default,
 /// or `planned` is another spelling of it.
-pub(in crate::takeover) fn is_same(role: Role, key: &str, value: &str, planned: Option<&str>) -> bool {
+pub fn is_same(role: Role, key: &str, value: &str, planned: Option<&str>) -> bool {
     let default = known(&format!("{role} {key}={value}")).is_some_and(|(_, why)| why == DEFAULT);
     planned.map_or(default, |planned| normalized(key, planned) == normalized(key, value))
 }
 
 /// Looks up what import does with a line, and why. If a controller's line has no entry, the broker's entry applies.
-pub(in crate::takeover) fn known(line: &str) -> Option<(&'static str, &'static str)> {
+pub fn known(line: &str) -> Option<(&'static str, &'static str)> {
     let as_broker = || known(&format!("{} {}", Role::Kafka, line.strip_prefix("controller ")?));
     let found = KNOWN.lines().find_map(|entry| {
         let (treatment, rest) = entry.split_once(" | ")?;

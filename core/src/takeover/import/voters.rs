@@ -9,9 +9,9 @@ use super::broker::{host_and_port, is_wildcard};
 use super::controller::{LISTENERS, NAMES};
 use super::draft::UNKNOWN_ID;
 use super::nodes::{ImportError, Member, import_error, ports};
-use super::{FileContent, Found, Import, NoteKind, Service};
+use super::{FileContent, Found, Import, NoteKind, Service, Voter};
 
-pub(in crate::takeover) const VOTERS: &str = "controller.quorum.voters";
+pub const VOTERS: &str = "controller.quorum.voters";
 pub(super) const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 
 impl Found {
@@ -25,10 +25,9 @@ impl Found {
     fn logged_voters(&self) -> Option<Vec<Member>> {
         let mut logs = self.controller().into_iter().chain(&self.services).filter_map(|it| it.voters.as_ref());
         let name = self.first(NAMES).map_or("", |(_, name)| name);
-        let members = logs.find(|log| !log.voters.is_empty())?.voters.iter().map(|voter| {
-            let at = voter.endpoints.iter().min_by_key(|endpoint| !endpoint.name.eq_ignore_ascii_case(name))?;
-            let id = voter.voter_id.0;
-            Some(Member::controller(&format!("{id}@{}:{}", at.host.as_str(), at.port), id.into(), (&at.host, at.port)))
+        let members = logs.find(|voters| !voters.is_empty())?.iter().map(|Voter { id, endpoints }| {
+            let (_, host, port) = endpoints.iter().min_by_key(|(listener, ..)| !listener.eq_ignore_ascii_case(name))?;
+            Some(Member::controller(&format!("{id}@{host}:{port}"), (*id).into(), (host, *port)))
         });
         let mut members: Vec<Member> = members.collect::<Option<_>>()?;
         members.sort_by_key(|member| member.id);

@@ -41,7 +41,7 @@ pub(super) fn is_start(name: &str, arguments: &[String]) -> bool {
 }
 
 /// Whether the text contains the name of a start script or of a main class.
-pub(super) fn mentions(text: &str) -> bool {
+pub fn mentions(text: &str) -> bool {
     ["kafka-server-start", "zookeeper-server-start", "zkServer.sh", BROKER, ZOOKEEPER]
         .iter()
         .any(|word| text.contains(word))

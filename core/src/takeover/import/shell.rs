@@ -17,7 +17,7 @@ pub(super) const UNKNOWN: char = '\0';
 const DEEPEST: usize = 8;
 
 /// Returns the text of a file, or `None` if it cannot be read.
-pub(in crate::takeover) type ReadFile<'a> = &'a mut dyn FnMut(&Path) -> Option<String>;
+pub type ReadFile<'a> = &'a mut dyn FnMut(&Path) -> Option<String>;
 
 /// What a command starts.
 #[derive(Debug, PartialEq, Eq)]
