@@ -9,7 +9,7 @@ use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -36,8 +36,18 @@ impl Bed {
     /// A cluster of `nodes` nodes at `net`.1, .2, .3 (a loopback /24 that only this test uses), with the Java that the
     /// variable `java` names. It takes two JVMs for each node from the budget, unless the test has its share already.
     pub fn new(net: &str, nodes: usize, java: &str, more: &str) -> Bed {
+        Bed::below(&std::env::temp_dir(), net, nodes, java, more)
+    }
+
+    /// The same for a test that moves replicas. They move only to a disk with 15 % of free space, which the machine's
+    /// may lack.
+    pub fn in_memory(net: &str, nodes: usize, java: &str, more: &str) -> Bed {
+        Bed::below(Path::new("/dev/shm"), net, nodes, java, more)
+    }
+
+    fn below(parent: &Path, net: &str, nodes: usize, java: &str, more: &str) -> Bed {
         budget::take(2 * nodes, 20 * nodes as u32);
-        let dir = tempfile::Builder::new().prefix("kafka-node-test-").tempdir().expect("a temporary directory");
+        let dir = tempfile::Builder::new().prefix("kafka-node-test-").tempdir_in(parent).expect("a directory");
         let root = dir.path().display();
         // With a later release beside its own, a new node would first ask the cluster about upgrades, for 8 s.
         symlink(provided("KAFKA_NODE_TEST_KAFKA_HOME"), dir.path().join("home")).expect("a link");

@@ -112,7 +112,7 @@ async fn fill_third_broker(bed: &Bed) {
 fn automation_makes_one_change_and_undoes_nothing() {
     budget::take(6, 170);
     let disks = crate::moves::directory();
-    let mut bed = Bed::new(NET, 3, JAVA_11, "[reboot]\nsettle = '1s'\n");
+    let mut bed = Bed::in_memory(NET, 3, JAVA_11, "[reboot]\nsettle = '1s'\n");
     fs::create_dir(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
     let log_dirs = format!("kafka.log_dirs = [{:?}]", disks.path().join("{node}"));
     fs::write(bed.config().with_file_name("conf.d/disks.toml"), log_dirs).expect("a drop-in");

@@ -20,7 +20,7 @@ const PARTITIONS: i32 = 4;
 const LIMIT: Duration = Duration::from_secs(20);
 
 fn bed(net: &str, java: &str) -> Bed {
-    let bed = Bed::new(
+    let bed = Bed::in_memory(
         net,
         2,
         java,

@@ -27,7 +27,7 @@ fn unrefused(bed: &Bed, text: &str, commands: &[&[&str]], words: &str) -> Vec<St
 #[test]
 fn mistakes_are_refused_before_any_jvm_stops() {
     budget::take(6, 100);
-    let mut bed = Bed::new("127.0.171", 2, JAVA_11, "");
+    let mut bed = Bed::in_memory("127.0.171", 2, JAVA_11, "");
     [1, 2].into_iter().for_each(|n| bed.start(n));
     let jvms = |bed: &Bed| {
         [1, 2].map(|n| bed.until(n, "ready", START, ready)).map(|it| [pid_of(&it, "kafka"), pid_of(&it, "zookeeper")])
@@ -70,7 +70,7 @@ fn mistakes_are_refused_before_any_jvm_stops() {
 #[test]
 fn changes_of_log_directories_that_kraft_does_not_support_are_refused() {
     budget::take(4, 50);
-    let mut bed = Bed::new("127.0.177", 1, JAVA_17, "");
+    let mut bed = Bed::in_memory("127.0.177", 1, JAVA_17, "");
     let (home, at) = (bed.config().with_file_name("kafka"), bed.node_dir(1));
     let directories =
         |names: &[&str]| format!("kafka.log_dirs = {:?}\n", Vec::from_iter(names.iter().map(|it| at.join(it))));
