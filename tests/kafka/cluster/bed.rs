@@ -4,6 +4,7 @@
 //! The tests wait only for conditions, with generous limits. A failure shows the last status and the end of the log.
 //! Dropping the bed always stops its processes, by pid.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
@@ -11,6 +12,8 @@ use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::Mutex;
+use std::thread::ThreadId;
 use std::time::{Duration, Instant, SystemTime};
 
 use kafka_node::config::{Config, ConfigError, Source};
@@ -32,6 +35,9 @@ pub struct Bed {
 /// Up to six JVMs start on two cores, and the second compiler would use most of their time.
 pub const QUICK: &str = "jvm_options = [\"-XX:TieredStopAtLevel=1\"]";
 
+/// The test that uses each loopback network.
+static NETWORKS: Mutex<BTreeMap<String, ThreadId>> = Mutex::new(BTreeMap::new());
+
 impl Bed {
     /// A cluster of `nodes` nodes at `net`.1, .2, .3 (a loopback /24 that only this test uses), with the Java that the
     /// variable `java` names. It takes two JVMs for each node from the budget, unless the test has its share already.
@@ -46,6 +52,9 @@ impl Bed {
     }
 
     fn below(parent: &Path, net: &str, nodes: usize, java: &str, more: &str) -> Bed {
+        let test = std::thread::current().id();
+        let owner = *NETWORKS.lock().expect("the networks").entry(net.to_owned()).or_insert(test);
+        assert_eq!(owner, test, "another test uses the network {net}");
         budget::take(2 * nodes, 20 * nodes as u32);
         let dir = tempfile::Builder::new().prefix("kafka-node-test-").tempdir_in(parent).expect("a directory");
         let root = dir.path().display();

@@ -17,14 +17,12 @@ use crate::cluster::bed::{Bed, pid_of, signal};
 use crate::cluster::{JAVA_17, START, ready};
 use crate::pause::pause;
 
-const NET: &str = "127.0.117";
-
 /// Writes a list of `nodes` servers, of which those after the first `staying` leave.
-fn edit(bed: &Bed, nodes: usize, staying: usize) {
+fn edit(bed: &Bed, net: &str, nodes: usize, staying: usize) {
     let node = |n| {
         let leaves = n > staying;
         format!(
-            "[[node]]\nname = 'kafkanode{n}'\naddress = '{NET}.{n}'\nid = {n}\nroles = ['zookeeper']\nleaves = {leaves}\n"
+            "[[node]]\nname = 'kafkanode{n}'\naddress = '{net}.{n}'\nid = {n}\nroles = ['zookeeper']\nleaves = {leaves}\n"
         )
     };
     fs::create_dir_all(bed.config().with_file_name("conf.d")).expect("a directory");
@@ -101,11 +99,12 @@ async fn lock_for_dead_machine(config: &Config) -> TokenOutcome {
 #[test]
 fn three_servers_become_five_and_three_again_and_a_new_leader_takes_writes() {
     budget::take(6, 90);
-    let mut bed = Bed::new(NET, 5, JAVA_17, "[reboot]\nsettle = '0s'\n");
-    edit(&bed, 3, 3);
+    let net = "127.0.117";
+    let mut bed = Bed::new(net, 5, JAVA_17, "[reboot]\nsettle = '0s'\n");
+    edit(&bed, net, 3, 3);
     (1..=3).for_each(|n| bed.start(n));
     (1..=3).for_each(|n| drop(bed.until(n, "ready", START, ready)));
-    edit(&bed, 5, 5);
+    edit(&bed, net, 5, 5);
     (4..=5).for_each(|n| bed.start(n));
     (4..=5).for_each(|n| drop(bed.until(n, "following", START, serves)));
     reload(&bed, 5, 3);
@@ -129,7 +128,7 @@ fn three_servers_become_five_and_three_again_and_a_new_leader_takes_writes() {
     assert_eq!(lock_for_dead_machine(&config(&bed, 2)), TokenOutcome::Held);
     bed.until_printed(1, "status --cluster", "maintenance lock: free");
 
-    edit(&bed, 5, 3);
+    edit(&bed, net, 5, 3);
     reload(&bed, 5, 5);
     (1..=5).for_each(|n| drop(bed.until(n, "serving", START, serves)));
     change(&bed, 5, (5, 4));
@@ -147,8 +146,9 @@ fn three_servers_become_five_and_three_again_and_a_new_leader_takes_writes() {
 #[test]
 fn servers_that_are_left_with_two_lists_of_members_elect_a_leader_and_complete_the_change() {
     budget::take(4, 50);
-    let mut bed = Bed::new(NET, 4, JAVA_17, "");
-    edit(&bed, 4, 3);
+    let net = "127.0.118";
+    let mut bed = Bed::new(net, 4, JAVA_17, "");
+    edit(&bed, net, 4, 3);
     (1..=4).for_each(|n| bed.start(n));
     (1..=4).for_each(|n| drop(bed.until(n, "serving", START, serves)));
     // As after a power cut at the moment when only two nodes have the next list.
