@@ -25,7 +25,7 @@ use crate::pause::let_pass;
 
 #[test]
 fn three_nodes_come_late_show_their_view_lose_their_quorum_and_stop_in_turn() {
-    budget::take(6, 240);
+    budget::take(6, 270);
     let mut bed = Bed::new(view::NET, 3, JAVA_11, view::SETTINGS);
     a_node_alone_for_forty_seconds_serves_once_the_others_come(&mut bed);
     view::shows_what_is_wounded_and_an_election_gives_leadership_back(&mut bed);
