@@ -270,9 +270,10 @@ fn tests(task: &Task, targets: &[&str]) -> Command {
     command
 }
 
-/// Runs the simulations with all their schedules.
+/// Runs the simulations with all their schedules. An overflow in a decision fails them.
 fn simulations(task: &Task) -> Command {
-    job::at_lowest_priority(tests(task, &SIM).env("KAFKA_NODE_SIM_FULL", "1"))
+    let mut command = tests(task, &SIM);
+    job::at_lowest_priority(command.env("KAFKA_NODE_SIM_FULL", "1").env("CARGO_PROFILE_FAST_OVERFLOW_CHECKS", "true"))
 }
 
 /// Downloads what the tests on real JVMs need.
