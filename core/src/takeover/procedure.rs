@@ -147,6 +147,11 @@ impl Takeover {
     pub fn carry_out(&self, site: &mut dyn Site) -> Result<(), Box<Problem>> {
         let Err(problem) = run(&self.effects, site) else { return Ok(()) };
         match (&problem.effect, &problem.failure) {
+            (Effect::LockWhenSafe | Effect::TryLock | Effect::WriteRecord(_), _) if self.withdrawal.is_empty() => {
+                site.progress(
+                    "this node is down, so it keeps the maintenance lock if it has it, until a takeover in either direction is complete; to check: kafka-node lock show",
+                );
+            }
             (Effect::LockWhenSafe | Effect::TryLock | Effect::WriteRecord(_), _) => {
                 // A lock that stays is only a remark: the takeover has not begun either way.
                 let _ = run(&self.withdrawal, site);

@@ -153,6 +153,7 @@ struct Command {
     /// The other fates that those further effects could have had.
     alternatives: Vec<Vec<Fate>>,
     has_stepped: bool,
+    has_named_lock: bool,
     problems: Vec<Problem>,
 }
 
@@ -235,7 +236,9 @@ impl Site for Command {
         }
     }
 
-    fn progress(&mut self, _: &str) {}
+    fn progress(&mut self, text: &str) {
+        self.has_named_lock |= text.contains("keeps the maintenance lock");
+    }
 
     fn problem(&mut self, problem: &Problem) {
         self.problems.push(problem.clone());
@@ -289,6 +292,7 @@ fn outcomes(world: World, takeover: &Takeover, side: usize, refuses: bool) -> Ve
             next: 0,
             alternatives: Vec::new(),
             has_stepped: false,
+            has_named_lock: false,
             problems: Vec::new(),
         };
         let result = takeover.carry_out(&mut command).map_err(|problem| *problem);
@@ -315,6 +319,9 @@ fn check_result(before: World, side: usize, command: &Command, result: Result<()
     assert!(result.is_err() && result.as_ref().err() == others.last().copied(), "a hidden failure: {}", story());
     if result.as_ref().is_err_and(|it| matches!(it.effect, Effect::LockWhenSafe | Effect::TryLock)) {
         assert_eq!(World { lock: before.lock, ..*world }, before, "something was changed: {}", story());
+    }
+    if !command.has_stepped && world.lock && !before.lock {
+        assert!(command.has_named_lock || !withdrawals.is_empty(), "a new lock is not mentioned: {}", story());
     }
     if !command.has_stepped && world.runs.contains(&[true; 2]) {
         assert!(!world.lock || !withdrawals.is_empty(), "the lock is leaked: {}", story());
