@@ -29,7 +29,8 @@ use crate::plan::{Plan, make};
 
 use super::questions::{Answer, Ask, CLUSTER_LIMIT, LATE, OTHER_REPLY, Partition, Question};
 
-/// The time limit for a directory. Together with that for the cluster it is below the limit of a supervisor's probe.
+/// The time limit for a directory. With that for the cluster it is below the limit of a supervisor's probe, unless the
+/// child process that asks the cluster hangs.
 const DISK_LIMIT: Duration = Duration::from_millis(1500);
 /// How long a start waits for a slow disk, or for a mount after the boot, as it does for a configured directory.
 const DISK_PATIENCE: Duration = Duration::from_secs(90);
