@@ -429,7 +429,7 @@ fn a_partition_moves_between_brokers_or_between_directories_but_not_both_at_once
 }
 
 #[test]
-fn a_stalled_copy_starts_again_only_a_few_times() {
+fn a_stalled_copy_starts_again_only_if_it_is_empty_and_only_a_few_times() {
     let mut begun = World::new(1, MIB).with_removed_directory();
     begun.goal.drain.clear();
     begun.start();
@@ -445,24 +445,8 @@ fn a_stalled_copy_starts_again_only_a_few_times() {
     assert_eq!(world.settle(Mode::Pause), Round::Done);
 
     begun.cluster.future_logs.values_mut().for_each(|(_, bytes)| *bytes = 1);
-    assert_eq!((begun.round(Mode::Run), begun.cluster.is_reassigning()), (Round::Continues, false));
+    assert!(is_named(begun.round(Mode::Run)) && begun.cluster.is_reassigning());
     assert_eq!(begun.settle(Mode::Abort), Round::Done);
-}
-
-#[test]
-fn a_stalled_copy_that_no_batch_knows_does_not_block_the_drain() {
-    let mut world = World::new(1, MIB).with_removed_directory();
-    world.goal.drain.clear();
-    world.start();
-    (world.moving.batch, world.moving.is_begun) = (Vec::new(), false);
-    assert!(matches!(world.round(Mode::Run), Round::Waits(why) if why.contains("another program")));
-    assert!(world.cluster.is_reassigning(), "a copy that works is left alone");
-    world.cluster.stalled.insert(BrokerId(1));
-    world.round(Mode::Run);
-    assert!(!world.cluster.is_reassigning());
-    world.cluster.stalled.clear();
-    world.start();
-    assert!(world.moving.has_batch() && world.cluster.is_reassigning());
 }
 
 #[test]

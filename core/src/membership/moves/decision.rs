@@ -118,7 +118,7 @@ impl Decider<'_> {
         let (observed, goal) = (self.observed, self.goal);
         self.waits = self.obstacle(&[]);
         if self.waits.is_some() {
-            return self.discard_abandoned();
+            return;
         }
         let placement = plan(&observed.layout, goal);
         let batch = choose(&placement.moves, observed, throttle, |transfer| self.is_possible(transfer));
@@ -255,22 +255,8 @@ impl Decider<'_> {
         }
     }
 
-    /// Cancels the copies that have stopped, belong to no batch, and keep a removed directory from being drained. After
-    /// a power cut a broker knows no topic for a moment, so their batch may have ended as if the topic were deleted.
-    fn discard_abandoned(&mut self) {
-        let observed = self.observed;
-        for (of, broker) in
-            observed.future_logs.keys().filter(|it| !observed.can_cordon && observed.stalled.contains(&it.1))
-        {
-            let from = observed.position(of).and_then(|position| observed.directory(position, *broker));
-            if let Some(from) = from.filter(|from| self.goal.directories.contains(&(*broker, (*from).clone()))) {
-                self.actions.push(Effect::MoveLog { of: of.clone(), broker: *broker, to: from.clone() });
-            }
-        }
-    }
-
-    /// Kafka 2.6 can give up a copy between directories when its partition gets a new leader epoch (KAFKA-9087), as
-    /// after a restart. Such a copy is cancelled, which loses no record, and a later round starts it again.
+    /// Kafka 2.6 gives up a copy between directories that is still empty when its partition gets a new leader
+    /// epoch (KAFKA-9087). Such a copy is cancelled, which loses nothing, and a later round starts it again.
     fn discard_stalled(&mut self, awaited: &[&Transfer]) {
         let (observed, before) = (self.observed, self.actions.len());
         // A cordoned directory accepts no request.
@@ -278,7 +264,7 @@ impl Decider<'_> {
         for transfer in awaited {
             let Transfer::Directory { of, broker, from, to } = (*transfer).clone() else { continue };
             match observed.future_logs.get(&(of.clone(), broker)).filter(|_| observed.stalled.contains(&broker)) {
-                Some((future, _)) if may_discard => {
+                Some((future, 0)) if may_discard => {
                     self.actions.push(Effect::MoveLog { of, broker, to: if *future == to { from } else { to } });
                 }
                 Some((future, _)) => {
