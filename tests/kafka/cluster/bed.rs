@@ -231,7 +231,8 @@ impl Bed {
         let log = self.log_text(n);
         let lines: Vec<&str> = log.lines().collect();
         let end = lines[lines.len().saturating_sub(60)..].join("\n");
-        format!("last status: {:#}\nend of its log:\n{end}", self.status(n))
+        let change = self.command(n).args(["apply", "status"]).output().map(|it| it.stdout).unwrap_or_default();
+        format!("last status: {:#}\n{}end of its log:\n{end}", self.status(n), String::from_utf8_lossy(&change))
     }
 }
 
