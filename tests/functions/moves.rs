@@ -444,6 +444,10 @@ fn a_stalled_copy_starts_again_only_if_it_is_empty_and_only_a_few_times() {
     assert!(is_named(world.round(Mode::Run)) && world.cluster.is_reassigning());
     assert_eq!(world.settle(Mode::Pause), Round::Done);
 
+    let mut world = World { crash_after: Some(2), ..begun.clone() };
+    world.round(Mode::Run);
+    assert_eq!((world.moving.restarts, world.cluster.is_reassigning()), (1, false), "an interrupted round counts too");
+
     begun.cluster.future_logs.values_mut().for_each(|(_, bytes)| *bytes = 1);
     assert!(is_named(begun.round(Mode::Run)) && begun.cluster.is_reassigning());
     assert_eq!(begun.settle(Mode::Abort), Round::Done);

@@ -90,7 +90,7 @@ pub fn decide(
         return Decision { effects: Vec::new(), moving: it.next, round: Round::Continues };
     }
     let is_idle = !moving.has_batch() && it.actions.is_empty() && it.waits.is_none();
-    let mut effects = it.claim(&wanted, is_idle);
+    let mut effects = it.claim(&wanted, is_idle, moving.restarts);
     let is_restored = it.restore(&wanted, is_idle, &mut effects);
     effects.append(&mut it.actions);
     let round = it.waits.map_or(if is_idle && is_restored { Round::Done } else { Round::Continues }, Round::Waits);
@@ -353,9 +353,10 @@ impl Decider<'_> {
         self.next.progress = Some(MoveProgress { partitions_left, bytes_left, ..MoveProgress::default() });
     }
 
-    /// The effects that set the cordons and these throttles, after the one that stores how to undo them.
-    fn claim(&mut self, wanted: &Wanted, is_idle: bool) -> Vec<Effect> {
-        let before = self.next.clone();
+    /// The effects that set the cordons and these throttles, after the one that stores how to undo them. That one also
+    /// stores a restart beyond the `stored_restarts`, which counts even if a later effect fails.
+    fn claim(&mut self, wanted: &Wanted, is_idle: bool, stored_restarts: u8) -> Vec<Effect> {
+        let before = Moving { restarts: stored_restarts, ..self.next.clone() };
         for record in &mut self.next.saved {
             if let Some(settings) = self.values.get(&record.on) {
                 record.notice(settings);
