@@ -17,5 +17,6 @@ mod removed_directory;
 mod repair;
 mod roll;
 mod token;
+mod unlisted;
 mod watchdog;
 mod withdrawal;

@@ -30,6 +30,7 @@ use crate::client::zookeeper::srvr;
 use crate::cluster::store::stop_order::cluster_stop;
 use crate::cluster::store::topic::TOPIC;
 use crate::cluster::store::{CLUSTER_STOP, CLUSTER_TIMEOUT, Registered, Store, StoreError, powered_off};
+use crate::cluster::watch::unlisted::check_listed;
 use crate::config::{ClusterKind, Config, Node};
 use crate::machine::deadline::Deadline;
 use crate::model::{
@@ -73,6 +74,7 @@ pub async fn read_snapshot(config: &Config, limit: Duration) -> ClusterSnapshot 
         let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));
         let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |partition| (topic, partition)));
         view.unread.extend(correct_isrs(&store, partitions, deadline).await.err());
+        check_empty(&store, &mut view, deadline).await;
     }
     // After the move of the documents, the controllers leave ZooKeeper one after the other.
     if config.phase() >= Some(MigrationPhase::Copying)
@@ -263,6 +265,13 @@ pub(crate) async fn correct_isrs<'a>(
     let Store::ZooKeeper(session) = store else { return Ok(()) };
     let corrected = session.correct_isrs(partitions, deadline.left()).await;
     corrected.map_err(|error| format!("the in-sync replicas in ZooKeeper are unknown: {error}"))
+}
+
+/// Every node could stop in a cluster without topics, so ZooKeeper must confirm that it has none.
+async fn check_empty(store: &Store, view: &mut ClusterSnapshot, deadline: Deadline) {
+    if let (Store::ZooKeeper(session), [], []) = (store, &view.topics[..], &view.unread[..]) {
+        view.unread.extend(check_listed(session, &ClusterMetadata::default(), None, &[], deadline.left()).await.err());
+    }
 }
 
 /// Returns the brokers that are online according to the metadata.

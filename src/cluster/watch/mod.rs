@@ -11,3 +11,4 @@ pub mod next_start;
 pub(crate) mod peer_machine;
 pub mod questions;
 pub mod removed_directories;
+pub mod unlisted;

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::client::kafka::bootstrap::connect;
 use crate::client::kafka::broker::BrokerClient;
 use crate::client::kafka::requests::{ClusterMetadata, Reason};
+use crate::client::zookeeper::session::ZooKeeperSession;
+use crate::cluster::watch::unlisted::check_listed;
 use crate::config::Config;
 use crate::machine::background::block_on;
 use crate::machine::deadline::Deadline;
@@ -55,8 +57,17 @@ pub fn ask_directly(config: &Config, question: Question) -> Result<Answer, Strin
                 return in_sync(&mut broker, &partitions, deadline).await.map(Answer::InSync);
             }
             Question::OthersInSync => {
-                let cluster = broker.metadata(None, deadline.left()).await;
-                cluster.map(|cluster| Answer::OthersInSync(others_are_in_sync(&cluster, config.this_node().broker)))
+                let cluster = broker.metadata(None, deadline.left()).await.map_err(|error| error.to_string())?;
+                if cluster.brokers.is_empty() {
+                    return Err("the broker has no metadata yet".to_owned());
+                }
+                if cluster.topics.is_empty() && config.uses_zookeeper() {
+                    let session = ZooKeeperSession::of(&config);
+                    let checked = check_listed(&session, &cluster, None, &[], deadline.left()).await;
+                    session.close().await;
+                    checked?;
+                }
+                Ok(Answer::OthersInSync(others_are_in_sync(&cluster, config.this_node().broker)))
             }
             Question::Features => broker.features(deadline.left()).await.map(Answer::Features),
         };

@@ -22,6 +22,7 @@ use crate::client::zookeeper::session::ZooKeeperError;
 use crate::client::zookeeper::znode::read_all;
 use crate::cluster::safety::snapshot::{ask_controller, correct_isrs, hidden_topics};
 use crate::cluster::store::{REQUEST_TIMEOUT, Store};
+use crate::cluster::watch::unlisted::{DELETIONS, check_listed};
 use crate::config::{ClusterKind, Config};
 use crate::machine::deadline::Deadline;
 use crate::membership::placement::{Broker, Directory, Partition, Space};
@@ -31,8 +32,6 @@ use super::{Key, Observed, Values};
 
 /// The `metadata.version` 4.3-IV0.
 const CORDONS_SINCE: i16 = 30;
-/// ZooKeeper has a znode here for each topic that is being deleted.
-const DELETIONS: &str = "/admin/delete_topics";
 
 /// Reads the whole cluster, within `limit`.
 pub async fn observe(config: &Config, store: &Store, limit: Duration) -> Result<Observed, String> {
@@ -65,12 +64,14 @@ pub(super) async fn read(
     let mut metadata = client.metadata(topics, deadline.left()).await.map_err(text)?;
     // A broker that the controller cannot reach keeps answering with old replicas.
     let mut assigned = assignments(store, Some(metadata.topics.keys().cloned().collect()), deadline).await?;
+    let mut absent = Vec::new();
     for (name, topic) in &mut metadata.topics {
         let mut replicas = assigned.remove(name).unwrap_or_default();
         topic
             .partitions
             .iter_mut()
             .for_each(|it| it.replicas = replicas.remove(&it.index).unwrap_or(it.replicas.clone()));
+        absent.extend(replicas.into_keys().map(|index| (name.clone(), index)));
     }
     reassignments.extend(ask_controller(&connector, controller, deadline, list).await?);
     if let Some((topic, error)) = metadata.refused.iter().find(|(_, it)| !it.is(Reason::UnknownTopicOrPartition)) {
@@ -81,6 +82,9 @@ pub(super) async fn read(
         && let Some(reason) = hidden_topics(&connector, &metadata, BrokerId(-1), deadline).await
     {
         return Err(reason);
+    }
+    if let Store::ZooKeeper(session) = store {
+        check_listed(session, &metadata, topics, &absent, deadline.left()).await?;
     }
     let each = metadata.topics.iter_mut().map(|(name, topic)| (name.as_str(), &mut topic.partitions));
     correct_isrs(store, each.flat_map(|(name, list)| list.iter_mut().map(move |it| (name, it))), deadline).await?;
