@@ -454,6 +454,24 @@ fn a_stalled_copy_starts_again_only_if_it_is_empty_and_only_a_few_times() {
 }
 
 #[test]
+fn a_copy_that_its_batch_has_lost_is_taken_up_again() {
+    let mut world = World::new(1, MIB).with_removed_directory();
+    world.goal.drain.clear();
+    world.start();
+    (world.moving.batch, world.moving.is_begun) = (Vec::new(), false);
+    world.cluster.stalled.insert(BrokerId(1));
+
+    let mut foreign = world.clone();
+    foreign.goal.directories.clear();
+    assert_eq!(foreign.round(Mode::Run), Round::Waits("another program is moving t-0".to_owned()));
+
+    assert_eq!([world.round(Mode::Run), world.round(Mode::Run)], [Round::Continues, Round::Continues]);
+    assert!(!world.cluster.is_reassigning(), "the stalled copy is cancelled");
+    world.start();
+    assert_eq!(world.settle(Mode::Abort), Round::Done);
+}
+
+#[test]
 fn a_broker_has_stalled_once_none_of_its_copies_changes() {
     let mut stalls = Stalls::default();
     let mut stalled_at = |second, sizes: &[(i32, u64)]| {

@@ -5,7 +5,7 @@ use std::mem::discriminant;
 
 use serde::{Deserialize, Serialize};
 
-use crate::membership::placement::{Move, Partition};
+use crate::membership::placement::{Goal, Move, Partition};
 use crate::model::BrokerId;
 
 use super::{Observed, PartitionId};
@@ -148,6 +148,18 @@ pub(super) fn choose(
         batch.push(transfer);
     }
     batch
+}
+
+/// The running copies out of the directories that `goal` empties. A batch ends without such a copy if one of its two
+/// directories is offline for a while; it returns with the directory.
+pub(super) fn strays(observed: &Observed, goal: &Goal) -> Vec<Transfer> {
+    let is_emptied = |broker, path: &String| goal.directories.iter().any(|it| it.0 == broker && it.1 == *path);
+    let each = observed.future_logs.iter().filter_map(|((of, broker), (to, _))| {
+        let from = observed.directory(observed.position(of)?, *broker)?;
+        let transfer = || Transfer::Directory { of: of.clone(), broker: *broker, from: from.clone(), to: to.clone() };
+        (is_emptied(*broker, from) && !is_emptied(*broker, to)).then(transfer)
+    });
+    each.take(MOST_MOVES).collect()
 }
 
 pub(super) fn set(brokers: &[BrokerId]) -> BTreeSet<BrokerId> {

@@ -11,7 +11,7 @@ use crate::model::settings::{Alteration, Resource};
 use crate::model::{BrokerId, MoveProgress};
 use crate::workflow::Round;
 
-use super::batch::{Phase, choose, set};
+use super::batch::{Phase, choose, set, strays};
 use super::hindrance::Cause;
 use super::settings::{Wanted, alterations, claim, cordons, is_cordoned, throttles};
 use super::{Key, Moving, Observed, PartitionId, Transfer, Values};
@@ -116,6 +116,11 @@ struct Decider<'a> {
 impl Decider<'_> {
     fn choose_batch(&mut self, throttle: u64) {
         let (observed, goal) = (self.observed, self.goal);
+        self.next.batch = strays(observed, goal);
+        if self.next.has_batch() {
+            (self.next.is_begun, self.next.restarts) = (true, 0);
+            return;
+        }
         self.waits = self.obstacle(&[]);
         if self.waits.is_some() {
             return;
