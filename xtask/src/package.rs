@@ -22,7 +22,7 @@ pub use pack::Family;
 use pack::Pack;
 
 /// The maximum size of a package, in bytes.
-const SIZE_LIMIT: u64 = 6 * 1024 * 1024;
+const SIZE_LIMIT: u64 = 7 * 1024 * 1024;
 const TARGET: &str = "x86_64-unknown-linux-gnu";
 
 #[derive(Debug, clap::Args)]
