@@ -76,7 +76,13 @@ impl<'a> Machine<'a> {
     #[tokio::main(flavor = "current_thread")]
     async fn write_and_read(&mut self, written: &mut Vec<KeyValue>, value: &str) {
         let (client, begin) = (|| BrokerClient::new(format!("{NET}.1:9092")), Instant::now());
-        while let Err(error) = client().end_offset("kept", 0, LIMIT).await {
+        // A broker that has just started leads a partition before its metadata has it, and refuses writes until then.
+        let serves = async || {
+            client().end_offset("kept", 0, LIMIT).await.map_err(|error| error.to_string())?;
+            let listed = client().partitions("kept", LIMIT).await.map_err(|error| error.to_string())?;
+            listed.ok_or_else(|| "the metadata lacks the topic".to_owned())
+        };
+        while let Err(error) = serves().await {
             let has_ended = self.unshare.try_wait().expect("our child").is_some();
             assert!(!has_ended && begin.elapsed() < START, "{error}\n{}", self.story());
             if written.is_empty() {
