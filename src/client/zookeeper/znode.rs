@@ -14,6 +14,11 @@ pub(crate) const NODES: &str = "/kafka-node/nodes";
 
 pub(crate) const ALIVE: &str = "/kafka-node/alive";
 
+/// Kafka has a znode here for each topic.
+pub(crate) const TOPICS: &str = "/brokers/topics";
+/// Kafka has a znode here for each topic that is being deleted.
+pub(crate) const DELETIONS: &str = "/admin/delete_topics";
+
 /// Every client may read and write, as for the znodes that Kafka itself creates without `zookeeper.set.acl`.
 const OPEN: Acls<'static> = Acls::anyone_all();
 

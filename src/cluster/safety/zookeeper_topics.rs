@@ -19,7 +19,7 @@ use zookeeper_client::{Client, CreateMode};
 use crate::client::kafka::bootstrap::connect_to_any;
 use crate::client::kafka::requests::{ClusterMetadata, Topic};
 use crate::client::zookeeper::session::{ZooKeeperError, ZooKeeperSession};
-use crate::client::zookeeper::znode::{created, read, read_all};
+use crate::client::zookeeper::znode::{DELETIONS, TOPICS, created, read, read_all};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, PartitionSeen};
@@ -28,7 +28,6 @@ use super::election::{ELECTED_AT_ONCE, NEW_LEADER_LIMIT};
 use super::snapshot::min_insync;
 use super::verdict::{ClusterSnapshot, TopicSeen};
 
-const TOPICS: &str = "/brokers/topics";
 /// The controller elects the preferred leaders of the partitions in this znode, and then deletes it.
 const ELECTION: &str = "/admin/preferred_replica_election";
 /// The pause between two checks whether an election is complete. It also gives the new leaders time before the next
@@ -108,7 +107,7 @@ fn displaced(seen: &ClusterMetadata, broker: BrokerId) -> Vec<(String, i32)> {
 async fn metadata(client: Client) -> Result<ClusterMetadata, ZooKeeperError> {
     client.sync(TOPICS).await?;
     let mut names = client.list_children(TOPICS).await?;
-    let deleted = client.list_children("/admin/delete_topics").await?;
+    let deleted = client.list_children(DELETIONS).await?;
     names.retain(|name| !deleted.contains(name));
     // Without a controller, the leaders in ZooKeeper are outdated.
     let controller = documents::<Controller>(&client, vec!["/controller".to_owned()]).await?.pop();

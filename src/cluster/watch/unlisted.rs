@@ -12,12 +12,8 @@ use zookeeper_client::Client;
 
 use crate::client::kafka::requests::ClusterMetadata;
 use crate::client::zookeeper::session::{ZooKeeperError, ZooKeeperSession};
-use crate::client::zookeeper::znode::{read, read_all};
+use crate::client::zookeeper::znode::{DELETIONS, TOPICS, read, read_all};
 use crate::model::PartitionId;
-
-const TOPICS: &str = "/brokers/topics";
-/// ZooKeeper has a znode here for each topic that is being deleted.
-pub(crate) const DELETIONS: &str = "/admin/delete_topics";
 
 /// Fails if `listed` is not complete yet. `asked` has the topics of the request, or is `None` for all. `absent` are
 /// partitions that ZooKeeper has, of topics that are listed without them.

@@ -15,16 +15,14 @@ use crate::client::kafka::entities::{self, ConfigZnode};
 use crate::client::kafka::quorum::{self, Controller};
 use crate::client::kafka::settings::Settings;
 use crate::client::zookeeper::session::{ZooKeeperError, ZooKeeperSession};
-use crate::client::zookeeper::znode::{AT_ONCE, read_all};
+use crate::client::zookeeper::znode::{AT_ONCE, DELETIONS, TOPICS, read_all};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::model::{Counted, MigrationPhase};
 
 use super::proofs::with_session;
 
-const TOPICS: &str = "/brokers/topics";
 const CONFIG: &str = "/config";
-const DELETIONS: &str = "/admin/delete_topics";
 /// Topics in one request.
 const BATCH: usize = 50;
 
