@@ -465,6 +465,16 @@ fn a_copy_that_its_batch_has_lost_is_taken_up_again() {
     foreign.goal.directories.clear();
     assert_eq!(foreign.round(Mode::Run), Round::Waits("another program is moving t-0".to_owned()));
 
+    world.stored = render(&world.moving);
+    let mut aborted = world.clone();
+    aborted.round(Mode::Run);
+    aborted.moving = serde_json::from_str(&aborted.stored).expect("a document");
+    assert_eq!(
+        (aborted.settle(Mode::Abort), aborted.cluster.is_reassigning()),
+        (Round::Done, false),
+        "on another node"
+    );
+
     assert_eq!([world.round(Mode::Run), world.round(Mode::Run)], [Round::Continues, Round::Continues]);
     assert!(!world.cluster.is_reassigning(), "the stalled copy is cancelled");
     world.start();

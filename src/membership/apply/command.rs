@@ -10,6 +10,7 @@ use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store};
 use crate::config::{ClusterKind, Config};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::HostRoot;
+use crate::membership::moves;
 use crate::membership::moves::{examine, observe};
 use crate::membership::report::NodeReport;
 use crate::model::{Role, Version};
@@ -38,8 +39,8 @@ impl Planner for RealPlanner<'_> {
         let (observed, quorum) =
             tokio::join!(observe(self.config, self.store, CLUSTER_TIMEOUT * 3), self.quorum(&reports));
         let seen = inquiry::read(self.config, self.store, &reports).await;
-        let is_reassigning = observed.as_ref().is_ok_and(|it| it.is_reassigning());
-        let known = Known { reports, quorum, layout: observed.map(|it| it.layout), is_reassigning, doc, seen };
+        let running = observed.as_ref().map(moves::running).unwrap_or_default();
+        let known = Known { reports, quorum, layout: observed.map(|it| it.layout), running, doc, seen };
         let mut planned = plan(&files.with_members(None), request, &known)?;
         let goal = planned
             .stages

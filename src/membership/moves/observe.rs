@@ -173,14 +173,16 @@ fn add_broker(observed: &mut Observed, id: BrokerId, directories: Vec<LogDir>, c
 }
 
 fn add_logs(observed: &mut Observed, broker: BrokerId, directory: LogDir) -> Directory {
-    let mut partitions = Vec::new();
+    let (mut partitions, mut arrived) = (Vec::new(), 0);
     for log in directory.logs {
         // A broker may still have the log of a deleted topic, or of a replica that has moved away.
         let position = observed.position(&log.partition);
         let Some(position) = position.filter(|it| observed.layout.partitions[*it].replicas.contains(&broker)) else {
+            observed.other_future_logs.extend(log.is_future.then_some(((log.partition, broker), log.bytes)));
             continue;
         };
         if log.is_future {
+            arrived += log.bytes;
             observed.future_logs.insert((log.partition, broker), (directory.path.clone(), log.bytes));
             continue;
         }
@@ -192,7 +194,12 @@ fn add_logs(observed: &mut Observed, broker: BrokerId, directory: LogDir) -> Dir
         }
     }
     partitions.sort_unstable();
-    Directory { path: directory.path, space: directory.space.map(|(total, free)| Space { total, free }), partitions }
+    Directory {
+        path: directory.path,
+        space: directory.space.map(|(total, free)| Space { total, free }),
+        partitions,
+        arrived,
+    }
 }
 
 /// Adds the space that the supervisors publish, for brokers that do not tell it.
@@ -305,4 +312,40 @@ impl Cluster {
 
 pub(super) async fn active_controller(config: &Config) -> Result<BrokerClient, String> {
     Ok(quorum::leading(&Controller::all(config), REQUEST_TIMEOUT).await?.client())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::client::kafka::replicas::Log;
+    use crate::membership::moves::Stalls;
+    use crate::model::Moment;
+
+    use super::*;
+
+    /// A round that has read only the topic `ours`, whose copy has 7 bytes.
+    fn round(other_bytes: u64) -> (Observed, Directory) {
+        let (mut observed, replicas) = (Observed::default(), vec![BrokerId(1)]);
+        let (topic, in_sync) = ("ours".to_owned(), replicas.clone());
+        observed.layout.partitions.push(Partition { topic, index: 0, bytes: 0, replicas, in_sync, leader: None });
+        let copy = |topic: &str, bytes| Log { partition: (topic.to_owned(), 0), bytes, is_future: true };
+        let logs = vec![copy("ours", 7), copy("other", other_bytes)];
+        let directory = LogDir { path: "/b".to_owned(), is_offline: false, space: None, logs };
+        let directory = add_logs(&mut observed, BrokerId(1), directory);
+        (observed, directory)
+    }
+
+    #[test]
+    fn a_copy_that_waits_behind_one_of_a_topic_that_was_not_read_has_not_stalled() {
+        let mut stalls = Stalls::default();
+        let mut stalled_at = |second, bytes| {
+            Vec::from_iter(stalls.notice(Moment::from_origin(Duration::from_secs(second)), &round(bytes).0))
+        };
+        assert_eq!([stalled_at(0, 10), stalled_at(30, 20)], [[], []]);
+        assert_eq!(stalled_at(60, 20), [BrokerId(1)]);
+    }
+
+    #[test]
+    fn a_directory_knows_what_has_arrived_of_the_replicas_that_a_plan_counts() {
+        assert_eq!(round(10).1.arrived, 7);
+    }
 }

@@ -6,7 +6,7 @@ use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::membership::apply::planning::{Known, Planned, Request, plan};
 use kafka_node::membership::apply::stage::Stage;
 use kafka_node::membership::moves::Transfer;
-use kafka_node::membership::placement::{Broker, Directory, Layout, Partition};
+use kafka_node::membership::placement::{Broker, Directory, Layout, Partition, Space};
 use kafka_node::membership::report::{NodeReport, Restart};
 use kafka_node::membership::servers::ServerData;
 use kafka_node::model::{BrokerId, Role};
@@ -76,7 +76,7 @@ impl Case {
         let quorum = config.uses_controllers().then(|| quorum(&voters, &[]));
         let brokers: Vec<i32> = config.nodes_with(Role::Kafka).map(|node| node.broker.0).collect();
         let (layout, doc) = (Ok(Layout::default()), ApplyDoc::default());
-        let known = Known { reports, quorum, layout, is_reassigning: false, doc, seen: Default::default() };
+        let known = Known { reports, quorum, layout, running: Vec::new(), doc, seen: Default::default() };
         Case { config, request: Request::default(), known }.replicas_on(&brokers)
     }
 
@@ -255,7 +255,7 @@ fn a_broker_that_an_operator_has_emptied_is_not_new() {
 
 #[test]
 fn a_removed_directory_is_drained_before_its_broker_restarts() {
-    let directory = |path: &str, partitions| Directory { path: path.to_owned(), space: None, partitions };
+    let directory = |path: &str, partitions| Directory { path: path.to_owned(), partitions, ..Directory::default() };
     let broker = Broker {
         is_up: true,
         directories: vec![directory("/a", vec![]), directory("/b", vec![0])],
@@ -265,6 +265,14 @@ fn a_removed_directory_is_drained_before_its_broker_restarts() {
     let case =
         case.on("n1", |it| (it.removed_directories, it.restarts) = (vec!["/b".to_owned()], restart(Role::Kafka)));
     assert_eq!(case.stages(), ["drain /b of 1", "restart kafka on n1"]);
+
+    let copy = |from: &str, to: &str| {
+        let (of, broker) = (("t".to_owned(), 0), BrokerId(1));
+        vec![Transfer::Directory { of, broker, from: from.to_owned(), to: to.to_owned() }]
+    };
+    let case = case.with(|known| known.running = copy("/b", "/a"));
+    assert_eq!(case.stages(), ["drain /b of 1", "restart kafka on n1"], "the mover takes this copy up");
+    case.with(|known| known.running = copy("/a", "/b")).is_refused("partitions are being reassigned");
 }
 
 #[test]
@@ -456,7 +464,8 @@ fn a_change_that_the_quorum_cannot_make_is_refused() {
 fn moves_that_cannot_begin_are_refused() {
     let unread = |known: &mut Known| known.layout = Err("no broker responds".to_owned());
     leaving_broker().with(unread).is_refused("cannot plan the moves of replicas: no broker responds");
-    leaving_broker().with(|known| known.is_reassigning = true).is_refused("partitions are being reassigned");
+    let foreign = Transfer::Replicas { of: ("t".to_owned(), 0), from: vec![BrokerId(1)], to: vec![BrokerId(2)] };
+    leaving_broker().with(|known| known.running.push(foreign)).is_refused("partitions are being reassigned");
     leaving_broker().with(|known| known.reports.truncate(3)).is_refused("the broker of n4 runs, but its kafka-node");
     new_broker().broker_down(4).is_refused("the broker of n4 does not run");
     Case::new(DYNAMIC, &[BOTH, BROKER_LEAVES], 1).is_refused("the replication factor is 2");
@@ -538,4 +547,25 @@ fn a_jvm_restarts_for_other_controllers_only_before_the_last_one_that_it_knows_l
             "stop n3 and remove it from the cluster",
         ]
     );
+}
+
+#[test]
+fn the_part_of_a_replica_that_is_copied_already_needs_no_more_room() {
+    let case = |free, arrived| {
+        let space = Some(Space { total: 1000 * MIB, free: free * MIB });
+        let target = Directory { path: "/a".to_owned(), space, partitions: Vec::new(), arrived: arrived * MIB };
+        let source = Directory { path: "/b".to_owned(), partitions: vec![0], ..Directory::default() };
+        let case = three_nodes().with(|known| {
+            let layout = known.layout.as_mut().unwrap();
+            layout.partitions[0].bytes = 400 * MIB;
+            layout
+                .brokers
+                .insert(BrokerId(1), Broker { is_up: true, directories: vec![target, source], ..Broker::default() });
+        });
+        case.on("n1", |it| it.removed_directories = vec!["/b".to_owned()])
+    };
+    assert_eq!(case(260, 300).stages(), ["drain /b of 1"]);
+    // 15 % of the disk stay free, also if the copy has begun to use them.
+    case(240, 300).is_refused("cannot move");
+    case(100, 400).is_refused("cannot move");
 }

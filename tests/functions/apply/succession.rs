@@ -87,7 +87,7 @@ fn a_removed_directory_is_drained_again_before_the_restart_and_is_gone_after_it(
 #[test]
 fn a_stray_partition_does_not_make_automation_restart_its_broker_again() {
     let after = |partitions| {
-        let directories = vec![Directory { path: "/b".to_owned(), space: None, partitions }];
+        let directories = vec![Directory { path: "/b".to_owned(), partitions, ..Directory::default() }];
         let brokers = [(BrokerId(1), Broker { is_up: true, directories, ..Broker::default() })].into();
         let reason = kept_directory(&Layout { brokers, partitions: Vec::new() }, &[(BrokerId(1), "/b".to_owned())]);
         let mut last = change(&[restart(&["/b"])]);

@@ -43,7 +43,7 @@ impl Cluster {
         let all = &mut self.broker(BrokerId(id)).directories;
         for size in sizes {
             let space = Some(Space { total: size * GB, free: 0 });
-            all.push(Directory { path: format!("/d{}", all.len()), space, partitions: Vec::new() });
+            all.push(Directory { path: format!("/d{}", all.len()), space, ..Directory::default() });
         }
         self
     }

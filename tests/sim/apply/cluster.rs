@@ -198,7 +198,7 @@ impl Cluster {
             let directory = |path: &&'static str| {
                 let partitions =
                     (0..self.partitions.len()).filter(|at| self.partitions[*at].logs.get(id) == Some(path));
-                Directory { path: (*path).to_owned(), space: None, partitions: partitions.collect() }
+                Directory { path: (*path).to_owned(), partitions: partitions.collect(), ..Directory::default() }
             };
             let Some(Servers { rack, directories, .. }) = self.nodes.get(node_of(*id)) else {
                 observed.layout.brokers.insert(*id, Broker::default());

@@ -163,13 +163,14 @@ impl World {
         doc: ApplyDoc,
     ) -> Result<Planned, Vec<String>> {
         let observed = self.cluster.observe(&self.files.brokers());
-        let (is_reassigning, quorum) = (observed.is_reassigning(), Some(self.cluster.describe(false)));
+        let (running, quorum) =
+            (kafka_node_core::membership::moves::running(&observed), Some(self.cluster.describe(false)));
         let is_current = reports.iter().all(|report| *report == self.report(self.index(&report.node)));
         let up = || (0..self.machines.len()).filter(|node| self.cluster.nodes[*node].is_up);
         let brokers = up().map(crate::broker_id).filter(|it| self.cluster.is_up(*it)).map(|it| (it, String::new()));
         let supervisors = up().map(|node| name(node).to_string()).collect();
         let seen = Seen { brokers: brokers.collect(), supervisors, ..Seen::default() };
-        let known = Known { reports, quorum, layout: Ok(observed.layout), is_reassigning, doc, seen };
+        let known = Known { reports, quorum, layout: Ok(observed.layout), running, doc, seen };
         let planned = (self.decisions.plan)(&self.config, request, &known)?;
         let stages: Vec<Stage> = planned.stages.iter().map(|(stage, _)| stage.clone()).collect();
         self.note("plan", |_| format!("{stages:?}"));

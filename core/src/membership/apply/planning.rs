@@ -54,7 +54,8 @@ pub struct Known {
     pub quorum: Option<QuorumSeen>,
     /// The error counts only if replicas may have to move.
     pub layout: Result<Layout, String>,
-    pub is_reassigning: bool,
+    /// The moves that Kafka carries out now.
+    pub running: Vec<Transfer>,
     pub doc: ApplyDoc,
     pub seen: Seen,
 }
@@ -540,7 +541,8 @@ impl<'a> Planner<'a> {
         if placement.moves.is_empty() {
             return;
         }
-        if self.known.is_reassigning {
+        // The mover takes up a copy that serves the goal. Kafka may have given it up, and then it never ends.
+        if !self.known.running.iter().all(|it| it.empties_directory(&goal)) {
             self.refusals.push("partitions are being reassigned: wait until that has ended".to_owned());
         }
         let name = |broker: &BrokerId| {

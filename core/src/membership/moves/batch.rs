@@ -55,6 +55,13 @@ impl Transfer {
         of
     }
 
+    /// Whether this is a copy from a directory that `goal` empties to one that stays.
+    pub(crate) fn empties_directory(&self, goal: &Goal) -> bool {
+        let Transfer::Directory { broker, from, to, .. } = self else { return false };
+        let is_emptied = |path: &String| goal.directories.iter().any(|it| it.0 == *broker && it.1 == *path);
+        is_emptied(from) && !is_emptied(to)
+    }
+
     pub(super) fn partition<'a>(&self, observed: &'a Observed) -> Option<&'a Partition> {
         observed.layout.partitions.get(observed.position(self.id())?)
     }
@@ -150,16 +157,24 @@ pub(super) fn choose(
     batch
 }
 
+/// The moves that Kafka carries out now, whichever program started them. `from` of a reassignment has its old and its
+/// new replicas, and that of a copy is empty if the broker does not list the source.
+pub fn running(observed: &Observed) -> Vec<Transfer> {
+    let reassignments = observed.reassignments.iter().map(|(of, to)| {
+        let from = observed.position(of).map(|at| observed.layout.partitions[at].replicas.clone());
+        Transfer::Replicas { of: of.clone(), from: from.unwrap_or_default(), to: to.clone() }
+    });
+    let copies = observed.future_logs.iter().map(|((of, broker), (to, _))| {
+        let from = observed.position(of).and_then(|at| observed.directory(at, *broker)).cloned();
+        Transfer::Directory { of: of.clone(), broker: *broker, from: from.unwrap_or_default(), to: to.clone() }
+    });
+    reassignments.chain(copies).collect()
+}
+
 /// The running copies out of the directories that `goal` empties. A batch ends without such a copy if one of its two
 /// directories is offline for a while; it returns with the directory.
 pub(super) fn strays(observed: &Observed, goal: &Goal) -> Vec<Transfer> {
-    let is_emptied = |broker, path: &String| goal.directories.iter().any(|it| it.0 == broker && it.1 == *path);
-    let each = observed.future_logs.iter().filter_map(|((of, broker), (to, _))| {
-        let from = observed.directory(observed.position(of)?, *broker)?;
-        let transfer = || Transfer::Directory { of: of.clone(), broker: *broker, from: from.clone(), to: to.clone() };
-        (is_emptied(*broker, from) && !is_emptied(*broker, to)).then(transfer)
-    });
-    each.take(MOST_MOVES).collect()
+    running(observed).into_iter().filter(|it| it.empties_directory(goal)).take(MOST_MOVES).collect()
 }
 
 pub(super) fn set(brokers: &[BrokerId]) -> BTreeSet<BrokerId> {

@@ -87,7 +87,9 @@ pub fn decide(
     }
     // The next round reads what the new state needs. Most throttles stay from one batch to the next.
     if it.next.has_batch() != moving.has_batch() && it.waits.is_none() {
-        return Decision { effects: Vec::new(), moving: it.next, round: Round::Continues };
+        // Copies that were taken up run already, and an abort cancels only those that are stored.
+        let effects = Vec::from_iter(it.next.is_begun.then(|| Effect::Save(it.next.clone())));
+        return Decision { effects, moving: it.next, round: Round::Continues };
     }
     let is_idle = !moving.has_batch() && it.actions.is_empty() && it.waits.is_none();
     let mut effects = it.claim(&wanted, is_idle, moving.restarts);

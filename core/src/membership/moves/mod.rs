@@ -12,7 +12,7 @@ mod settings;
 mod stalls;
 mod state;
 
-pub use batch::Transfer;
+pub use batch::{Transfer, running};
 pub use decision::{Decision, Effect, Mode, decide};
 pub use feasibility::{Facts, Feasibility, judge, trial_throttles};
 pub use progress::Meter;

@@ -27,7 +27,8 @@ impl Stalls {
     /// The brokers on which no future log has changed for [`PATIENCE`].
     pub fn notice(&mut self, now: Moment, observed: &Observed) -> BTreeSet<BrokerId> {
         let mut present = BTreeMap::<BrokerId, Sizes>::new();
-        for ((partition, broker), (_, bytes)) in &observed.future_logs {
+        let ours = observed.future_logs.iter().map(|(log, (_, bytes))| (log, bytes));
+        for ((partition, broker), bytes) in ours.chain(&observed.other_future_logs) {
             present.entry(*broker).or_default().push((partition.clone(), *bytes));
         }
         let each = present.into_iter().map(|(broker, sizes)| {

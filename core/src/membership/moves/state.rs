@@ -47,6 +47,8 @@ pub struct Observed {
     pub sizes: BTreeMap<(PartitionId, BrokerId), u64>,
     /// The replicas that are moving to another log directory: that directory, and the bytes that it has so far.
     pub future_logs: BTreeMap<(PartitionId, BrokerId), (String, u64)>,
+    /// The bytes of such copies in the topics that were not read. A broker's copies wait for each other.
+    pub other_future_logs: BTreeMap<(PartitionId, BrokerId), u64>,
     /// The brokers that have stopped copying these.
     pub stalled: BTreeSet<BrokerId>,
     /// The brokers whose replicas in these reassignments have stopped coming closer to their leaders.

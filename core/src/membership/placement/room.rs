@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use super::layout::{Broker, Directory, Layout};
+use super::layout::{Broker, Directory, Layout, Space};
 use crate::model::MIB;
 
 /// The part of a file system that stays free, in percent.
@@ -45,11 +45,16 @@ impl<'a> Room<'a> {
             })
         };
         let mut room = Room { places: Vec::new(), left: Vec::new() };
-        for (at, Directory { path, space, partitions }) in all.iter().enumerate() {
+        for (at, Directory { path, partitions, .. }) in all.iter().enumerate() {
             let disk = (0..at).find(|&other| is_shared(at, other)).map_or(at, |other| room.places[other].disk);
             let (is_removed, is_cordoned) = (is_removed(path), broker.cordoned.contains(path));
             room.places.push(Place { path, is_removed, is_cordoned, partitions: partitions.len(), disk });
-            room.left.push(space.map_or(u64::MAX, |it| it.free.saturating_sub(it.total / 100 * KEEP_FREE)));
+        }
+        for (disk, directory) in all.iter().enumerate() {
+            let on_disk = all.iter().zip(&room.places).filter(|(_, place)| place.disk == disk);
+            let arrived: u64 = on_disk.map(|(it, _)| it.arrived).sum();
+            let left = |it: Space| it.free.saturating_add(arrived).saturating_sub(it.total / 100 * KEEP_FREE);
+            room.left.push(directory.space.map_or(u64::MAX, left));
         }
         room
     }
