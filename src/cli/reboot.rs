@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::safety::permission::{Permission, check_safety};
-use crate::cluster::store::{REQUEST_TIMEOUT, Store};
+use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::host::{HostRoot, as_root};
 use crate::machine::programs::{Programs, SystemPrograms};
 use crate::machine::reboot::{RebootError, local_time, reboot as reboot_machine};
 use crate::machine::reboot_needed::{RebootNeeds, look};
 use crate::machine::window::Window;
-use crate::model::{Denial, LockSeen, Priority, Role, SafetyOutcome, Span};
+use crate::model::{Denial, Priority, Role, SafetyOutcome, Span};
 use crate::report::ask;
 use crate::report::status::jvms;
 use crate::supervisor::SAFETY_LIMIT;
@@ -183,10 +183,6 @@ async fn reboot_without_supervisor(config: &Config, store: &Store) -> Exit {
         Ok(identity) => identity,
         Err(error) => return fail(Exit::No, &format!("no reboot: {error}")),
     };
-    let had_lock = store
-        .read_lock(REQUEST_TIMEOUT)
-        .await
-        .is_ok_and(|lock| lock.seen(&identity.machine, &identity.node) == LockSeen::Ours);
     let permission = Permission::new(store, &identity);
     let safety_check = async || {
         print_verdict(config, check_safety(config, store, Some(&identity), false, SAFETY_LIMIT).await.outcome())
@@ -200,10 +196,7 @@ async fn reboot_without_supervisor(config: &Config, store: &Store) -> Exit {
     let requested = end.map(|()| request_reboot(config));
     let stays = matches!(requested, Err(_) | Ok(Err(RebootError::Stays(_))));
     let exit = requested.map_or_else(|exit| exit, exit_of);
-    if stays
-        && !had_lock
-        && let Err(error) = permission.release().await
-    {
+    if stays && let Err(error) = permission.release().await {
         let help =
             "wait: kafka-node releases the lock when this node is healthy; to see the lock: kafka-node lock show";
         print_remark(Priority::Warning, &format!("the maintenance lock was not released: {error}\n  help: {help}"));

@@ -5,6 +5,7 @@
 //! # Invariants
 //! - A node that is up stops only when that is safe, and with the maintenance lock.
 //! - The record exists from before the first step until the old services are in sync again and the lock is released.
+//! - A command that gives up before its first step releases only a lock that it has acquired itself.
 //! - After a takeover kafka-node releases the lock, as after every restart. After the way back this command does.
 
 use std::fmt;
@@ -25,8 +26,6 @@ pub struct Facts {
     pub running: Vec<OldService>,
     /// kafka-node runs, and is not stopping.
     pub supervised: bool,
-    /// kafka-node reports that the node is ready.
-    pub ready: bool,
     /// The user that runs kafka-node.
     pub user: String,
 }
@@ -84,6 +83,8 @@ pub struct Problem {
 
 /// The machine, the cluster and the operator.
 pub trait Site {
+    /// Whether this node has the maintenance lock; also if the lock cannot be read.
+    fn may_have_lock(&mut self) -> bool;
     fn execute(&mut self, effect: &Effect) -> Result<(), Failure>;
     /// Shows the step that begins, or the result.
     fn progress(&mut self, text: &str);
@@ -98,8 +99,6 @@ pub struct Takeover {
     /// service, that was checked, and the node is down.
     pub needs_check: bool,
     pub(super) effects: Vec<Effect>,
-    /// What follows a failure before the first step.
-    withdrawal: Vec<Effect>,
     /// What follows if kafka-node fails to start.
     way_back: Vec<Effect>,
 }
@@ -124,10 +123,8 @@ impl Takeover {
             true => way_back.clone(),
             false => with_steps(steps_to_kafka_node(&old, &facts.user), [Effect::AwaitKafkaNode]),
         };
-        // A node that is down may have the lock from an earlier command, and keeps it until it is healthy.
-        let withdrawal = if all_run || facts.ready { vec![Effect::WithdrawLock] } else { Vec::new() };
         let effects = begin.into_iter().chain(switch).collect();
-        Ok(Takeover { needs_check: !back && all_run, effects, withdrawal, way_back })
+        Ok(Takeover { needs_check: !back && all_run, effects, way_back })
     }
 
     /// The steps to which the operator agrees.
@@ -145,16 +142,18 @@ impl Takeover {
     /// # Errors
     /// The problem that decides the result. `site` has shown it already.
     pub fn carry_out(&self, site: &mut dyn Site) -> Result<(), Box<Problem>> {
+        // A lock from an earlier command stays until the node is in sync, which running processes do not prove.
+        let had_lock = site.may_have_lock();
         let Err(problem) = run(&self.effects, site) else { return Ok(()) };
         match (&problem.effect, &problem.failure) {
-            (Effect::LockWhenSafe | Effect::TryLock | Effect::WriteRecord(_), _) if self.withdrawal.is_empty() => {
+            (Effect::LockWhenSafe | Effect::TryLock | Effect::WriteRecord(_), _) if had_lock => {
                 site.progress(
-                    "this node is down, so it keeps the maintenance lock if it has it, until a takeover in either direction is complete; to check: kafka-node lock show",
+                    "this node keeps the maintenance lock if it has it, until it is healthy under kafka-node, or a takeover in either direction is complete; to check: kafka-node lock show",
                 );
             }
             (Effect::LockWhenSafe | Effect::TryLock | Effect::WriteRecord(_), _) => {
                 // A lock that stays is only a remark: the takeover has not begun either way.
-                let _ = run(&self.withdrawal, site);
+                let _ = run(&[Effect::WithdrawLock], site);
             }
             (_, Failure::UnitFailed) => run(&self.way_back, site)?,
             // The operator chooses the direction.

@@ -68,13 +68,7 @@ impl World {
     fn facts(&self, old: &[OldService]) -> Facts {
         let running = old.iter().zip(self.runs[OLD]).filter(|(_, runs)| *runs).map(|(it, _)| it.clone()).collect();
         let recorded = if self.record { old.to_vec() } else { Vec::new() };
-        Facts {
-            recorded,
-            running,
-            supervised: self.supervisor,
-            ready: self.runs[NEW] == [true; 2],
-            user: "kafka".to_owned(),
-        }
+        Facts { recorded, running, supervised: self.supervisor, user: "kafka".to_owned() }
     }
 
     /// Simulates what the machine does without a command, and checks the invariants.
@@ -208,6 +202,10 @@ fn error() -> Failure {
 }
 
 impl Site for Command {
+    fn may_have_lock(&mut self) -> bool {
+        self.world.lock
+    }
+
     fn execute(&mut self, effect: &Effect) -> Result<(), Failure> {
         match effect {
             Effect::LockWhenSafe => {
@@ -216,10 +214,7 @@ impl Site for Command {
                 Ok(())
             }
             Effect::TryLock => self.attempt(&[error(), CTRL_C], |it| it.world.lock = true),
-            Effect::WithdrawLock => self.attempt(&[error()], |Command { world, .. }| {
-                assert!(world.runs.contains(&[true; 2]), "a node that is down loses the lock: {world:?}");
-                world.lock = false;
-            }),
+            Effect::WithdrawLock => self.attempt(&[error()], |it| it.world.lock = false),
             Effect::WriteRecord(_) => self.attempt(&[error()], |it| it.world.record = true),
             Effect::Step(step) => step.perform(self).map_err(Failure::Error),
             Effect::AwaitKafkaNode if self.unit_failed => self.attempt(&[CTRL_C], |_| {}).and(Err(Failure::UnitFailed)),
@@ -320,10 +315,10 @@ fn check_result(before: World, side: usize, command: &Command, result: Result<()
     if result.as_ref().is_err_and(|it| matches!(it.effect, Effect::LockWhenSafe | Effect::TryLock)) {
         assert_eq!(World { lock: before.lock, ..*world }, before, "something was changed: {}", story());
     }
-    if !command.has_stepped && world.lock && !before.lock {
-        assert!(command.has_named_lock || !withdrawals.is_empty(), "a new lock is not mentioned: {}", story());
-    }
-    if !command.has_stepped && world.runs.contains(&[true; 2]) {
+    if !command.has_stepped && before.lock {
+        assert!(world.lock, "a node that may not be in sync loses its lock: {}", story());
+        assert!(command.has_named_lock, "the lock is not mentioned: {}", story());
+    } else if !command.has_stepped {
         assert!(!world.lock || !withdrawals.is_empty(), "the lock is leaked: {}", story());
     }
 }
@@ -375,8 +370,7 @@ fn a_wrong_order_is_found_out() {
     let mut old = units(&[]);
     old[1].data.push("/data".into());
     let harmless = |of: usize| -> Vec<usize> {
-        let facts =
-            Facts { recorded: old.clone(), running: Vec::new(), supervised: false, ready: false, user: String::new() };
+        let facts = Facts { recorded: old.clone(), running: Vec::new(), supervised: false, user: String::new() };
         let effects = Takeover::new(&facts, of == OLD).expect("a takeover").effects;
         let is_harmless = |at: &usize| {
             let swap = |side: usize, effects: &mut Vec<Effect>| {
@@ -399,13 +393,7 @@ fn a_wrong_order_is_found_out() {
 fn only_a_first_takeover_is_checked_and_only_a_node_that_is_up_waits() {
     let old = units(&[]);
     let needs = |recorded: &[OldService], running: &[OldService], supervised, back| {
-        let facts = Facts {
-            recorded: recorded.to_vec(),
-            running: running.to_vec(),
-            supervised,
-            ready: false,
-            user: String::new(),
-        };
+        let facts = Facts { recorded: recorded.to_vec(), running: running.to_vec(), supervised, user: String::new() };
         Takeover::new(&facts, back).map(|it| (it.needs_check, it.needs_safety()))
     };
     assert_eq!(needs(&[], &old, false, false), Ok((true, true)));

@@ -3,7 +3,7 @@
 
 pub(crate) mod dual_write;
 pub mod election;
-pub(crate) mod permission;
+pub mod permission;
 pub mod snapshot;
 pub(crate) mod zookeeper_topics;
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Config;
-use crate::model::{Denial, SafetyRemark, TokenOutcome};
+use crate::model::{Denial, LockSeen, SafetyRemark, TokenOutcome};
 
 use super::snapshot::read_snapshot;
 use super::verdict::{SafetyPolicy, Verdict, judge};
@@ -46,12 +46,13 @@ pub struct Permission<'a> {
     store: &'a Store,
     me: &'a NodeIdentity,
     /// Once requested, the lock may have been acquired, even if the reply was an error or the command was interrupted.
-    may_have_lock: Cell<bool>,
+    /// A lock that this node had before does not count.
+    may_have_acquired: Cell<bool>,
 }
 
 impl<'a> Permission<'a> {
     pub fn new(store: &'a Store, me: &'a NodeIdentity) -> Permission<'a> {
-        Permission { store, me, may_have_lock: Cell::new(false) }
+        Permission { store, me, may_have_acquired: Cell::new(false) }
     }
 
     /// Runs `check`, acquires the lock and runs `check` again, because another node may have gone down in between.
@@ -64,7 +65,11 @@ impl<'a> Permission<'a> {
         denied: impl FnOnce(Denial) -> Result<(), E>,
     ) -> Result<(), E> {
         check().await?;
-        self.may_have_lock.set(true);
+        match has_lock(self.store, self.me).await {
+            Ok(true) => {}
+            Ok(false) => self.may_have_acquired.set(true),
+            Err(error) => return denied(lock_unread(&error)),
+        }
         match self.store.take_lock(self.me, reason, "", REQUEST_TIMEOUT).await {
             TokenOutcome::Held => check().await,
             TokenOutcome::Taken(holder) => denied(Denial::LockTaken { holder }),
@@ -74,12 +79,16 @@ impl<'a> Permission<'a> {
 
     /// Releases the lock if [`Permission::acquire`] may have acquired it.
     pub async fn release(&self) -> Result<(), StoreError> {
-        if self.may_have_lock.get() {
+        if self.may_have_acquired.get() {
             self.store.release_lock(self.me, REQUEST_TIMEOUT).await?;
-            self.may_have_lock.set(false);
+            self.may_have_acquired.set(false);
         }
         Ok(())
     }
+}
+
+pub(crate) async fn has_lock(store: &Store, me: &NodeIdentity) -> Result<bool, StoreError> {
+    Ok(store.read_lock(REQUEST_TIMEOUT).await?.seen(&me.machine, &me.node) == LockSeen::Ours)
 }
 
 fn lock_unread(error: &dyn Display) -> Denial {

@@ -42,10 +42,8 @@ pub(crate) fn facts(config: &Config) -> Result<Facts, String> {
     let unchanged = |error| format!("nothing was changed: {error}");
     let recorded = read_record(&config.paths.state_dir).map_err(unchanged)?;
     let running = old_services(config, &root, &mut SystemPrograms(CLUSTER_TIMEOUT), &user).map_err(unchanged)?;
-    let node =
-        ask::status(&config.paths.runtime_dir).ok().map(|report| report.node).filter(|it| it.state != "stopping");
-    let (supervised, ready) = (node.is_some(), node.is_some_and(|node| node.ready));
-    Ok(Facts { recorded, running, supervised, ready, user })
+    let supervised = ask::status(&config.paths.runtime_dir).is_ok_and(|report| report.node.state != "stopping");
+    Ok(Facts { recorded, running, supervised, user })
 }
 
 /// Compares the running services with kafka-node's plan, and checks whether kafka-node could start in their place.

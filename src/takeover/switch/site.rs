@@ -8,7 +8,7 @@ use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
 use crate::cluster::documents::identity::NodeIdentity;
-use crate::cluster::safety::permission::{Permission, check_safety};
+use crate::cluster::safety::permission::{Permission, check_safety, has_lock};
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::SafetyPolicy;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store};
@@ -69,7 +69,7 @@ impl<'a, O: Operator> Node<'a, O> {
     }
 
     /// Each effect has its own store, because the steps stop the server of an earlier session.
-    fn with_store(&mut self, work: impl AsyncFnOnce(&Store, &mut O) -> Result<(), Failure>) -> Result<(), Failure> {
+    fn with_store<T>(&mut self, work: impl AsyncFnOnce(&Store, &mut O) -> T) -> T {
         let Node { config, operator, runtime } = self;
         runtime.block_on(async {
             let store = Store::of(config);
@@ -81,6 +81,11 @@ impl<'a, O: Operator> Node<'a, O> {
 }
 
 impl<O: Operator> Site for Node<'_, O> {
+    fn may_have_lock(&mut self) -> bool {
+        let Ok(me) = identity(self.config) else { return true };
+        self.with_store(async |store, _| has_lock(store, &me).await.unwrap_or(true))
+    }
+
     fn execute(&mut self, effect: &Effect) -> Result<(), Failure> {
         let config = self.config;
         match effect {

@@ -1,9 +1,11 @@
 //! The maintenance lock: it has one holder, even if several nodes compete for it. It survives sessions and servers, and
 //! only its holder or an operator can release it.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use kafka_node::cluster::documents::identity::NodeIdentity;
+use kafka_node::cluster::safety::permission::Permission;
 use kafka_node::cluster::store::{Store, StoreError};
 use kafka_node::model::{NodeName, TokenOutcome};
 use zookeeper_client::{Acls, Client, CreateMode};
@@ -176,4 +178,21 @@ async fn without_an_ensemble_or_leave_the_lock_is_not_taken() {
     client.create(LOCK, b"", &read_only).await.expect("a meddler");
     let outcome = take(&session, &identity(1)).await;
     assert!(matches!(outcome, TokenOutcome::Unreadable(_)), "{outcome:?}");
+}
+
+#[tokio::test]
+async fn a_command_that_is_denied_under_the_lock_releases_only_a_lock_that_it_has_acquired() {
+    let room = Room::new("lock-permission").await;
+    let (session, me) = (room.store(), identity(1));
+    let holders_after_denial = async || {
+        let (permission, is_first) = (Permission::new(&session, &me), Cell::new(true));
+        let check = async || if is_first.replace(false) { Ok(()) } else { Err("not safe".to_owned()) };
+        let result = permission.acquire("takeover", check, |denial| Err(denial.to_string())).await;
+        assert_eq!(result, Err("not safe".to_owned()));
+        permission.release().await.expect("a release");
+        holders(&session).await
+    };
+    assert_eq!(holders_after_denial().await, [""; 0]);
+    assert_eq!(take(&session, &me).await, TokenOutcome::Held);
+    assert_eq!(holders_after_denial().await, ["kafkanode1"]);
 }
