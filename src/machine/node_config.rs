@@ -3,7 +3,7 @@
 //!
 //! Effects: through `loader` and those two modules, which read the configuration files and `state_dir`.
 
-use crate::config::{self, Config, ConfigError, Source};
+use crate::config::{self, ClusterKind, Config, ConfigError, Source};
 use crate::model::{Migration, MigrationPhase};
 
 use super::chosen_members;
@@ -19,13 +19,16 @@ pub fn load_in_phase(source: &Source) -> Result<Config, ConfigError> {
 pub fn in_phase(config: Config) -> Result<Config, ConfigError> {
     let config = chosen_members::apply(config);
     let migration = chosen_release(&config).and_then(|release| release.migration);
-    if migration.as_ref().is_some_and(|migration| migration.phase < MigrationPhase::Done) && config.uses_controllers() {
-        return Err(ConfigError::new(
-            "[cluster] id is set, but the cluster has not finished its migration from ZooKeeper: remove [cluster] id; kafka-node setup adds it after the migration",
-        ));
-    }
-    match migration.filter(|_| config.uses_zookeeper()) {
-        Some(Migration { phase, cluster, .. }) => config.origin.in_phase(Some((phase, cluster))).config(),
-        None => Ok(config),
+    let Some(Migration { phase, cluster, .. }) = migration else { return Ok(config) };
+    match config.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {
+            config.origin.in_phase(Some((phase, cluster))).config()
+        }
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } if phase < MigrationPhase::Done => {
+            Err(ConfigError::new(
+                "[cluster] id is set, but the cluster has not finished its migration from ZooKeeper: remove [cluster] id; kafka-node setup adds it after the migration",
+            ))
+        }
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => Ok(config),
     }
 }

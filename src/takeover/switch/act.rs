@@ -23,7 +23,7 @@ use nix::unistd::{Pid, geteuid};
 
 use crate::checks::preflight::METADATA_LOG;
 use crate::checks::{METADATA_LOG_DIR, data_directories, data_log_dir};
-use crate::config::{Config, QuorumKind};
+use crate::config::{ClusterKind, Config, QuorumKind};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::HostRoot;
@@ -95,8 +95,9 @@ fn service(
     let text = fs::read(root.at(&jvm.properties))
         .map_err(|error| format!("cannot read {}: {error}", jvm.properties.display()))?;
     let properties = effective(&jvm, &text);
-    if config.uses_controllers() {
-        check_kraft(config, root, &jvm, &properties)?;
+    match config.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {}
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => check_kraft(config, root, &jvm, &properties)?,
     }
     let mut configured = data_directories(config, jvm.role);
     let expected = configured.iter().filter(|(key, _)| *key != METADATA_LOG_DIR).map(|(_, path)| path.clone());
