@@ -5,6 +5,7 @@
 
 // `clippy.toml` lists the effects of the standard library. No file can allow them.
 #![forbid(clippy::disallowed_methods, clippy::disallowed_types, unsafe_code)]
+#![cfg_attr(not(test), forbid(clippy::print_stdout, clippy::print_stderr))]
 // A panic needs `#[expect(.., reason = "why it cannot happen")]`.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
 

@@ -2,6 +2,8 @@
 //! address and from the other nodes' addresses. `survey` and `setup` call it.
 //!
 //! Absent on purpose: judging whether that is enough (`plan::firewall`), and changing it (`setup`).
+//!
+//! Effects: through `machine::programs`, queries the firewall.
 
 use std::net::IpAddr;
 

@@ -1,5 +1,7 @@
 //! `kafka-node check`: whether this node can start. Prints all findings of `inspection::node` at once, each with what
 //! to do, and changes nothing.
+//!
+//! Effects: through `inspection::node`, reads the machine and asks the cluster; stdout.
 
 use serde_json::json;
 

@@ -1,4 +1,6 @@
 //! `kafka-node history`: prints past starts, exits, kills and stops. It reads files, so the supervisor need not run.
+//!
+//! Effects: through `report::history`, reads files; stdout.
 
 use std::io::ErrorKind;
 use std::path::Path;

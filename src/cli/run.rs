@@ -1,6 +1,8 @@
 //! `kafka-node run`: loads the configuration, checks the machine, and runs the supervisor. It exits with 78 if the node
 //! can never work like this. If something may still become available, the supervisor waits for it and reports that in
 //! the status.
+//!
+//! Effects: through `runtime`, all those of a supervisor.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,4 +1,6 @@
 //! `kafka-node setup`: prints the steps of `setup`, asks, and executes them.
+//!
+//! Effects: through `setup`, changes the machine; the terminal.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

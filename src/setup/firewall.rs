@@ -1,4 +1,6 @@
 //! The step that opens the ports of this node in firewalld or ufw.
+//!
+//! Effects: through `checks::firewall`, queries the firewall.
 
 use crate::checks::firewall::{ufw, zone};
 use crate::plan::firewall::{Firewall, reason};

@@ -53,7 +53,10 @@ const EFFECTS: &[&str] = &[
     "io::stdin",
     "io::stdout",
     "io::stderr",
+    "print!",
     "println!",
+    "eprint!",
+    "eprintln!",
     "TcpStream",
     "TcpListener",
     "UdpSocket",
@@ -67,6 +70,13 @@ const EFFECTS: &[&str] = &[
     "nix::",
     ".await",
     ".exists()",
+    ".try_exists()",
+    ".metadata()",
+    ".symlink_metadata()",
+    ".read_link()",
+    ".is_symlink()",
+    "path::absolute",
+    ".to_socket_addrs()",
     ".is_dir()",
     ".is_file()",
     ".read_dir()",
@@ -92,7 +102,7 @@ impl Source {
             Some(at) => &text[..at],
             None => text,
         };
-        Source { path: path.to_owned(), text: text.to_owned(), code: blank(without_tests) }
+        Source { path: path.to_owned(), text: text.to_owned(), code: spell_out(&blank(without_tests)) }
     }
 
     /// A file that declares no effects may not use clocks, files, sockets, processes, the environment, threads or async
@@ -142,6 +152,17 @@ fn blank(text: &str) -> String {
         i = end;
     }
     out
+}
+
+/// Puts `std::` before each item of `std::{fs, thread}`, so that it reads like an import of its own.
+fn spell_out(code: &str) -> String {
+    let mut parts = code.split("std::{");
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |code, part| {
+        let (list, rest) = part.split_at(part.find(';').unwrap_or(part.len()));
+        let items = list.split(',').map(|item| item.replacen(item.trim(), &format!("std::{}", item.trim()), 1));
+        code + &Vec::from_iter(items).join(",") + rest
+    })
 }
 
 fn preceded_by_word(chars: &[char], i: usize) -> bool {
@@ -367,6 +388,8 @@ fn an_effect_in_a_pure_file_is_caught() {
     );
     check(rule, "src/plan/make.rs", "use std::collections::HashMap;", "use std::collections::BTreeMap;");
     check(rule, "src/config/valid.rs", "use std::fs::File;", "use std::path::PathBuf;");
+    check(rule, "core/src/config/valid.rs", "use std::{\n    fmt,\n    thread,\n};", "use std::{fmt, mem};");
+    check(rule, "core/src/config/valid.rs", "eprintln!(\"a\");", "format!(\"a\");");
     check(rule, "src/logs/recovery.rs", "async fn f() {}", "fn is_async() {}");
     check(rule, "src/plan/address.rs", "use std::net::TcpStream;", "use std::net::IpAddr;");
     check(rule, "src/logs/lines.rs", "if path.exists() {}", "let existing = 1;");
