@@ -482,6 +482,23 @@ fn a_copy_that_its_batch_has_lost_is_taken_up_again() {
 }
 
 #[test]
+fn the_progress_of_a_copy_that_is_taken_up_includes_the_later_moves() {
+    let mut world = World::new(9, MIB).with_removed_directory();
+    world.goal.drain.clear();
+    world.broker(1).directories[0].partitions = vec![0, 3, 6];
+    world.cluster.future_logs.insert((("t".to_owned(), 0), BrokerId(1)), ("/b".to_owned(), 1000));
+    world.stuck(Mode::Run);
+    assert_eq!(world.moving.progress.map(|it| (it.partitions_left, it.bytes_left)), Some((3, 3 * MIB - 1000)));
+}
+
+#[test]
+fn a_copy_between_the_directories_of_a_broker_that_leaves_holds_up_no_move() {
+    let mut world = World::new(1, MIB);
+    world.cluster.future_logs.insert((("t".to_owned(), 0), BrokerId(4)), ("/b".to_owned(), 0));
+    assert_eq!(world.settle(Mode::Run), Round::Done);
+}
+
+#[test]
 fn a_broker_has_stalled_once_none_of_its_copies_changes() {
     let mut stalls = Stalls::default();
     let mut stalled_at = |second, sizes: &[(i32, u64)]| {

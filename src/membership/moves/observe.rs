@@ -165,15 +165,21 @@ fn add_broker(observed: &mut Observed, id: BrokerId, directories: Vec<LogDir>, c
     // A copy whose source has failed never ends, and cannot be cancelled.
     let sources: BTreeSet<_> =
         online.iter().flat_map(|it| &it.logs).filter(|it| !it.is_future).map(|it| it.partition.clone()).collect();
-    let directories: Vec<Directory> = online.into_iter().map(|it| add_logs(observed, id, it)).collect();
+    let mut directories: Vec<Directory> = online.into_iter().map(|it| add_logs(observed, id, it)).collect();
     observed.future_logs.retain(|(of, broker), _| *broker != id || offline.is_empty() || sources.contains(of));
+    for directory in &mut directories {
+        let copies =
+            observed.future_logs.iter().filter(|((_, broker), (to, _))| *broker == id && *to == directory.path);
+        directory.arriving =
+            copies.filter_map(|((of, _), (_, bytes))| Some((observed.position(of)?, *bytes))).collect();
+    }
     let is_cordoned = |path: &String| cordon.split(',').map(str::trim).any(|it| it == "*" || it == path);
     let cordoned = directories.iter().map(|it| it.path.clone()).filter(is_cordoned).collect();
     Broker { is_up: true, rack: None, directories, offline: offline.into_iter().map(|it| it.path).collect(), cordoned }
 }
 
 fn add_logs(observed: &mut Observed, broker: BrokerId, directory: LogDir) -> Directory {
-    let (mut partitions, mut arrived) = (Vec::new(), 0);
+    let mut partitions = Vec::new();
     for log in directory.logs {
         // A broker may still have the log of a deleted topic, or of a replica that has moved away.
         let position = observed.position(&log.partition);
@@ -182,7 +188,6 @@ fn add_logs(observed: &mut Observed, broker: BrokerId, directory: LogDir) -> Dir
             continue;
         };
         if log.is_future {
-            arrived += log.bytes;
             observed.future_logs.insert((log.partition, broker), (directory.path.clone(), log.bytes));
             continue;
         }
@@ -198,7 +203,7 @@ fn add_logs(observed: &mut Observed, broker: BrokerId, directory: LogDir) -> Dir
         path: directory.path,
         space: directory.space.map(|(total, free)| Space { total, free }),
         partitions,
-        arrived,
+        arriving: Vec::new(),
     }
 }
 
@@ -322,30 +327,32 @@ mod tests {
 
     use super::*;
 
-    /// A round that has read only the topic `ours`, whose copy has 7 bytes.
-    fn round(other_bytes: u64) -> (Observed, Directory) {
+    /// A round that has read only the topic `ours`, whose copy to `/b` has 7 bytes.
+    fn round(other_bytes: u64, is_source_offline: bool) -> (Observed, Broker) {
         let (mut observed, replicas) = (Observed::default(), vec![BrokerId(1)]);
         let (topic, in_sync) = ("ours".to_owned(), replicas.clone());
         observed.layout.partitions.push(Partition { topic, index: 0, bytes: 0, replicas, in_sync, leader: None });
         let copy = |topic: &str, bytes| Log { partition: (topic.to_owned(), 0), bytes, is_future: true };
         let logs = vec![copy("ours", 7), copy("other", other_bytes)];
-        let directory = LogDir { path: "/b".to_owned(), is_offline: false, space: None, logs };
-        let directory = add_logs(&mut observed, BrokerId(1), directory);
-        (observed, directory)
+        let target = LogDir { path: "/b".to_owned(), is_offline: false, space: None, logs };
+        let source = LogDir { path: "/a".to_owned(), is_offline: is_source_offline, space: None, logs: Vec::new() };
+        let broker = add_broker(&mut observed, BrokerId(1), vec![target, source], "");
+        (observed, broker)
     }
 
     #[test]
     fn a_copy_that_waits_behind_one_of_a_topic_that_was_not_read_has_not_stalled() {
         let mut stalls = Stalls::default();
         let mut stalled_at = |second, bytes| {
-            Vec::from_iter(stalls.notice(Moment::from_origin(Duration::from_secs(second)), &round(bytes).0))
+            Vec::from_iter(stalls.notice(Moment::from_origin(Duration::from_secs(second)), &round(bytes, false).0))
         };
         assert_eq!([stalled_at(0, 10), stalled_at(30, 20)], [[], []]);
         assert_eq!(stalled_at(60, 20), [BrokerId(1)]);
     }
 
     #[test]
-    fn a_directory_knows_what_has_arrived_of_the_replicas_that_a_plan_counts() {
-        assert_eq!(round(10).1.arrived, 7);
+    fn a_copy_arrives_unless_its_source_has_failed() {
+        assert_eq!(round(10, false).1.directories[0].arriving, [(0, 7)]);
+        assert_eq!(round(10, true).1.directories[0].arriving, []);
     }
 }

@@ -550,22 +550,34 @@ fn a_jvm_restarts_for_other_controllers_only_before_the_last_one_that_it_knows_l
 }
 
 #[test]
-fn the_part_of_a_replica_that_is_copied_already_needs_no_more_room() {
-    let case = |free, arrived| {
-        let space = Some(Space { total: 1000 * MIB, free: free * MIB });
-        let target = Directory { path: "/a".to_owned(), space, partitions: Vec::new(), arrived: arrived * MIB };
-        let source = Directory { path: "/b".to_owned(), partitions: vec![0], ..Directory::default() };
+fn a_copy_that_has_begun_needs_room_for_its_rest_and_where_it_goes() {
+    // 400 MiB are on their way to `/a`, which keeps 150 MiB free.
+    let case = |free, arrived, free_elsewhere| {
+        let disk = |path: &str, free| {
+            let space = Some(Space { total: 1000 * MIB, free: free * MIB });
+            Directory { path: path.to_owned(), space, ..Directory::default() }
+        };
+        let target = Directory { arriving: vec![(0, arrived * MIB)], ..disk("/a", free) };
+        let directories = vec![target, Directory { partitions: vec![0], ..disk("/b", 0) }, disk("/c", free_elsewhere)];
         let case = three_nodes().with(|known| {
             let layout = known.layout.as_mut().unwrap();
             layout.partitions[0].bytes = 400 * MIB;
-            layout
-                .brokers
-                .insert(BrokerId(1), Broker { is_up: true, directories: vec![target, source], ..Broker::default() });
+            layout.brokers.insert(BrokerId(1), Broker { is_up: true, directories, ..Broker::default() });
         });
         case.on("n1", |it| it.removed_directories = vec!["/b".to_owned()])
     };
-    assert_eq!(case(260, 300).stages(), ["drain /b of 1"]);
-    // 15 % of the disk stay free, also if the copy has begun to use them.
-    case(240, 300).is_refused("cannot move");
-    case(100, 400).is_refused("cannot move");
+    assert_eq!(case(260, 300, 10).stages(), ["drain /b of 1"]);
+    case(240, 300, 10).is_refused("broker 1 has begun a copy to /a");
+    case(160, 0, 900).is_refused("broker 1 has begun a copy to /a");
+}
+
+#[test]
+fn a_copy_between_the_directories_of_a_broker_that_leaves_refuses_no_plan() {
+    let copy = |broker| {
+        let (of, broker) = (("t".to_owned(), 0), BrokerId(broker));
+        leaving_broker()
+            .with(|it| it.running.push(Transfer::Directory { of, broker, from: "/a".into(), to: "/b".into() }))
+    };
+    assert_eq!(copy(4).stages(), leaving_broker().stages());
+    copy(1).is_refused("broker 1 copies t-0 from /a to /b; wait until that has ended, or cancel it");
 }

@@ -542,9 +542,16 @@ impl<'a> Planner<'a> {
             return;
         }
         // The mover takes up a copy that serves the goal. Kafka may have given it up, and then it never ends.
-        if !self.known.running.iter().all(|it| it.empties_directory(&goal)) {
-            self.refusals.push("partitions are being reassigned: wait until that has ended".to_owned());
-        }
+        let foreign = self.known.running.iter().find(|it| !it.empties_directory(&goal) && !is_lost(it));
+        self.refusals.extend(foreign.map(|it| match it {
+            Transfer::Replicas { of: (topic, index), .. } => {
+                format!("partitions are being reassigned, such as {topic}-{index}: wait until that has ended")
+            }
+            Transfer::Directory { of: (topic, index), broker, from, to } => format!(
+                "partitions are being reassigned: broker {broker} copies {topic}-{index} from {from} to {to}; wait until \
+                 that has ended, or cancel it with kafka-reassign-partitions.sh by moving the replica to {from}"
+            ),
+        }));
         let name = |broker: &BrokerId| {
             let node = self.config.nodes_with(Role::Kafka).find(|node| node.broker == *broker);
             node.map_or_else(|| broker.to_string(), |node| node.name.to_string())

@@ -115,12 +115,18 @@ impl Transfer {
         }
     }
 
+    /// The bytes that a copy between directories has written so far.
+    pub(super) fn bytes_copied(&self, observed: &Observed) -> u64 {
+        let Transfer::Directory { of, broker, .. } = self else { return 0 };
+        observed.future_logs.get(&(of.clone(), *broker)).map_or(0, |(_, bytes)| *bytes)
+    }
+
     /// The bytes that a move which has not ended must still copy.
     pub(super) fn bytes_left(&self, observed: &Observed) -> u64 {
         let bytes = self.partition(observed).map_or(0, |partition| partition.bytes);
         let copied = |broker| match self {
             Transfer::Replicas { of, .. } => observed.sizes.get(&(of.clone(), broker)).copied(),
-            Transfer::Directory { of, .. } => observed.future_logs.get(&(of.clone(), broker)).map(|(_, bytes)| *bytes),
+            Transfer::Directory { .. } => Some(self.bytes_copied(observed)),
         };
         self.receivers().into_iter().map(|broker| bytes.saturating_sub(copied(broker).unwrap_or(0))).sum()
     }

@@ -118,21 +118,21 @@ struct Decider<'a> {
 impl Decider<'_> {
     fn choose_batch(&mut self, throttle: u64) {
         let (observed, goal) = (self.observed, self.goal);
-        self.next.batch = strays(observed, goal);
-        if self.next.has_batch() {
-            (self.next.is_begun, self.next.restarts) = (true, 0);
-            return;
-        }
-        self.waits = self.obstacle(&[]);
+        let strays = strays(observed, goal);
+        let is_begun = !strays.is_empty();
+        self.waits = if is_begun { None } else { self.obstacle(&[]) };
         if self.waits.is_some() {
             return;
         }
         let placement = plan(&observed.layout, goal);
-        let batch = choose(&placement.moves, observed, throttle, |transfer| self.is_possible(transfer));
+        let batch =
+            if is_begun { strays } else { choose(&placement.moves, observed, throttle, |it| self.is_possible(it)) };
         let bytes: u64 = batch.iter().map(|transfer| transfer.bytes_left(observed)).sum();
-        self.next.later = (placement.moves.len() - batch.len(), placement.bytes.saturating_sub(bytes));
+        let copied: u64 = batch.iter().map(|transfer| transfer.bytes_copied(observed)).sum();
+        self.next.later =
+            (placement.moves.len().saturating_sub(batch.len()), placement.bytes.saturating_sub(bytes + copied));
         self.report(batch.len(), bytes);
-        (self.next.batch, self.next.is_begun, self.next.restarts) = (batch, false, 0);
+        (self.next.batch, self.next.is_begun, self.next.restarts) = (batch, is_begun, 0);
         if self.next.has_batch() {
             return;
         }
@@ -177,7 +177,9 @@ impl Decider<'_> {
     /// Why no move may start, apart from the moves that are `running`.
     fn obstacle(&self, running: &[&Transfer]) -> Option<String> {
         let observed = self.observed;
-        let mut moving = observed.reassignments.keys().chain(observed.future_logs.keys().map(|(id, _)| id));
+        // Kafka deletes a copy between directories together with its replica.
+        let copies = observed.future_logs.keys().filter(|(_, broker)| !self.goal.drain.contains(broker));
+        let mut moving = observed.reassignments.keys().chain(copies.map(|(id, _)| id));
         let foreign = moving.find(|id| running.iter().all(|transfer| transfer.id() != *id));
         let mut staying = observed.layout.brokers.keys().filter(|broker| !self.goal.drain.contains(broker));
         let down = staying.find(|broker| !observed.is_up(**broker)).map(|broker| is_down(observed, *broker));

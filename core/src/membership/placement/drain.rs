@@ -39,6 +39,11 @@ pub enum Cause {
         "no other log directory of broker {0} would keep {KEEP_FREE}% of its disk free; add a disk, or delete data"
     )]
     Directory(BrokerId),
+    #[error(
+        "broker {0} has begun a copy to {1}, which would not keep {KEEP_FREE}% of its disk free; delete data, or \
+         cancel the copy with kafka-reassign-partitions.sh by moving the replica to its present directory"
+    )]
+    Arriving(BrokerId, String),
 }
 
 pub fn brokers(draft: &mut Draft<'_>, unplaced: &mut Unplaced) {
@@ -115,9 +120,14 @@ pub fn directories(draft: &mut Draft<'_>, goal: &Goal, unplaced: &mut Unplaced) 
     replicas.dedup();
     for (partition, at) in replicas {
         let broker = &mut draft.brokers[at];
-        match broker.room.relocate(layout.partitions[partition].bytes) {
-            Some(to) => moves.push((partition, broker.id, to.to_owned())),
-            None => unplaced.entry(Cause::Directory(broker.id)).or_default().push(partition),
+        let target = match broker.room.arriving(partition) {
+            Some((to, true)) => Ok(to),
+            Some((to, false)) => Err(Cause::Arriving(broker.id, to.to_owned())),
+            None => broker.room.relocate(layout.partitions[partition].bytes).ok_or(Cause::Directory(broker.id)),
+        };
+        match target {
+            Ok(to) => moves.push((partition, broker.id, to.to_owned())),
+            Err(cause) => unplaced.entry(cause).or_default().push(partition),
         }
     }
     moves

@@ -42,8 +42,8 @@ pub struct Directory {
     pub space: Option<Space>,
     /// Indexes into [`Layout::partitions`].
     pub partitions: Vec<usize>,
-    /// The bytes that unfinished copies from other directories have written here. A plan counts those replicas whole.
-    pub arrived: u64,
+    /// The partitions that are being copied here from another directory, each with the bytes that have arrived.
+    pub arriving: Vec<(usize, u64)>,
 }
 
 /// The bytes of a file system.

@@ -2,8 +2,9 @@
 //! deletes the old replica later.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
-use super::layout::{Broker, Directory, Layout, Space};
+use super::layout::{Broker, Directory, Layout};
 use crate::model::MIB;
 
 /// The part of a file system that stays free, in percent.
@@ -17,6 +18,8 @@ pub struct Room<'a> {
     places: Vec<Place<'a>>,
     /// The bytes that may still be written. Directories on one file system use the entry of the first one.
     left: Vec<u64>,
+    /// The directory to which a partition is being copied, and whether the rest of it fits there.
+    arriving: BTreeMap<usize, (&'a str, bool)>,
 }
 
 #[derive(Clone)]
@@ -44,17 +47,17 @@ impl<'a> Room<'a> {
                 is_equal && both > SAME_FREE && used > both / 4 * 3
             })
         };
-        let mut room = Room { places: Vec::new(), left: Vec::new() };
-        for (at, Directory { path, partitions, .. }) in all.iter().enumerate() {
+        let mut room = Room { places: Vec::new(), left: Vec::new(), arriving: BTreeMap::new() };
+        for (at, Directory { path, space, partitions, arriving }) in all.iter().enumerate() {
             let disk = (0..at).find(|&other| is_shared(at, other)).map_or(at, |other| room.places[other].disk);
             let (is_removed, is_cordoned) = (is_removed(path), broker.cordoned.contains(path));
             room.places.push(Place { path, is_removed, is_cordoned, partitions: partitions.len(), disk });
-        }
-        for (disk, directory) in all.iter().enumerate() {
-            let on_disk = all.iter().zip(&room.places).filter(|(_, place)| place.disk == disk);
-            let arrived: u64 = on_disk.map(|(it, _)| it.arrived).sum();
-            let left = |it: Space| it.free.saturating_add(arrived).saturating_sub(it.total / 100 * KEEP_FREE);
-            room.left.push(directory.space.map_or(u64::MAX, left));
+            room.left.push(space.map_or(u64::MAX, |it| it.free.saturating_sub(it.total / 100 * KEEP_FREE)));
+            for &(partition, arrived) in arriving.iter().filter(|_| !is_removed) {
+                let rest = layout.partitions[partition].bytes.saturating_sub(arrived);
+                room.arriving.insert(partition, (path, rest <= room.left[disk]));
+                room.left[disk] = room.left[disk].saturating_sub(rest);
+            }
         }
         room
     }
@@ -72,6 +75,11 @@ impl<'a> Room<'a> {
             place.partitions += 1;
             self.left[place.disk] = self.left[place.disk].saturating_sub(bytes);
         }
+    }
+
+    /// The directory to which this partition is being copied, and whether it fits. Its room is taken already.
+    pub fn arriving(&self, partition: usize) -> Option<(&'a str, bool)> {
+        self.arriving.get(&partition).copied()
     }
 
     /// Takes room for a replica of a removed directory, in the open directory that has the most.
