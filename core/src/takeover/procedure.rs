@@ -83,8 +83,8 @@ pub struct Problem {
 
 /// The machine, the cluster and the operator.
 pub trait Site {
-    /// Whether this node has the maintenance lock; also if the lock cannot be read.
-    fn may_have_lock(&mut self) -> bool;
+    /// Whether an effect has requested the maintenance lock while this node did not have it, and has not released it.
+    fn may_have_acquired_lock(&self) -> bool;
     fn execute(&mut self, effect: &Effect) -> Result<(), Failure>;
     /// Shows the step that begins, or the result.
     fn progress(&mut self, text: &str);
@@ -142,16 +142,10 @@ impl Takeover {
     /// # Errors
     /// The problem that decides the result. `site` has shown it already.
     pub fn carry_out(&self, site: &mut dyn Site) -> Result<(), Box<Problem>> {
-        // A lock from an earlier command stays until the node is in sync, which running processes do not prove.
-        let had_lock = site.may_have_lock();
         let Err(problem) = run(&self.effects, site) else { return Ok(()) };
         match (&problem.effect, &problem.failure) {
-            (Effect::LockWhenSafe | Effect::TryLock | Effect::WriteRecord(_), _) if had_lock => {
-                site.progress(
-                    "this node keeps the maintenance lock if it has it, until it is healthy under kafka-node, or a takeover in either direction is complete; to check: kafka-node lock show",
-                );
-            }
-            (Effect::LockWhenSafe | Effect::TryLock | Effect::WriteRecord(_), _) => {
+            // A lock of an earlier command, or of the supervisor, stays until the node is in sync.
+            (Effect::LockWhenSafe | Effect::TryLock | Effect::WriteRecord(_), _) if site.may_have_acquired_lock() => {
                 // A lock that stays is only a remark: the takeover has not begun either way.
                 let _ = run(&[Effect::WithdrawLock], site);
             }

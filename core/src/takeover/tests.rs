@@ -147,7 +147,7 @@ struct Command {
     /// The other fates that those further effects could have had.
     alternatives: Vec<Vec<Fate>>,
     has_stepped: bool,
-    has_named_lock: bool,
+    has_acquired: bool,
     problems: Vec<Problem>,
 }
 
@@ -184,6 +184,11 @@ impl Command {
         }
     }
 
+    fn take_lock(&mut self) {
+        self.has_acquired |= !self.world.lock;
+        self.world.lock = true;
+    }
+
     fn step(&mut self, change: impl FnOnce(&mut Command)) -> Result<(), String> {
         self.has_stepped = true;
         self.attempt(&[error()], change).map_err(|_| "failed".to_owned())
@@ -202,18 +207,18 @@ fn error() -> Failure {
 }
 
 impl Site for Command {
-    fn may_have_lock(&mut self) -> bool {
-        self.world.lock
+    fn may_have_acquired_lock(&self) -> bool {
+        self.has_acquired
     }
 
     fn execute(&mut self, effect: &Effect) -> Result<(), Failure> {
         match effect {
             Effect::LockWhenSafe => {
-                self.attempt(&[error(), CTRL_C, Failure::Unsafe], |it| it.world.lock = true)?;
+                self.attempt(&[error(), CTRL_C, Failure::Unsafe], Command::take_lock)?;
                 self.is_safe = true;
                 Ok(())
             }
-            Effect::TryLock => self.attempt(&[error(), CTRL_C], |it| it.world.lock = true),
+            Effect::TryLock => self.attempt(&[error(), CTRL_C], Command::take_lock),
             Effect::WithdrawLock => self.attempt(&[error()], |it| it.world.lock = false),
             Effect::WriteRecord(_) => self.attempt(&[error()], |it| it.world.record = true),
             Effect::Step(step) => step.perform(self).map_err(Failure::Error),
@@ -231,9 +236,7 @@ impl Site for Command {
         }
     }
 
-    fn progress(&mut self, text: &str) {
-        self.has_named_lock |= text.contains("keeps the maintenance lock");
-    }
+    fn progress(&mut self, _: &str) {}
 
     fn problem(&mut self, problem: &Problem) {
         self.problems.push(problem.clone());
@@ -287,7 +290,7 @@ fn outcomes(world: World, takeover: &Takeover, side: usize, refuses: bool) -> Ve
             next: 0,
             alternatives: Vec::new(),
             has_stepped: false,
-            has_named_lock: false,
+            has_acquired: false,
             problems: Vec::new(),
         };
         let result = takeover.carry_out(&mut command).map_err(|problem| *problem);
@@ -317,7 +320,6 @@ fn check_result(before: World, side: usize, command: &Command, result: Result<()
     }
     if !command.has_stepped && before.lock {
         assert!(world.lock, "a node that may not be in sync loses its lock: {}", story());
-        assert!(command.has_named_lock, "the lock is not mentioned: {}", story());
     } else if !command.has_stepped {
         assert!(!world.lock || !withdrawals.is_empty(), "the lock is leaked: {}", story());
     }

@@ -65,9 +65,9 @@ impl<'a> Permission<'a> {
         denied: impl FnOnce(Denial) -> Result<(), E>,
     ) -> Result<(), E> {
         check().await?;
-        match has_lock(self.store, self.me).await {
-            Ok(true) => {}
-            Ok(false) => self.may_have_acquired.set(true),
+        match self.store.read_lock(REQUEST_TIMEOUT).await.map(|lock| lock.seen(&self.me.machine, &self.me.node)) {
+            Ok(LockSeen::Ours) => {}
+            Ok(_) => self.may_have_acquired.set(true),
             Err(error) => return denied(lock_unread(&error)),
         }
         match self.store.take_lock(self.me, reason, "", REQUEST_TIMEOUT).await {
@@ -75,6 +75,10 @@ impl<'a> Permission<'a> {
             TokenOutcome::Taken(holder) => denied(Denial::LockTaken { holder }),
             TokenOutcome::Unreadable(error) => denied(lock_unread(&error)),
         }
+    }
+
+    pub fn may_have_acquired(&self) -> bool {
+        self.may_have_acquired.get()
     }
 
     /// Releases the lock if [`Permission::acquire`] may have acquired it.
@@ -85,10 +89,6 @@ impl<'a> Permission<'a> {
         }
         Ok(())
     }
-}
-
-pub(crate) async fn has_lock(store: &Store, me: &NodeIdentity) -> Result<bool, StoreError> {
-    Ok(store.read_lock(REQUEST_TIMEOUT).await?.seen(&me.machine, &me.node) == LockSeen::Ours)
 }
 
 fn lock_unread(error: &dyn Display) -> Denial {

@@ -8,7 +8,7 @@ use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
 use crate::cluster::documents::identity::NodeIdentity;
-use crate::cluster::safety::permission::{Permission, check_safety, has_lock};
+use crate::cluster::safety::permission::{Permission, check_safety};
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::SafetyPolicy;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store};
@@ -49,28 +49,38 @@ pub(crate) struct Node<'a, O> {
     config: &'a Config,
     operator: O,
     runtime: Runtime,
+    may_have_acquired_lock: bool,
 }
 
 impl<'a, O: Operator> Node<'a, O> {
     pub(crate) fn new(config: &'a Config, operator: O) -> Result<Node<'a, O>, String> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("cannot create the event loop: {error}"))?;
-        Ok(Node { config, operator, runtime })
+        Ok(Node { config, operator, runtime, may_have_acquired_lock: false })
     }
 
     /// Runs `work` until it is done or a signal arrives.
     fn wait(&mut self, work: impl AsyncFnOnce(&Store, &mut O) -> Result<(), Failure>) -> Result<(), Failure> {
-        self.with_store(async |store, operator| {
-            tokio::select! {
-                result = work(store, operator) => result,
-                name = O::signalled() => Err(Failure::Interrupted(name)),
-            }
-        })
+        self.with_store(async |store, operator| until_signalled::<O>(work(store, operator)).await)
+    }
+
+    /// As `wait`, for `work` that acquires the lock.
+    fn lock(
+        &mut self,
+        work: impl AsyncFnOnce(&Store, &Permission, &mut O) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let me = identity(self.config)?;
+        let (result, may_have_acquired) = self.with_store(async |store, operator| {
+            let permission = Permission::new(store, &me);
+            (until_signalled::<O>(work(store, &permission, operator)).await, permission.may_have_acquired())
+        });
+        self.may_have_acquired_lock = may_have_acquired;
+        result
     }
 
     /// Each effect has its own store, because the steps stop the server of an earlier session.
     fn with_store<T>(&mut self, work: impl AsyncFnOnce(&Store, &mut O) -> T) -> T {
-        let Node { config, operator, runtime } = self;
+        let Node { config, operator, runtime, .. } = self;
         runtime.block_on(async {
             let store = Store::of(config);
             let result = work(&store, operator).await;
@@ -81,19 +91,19 @@ impl<'a, O: Operator> Node<'a, O> {
 }
 
 impl<O: Operator> Site for Node<'_, O> {
-    fn may_have_lock(&mut self) -> bool {
-        let Ok(me) = identity(self.config) else { return true };
-        self.with_store(async |store, _| has_lock(store, &me).await.unwrap_or(true))
+    fn may_have_acquired_lock(&self) -> bool {
+        self.may_have_acquired_lock
     }
 
     fn execute(&mut self, effect: &Effect) -> Result<(), Failure> {
         let config = self.config;
         match effect {
-            Effect::LockWhenSafe => self.wait(async |store, operator| lock_when_safe(config, store, operator).await),
-            Effect::TryLock => self.wait(async |store, _| {
-                let _ = store.take_lock(&identity(config)?, REASON, "", REQUEST_TIMEOUT).await;
-                Ok(())
-            }),
+            Effect::LockWhenSafe => {
+                self.lock(async |store, permission, operator| lock_when_safe(config, store, permission, operator).await)
+            }
+            Effect::TryLock => {
+                self.lock(async |_, permission, _| permission.acquire(REASON, async || Ok(()), |_| Ok(())).await)
+            }
             Effect::WithdrawLock => self.with_store(async |store, _| release_lock(config, store).await),
             Effect::WriteRecord(old) => write_record(&config.paths.state_dir, old).map_err(Failure::Error),
             Effect::Step(step) => step.perform(&mut Machine::of(config)).map_err(Failure::Error),
@@ -116,6 +126,13 @@ impl<O: Operator> Site for Node<'_, O> {
     }
 }
 
+async fn until_signalled<O: Operator>(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    tokio::select! {
+        result = work => result,
+        name = O::signalled() => Err(Failure::Interrupted(name)),
+    }
+}
+
 /// Runs the safety check for this node.
 pub(crate) async fn denials(config: &Config, store: &Store) -> Vec<Denial> {
     let identity = identity(config).ok();
@@ -130,9 +147,13 @@ fn identity(config: &Config) -> Result<NodeIdentity, Failure> {
 }
 
 /// The check is repeated under the lock, as for every stop.
-async fn lock_when_safe(config: &Config, store: &Store, operator: &mut impl Operator) -> Result<(), Failure> {
-    let identity = identity(config)?;
-    let (permission, mut shown) = (Permission::new(store, &identity), Vec::new());
+async fn lock_when_safe(
+    config: &Config,
+    store: &Store,
+    permission: &Permission<'_>,
+    operator: &mut impl Operator,
+) -> Result<(), Failure> {
+    let mut shown = Vec::new();
     let check = async || Some(denials(config, store).await).filter(|found| !found.is_empty()).map_or(Ok(()), Err);
     let attempt = async || {
         let Err(found) = permission.acquire(REASON, check, |denial| Err(vec![denial])).await else { return Ok(()) };

@@ -190,6 +190,7 @@ async fn a_command_that_is_denied_under_the_lock_releases_only_a_lock_that_it_ha
         let result = permission.acquire("takeover", check, |denial| Err(denial.to_string())).await;
         assert_eq!(result, Err("not safe".to_owned()));
         permission.release().await.expect("a release");
+        assert!(!permission.may_have_acquired(), "a lock that the supervisor acquires later is not this command's");
         holders(&session).await
     };
     assert_eq!(holders_after_denial().await, [""; 0]);
