@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use crate::config::Config;
 use crate::machine::mounts::Mount;
-use crate::model::{MIB, Role, Span, WaitReason, size};
+use crate::model::{MIB, Role, Span, Version, WaitReason, size};
 use crate::plan::{Plan, metadata_dir, separate_metadata_dir};
 
 use super::Weight::{Advise, Refuse, Wait, Warn};
+use super::guard::ignore;
 use super::identity::{clusters, identity};
-use super::voters::{MOVED_CONTROLLER, STATIC_CODE};
+use super::voters::MOVED_CONTROLLER;
 use super::{
-    ClosedPath, Defect, DirectoryFacts, DirectoryState, DiskFacts, Finding, Findings, ServiceFacts, Survey,
+    ClosedPath, Defect, DirectoryFacts, DirectoryState, DiskFacts, Finding, Findings, Guard, ServiceFacts, Survey,
     TOO_MANY_VOTERS, service_user,
 };
 
@@ -112,11 +113,7 @@ pub fn removed_directory(path: &Path, partitions: &[(String, i32)], unknown: Opt
     let remedy = format!(
         "add it to log_dirs again, reload, and move the partitions with kafka-reassign-partitions.sh; to give up their records: mv {path} {path}.removed"
     );
-    let wait = WaitReason::Finding { text: format!("{text}; help: {remedy}") };
-    Some(Finding {
-        role: Some(Role::Kafka),
-        ..Finding::new(weight, "directory-only-copy", text, remedy).waits_for(wait)
-    })
+    Some(Finding { weight, ..Guard::OnlyCopy.holds(Role::Kafka, text, remedy) })
 }
 
 /// The finding about a removed directory, which cannot stay while it has these partitions that another one has too.
@@ -127,14 +124,13 @@ pub fn with_duplicates(finding: Finding, path: &Path, names: &[String]) -> Findi
         "Kafka exits if it finds a partition twice: move {first}{more} out of {}, and the broker starts with the rest",
         path.display()
     );
-    let wait = WaitReason::Finding { text: format!("{}; help: {remedy}", finding.text) };
-    Finding { remedy, ..finding }.waits_for(wait)
+    Finding { weight: finding.weight, ..Guard::OnlyCopy.holds(Role::Kafka, finding.text, remedy) }
 }
 
 /// Whether the finding makes this directory unusable, but not the others. An error in the configuration does not count
 /// as a failed directory, nor does a slow disk.
 fn is_directory_failure(finding: &Finding) -> bool {
-    finding.weight >= Wait && ![TEMPORARY_CODE, SLOW_CODE].contains(&finding.code)
+    finding.guard().is_some_and(|guard| ![Guard::Temporary, Guard::Slow].contains(&guard))
 }
 
 /// After a boot, a disk may be mounted late. systemd waits 90 s for its device (`DefaultTimeoutStartSec`), and Kafka
@@ -159,19 +155,30 @@ pub(super) fn directories(plan: &Plan, role: Role, service: &ServiceFacts, found
     if can_run {
         clusters(each.iter().filter(|(_, findings)| !fails(findings)).map(|(facts, _)| *facts), found);
     }
-    let is_mounting = |finding: &Finding| is_booting && finding.code == UNMOUNTED_CODE;
+    let has_room = each.iter().any(|(facts, findings)| {
+        facts.key != METADATA_LOG_DIR && !fails(findings) && !findings.0.iter().any(|finding| finding.is_risky)
+    });
+    let is_mounting = |finding: &Finding| is_booting && finding.guard() == Some(Guard::Unmounted);
     let is_tolerable = |finding: &&mut Finding| can_run && is_directory_failure(finding) && !is_mounting(finding);
     for finding in each.iter_mut().flat_map(|(_, findings)| &mut findings.0).filter(is_tolerable) {
-        finding.weight = Warn;
-        finding.wait = None;
+        finding.release(Warn);
         finding.text += "; Kafka runs without this directory, and other brokers lead its partitions";
         finding.remedy += &format!("; then {RESTART}");
     }
+    // A restart brings back a log directory that was full, and a broker with another one starts in any case.
+    let spare = each.iter_mut().filter(|(facts, _)| has_room && !has_metadata(facts));
+    spare.flat_map(|(_, findings)| &mut findings.0).for_each(|finding| finding.is_risky = false);
     found.0.extend(each.into_iter().flat_map(|(_, findings)| findings.0));
 }
 
 /// All findings about one directory that a start needs.
 fn directory(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
+    let mut found = problems(plan, role, facts);
+    ignore(&facts.ignored, &mut found.0);
+    found
+}
+
+fn problems(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
     let mut found = Findings::default();
     let (key, path, user) = (facts.key, facts.path.display(), &plan.facts.user);
     // A directory below an unmounted mount point does not contain the data: a service that started there would begin
@@ -186,18 +193,20 @@ fn directory(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
             remembered.display()
         );
         let reason = WaitReason::Mount { path: mount.clone() };
-        found.0.push(Finding::new(Wait, UNMOUNTED_CODE, text, remedy).waits_for(reason));
+        found.0.push(Guard::Unmounted.holds(role, text, remedy).waits_for(reason));
         return found;
     }
     let below = temporary(&facts.path).or_else(|| temporary(facts.real.as_deref()?));
-    if let Some(below) = below.filter(|_| !plan.config.paths.allow_temporary && !is_copy) {
+    if let Some(below) = below.filter(|_| !plan.config.paths.allow_temporary && !is_copy && key != DATA_LOG_DIR) {
         let text = format!("{key} {path} is under {below}: the system deletes files there");
         let remedy = "choose another directory; for a trial, set [paths] allow_temporary = true";
-        found.add(Refuse, TEMPORARY_CODE, text, remedy);
+        found.0.push(Guard::Temporary.holds(role, text, remedy));
     }
-    let (code, what, remedy) = match &facts.state {
+    found.0.extend(facts.defects.iter().filter_map(|(kind, files)| defect(plan, role, *kind, files, facts)));
+    let (guard, what, remedy) = match &facts.state {
+        // ZooKeeper creates it. If it had transaction logs, that is a defect.
+        DirectoryState::Missing if key == DATA_LOG_DIR => return found,
         DirectoryState::Usable => {
-            found.0.extend(facts.defects.iter().filter_map(|(kind, files)| defect(*kind, files, facts, user)));
             identity(plan, role, facts, &mut found);
             free_space(role, facts, &mut found);
             return found;
@@ -206,53 +215,50 @@ fn directory(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
             let remedy = format!(
                 "mount or replace its disk; on a new disk, create the directory: install -d -o {user} -g {user} -m 0750 {path}"
             );
-            ("directory-missing", "does not exist".to_owned(), remedy)
+            (Guard::Missing, "does not exist".to_owned(), remedy)
         }
         DirectoryState::Dangling(target) => {
             let what = format!("is a symbolic link to {}, which does not exist", target.display());
-            ("directory-missing", what, "mount the disk of the target, or correct the link".to_owned())
+            (Guard::Missing, what, "mount the disk of the target, or correct the link".to_owned())
         }
         DirectoryState::NotADirectory => {
-            ("directory-other", "is not a directory".to_owned(), "correct the path in the configuration".to_owned())
+            (Guard::NotADirectory, "is not a directory".to_owned(), "correct the path in the configuration".to_owned())
         }
         DirectoryState::Denied(reason) => {
             let what = format!("cannot be read and written by user {user}: {reason}");
-            ("directory-denied", what, format!("change its owner: chown -R {user} {path}"))
+            (Guard::Denied, what, format!("change its owner: chown -R {user} {path}"))
         }
         DirectoryState::Failed(reason) => {
             let remedy = "check dmesg for disk errors, and remount or replace the disk; if the directory is read-only on a healthy disk, check ProtectHome= and \
                           ProtectSystem= in the unit";
-            ("directory-failed", format!("cannot be read and written: {reason}"), remedy.to_owned())
+            (Guard::Failed, format!("cannot be read and written: {reason}"), remedy.to_owned())
         }
         DirectoryState::Silent(waited) if *waited < SLOW_DISK_TIMEOUT => {
             let remedy =
                 format!("wait for the disk; if it is silent for {}, it counts as failed", Span(SLOW_DISK_TIMEOUT));
-            found.add(Wait, SLOW_CODE, format!("{key} {path} has not responded yet"), remedy);
+            found.0.push(Guard::Slow.holds(role, format!("{key} {path} has not responded yet"), remedy));
             return found;
         }
         DirectoryState::Silent(_) => {
             let text = format!("{key} {path} did not respond in time");
-            found.add(Wait, "look-unanswered", text, "check whether a disk or a file server hangs (dmesg)");
+            found.0.push(Guard::Unanswered.holds(role, text, "check whether a disk or a file server hangs (dmesg)"));
             return found;
         }
     };
     let text = format!("{key} {path} {what}");
     let reason = WaitReason::Directory { path: path.to_string(), what: format!("{what}; help: {remedy}") };
-    found.0.push(Finding::new(Refuse, code, text, remedy).waits_for(reason));
+    found.0.push(guard.holds(role, text, remedy).waits_for(reason));
     found
 }
-
-const SLOW_CODE: &str = "directory-slow";
-const UNMOUNTED_CODE: &str = "directory-unmounted";
-/// The code for an error in the configuration, which does not depend on the state of the disk.
-const TEMPORARY_CODE: &str = "directory-temporary";
 
 fn temporary(path: &Path) -> Option<&'static str> {
     TEMPORARY.into_iter().find(|temporary| path.starts_with(temporary))
 }
 
 /// The finding for one kind of defect in a data directory, if `files` has any.
-fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str) -> Option<Finding> {
+fn defect(plan: &Plan, role: Role, defect: Defect, files: &[PathBuf], facts: &DirectoryFacts) -> Option<Finding> {
+    let (user, install) = (&plan.facts.user, plan.facts.kafka.bridge.as_deref().unwrap_or(&plan.facts.kafka));
+    let deletes_empty_log = install.zookeeper.as_deref().map(Version::of) >= Some(Version::new(&[3, 9, 3]));
     let first = files.first()?.display();
     let first = match files.len() {
         1 => first.to_string(),
@@ -260,16 +266,32 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
     };
     let names = files.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(" ");
     let (key, path) = (facts.key, facts.path.display());
-    let (code, text, remedy) = match defect {
-        Defect::Denied => (
-            "directory-foreign",
+    let (guard, text, remedy) = match defect {
+        Defect::Denied | Defect::DeniedLater => (
+            Guard::Foreign,
             format!(
                 "user {user} has no permission for files in {key} ({first}): the service ran as another user before"
             ),
             format!("stop the service, then as root: chown -R {user} {path}"),
         ),
-        Defect::EmptyLog => (
-            "zookeeper-log-empty",
+        Defect::EmptyLastLog if deletes_empty_log => {
+            let text = format!(
+                "a full disk or a power failure left an empty transaction log, which ZooKeeper deletes: {first}"
+            );
+            return Some(Finding::new(Warn, Guard::LogEmpty.code(), text, "check whether the disk is full (df)"));
+        }
+        Defect::LostLogs => (
+            Guard::LogsGone,
+            format!(
+                "ZooKeeper has snapshots, but no transaction logs in {key} {path}: it would start without its latest changes"
+            ),
+            format!(
+                "mount the disk, or move the logs there; if they are lost, and the other servers have a quorum, move version-2 out of \
+                 [zookeeper] data_dir; to start with the last snapshot: install -d -o {user} -g {user} {path} {names}"
+            ),
+        ),
+        Defect::EmptyLog | Defect::EmptyLastLog => (
+            Guard::LogEmpty,
             format!(
                 "ZooKeeper does not start, because a full disk or a power failure left an empty transaction log: {first}"
             ),
@@ -278,7 +300,7 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
             ),
         ),
         Defect::LostSnapshot => (
-            "zookeeper-data-hollow",
+            Guard::DataHollow,
             format!(
                 "snapshot {first} is incomplete after a power failure; ZooKeeper would start with data missing and report no error"
             ),
@@ -288,7 +310,7 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
             ),
         ),
         Defect::DamagedEpoch => (
-            "zookeeper-epoch-damaged",
+            Guard::EpochDamaged,
             format!("ZooKeeper does not start, because a power failure erased the epoch in {first}"),
             format!(
                 "run rm -f {path}/version-2/acceptedEpoch \
@@ -297,19 +319,19 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
             ),
         ),
         Defect::DamagedCheckpoint => (
-            "directory-checkpoint-damaged",
+            Guard::CheckpointDamaged,
             format!("Kafka cannot use {key} {path}, because a power failure erased a checkpoint file: {first}"),
             format!("rm {names} (Kafka creates its checkpoint files again)"),
         ),
         Defect::NotAPartition => (
-            "directory-stray",
+            Guard::Stray,
             format!("Kafka does not start, because {key} contains a directory that is not a partition: {first}"),
             format!(
                 "move these directories out of {path}: {names} (delete an empty lost+found with rmdir; fsck creates it again)"
             ),
         ),
         Defect::LostMetadata => (
-            "controller-data-gone",
+            Guard::ControllerDataGone,
             format!(
                 "the controller's data is gone from {key} {path}: starting with an empty directory could damage the cluster's metadata"
             ),
@@ -319,18 +341,21 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
             ),
         ),
         Defect::ChangedJvms => (
-            "controller-moved",
+            Guard::ControllerMoved,
             format!("{MOVED_CONTROLLER} (see {first})"),
-            "undo the change of [controller] combined, roles or controller_id".to_owned(),
+            format!(
+                "undo the change of [controller] combined, roles or controller_id; to give up this node's metadata instead, move {names} \
+                 to a backup outside of the data directories"
+            ),
         ),
         Defect::StaticQuorum => {
             let text = format!(
                 "[controller] quorum is \"dynamic\", but {first} has a static quorum: the JVM starts with controller.quorum.voters"
             );
-            return Some(Finding::new(Warn, STATIC_CODE, text, "set [controller] quorum = \"static\""));
+            return Some(Finding::new(Warn, Guard::QuorumStatic.code(), text, "set [controller] quorum = \"static\""));
         }
         Defect::ChangedVoters => (
-            "quorum-changed",
+            Guard::QuorumChanged,
             TOO_MANY_VOTERS.to_owned(),
             format!(
                 "undo the change; add or remove ZooKeeper servers one at a time, and restart all nodes after each step (the controllers of a static quorum cannot be added or removed); only if the cluster has no \
@@ -338,7 +363,11 @@ fn defect(defect: Defect, files: &[PathBuf], facts: &DirectoryFacts, user: &str)
             ),
         ),
     };
-    Some(Finding::new(Refuse, code, text, remedy))
+    let mut finding = guard.holds(role, text, remedy);
+    if defect == Defect::DeniedLater {
+        finding.release(Warn);
+    }
+    Some(finding)
 }
 
 fn free_space(role: Role, facts: &DirectoryFacts, found: &mut Findings) {
@@ -354,8 +383,10 @@ fn free_space(role: Role, facts: &DirectoryFacts, found: &mut Findings) {
     };
     let (disk, free) = (format!("the disk of {} {}", facts.key, facts.path.display()), size(space.free));
     if space.free < needs {
-        let text = format!("{disk} has {free} of free space, but {role} needs {} to start", size(needs));
-        found.add(Refuse, "disk-full", text, "free up space on the disk; kafka-node deletes nothing");
+        let text = format!("{disk} has {free} of free space, and {role} may fail with less than {}", size(needs));
+        // A start may be what frees the disk, by retention.
+        let finding = Finding::new(Warn, "disk-full", text, "free up space on the disk; kafka-node deletes nothing");
+        found.0.push(Finding { is_risky: true, ..finding });
     } else if let Some(files) = space.free_files.filter(|files| *files < FEW_FILES) {
         found.add(
             Warn,

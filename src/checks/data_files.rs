@@ -26,6 +26,13 @@ const TIME_LIMIT: Duration = Duration::from_millis(500);
 const REPORTED: usize = 20;
 /// Length in bytes of the `FileHeader` of a transaction log: magic, version and database id (ZooKeeper 3.4 to 3.9).
 const LOG_HEADER: usize = 16;
+/// Kafka's checkpoint files in a log directory.
+const CHECKPOINTS: [&str; 4] = [
+    "cleaner-offset-checkpoint",
+    "log-start-offset-checkpoint",
+    "recovery-point-offset-checkpoint",
+    "replication-offset-checkpoint",
+];
 
 /// A file or directory that the service opens.
 pub(crate) struct DataFile {
@@ -54,7 +61,10 @@ pub(crate) fn file_defects(path: &Path, role: Role) -> Vec<(Defect, Vec<PathBuf>
     }
     denied.sort();
     damaged.sort();
-    vec![(Defect::Denied, denied), (Defect::DamagedCheckpoint, damaged)]
+    // ZooKeeper's start reads only its last snapshot and the logs after it (`ZooKeeperFiles::unreadable`).
+    let (later, denied) =
+        denied.into_iter().partition(|path| ["log", "snapshot"].iter().any(|it| zxid(name(path), it).is_some()));
+    vec![(Defect::Denied, denied), (Defect::DeniedLater, later), (Defect::DamagedCheckpoint, damaged)]
 }
 
 /// The files of the service in its data directory, as many as the limits allow. Other files, such as an operator's
@@ -78,7 +88,7 @@ pub(crate) fn opened_files(path: &Path, role: Role) -> impl Iterator<Item = Data
 /// Whether the service writes to a file in its data directory; `None` if it does not open the file.
 fn is_written(name: &str) -> Option<bool> {
     let is_written = name == ".lock";
-    let is_read = name == "meta.properties" || name.ends_with("-checkpoint");
+    let is_read = name == "meta.properties" || CHECKPOINTS.contains(&name);
     (is_written || is_read).then_some(is_written)
 }
 
@@ -86,7 +96,9 @@ fn is_written(name: &str) -> Option<bool> {
 /// writing, and fails at the first one that it cannot open. ZooKeeper truncates a transaction log if the leader does
 /// not have its last transactions.
 fn is_written_within(name: &str) -> Option<bool> {
-    let is_written = name.ends_with(".log") || name.ends_with("index") || name.starts_with("log.");
+    let is_segment =
+        name.starts_with(|c: char| c.is_ascii_digit()) && (name.ends_with(".log") || name.ends_with("index"));
+    let is_written = is_segment || name.starts_with("log.");
     let is_read = name == "leader-epoch-checkpoint" || name.starts_with("snapshot.") || name.ends_with("Epoch");
     (is_written || is_read).then_some(is_written)
 }
@@ -181,13 +193,34 @@ impl ZooKeeperFiles {
     }
 
     /// Transaction logs without a header that ZooKeeper would open. ZooKeeper exits when it opens one
-    /// (`FileTxnIterator`; 3.9.3 deletes the last one itself). It opens the last log that begins before the end of its
-    /// snapshot, and all later logs.
-    pub(crate) fn unreadable_logs(&self) -> Vec<PathBuf> {
-        let snapshot = self.snapshots.iter().rfind(|(_, path)| is_complete(path)).map_or(0, |(last, _)| *last);
+    /// (`FileTxnIterator`); since 3.9.3 it deletes the last one if that has no byte.
+    pub(crate) fn empty_logs(&self) -> (Defect, Vec<PathBuf>) {
+        let empty: Vec<_> = self.opened_logs().filter(|path| has_no_header(path)).take(REPORTED).cloned().collect();
+        let is_last = matches!((empty.as_slice(), self.logs.last()), ([only], Some((_, last)))
+            if only == last && fs::metadata(last).is_ok_and(|meta| meta.len() == 0));
+        (if is_last { Defect::EmptyLastLog } else { Defect::EmptyLog }, empty)
+    }
+
+    /// The files that a start reads, but the current user may not.
+    pub(crate) fn unreadable(&self) -> Vec<PathBuf> {
+        let read = self.loaded_snapshot().map(|(_, path)| path).into_iter().chain(self.opened_logs());
+        read.filter(|path| access(*path, AccessFlags::R_OK) == Err(Errno::EACCES)).take(REPORTED).cloned().collect()
+    }
+
+    /// Whether there is a snapshot, but no log.
+    pub(crate) fn has_only_snapshots(&self) -> bool {
+        self.logs.is_empty() && !self.snapshots.is_empty()
+    }
+
+    fn loaded_snapshot(&self) -> Option<&(u64, PathBuf)> {
+        self.snapshots.iter().rfind(|(_, path)| is_complete(path))
+    }
+
+    /// ZooKeeper opens the last log that begins before the end of its snapshot, and all later logs.
+    fn opened_logs(&self) -> impl Iterator<Item = &PathBuf> {
+        let snapshot = self.loaded_snapshot().map_or(0, |(last, _)| *last);
         let first = self.logs.iter().rfind(|(first, _)| *first <= snapshot).map_or(0, |(first, _)| *first);
-        let opened = self.logs.iter().filter(|(number, _)| *number >= first).map(|(_, path)| path);
-        opened.filter(|path| has_no_header(path)).take(REPORTED).cloned().collect()
+        self.logs.iter().filter(move |(number, _)| *number >= first).map(|(_, path)| path)
     }
 }
 
@@ -288,11 +321,13 @@ mod tests {
         server.log("log.1", b"");
         server.log("log.50", LOG);
         server.snapshot("snapshot.0", WHOLE);
-        assert_eq!(server.files().unreadable_logs().len(), 1, "all logs are read after the first snapshot");
+        assert_eq!(server.files().empty_logs().1.len(), 1, "all logs are read after the first snapshot");
         server.snapshot("snapshot.60", WHOLE);
-        assert_eq!(server.files().unreadable_logs(), [""; 0].map(PathBuf::from), "it is older than the snapshot");
-        let (empty, zeros) = (server.log("log.61", b""), server.log("log.70", &[0; 64]));
-        assert_eq!(server.files().unreadable_logs(), [empty, zeros]);
+        assert_eq!(server.files().empty_logs().1, [""; 0].map(PathBuf::from), "it is older than the snapshot");
+        let empty = server.log("log.61", b"");
+        assert_eq!(server.files().empty_logs(), (Defect::EmptyLastLog, vec![empty.clone()]));
+        let zeros = server.log("log.70", &[0; 64]);
+        assert_eq!(server.files().empty_logs(), (Defect::EmptyLog, vec![empty, zeros]));
     }
 
     /// Kafka 2.6 and ZooKeeper 3.5.8 write a new file and rename it (`CheckpointFile.write`,
@@ -301,7 +336,7 @@ mod tests {
     #[test]
     fn files_that_the_service_replaces_need_no_write_permission() {
         let directory = tempfile::tempdir().expect("a directory");
-        let files = ".lock meta.properties recovery-point-offset-checkpoint notes.log t-0/0.log t-0/0.index t-0/leader-epoch-checkpoint";
+        let files = ".lock meta.properties recovery-point-offset-checkpoint notes.log my-checkpoint t-0/my.index t-0/0.log t-0/0.index t-0/leader-epoch-checkpoint";
         let of_zookeeper = "myid version-2/log.1 version-2/snapshot.0 version-2/currentEpoch";
         let opened = |role, is_written| {
             let (root, files) = match role {

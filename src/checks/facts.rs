@@ -12,7 +12,7 @@ use crate::machine::sockets::Listener;
 use crate::model::{NodeName, Role};
 use crate::plan::firewall::Firewall;
 
-use super::UnitFacts;
+use super::{Guard, UnitFacts};
 
 /// What the checks before the start of one service examine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +27,8 @@ pub struct ServiceFacts {
     pub unresolved: Vec<NodeName>,
     /// Time since the machine booted, if it is known.
     pub uptime: Option<Duration>,
+    /// The guards that an operator has overridden.
+    pub ignored: Vec<Guard>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +50,8 @@ pub struct DirectoryFacts {
     pub identity: Fact<Option<Vec<u8>>>,
     /// Problems with files in the directory, each with the files that have it. A list of files may be empty.
     pub defects: Vec<(Defect, Vec<PathBuf>)>,
+    /// As [`ServiceFacts::ignored`].
+    pub ignored: Vec<Guard>,
 }
 
 impl DirectoryFacts {
@@ -63,6 +67,7 @@ impl DirectoryFacts {
             space: None,
             identity: Ok(None),
             defects: Vec::new(),
+            ignored: Vec::new(),
         }
     }
 }
@@ -73,8 +78,14 @@ impl DirectoryFacts {
 pub enum Defect {
     /// The current user cannot open the files as the service does.
     Denied,
+    /// The same for files of ZooKeeper that its start does not need.
+    DeniedLater,
     /// Transaction logs of ZooKeeper without a header.
     EmptyLog,
+    /// The only such log is the last one, and has no byte.
+    EmptyLastLog,
+    /// ZooKeeper has snapshots, but this directory of its transaction logs does not exist.
+    LostLogs,
     /// An incomplete ZooKeeper snapshot that all transaction logs build on.
     LostSnapshot,
     /// Files with the epoch of a ZooKeeper server that contain no number.
@@ -130,6 +141,8 @@ pub enum OwnAddress {
     NotUp(IpAddr),
     /// The host does not resolve; with the system's error message.
     Unresolved(String),
+    /// The resolver has not responded yet.
+    Unanswered,
 }
 
 /// What `kafka-node check` examines: the same as a start of each service, and more that only an operator needs to know.

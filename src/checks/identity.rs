@@ -5,8 +5,8 @@ use crate::config::Node;
 use crate::model::{MigrationPhase, Role};
 use crate::plan::{Plan, properties};
 
-use super::Weight::{Refuse, Warn};
-use super::{DirectoryFacts, Findings};
+use super::Weight::Warn;
+use super::{DirectoryFacts, Findings, Guard};
 
 /// The file that says to which node the data in a directory belongs.
 pub fn identity_file(role: Role) -> &'static str {
@@ -24,25 +24,23 @@ pub(super) fn identity(plan: &Plan, role: Role, facts: &DirectoryFacts, found: &
         Ok(Some(bytes)) => bytes,
         Err(reason) => {
             let remedy = format!("change its owner: chown {} {file}", plan.facts.user);
-            return found.add(Refuse, "identity-unreadable", format!("cannot read {file}: {reason}"), remedy);
+            return found.0.push(Guard::IdentityUnreadable.holds(
+                role,
+                format!("cannot read {file}: {reason}"),
+                remedy,
+            ));
         }
     };
     if is_blank(bytes) {
         let text = format!("{file} is empty, probably because the disk was full; the next start writes it again");
         found.add(Warn, "identity-empty", text, "check whether the disk is full (df)");
-    } else if let Some((code, text, remedy)) = wrong_identity(plan, role, facts.key, &file, bytes) {
-        found.add(Refuse, code, text, remedy);
+    } else if let Some((guard, text, remedy)) = wrong_identity(plan, role, facts.key, &file, bytes) {
+        found.0.push(guard.holds(role, text, remedy));
     }
 }
 
-/// Code, text and remedy if the identity file does not belong to this node, or is incomplete.
-fn wrong_identity(
-    plan: &Plan,
-    role: Role,
-    key: &str,
-    file: &str,
-    bytes: &[u8],
-) -> Option<(&'static str, String, String)> {
+/// Guard, text and remedy if the identity file does not belong to this node, or is incomplete.
+fn wrong_identity(plan: &Plan, role: Role, key: &str, file: &str, bytes: &[u8]) -> Option<(Guard, String, String)> {
     let config = plan.config_of(role);
     let (node, cluster) = (config.this_node(), config.cluster_id());
     let id = match role {
@@ -61,7 +59,7 @@ fn wrong_identity(
             Role::Controller => "then kafka-node check says how to start the controller without its data",
             Role::ZooKeeper | Role::Kafka => "the next start writes it again",
         };
-        ("identity-damaged", text, format!("mv {file} {file}.damaged; {next}"))
+        (Guard::IdentityDamaged, text, format!("mv {file} {file}.damaged; {next}"))
     };
     let is_kraft = value("node.id").is_some();
     let Some(found) = value("node.id").or(value("broker.id")) else { return Some(damaged()) };
@@ -72,12 +70,12 @@ fn wrong_identity(
     });
     Some(match (is_kraft || migrated, cluster) {
         (true, None) => (
-            "identity-kraft",
+            Guard::IdentityKraft,
             format!("{file} has node.id={found}: the directory was formatted for KRaft, but the configuration is for ZooKeeper (no [cluster] id)"),
             format!("if this cluster uses KRaft, set [cluster] id to the cluster.id in that file; otherwise set {key} to directories of a broker that runs with ZooKeeper, or to empty ones"),
         ),
         (false, Some(_)) => (
-            "identity-kraft",
+            Guard::IdentityKraft,
             format!("{file} has no node.id: the directory belongs to a broker in ZooKeeper mode, but the configuration is for KRaft ([cluster] id is set)"),
             "if this cluster has migrated from ZooKeeper, start this node while the others run: it then learns that from them; \
              otherwise remove [cluster] id (kafka-node upgrade can migrate the cluster later)"
@@ -89,7 +87,7 @@ fn wrong_identity(
                 "the data belongs to another node, or the id in [[node]] was changed: set {key} to the directory of this node, or correct the id in \
                  [[node]]"
             );
-            ("identity-broker", format!("{file} has {name}={found}, but [[node]] {} has {name}={id}", node.name), remedy)
+            (Guard::IdentityBroker, format!("{file} has {name}={found}, but [[node]] {} has {name}={id}", node.name), remedy)
         }
         (true, Some(configured)) => {
             let found = value("cluster.id").unwrap_or_default();
@@ -97,14 +95,14 @@ fn wrong_identity(
                 "the data belongs to another cluster: set {key} to a directory of this cluster, or correct [cluster] id"
             );
             let text = format!("{file} has cluster.id={found}, but [cluster] id is {configured}");
-            return (cluster_id != Some(configured)).then_some(("identity-cluster", text, remedy));
+            return (cluster_id != Some(configured)).then_some((Guard::IdentityCluster, text, remedy));
         }
         // `BrokerMetadataCheckpoint.read` of Kafka 2.6 requires the version.
         (false, None) => return value("version").is_none().then(damaged),
     })
 }
 
-fn wrong_myid(node: &Node, file: &str, bytes: &[u8]) -> Option<(&'static str, String, String)> {
+fn wrong_myid(node: &Node, file: &str, bytes: &[u8]) -> Option<(Guard, String, String)> {
     // The file contains one number as text, which ZooKeeper trims.
     let found = String::from_utf8_lossy(bytes);
     let found = found.trim();
@@ -112,7 +110,7 @@ fn wrong_myid(node: &Node, file: &str, bytes: &[u8]) -> Option<(&'static str, St
         format!("{file} contains \"{}\", but [[node]] {} has id = {}", printable(found), node.name, node.my_id.0);
     let remedy = "the data belongs to another ZooKeeper server, or the id in [[node]] was changed: set [zookeeper] data_dir to the directory of \
                   this node, or correct the id in [[node]]; kafka-node never changes an existing myid";
-    (found.parse() != Ok(node.my_id.0)).then(|| ("identity-myid", text, remedy.to_owned()))
+    (found.parse() != Ok(node.my_id.0)).then(|| (Guard::IdentityMyid, text, remedy.to_owned()))
 }
 
 /// The beginning of a value from a file, without control characters.
@@ -145,6 +143,6 @@ pub(super) fn clusters<'a>(directories: impl Iterator<Item = &'a DirectoryFacts>
             "the log directories belong to different clusters: meta.properties has cluster.id={first} in {path}, but {id} in {other}"
         );
         let remedy = "one of the disks comes from another cluster: remove its directory from [kafka] log_dirs";
-        found.add(Refuse, "identity-cluster", text, remedy);
+        found.0.push(Guard::IdentityCluster.holds(Role::Kafka, text, remedy));
     }
 }

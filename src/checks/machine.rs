@@ -8,7 +8,7 @@ use crate::plan::{Plan, ServiceSpec};
 
 use super::Weight::{Advise, Refuse, Warn};
 use super::unit::UnitSettings;
-use super::{Finding, Findings, ListedTopic, Survey};
+use super::{Finding, Findings, Guard, ListedTopic, Survey};
 
 /// With a higher vm.swappiness, the kernel swaps out heap pages, and a JVM stalls in each garbage collection.
 const SWAPPINESS: u64 = 10;
@@ -35,12 +35,12 @@ const OPEN_FILES: u64 = 65_536;
 /// Maximum number of topic names in a message.
 const MOST_NAMES: usize = 5;
 
-/// Settings that can never work on this machine, whatever its current state.
-pub(super) fn heaps_and_paths(plan: &Plan, found: &mut Findings) {
+/// Settings that do not suit this machine, whatever its current state.
+pub(super) fn heaps_and_paths(plan: &Plan, role: Role, found: &mut Findings) {
     let (memory, config) = (&plan.memory, &plan.config);
     let quorum = config.quorum();
     let (sum, total) = (memory.heaps(), memory.total.bytes);
-    // Without this check, the kernel's OOM killer would kill a JVM later, at the worst time.
+    // The JVMs may start, and never fill their heaps. Otherwise the kernel's OOM killer kills one at the worst time.
     if sum > total {
         let [sum, zookeeper, kafka, total] = [sum, memory.quorum_heap.bytes, memory.kafka_heap.bytes, total].map(size);
         let text = format!(
@@ -49,14 +49,16 @@ pub(super) fn heaps_and_paths(plan: &Plan, found: &mut Findings) {
         let remedy = format!(
             "lower heap in [{quorum}] or [kafka], or set it to \"auto\"; leave half of the memory for the page cache"
         );
-        found.add(Refuse, "heaps", text, remedy);
+        found.0.push(Finding { is_risky: true, ..Finding::new(Warn, "heaps", text, remedy) });
     }
     // A colon separates the entries of a class path, and the fields of a log option. Java has no way to quote it.
-    for (key, path) in [("[kafka] home", &config.kafka.home), ("[paths] state_dir", &config.paths.state_dir)] {
+    let own_home = config.zookeeper.home.as_ref().filter(|_| role == Role::ZooKeeper);
+    let home = own_home.map_or(("[kafka] home", &config.kafka.home), |home| ("[zookeeper] home", home));
+    for (key, path) in [home, ("[paths] state_dir", &config.paths.state_dir)] {
         let path = path.display().to_string();
         if path.contains(':') {
             let text = format!("{key} {path} contains a colon, which Java reads as the end of a path");
-            found.add(Refuse, "path-colon", text, "choose a path without a colon");
+            found.0.push(Guard::PathColon.holds(role, text, "choose a path without a colon"));
         }
     }
 }

@@ -1,11 +1,9 @@
 //! Compares the state of the machine with the plan, and returns findings: what blocks a start, and what could be
 //! better.
 //!
-//! A setting that can never work is refused. If a condition may still be met, the service waits for it (ADR 1). An
-//! unwise setting causes a warning, a possible improvement is advised, and an unknown fact is noted. The supervisor
-//! also repeats the check after a refusal, because an operator can fix its cause. [`judge`] can hold back the start of
-//! a service; [`judge_survey`] is for `kafka-node check`. `preflight` and `survey` read the machine for them; the files
-//! that judge have no effects.
+//! Only a [`Guard`] holds back a start (ADR 1). An unwise setting causes a warning, a possible improvement is advised,
+//! and an unknown fact is noted. [`judge`] is for the start of a service; [`judge_survey`] is for `kafka-node check`.
+//! `preflight` and `survey` read the machine for them; the files that judge have no effects.
 
 pub(crate) mod credentials;
 mod data;
@@ -13,6 +11,7 @@ mod data_files;
 mod directory_check;
 mod facts;
 pub(crate) mod firewall;
+mod guard;
 mod identity;
 mod machine;
 mod native;
@@ -44,6 +43,7 @@ pub(crate) use data::{
     METADATA_LOG_DIR, MOUNTS, data_directories, data_log_dir, offline_directories, removed_directory, with_duplicates,
 };
 pub use facts::*;
+pub use guard::{Guard, Hold, Override, Proof, name_overrides};
 pub(crate) use identity::{identity_file, is_blank};
 pub(crate) use machine::option_findings;
 pub(crate) use native::{native_libraries, tmpdir_option};
@@ -92,9 +92,12 @@ pub struct Finding {
     pub text: String,
     /// What the operator should do; empty if nothing is necessary.
     pub remedy: String,
-    /// The reason that the supervisor reports while it waits. Set if the finding holds a service back.
+    /// Set if the finding holds back its service. The weight alone does not.
     #[serde(skip)]
-    pub wait: Option<WaitReason>,
+    pub hold: Option<Hold>,
+    /// The start may fail, so a JVM that runs is not stopped for it, although the finding is only a warning.
+    #[serde(skip)]
+    pub is_risky: bool,
     /// The pid of the process that uses a port of this node, if the finding is about that.
     #[serde(skip)]
     pub port_holder: Option<i32>,
@@ -103,11 +106,13 @@ pub struct Finding {
 impl Finding {
     /// A finding about the whole node.
     pub fn new(weight: Weight, code: &'static str, text: impl Into<String>, remedy: impl Into<String>) -> Finding {
-        Finding { code, role: None, weight, text: text.into(), remedy: remedy.into(), wait: None, port_holder: None }
+        let (text, remedy) = (text.into(), remedy.into());
+        Finding { code, role: None, weight, text, remedy, hold: None, is_risky: false, port_holder: None }
     }
 
-    fn waits_for(self, reason: WaitReason) -> Finding {
-        Finding { wait: Some(reason), ..self }
+    /// Whether a JVM that is stopped now may not start again.
+    pub fn endangers_restart(&self) -> bool {
+        self.weight == Weight::Refuse || self.is_risky
     }
 }
 
@@ -166,19 +171,14 @@ pub fn sorted(found: Vec<Finding>) -> Vec<Finding> {
 pub fn judge(plan: &Plan, role: Role, facts: &ServiceFacts) -> Vec<Finding> {
     let Some(service) = plan.service(role) else { return Vec::new() };
     let mut found = Findings::default();
-    machine::heaps_and_paths(plan, &mut found);
-    data::directories(plan, role, facts, &mut found);
+    machine::heaps_and_paths(plan, role, &mut found);
     network::ports(plan.config_of(service.role()), service, facts, &mut found);
+    guard::ignore(&facts.ignored, &mut found.0);
+    data::directories(plan, role, facts, &mut found);
     if role != Role::Kafka {
         network::ensemble(&facts.unresolved, &mut found);
     }
-    for finding in &mut found.0 {
-        finding.role = Some(role);
-        if finding.weight >= Weight::Wait {
-            let text = format!("{}; help: {}", finding.text, finding.remedy);
-            finding.wait.get_or_insert(WaitReason::Finding { text });
-        }
-    }
+    found.0.iter_mut().for_each(|finding| finding.role = Some(role));
     sorted(found.0)
 }
 
@@ -190,23 +190,12 @@ pub fn judge_services(plan: &Plan, services: &[(Role, ServiceFacts)]) -> Vec<Fin
 /// The result for the supervisor: passed, or the reasons to wait, each once and the most severe first.
 pub fn outcome(findings: &[Finding]) -> PreflightOutcome {
     let mut reasons: Vec<WaitReason> = Vec::new();
-    for reason in findings.iter().filter_map(|finding| finding.wait.as_ref()) {
+    for reason in findings.iter().filter_map(Finding::wait) {
         if !reasons.contains(reason) {
             reasons.push(reason.clone());
         }
     }
     if reasons.is_empty() { PreflightOutcome::Passed } else { PreflightOutcome::Blocked(reasons) }
-}
-
-/// Whether the node waits until the cause of a refusal is fixed, instead of exiting. ZooKeeper starts whatever the
-/// state of Kafka's data is, because the other nodes need its vote. A full disk has free space again after an operator
-/// has deleted files.
-pub fn waits_for_fix(finding: &Finding) -> bool {
-    match finding.code {
-        "directory-temporary" => false,
-        "disk-full" | "zookeeper-log-empty" | "zookeeper-epoch-damaged" => true,
-        code => finding.role == Some(Role::Kafka) && ["directory-", "identity-"].iter().any(|of| code.starts_with(of)),
-    }
 }
 
 /// All findings of `kafka-node check`, the most severe first.
@@ -215,6 +204,7 @@ pub fn judge_survey(plan: &Plan, survey: &Survey) -> Vec<Finding> {
     let mut found = Findings(judge_services(plan, &survey.services));
     machine::service_warnings(plan, survey, &mut found);
     note_missing_permissions(plan, survey, &mut found.0);
+    name_overrides(&plan.config.paths.runtime_dir, &mut found.0);
     machine::judge(plan, survey, unit.as_ref(), &mut found);
     data::disks(plan, survey, &mut found);
     network::judge(plan, survey, &mut found);
@@ -235,8 +225,7 @@ fn note_missing_permissions(plan: &Plan, survey: &Survey, findings: &mut [Findin
     let user = &plan.facts.user;
     let Some(service) = service_user(&survey.unit).filter(|service| service != user && !survey.as_root) else { return };
     for finding in findings.iter_mut().filter(|finding| PERMISSION_CODES.contains(&finding.code)) {
-        finding.weight = Weight::Note;
-        finding.wait = None;
+        finding.release(Weight::Note);
         finding.text = format!("{} (checked as {user}, but the service runs as {service})", finding.text);
         finding.remedy = format!("run the check as root or as {service}: sudo -u {service} kafka-node check");
     }

@@ -9,28 +9,36 @@ use crate::machine::sockets::Listener;
 use crate::model::{NodeName, Role, WaitReason};
 use crate::plan::{Plan, ServiceSpec, firewall};
 
-use super::Weight::{Advise, Note, Refuse, Wait, Warn};
-use super::{Finding, Findings, OwnAddress, PeerPort, PortState, ServiceFacts, Survey};
+use super::Weight::{Advise, Note, Warn};
+use super::{Finding, Findings, Guard, OwnAddress, PeerPort, PortState, ServiceFacts, Survey};
 
 pub const LOOPBACK_CODE: &str = "own-name-loopback";
 /// Maximum number of characters that are shown of another process's command line.
 const SHOWN: usize = 80;
+const ANY: &str = "0.0.0.0";
+const PEER_PORT: &str = "[zookeeper] peer_port";
+/// With this option, Java reads names from a file of its own, and does not ask the system's resolver.
+const HOSTS_FILE: &str = "-Djdk.net.hosts.file=";
 
 /// The addresses and ports on which a service listens, each with the config key that sets it.
 pub fn binds(config: &Config, role: Role) -> Vec<(String, Endpoint)> {
     let (node, zookeeper) = (config.this_node(), &config.zookeeper);
     let listeners = node.listeners.iter().map(|listener| (node.port_key(listener), listener.bind.clone()));
-    let ports =
-        [("[zookeeper] peer_port", zookeeper.peer_port), ("[zookeeper] election_port", zookeeper.election_port)];
+    let ports = [(PEER_PORT, zookeeper.peer_port), ("[zookeeper] election_port", zookeeper.election_port)];
     let ports = &ports[..if config.ensemble.servers.len() > 1 { 2 } else { 0 }];
-    let member = |(key, port): &(&str, u16)| (key.to_string(), Endpoint { host: node.address.clone(), port: *port });
+    let property = |key: &str| node.member_properties.iter().rfind(|it| it.key == key).map(|it| it.value.trim());
+    let at = |host: Option<&str>, port| Endpoint { host: host.unwrap_or(&node.address).to_owned(), port };
+    // Behind NAT, the machine does not have the address that the other servers use.
+    let all = property("quorumListenOnAllIPs").filter(|it| it.eq_ignore_ascii_case("true")).map(|_| ANY);
+    let member = |(key, port): &(&str, u16)| (key.to_string(), at(all, *port));
     match role {
         Role::Kafka if node.is_combined() => listeners.chain(binds(config, Role::Controller)).collect(),
         Role::Kafka => listeners.collect(),
         Role::ZooKeeper => {
-            let secure = config.zookeeper_tls_port().map(|port| ("secureClientPort", port));
+            let secure =
+                |port| ("secureClientPort".to_owned(), at(property("secureClientPortAddress").or(Some(ANY)), port));
             let plain = ("[zookeeper] client_port".to_owned(), config.zookeeper_plain(node));
-            [plain].into_iter().chain(ports.iter().chain(&secure).map(member)).collect()
+            [plain].into_iter().chain(ports.iter().map(member)).chain(config.zookeeper_tls_port().map(secure)).collect()
         }
         Role::Controller => {
             let each = ["[controller] port", "[controller] second_port"].into_iter().zip(config.controller.listeners());
@@ -45,7 +53,17 @@ pub(super) fn ports(config: &Config, service: &ServiceSpec, facts: &ServiceFacts
         let ports = binds(config, service.role()).into_iter().filter(|(_, at)| at.host == *host);
         let OwnAddress::Up(address) = address else {
             let is_controllers = service.roles.controller && config.controller_bind(0).host == *host;
-            return own_address(if is_controllers { Role::Controller } else { service.role() }, host, address, found);
+            let role = if is_controllers { Role::Controller } else { service.role() };
+            let Some(mut finding) = own_address(role, host, address) else { continue };
+            if host.parse::<IpAddr>().is_err() && service.args.iter().any(|arg| arg.text.starts_with(HOSTS_FILE)) {
+                finding.release(Warn);
+            }
+            let holds = finding.hold.is_some();
+            found.0.push(finding);
+            if holds {
+                return;
+            }
+            continue;
         };
         for (key, at) in ports {
             let blocks = |listener: &&Listener| listener.port == at.port && conflicts(listener.address, *address);
@@ -55,9 +73,14 @@ pub(super) fn ports(config: &Config, service: &ServiceSpec, facts: &ServiceFacts
 }
 
 /// The finding if the service cannot bind `host`.
-fn own_address(role: Role, host: &str, address: &OwnAddress, found: &mut Findings) {
-    let (code, text, remedy) = match address {
-        OwnAddress::Up(_) => return,
+fn own_address(role: Role, host: &str, address: &OwnAddress) -> Option<Finding> {
+    let (guard, text, remedy) = match address {
+        OwnAddress::Up(_) => return None,
+        OwnAddress::Unanswered => {
+            let text = format!("the name service did not resolve the node's own address {host} in time");
+            let remedy = "check the name servers in /etc/resolv.conf, or add the host name to /etc/hosts";
+            return Some(Finding::new(Warn, Guard::AddressUnresolved.code(), text, remedy));
+        }
         OwnAddress::NotUp(address) => {
             let text = match host.parse::<IpAddr>() {
                 Ok(_) => format!("this machine does not have the node's own address {address}"),
@@ -71,16 +94,16 @@ fn own_address(role: Role, host: &str, address: &OwnAddress, found: &mut Finding
                     "bring up the network interface, or correct the keys \"address\" and \"bind\" of this [[node]]"
                 }
             };
-            ("address-not-up", text, remedy)
+            (Guard::AddressNotUp, text, remedy)
         }
         OwnAddress::Unresolved(reason) => (
-            "address-unresolved",
+            Guard::AddressUnresolved,
             format!("the node's own address {host} does not resolve: {reason}"),
             "add the host name to /etc/hosts or DNS, or set the key \"address\" of this [[node]] to an IP address",
         ),
     };
     let reason = WaitReason::OwnAddress { address: host.to_owned() };
-    found.0.push(Finding::new(Wait, code, text, remedy).waits_for(reason));
+    Some(guard.holds(role, text, remedy).waits_for(reason))
 }
 
 fn port_in_use(service: &ServiceSpec, key: &str, listener: &Listener) -> Finding {
@@ -95,12 +118,15 @@ fn port_in_use(service: &ServiceSpec, key: &str, listener: &Listener) -> Finding
                 format!("{role} from an earlier run of kafka-node is still running (pid {pid}) and uses port {port}");
             let remedy = format!("kafka-node waits until the process exits; to stop it now: kill {pid}");
             let reason = WaitReason::EarlierRun { pid: *pid };
-            return Finding::new(Wait, "port-earlier-run", text, remedy).waits_for(reason);
+            return Guard::EarlierRun.holds(role, text, remedy).waits_for(reason);
         }
         Some((pid, command)) => (format!("pid {pid} ({})", shown(command)), format!("stop pid {pid}, or change {key}")),
     };
     let text = format!("{key} {port} is already used by {holder}");
-    let finding = Finding::new(Refuse, "port-held", text, remedy).waits_for(WaitReason::PortHeld { port, holder });
+    let mut finding = Guard::PortHeld.holds(role, text, remedy).waits_for(WaitReason::PortHeld { port, holder });
+    if key == PEER_PORT {
+        finding.release(Warn); // only the leader listens on it
+    }
     Finding { port_holder: listener.holder.as_ref().map(|(pid, _)| *pid), ..finding }
 }
 
@@ -114,7 +140,7 @@ fn shown(command: &[String]) -> String {
 }
 
 /// Whether a listener on `one` prevents another process from binding the same port on `other`. A listener on `::` also
-/// occupies IPv4, unless its process has disabled that, which is not visible from outside. Java's own wildcard is `::`.
+/// occupies IPv4; `preflight` leaves out one whose process has disabled that. Java's own wildcard is `::`.
 fn conflicts(one: IpAddr, other: IpAddr) -> bool {
     let (one, other) = (one.to_canonical(), other.to_canonical());
     let covers = |wide: IpAddr, narrow: IpAddr| match wide {
@@ -124,8 +150,8 @@ fn conflicts(one: IpAddr, other: IpAddr) -> bool {
     one == other || covers(one, other) || covers(other, one)
 }
 
-/// Host names of other quorum members that do not resolve. Only a quorum member waits for them: it resolves them when
-/// it starts, whereas a broker resolves them whenever it connects.
+/// Host names of other quorum members that do not resolve. The name of a dead machine may be gone, and a member
+/// resolves it again when it connects (`QuorumPeer.recreateSocketAddresses`, `QuorumConfig.parseVoterConnections`).
 pub(super) fn ensemble(unresolved: &[NodeName], found: &mut Findings) {
     if unresolved.is_empty() {
         return;
@@ -134,8 +160,7 @@ pub(super) fn ensemble(unresolved: &[NodeName], found: &mut Findings) {
     let text = format!("the addresses of these nodes do not resolve: {names}");
     let remedy =
         "add their host names to /etc/hosts or DNS, or set the key \"address\" of each [[node]] to an IP address";
-    let reason = WaitReason::PeerNames { names: unresolved.to_vec() };
-    found.0.push(Finding::new(Wait, "peers-unresolved", text, remedy).waits_for(reason));
+    found.add(Warn, "peers-unresolved", text, remedy);
 }
 
 /// Findings about the node's own host names, the other nodes' ports, and the firewall.

@@ -11,7 +11,7 @@
 
 use std::fs;
 use std::io::{ErrorKind, Read};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -30,8 +30,9 @@ use crate::plan::{Plan, properties};
 use super::data_files::{ZooKeeperFiles, damaged_epochs, entries, file_defects, is_partition, name, not_partitions};
 use super::directory_check::DirectoryCheck;
 use super::{
-    Defect, DirectoryFacts, DirectoryState, Finding, LOOPBACK_CODE, METADATA_LOG_DIR, MOUNTS, OwnAddress, ServiceFacts,
-    Space, VOTERS, Weight, binds, data_directories, data_log_dir, identity_file, is_blank, is_safe_change, voters,
+    DATA_LOG_DIR, Defect, DirectoryFacts, DirectoryState, Finding, Guard, LOOPBACK_CODE, METADATA_LOG_DIR, MOUNTS,
+    OwnAddress, ServiceFacts, Space, VOTERS, Weight, binds, data_directories, data_log_dir, identity_file, is_blank,
+    is_safe_change, voters,
 };
 
 pub(crate) use crate::machine::mounts::unmounted;
@@ -93,8 +94,6 @@ pub fn changed_jvms(config: &Config) -> Option<PathBuf> {
     let was_combined = stored.iter().find(|(key, _)| key == "node.id")?.1 == node.broker.to_string();
     (node.roles == Roles::COMBINED && was_combined != node.is_combined()).then_some(copy)
 }
-
-pub const NO_ANSWER: &str = "the name service did not respond in time";
 
 /// The copy of the controller's `meta.properties` in `state_dir`.
 fn controller_copy(config: &Config) -> PathBuf {
@@ -160,22 +159,37 @@ pub(crate) fn begin(root: &HostRoot, config: &Config, role: Role) -> impl FnOnce
         .collect();
 
     move |deadline| {
-        let silent = || OwnAddress::Unresolved(NO_ANSWER.into());
-        // If a lookup does not finish in time, the name counts as unresolved: ZooKeeper would wait for it during its
-        // start.
         let unresolved = peers.into_iter().filter(|(_, answer)| !answer.wait(deadline).unwrap_or(false));
         let ports: Vec<u16> = binds.into_iter().map(|(_, at)| at.port).collect();
+        let own_addresses: Vec<_> = own_addresses
+            .into_iter()
+            .map(|(host, answer)| (host, answer.wait(deadline).unwrap_or(OwnAddress::Unanswered)))
+            .collect();
+        let mut listeners = sockets::listeners(root, &ports);
+        listeners.retain(|it| it.address != Ipv6Addr::UNSPECIFIED || !is_free_in_ipv4(&own_addresses, it.port));
         ServiceFacts {
             directories: directories(deadline),
-            own_addresses: own_addresses
-                .into_iter()
-                .map(|(host, answer)| (host, answer.wait(deadline).unwrap_or_else(silent)))
-                .collect(),
+            own_addresses,
             unresolved: unresolved.map(|(name, _)| name).collect(),
-            listeners: sockets::listeners(root, &ports),
+            listeners,
             uptime: uptime(),
+            ignored: ignored(config),
         }
     }
+}
+
+/// Whether a service with these addresses can bind `port` beside a listener on `::`, which may have left IPv4 free.
+fn is_free_in_ipv4(own: &[(String, OwnAddress)], port: u16) -> bool {
+    own.iter().all(|(_, address)| match address {
+        OwnAddress::Up(IpAddr::V4(it)) => !it.is_unspecified() && TcpListener::bind((*it, port)).is_ok(),
+        OwnAddress::Up(_) | OwnAddress::NotUp(_) | OwnAddress::Unresolved(_) | OwnAddress::Unanswered => false,
+    })
+}
+
+/// The guards that an operator has overridden with a file.
+fn ignored(config: &Config) -> Vec<Guard> {
+    let is_ignored = |guard: &Guard| guard.ignore_file().is_some_and(|it| config.paths.runtime_dir.join(it).exists());
+    Guard::ALL.iter().copied().filter(is_ignored).collect()
 }
 
 /// Examines each directory on its own thread, so that a disk that hangs does not hide the results of the others.
@@ -185,8 +199,12 @@ fn begin_directories(
     role: Role,
     wanted: impl Fn(&Path) -> bool,
 ) -> impl FnOnce(Deadline) -> Vec<DirectoryFacts> {
+    // A relative path, or a secret that is not read yet, names no known place.
+    let is_separate = |path: &Path| role == Role::ZooKeeper && path.is_absolute() && path != config.zookeeper.data_dir;
+    let ignored = ignored(config);
     let directories: Vec<_> = data_directories(config, role)
         .into_iter()
+        .chain(data_log_dir(config).filter(|(_, path)| is_separate(path)))
         .filter(|(_, path)| wanted(path))
         .map(|(key, path)| {
             let (root, config, thread_path) = (root.clone(), config.clone(), path.clone());
@@ -198,7 +216,7 @@ fn begin_directories(
         let facts = directories.into_iter().map(|(key, path, check)| {
             check.wait(deadline).unwrap_or_else(|waited| DirectoryFacts::new(key, path, DirectoryState::Silent(waited)))
         });
-        facts.collect()
+        facts.map(|facts| DirectoryFacts { ignored: ignored.clone(), ..facts }).collect()
     }
 }
 
@@ -258,6 +276,9 @@ pub(crate) fn resolve(host: &str) -> Fact<Vec<IpAddr>> {
 fn directory(root: &HostRoot, config: &Config, role: Role, key: &'static str, path: PathBuf) -> DirectoryFacts {
     let state = state(&path);
     let usable = state == DirectoryState::Usable;
+    if key == DATA_LOG_DIR {
+        return log_directory(root, config, DirectoryFacts::new(key, path, state));
+    }
     let identity = if usable { content(&path.join(identity_file(role))) } else { Ok(None) };
     let service_dir = config.paths.state_dir.join(role.as_str());
     let mut facts = DirectoryFacts {
@@ -284,7 +305,7 @@ fn directory(root: &HostRoot, config: &Config, role: Role, key: &'static str, pa
         Role::ZooKeeper => {
             let logs = data_log_dir(config).map_or(path.clone(), |(_, path)| path);
             let files = ZooKeeperFiles::read(&path, &logs);
-            facts.defects.push((Defect::EmptyLog, files.unreadable_logs()));
+            facts.defects.extend([files.empty_logs(), (Defect::Denied, files.unreadable())]);
             facts.defects.push((Defect::LostSnapshot, files.lost_snapshot().into_iter().collect()));
             // A single server does not read its epoch.
             if config.ensemble.servers.len() > 1 {
@@ -299,6 +320,22 @@ fn directory(root: &HostRoot, config: &Config, role: Role, key: &'static str, pa
     DirectoryFacts { identity, ..facts }
 }
 
+/// Completes the `facts` of ZooKeeper's `dataLogDir`. The logs themselves are examined with the snapshots.
+fn log_directory(root: &HostRoot, config: &Config, facts: DirectoryFacts) -> DirectoryFacts {
+    let (path, data) = (&facts.path, &config.zookeeper.data_dir);
+    let (logs, record) = (path.join("version-2"), config.paths.state_dir.join(Role::ZooKeeper.as_str()).join(MOUNTS));
+    // Every start creates this directory, before the first snapshot.
+    let is_new = matches!(facts.state, DirectoryState::Usable | DirectoryState::Missing) && !logs.exists();
+    let is_lost = is_new && ZooKeeperFiles::read(data, data).has_only_snapshots();
+    DirectoryFacts {
+        unmounted: mounts::missing(root, path, &record, is_new),
+        mount: mounts::point(root, path),
+        space: space(path).filter(|_| mounts::point(root, path) != mounts::point(root, data)),
+        defects: vec![(Defect::LostLogs, is_lost.then_some(logs).into_iter().collect())],
+        ..facts.clone()
+    }
+}
+
 /// What is wrong with the metadata in `path`. `identity` is its `meta.properties`, if the directory is a controller's.
 fn kraft_defects(
     config: &Config,
@@ -309,7 +346,8 @@ fn kraft_defects(
     let (node, voters, copy) = (config.this_node(), static_voters(path), controller_copy(config));
     let is_dynamic = config.controller.quorum == QuorumKind::Dynamic;
     let is_other_jvm = |ids: &[i64]| role == Role::Kafka && ids.contains(&node.broker.0.into()) != node.is_combined();
-    let changed = changed_jvms(config).or(voters.clone().filter(|(_, ids)| is_other_jvm(ids)).map(|(file, _)| file));
+    let log = voters.as_ref().filter(|(_, ids)| is_other_jvm(ids)).map(|_| path.join(METADATA_LOG));
+    let changed = changed_jvms(config).or(log);
     let is_lost = match identity {
         Some(Ok(Some(bytes))) => is_blank(bytes) && !path.join(METADATA_LOG).exists(),
         Some(Ok(None)) => true,

@@ -264,15 +264,14 @@ fn moved(role: Role) -> Finding {
 /// not have it, `restarts` that the JVM would be stopped. An old problem must not block its remedy, such as a new
 /// broker for full disks.
 pub fn forbids(finding: &Finding, is_new: bool, restarts: bool) -> bool {
-    let holds_back = finding.wait.is_some();
+    let holds_back = finding.hold.is_some();
     match finding.code {
         // Kafka would run without a directory of another node, and without its partitions.
         "identity-broker" | "identity-cluster" | "identity-myid" => holds_back || is_new,
         // The node's own JVMs use its ports, and `apply` changes the voters in steps.
         "port-held" => is_new,
         "port-earlier-run" | "quorum-changed" => false,
-        "address-unresolved" if finding.text.ends_with(super::preflight::NO_ANSWER) => false,
         "address-not-up" | "address-unresolved" | "directory-unmounted" => holds_back && (is_new || restarts),
-        _ => finding.weight == Refuse && (is_new || restarts),
+        _ => finding.endangers_restart() && (is_new || restarts),
     }
 }

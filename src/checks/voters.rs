@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use crate::config::Config;
 use crate::model::{NodeName, Role, WaitReason};
 
-use super::{Finding, Weight};
+use super::{Finding, Guard, Weight};
 
 /// The file that records the voters of the last start, in the service's directory below `state_dir`.
 pub const VOTERS: &str = "voters";
@@ -21,7 +21,6 @@ pub const TOO_MANY_VOTERS: &str = "the configuration changes too many quorum mem
 /// The same for a change of `[controller] combined`.
 pub const MOVED_CONTROLLER: &str = "the configuration changes whether broker and controller share a JVM: the controller would get another id, and \
      form a second quorum without the cluster's metadata";
-pub(super) const STATIC_CODE: &str = "quorum-static";
 
 /// The text of [`VOTERS`]: the id of each node with a vote, one in a line.
 pub fn voters(config: &Config, role: Role) -> String {
@@ -94,7 +93,7 @@ pub fn empty_dynamic_start(voters: &[Voter], own: usize) -> EmptyStart {
 /// one. They would count its vote, but it would not know that it has one.
 pub fn static_quorum() -> Finding {
     let text = "[controller] quorum is \"dynamic\", but the running quorum is static, and this controller has no data";
-    member_waits(Role::Controller, STATIC_CODE, text.to_owned(), "set [controller] quorum = \"static\"".to_owned())
+    Guard::QuorumStatic.holds(Role::Controller, text, "set [controller] quorum = \"static\"")
 }
 
 /// The finding for a ZooKeeper server without data if there is a quorum, although fewer than half of the `voters` run.
@@ -107,23 +106,14 @@ pub fn outnumbered(voters: &[Voter]) -> Option<Finding> {
             voters.len()
         );
         let remedy = "to add servers, run kafka-node apply; otherwise check that this node reaches the other servers";
-        member_waits(Role::ZooKeeper, EMPTY_CODE, text, remedy.to_owned())
+        Guard::MemberEmpty.holds(Role::ZooKeeper, text, remedy)
     })
 }
 
 /// The finding for a controller whose directory cannot be formatted.
 pub fn unformatted(error: String) -> Finding {
-    member_waits(
-        Role::Controller,
-        "directory-failed",
-        error,
-        "check the disk and the owner of the directory".to_owned(),
-    )
-}
-
-fn member_waits(role: Role, code: &'static str, text: String, remedy: String) -> Finding {
-    let wait = WaitReason::Finding { text: format!("{text}; help: {remedy}") };
-    Finding { role: Some(role), ..Finding::new(Weight::Wait, code, text, remedy).waits_for(wait) }
+    let finding = Guard::Failed.holds(Role::Controller, error, "check the disk and the owner of the directory");
+    Finding { weight: Weight::Wait, ..finding }
 }
 
 /// The finding for a member that has to wait. `names` belong to `voters`.
@@ -145,23 +135,21 @@ pub fn empty_member(config: &Config, role: Role, names: &[NodeName], voters: &[V
             true => format!("start {missing}"),
             false => format!("start or replace {missing}; to start without their data: {touch}"),
         };
-        return member_waits(role, EMPTY_CODE, text, remedy);
+        return Guard::MemberEmpty.holds(role, text, remedy);
     }
     if is_dynamic && is_old && !voters.contains(&Voter::Running) {
         let text = "no controller has the cluster's metadata, although this cluster has run before".to_owned();
         let remedy = format!(
             "check whether the disks are mounted; to start a new, empty cluster, run on each controller's node: {touch}"
         );
-        return member_waits(role, EMPTY_CODE, text, remedy);
+        return Guard::MemberEmpty.holds(role, text, remedy);
     }
     let enough = if is_dynamic { "all controllers" } else { "most nodes" };
     let text =
         format!("{role} has no data yet: it starts when the others have a quorum, or with {enough} of a new cluster");
     let wait = WaitReason::Quorum { role, silent, not_serving };
-    Finding { role: Some(role), ..Finding::new(Weight::Note, EMPTY_CODE, text, "").waits_for(wait) }
+    Finding { weight: Weight::Note, ..Guard::MemberEmpty.holds(role, text, "").waits_for(wait) }
 }
-
-const EMPTY_CODE: &str = "quorum-member-empty";
 
 #[cfg(test)]
 mod tests {

@@ -1,15 +1,14 @@
-//! `kafka-node run`: loads the configuration, checks the machine, and runs the supervisor. It exits with 78 if the node
-//! can never work like this. If something may still become available, the supervisor waits for it and reports that in
-//! the status.
+//! `kafka-node run`: loads the configuration, and runs the supervisor. It exits with 78 if the configuration is invalid.
+//! A problem of the machine holds back only the service that has it, and the supervisor reports that (ADR 1).
 //!
 //! Effects: through `runtime`, all those of a supervisor.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, judge_services, option_findings, preflight, waits_for_fix};
+use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, option_findings, preflight};
 use crate::config::{Config, Origin};
-use crate::jvm::former::way_back;
+use crate::jvm::former::Record;
 use crate::jvm::next_settings::Occasion;
 use crate::jvm::restart_check::{check_credentials, check_jvms, check_restart, check_settings, check_state_dir};
 use crate::jvm::{RunFile, alive};
@@ -18,7 +17,7 @@ use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
 use crate::machine::reboot::wall;
 use crate::machine::{NodeLock, StartError, host, installed, jvm_options, node_config};
 use crate::membership::left;
-use crate::model::{Priority, Role, RollVerb, WaitReason};
+use crate::model::{Priority, Role, RollVerb};
 use crate::plan::{self, Plan};
 use crate::report::ask;
 use crate::runtime::child::{ask_in_child, release_by_cluster};
@@ -90,30 +89,22 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     for service in &mut plan.services {
         service.environment.push((NODE_TAG.to_owned(), source.tag()));
     }
-    // If a JVM of the previous supervisor still runs, take it over without these checks: it is running already, so
-    // their findings do not matter.
+    // A JVM of the previous supervisor must not wait for Java to be adopted.
     if !has_running_jvm(&plan.config) {
-        let refusals = permanent_refusals(&plan);
-        let can_go_back = |role| way_back(&plan, role).is_some_and(|former| permanent_refusals(&former).is_empty());
-        if !refusals.is_empty() && !Role::ALL.into_iter().any(can_go_back) {
-            return Err(fail(Exit::BadConfig, &refusals.join("\n")));
-        }
-        let options = jvm_options::check_jvm_options(&plan);
-        // Such a JVM exits at once, and the supervisor starts it with its former settings.
-        let goes_back = options.as_ref().is_err_and(|refused| way_back(&plan, refused.role).is_some());
-        for finding in option_findings(options) {
-            if finding.weight == Weight::Refuse && !goes_back {
+        for finding in option_findings(jvm_options::check_jvm_options(&plan)) {
+            if finding.weight == Weight::Refuse && !was_ready(&plan.config) {
                 return Err(fail(Exit::BadConfig, &finding.to_string()));
             }
-            print_remark(Priority::Warning, &finding.to_string());
+            // Such a JVM exits at once and is tried again, perhaps with its former settings. The other one starts.
+            print_remark(Priority::Warning, &Finding { weight: Weight::Warn, ..finding }.to_string());
         }
     }
     Ok((plan, lock))
 }
 
-fn permanent_refusals(plan: &Plan) -> Vec<String> {
-    let preflights: Vec<_> = plan.services.iter().map(|it| (it.role(), preflight::examine(plan, it.role()))).collect();
-    judge_services(plan, &preflights).into_iter().filter(is_permanent).map(|finding| finding.to_string()).collect()
+/// Whether a service of this node was ever ready. Until then, what Java refuses is an error in the configuration.
+fn was_ready(config: &Config) -> bool {
+    Role::ALL.into_iter().any(|role| Record::read(&config.paths.state_dir, role).is_some())
 }
 
 /// No service can be started. If JVMs of the previous supervisor still run, keeps them running until a start may
@@ -240,13 +231,6 @@ pub(super) fn check_reload(source: &SourceArgs) -> Exit {
         let _ = wall(&text); // it is in the journal too
     }
     Exit::BadConfig
-}
-
-/// Whether to exit with 78, so that systemd does not restart the unit. The supervisor waits for a port that is in use,
-/// because its owner may be stopping, and for everything that an operator can fix meanwhile.
-fn is_permanent(finding: &Finding) -> bool {
-    let waits = matches!(finding.wait, Some(WaitReason::PortHeld { .. })) || waits_for_fix(finding);
-    finding.weight == Weight::Refuse && !waits
 }
 
 #[cfg(test)]

@@ -239,11 +239,11 @@ pub(crate) fn other_brokers(config: &Config) -> Vec<(NodeName, Option<BrokerProt
 /// Whether the finding is about a JVM that the running kafka-node has started, or about a port on which it listens in
 /// the place of a quorum member without data.
 fn is_about_our_jvm(finding: &Finding, running: Option<&StatusReport>) -> bool {
-    match (&finding.wait, running) {
+    match (finding.wait(), running) {
         (Some(WaitReason::EarlierRun { pid }), Some(report)) => jvms(report).iter().any(|(_, ours)| ours == pid),
-        (Some(WaitReason::PortHeld { .. }), Some(report)) => {
+        (_, Some(report)) => {
             finding.port_holder.is_some_and(|pid| u32::try_from(pid) == Ok(report.node.supervisor_pid))
         }
-        _ => false,
+        (_, None) => false,
     }
 }

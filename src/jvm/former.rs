@@ -73,11 +73,6 @@ impl Record {
     }
 }
 
-/// The plan of the former settings to which the JVM of `role` may go back. Blocks.
-pub fn way_back(configured: &Plan, role: Role) -> Option<Plan> {
-    Record::read(&configured.config.paths.state_dir, role)?.way_back(configured, role)
-}
-
 fn changes(former: &ServiceSpec, new: &ServiceSpec) -> Vec<Change> {
     let command = |spec: &ServiceSpec| {
         let arguments: Vec<String> = spec.args.iter().map(|arg| arg.text.clone()).collect();

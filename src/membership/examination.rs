@@ -11,7 +11,9 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::checks::{DirectoryState, PeerPort, TOO_MANY_VOTERS, Weight, data_directories, preflight, survey};
+use crate::checks::{
+    DATA_LOG_DIR, DirectoryState, PeerPort, TOO_MANY_VOTERS, Weight, data_directories, preflight, survey,
+};
 use crate::client::connection::dial::{self, NoConnection};
 use crate::cluster::watch::questions::ask_directly;
 use crate::config::{Config, METADATA_DIR, QuorumKind, Running, StartedWith, has_both_roles};
@@ -118,7 +120,9 @@ fn examine_data(report: &mut NodeReport, files: &Config) {
 fn examine_directories(report: &mut NodeReport, old: &Config, new: &Config, running: &Running) {
     let used: Vec<PathBuf> = report.runs.iter().flat_map(|role| data_directories(old, *role)).map(|it| it.1).collect();
     for role in new.this_node().jvms() {
-        for found in preflight::directories(new, role, |path| !used.iter().any(|used| used == path)) {
+        let found = preflight::directories(new, role, |path| !used.iter().any(|used| used == path));
+        // ZooKeeper creates its `dataLogDir`.
+        for found in found.into_iter().filter(|it| it.key != DATA_LOG_DIR) {
             let what = match (&found.unmounted, &found.state) {
                 (Some(mount), _) => format!("is on {mount}, which is not mounted"),
                 (None, DirectoryState::Usable) => continue,

@@ -19,7 +19,7 @@ use tokio::sync::Mutex;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-use crate::checks::{self, preflight};
+use crate::checks::{self, Finding, preflight};
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::prober::BrokerProber;
 use crate::client::zookeeper::session::ZooKeeperSession;
@@ -241,22 +241,24 @@ impl Probes {
 
     /// Starts [`Probe::Preflight`] for a start with `plan`. The JVM could go back to the `former` one.
     pub fn preflight(&mut self, plan: Arc<Plan>, former: Option<Arc<Plan>>, role: Role) {
-        let member = Arc::clone(self.empty_members.entry(role).or_default());
+        let (member, journal) = (Arc::clone(self.empty_members.entry(role).or_default()), self.journal.clone());
         self.begin_blocking((discriminant(&Probe::Preflight { role }), Some(role)), move || {
             let mut member = member.lock().unwrap_or_else(PoisonError::into_inner);
             let last = if role == Role::Kafka { started::last_log_dirs(&plan.config) } else { Vec::new() };
             let (port, kept) = (member.port(), removed_directories::with_kept(&plan, &last));
-            let PreflightOutcome::Blocked(mut reasons) = of_machine(kept.as_ref().unwrap_or(&plan), role, port) else {
-                return Event::Preflight {
-                    role,
-                    outcome: of_cluster(kept.as_ref().unwrap_or(&plan), role, &last, &mut member),
-                };
+            let findings = of_machine(kept.as_ref().unwrap_or(&plan), role, port);
+            let PreflightOutcome::Blocked(mut reasons) = checks::outcome(&findings) else {
+                let outcome = of_cluster(kept.as_ref().unwrap_or(&plan), role, &last, &mut member);
+                if outcome == PreflightOutcome::Passed {
+                    log_warnings(&journal, &findings);
+                }
+                return Event::Preflight { role, outcome };
             };
             // The other members must not count on one that cannot start.
             *member = EmptyMember::default();
             let passes = |plan: Arc<Plan>| {
                 let kept = removed_directories::with_kept(&plan, &last);
-                of_machine(kept.as_ref().unwrap_or(&plan), role, port) == PreflightOutcome::Passed
+                checks::outcome(&of_machine(kept.as_ref().unwrap_or(&plan), role, port)) == PreflightOutcome::Passed
             };
             // A slow disk or name server may have answered by the second look.
             if former.is_some_and(passes) && !passes(Arc::clone(&plan)) {
@@ -375,10 +377,19 @@ impl Probes {
 }
 
 /// Checks the machine for a start of `role`. This supervisor itself listens on `own_port`. Blocks.
-fn of_machine(plan: &Plan, role: Role, own_port: Option<u16>) -> PreflightOutcome {
+fn of_machine(plan: &Plan, role: Role, own_port: Option<u16>) -> Vec<Finding> {
     let mut facts = preflight::examine(plan, role);
     facts.listeners.retain(|listener| Some(listener.port) != own_port);
-    checks::outcome(&checks::judge(plan, role, &facts))
+    let mut findings = checks::judge(plan, role, &facts);
+    checks::name_overrides(&plan.config.paths.runtime_dir, &mut findings);
+    findings
+}
+
+/// Logs the findings in spite of which a service starts. A disk that is only filling up is a matter for the metrics.
+fn log_warnings(journal: &Journal, findings: &[Finding]) {
+    for Finding { code, text, remedy, .. } in findings.iter().filter(|finding| finding.code != "disk-low") {
+        journal.say(Priority::Warning, format!("{code}: {text}; help: {remedy}"));
+    }
 }
 
 /// Checks whether a start of `role` could lose data of the cluster. `last` are the broker's last directories. Blocks.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 
+use kafka_node::checks::{Guard, Override, Proof};
 use kafka_node::cli::Exit;
 use kafka_node::logs::signatures;
 use serde::Deserialize;
@@ -16,7 +17,8 @@ const HISTORY: &str = include_str!("../../src/report/history.rs");
 const ONE_WORD: [&str; 5] = ["configuration", "heaps", "java", "processes", "swappiness"];
 
 /// Strings in the source of `check` that look like codes, but name files, commands, settings or states.
-const NO_CODES: [&str; 15] = [
+const NO_CODES: [&str; 19] = [
+    "cleaner-offset-checkpoint",
     "dhcpv6-client",
     "firewall-cmd",
     "fuse-overlayfs",
@@ -24,11 +26,14 @@ const NO_CODES: [&str; 15] = [
     "is-active",
     "kafka-node",
     "leader-epoch-checkpoint",
+    "log-start-offset-checkpoint",
     "notify-reload",
     "on-failure",
     "quorum-state",
     "read-only",
+    "recovery-point-offset-checkpoint",
     "remote-log-index-cache",
+    "replication-offset-checkpoint",
     "samba-client",
     "start-empty",
     "version-2",
@@ -38,6 +43,8 @@ const NO_CODES: [&str; 15] = [
 #[serde(deny_unknown_fields)]
 struct Page {
     head: String,
+    /// The text above the table of guards.
+    guards: String,
     section: Vec<Section>,
 }
 
@@ -103,7 +110,20 @@ fn the_row_of_a_kind_of_history_names_its_causes() {
 
 #[test]
 fn the_page_of_codes_is_fresh() {
-    let Page { head: mut page, section } = Page::read();
+    let Page { head: mut page, guards, section } = Page::read();
+    write!(page, "\n## What holds back a start\n\n{guards}\n| code | proof | override |\n| --- | --- | --- |\n")
+        .expect("text");
+    for guard in Guard::ALL {
+        let proof = match guard.proof() {
+            Proof::CannotStart(why) => format!("cannot start: {why}"),
+            Proof::LosesData(why) => format!("**loses data**: {why}"),
+        };
+        let way_out = match guard.way_out() {
+            Override::Ignore => format!("`touch /run/kafka-node/{}`", guard.ignore_file().expect("a file")),
+            Override::By(steps) => steps.to_owned(),
+        };
+        writeln!(page, "| `{}` | {proof} | {way_out} |", guard.code()).expect("text");
+    }
     for Section { title, text, rows, .. } in section {
         let text = text.map(|text| text + "\n").unwrap_or_default();
         write!(page, "\n## {title}\n\n{text}| code | meaning | what to do |\n| --- | --- | --- |\n").expect("text");

@@ -19,7 +19,6 @@ fn reasons(role: Role) -> Vec<WaitReason> {
     vec![
         Preflight,
         OwnAddress { address: text() },
-        PeerNames { names: nodes() },
         Mount { path: text() },
         Directory { path: text(), what: text() },
         PortHeld { port: 1, holder: text() },

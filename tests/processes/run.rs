@@ -6,6 +6,7 @@
 mod data_loss;
 mod findings;
 mod former;
+mod guards;
 mod left;
 mod pending;
 mod settings;
@@ -277,19 +278,6 @@ fn a_watched_status_is_a_report_a_second_until_nobody_reads() {
     assert_eq!((output.status.code(), String::from_utf8_lossy(&output.stderr).as_ref()), (Some(0), ""));
     node.terminate();
     assert_eq!(node.end(), 0);
-}
-
-#[test]
-fn what_can_never_work_ends_with_78_before_anything_runs() {
-    let mut node = Node::new(9, "");
-    std::fs::write(node.path("data/myid"), "7\n").expect("written");
-    node.run();
-    assert_eq!(node.end(), 78);
-    let log = node.log();
-    assert!(log.contains("refused: zookeeper: ") && log.contains("myid contains \"7\""), "{log}");
-    assert_eq!(std::fs::read_to_string(node.path("data/myid")).expect("there"), "7\n");
-    let (found, _, code) = node.cli(&["check"]);
-    assert!(found.contains("myid contains \"7\"") && code == 1, "{found}");
 }
 
 #[test]

@@ -20,13 +20,12 @@ pub enum WaitReason {
     #[error("kafka-node is checking this machine before the start")]
     Preflight,
     #[error(
-        "the node's address {address} does not resolve, or this machine does not have it yet; check DNS, /etc/hosts and the network interface"
+        "the node's address {address} does not resolve, or this machine does not have it yet; check DNS, /etc/hosts and the network interface, or see kafka-node check"
     )]
     OwnAddress { address: String },
-    /// ZooKeeper resolves these names only once, when it starts.
-    #[error("these host names do not resolve yet: {}; check DNS or /etc/hosts", List(.names, ", "))]
-    PeerNames { names: Vec<NodeName> },
-    #[error("{path} is not mounted, although /etc/fstab lists it or it was mounted at an earlier start; mount it")]
+    #[error(
+        "{path} is not mounted, although /etc/fstab lists it or it was mounted at an earlier start; mount it, or see kafka-node check"
+    )]
     Mount { path: String },
     #[error("{path} {what}")]
     Directory { path: String, what: String },
@@ -214,7 +213,6 @@ impl WaitReason {
         match self {
             WaitReason::Preflight => "preflight",
             WaitReason::OwnAddress { .. } => "own-address",
-            WaitReason::PeerNames { .. } => "peer-names",
             WaitReason::Mount { .. } => "mount",
             WaitReason::Directory { .. } => "directory",
             WaitReason::PortHeld { .. } => "port-held",

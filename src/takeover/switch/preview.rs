@@ -30,7 +30,7 @@ pub(crate) struct Preview {
 impl Preview {
     /// kafka-node would wait instead of failing for some findings, but the node would be down meanwhile.
     pub(crate) fn can_start(&self) -> bool {
-        self.findings.iter().all(|finding| finding.weight < Weight::Wait)
+        self.findings.iter().all(|finding| finding.weight < Weight::Wait && !finding.is_risky)
     }
 }
 

@@ -10,13 +10,13 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::checks::{Finding, Weight, judge_services, preflight};
+use crate::checks::{Finding, Guard, judge_services, preflight};
 use crate::config::{Config, Property};
 use crate::jvm::archive::Archive;
 use crate::jvm::rehearsal::{Verdict, property_names, rehearse};
 use crate::machine::host::{HostRoot, facts, facts_of_release};
 use crate::machine::jvm_options::check_jvm_options;
-use crate::model::{Release, Role, Version, WaitReason};
+use crate::model::{Release, Role, Version};
 use crate::plan::{self, Plan, ServiceSpec, inter_broker, removed};
 
 /// Time limit for one Java process. It needs 2 s, but more on a busy node.
@@ -60,10 +60,10 @@ pub fn examine(config: &Config, next: &Config, release: Release) -> ReleaseRepor
     let preflights: Vec<_> =
         next.services.iter().map(|spec| (spec.role(), preflight::examine(&next, spec.role()))).collect();
     // The services that run now use the ports.
-    let is_port = |finding: &Finding| matches!(finding.wait, Some(WaitReason::PortHeld { .. }));
+    let is_port = |finding: &Finding| finding.guard() == Some(Guard::PortHeld);
     let refusals = judge_services(&next, &preflights)
         .into_iter()
-        .filter(|finding| finding.weight == Weight::Refuse && !is_port(finding));
+        .filter(|finding| finding.endangers_restart() && !is_port(finding));
     report.problems.extend(refusals.map(|it| format!("{}: {}; {}", it.code, it.text, it.remedy)));
     report.problems.extend(old_log4j(&present, &next));
     if let Some(broker) = next.service(Role::Kafka) {

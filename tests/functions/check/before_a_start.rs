@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kafka_node::checks::{
-    Defect, DirectoryFacts, DirectoryState, Finding, OwnAddress, ServiceFacts, Space, Weight, failed_directories,
-    judge, judge_survey, outcome, waits_for_fix,
+    Defect, DirectoryFacts, DirectoryState, Finding, Guard, OwnAddress, ServiceFacts, Space, Weight,
+    failed_directories, judge, judge_survey, name_overrides, outcome,
 };
 use kafka_node::config::{ClusterKind, Config, Heap};
 use kafka_node::machine::sockets::Listener;
@@ -109,6 +109,11 @@ pub const CASES: &[(&str, Role, Change)] = &[
     ("identity-empty", KAFKA, |_, s| s.directories[0].identity = bytes(b"\0\0\0\0")),
     ("identity-damaged", KAFKA, |_, s| s.directories[0].identity = bytes(b"#\n#Sun Nov 22\nbroker.id=1\nvers")),
     ("zookeeper-log-empty", ZOOKEEPER, |_, s| defect(s, Defect::EmptyLog, &["/data/zookeeper/version-2/log.9"])),
+    ("zookeeper-logs-gone", ZOOKEEPER, |_, s| {
+        s.directories[0] =
+            DirectoryFacts::new(kafka_node::checks::DATA_LOG_DIR, "/zklog".into(), DirectoryState::Missing);
+        defect(s, Defect::LostLogs, &["/zklog/version-2"]);
+    }),
     ("directory-stray", KAFKA, |_, s| defect(s, Defect::NotAPartition, &["/data/kafka/lost+found"])),
     ("identity-kraft", KAFKA, |_, s| s.directories[0].identity = bytes(b"node.id=1\nversion=1\n")),
     ("identity-broker", KAFKA, |_, s| s.directories[0].identity = bytes(b"broker.id=3\nversion=0\n")),
@@ -175,7 +180,7 @@ const FINE: &[(&str, Role, Change)] = &[
         c.kind = ClusterKind::Kraft { id: id.into() };
         s.directories[0].identity = bytes(format!("node.id=1001\ncluster.id={id}\nversion=1\n").as_bytes());
     }),
-    ("only ZooKeeper waits for names", KAFKA, |_, s| s.unresolved = vec![NodeName::new("kafkanode2")]),
+    ("only a quorum member needs the names", KAFKA, |_, s| s.unresolved = vec![NodeName::new("kafkanode2")]),
 ];
 
 fn changed(role: Role, change: Change) -> (Config, ServiceFacts) {
@@ -210,8 +215,8 @@ fn each_bad_fact_has_its_finding_in_words_and_a_good_one_none() {
         let [finding] = findings.as_slice() else { panic!("{code}: {findings:#?}") };
         assert_eq!((finding.code, finding.role), (*code, Some(*role)));
         let held = finding.weight >= Weight::Wait;
-        assert_eq!(finding.wait.is_some(), held, "{code}: what holds a start back says what is waited for");
-        let wait = finding.wait.as_ref().map(|wait| format!("  status: {wait}\n")).unwrap_or_default();
+        assert_eq!(finding.wait().is_some(), held, "{code}: what holds a start back says what is waited for");
+        let wait = finding.wait().map(|wait| format!("  status: {wait}\n")).unwrap_or_default();
         let _ = writeln!(aloud, "{finding}{wait}");
     }
     insta::assert_snapshot!(aloud);
@@ -270,16 +275,80 @@ fn a_broker_waits_for_a_slow_disk_before_it_runs_without_it() {
 /// Findings about a single log directory that prevent the start.
 fn is_directory_code(code: &str) -> bool {
     let of = |start: &str| code.starts_with(start);
-    (of("directory-") || of("identity-") || of("look-") || code == "disk-full")
+    (of("directory-") || of("identity-") || of("look-"))
         && !["directory-temporary", "directory-slow", "identity-empty"].contains(&code)
 }
 
 #[test]
-fn zookeeper_starts_whatever_state_the_data_of_kafka_is_in() {
-    for (code, role, change) in CASES.iter().filter(|(code, ..)| is_directory_code(code)) {
-        let ends =
-            judged(*role, *change).iter().any(|finding| finding.weight == Weight::Refuse && !waits_for_fix(finding));
-        assert!(*role != KAFKA || !ends, "{code} of Kafka ends the run");
+fn what_proves_no_failure_lets_the_service_start_with_a_warning() {
+    fn hosts_file(config: &mut Config) {
+        let text = "-Djdk.net.hosts.file=/etc/kafka/hosts".to_owned();
+        config.zookeeper.jvm_options.push(kafka_node::config::JvmOption { text, place: "f:1".into() });
+    }
+    fn own(seen: &mut ServiceFacts, address: OwnAddress) {
+        seen.own_addresses = vec![("kafkanode1".into(), address)];
+    }
+    let cases: &[(&str, Role, Change)] = &[
+        ("peers-unresolved", ZOOKEEPER, |_, s| s.unresolved = vec![NodeName::new("kafkanode3")]),
+        ("disk-full", KAFKA, |_, s| s.directories[0].space = space(56 * MIB, 1_000_000)),
+        ("heaps", ZOOKEEPER, |c, _| c.kafka.heap = Heap::Bytes(12 * GIB)),
+        ("address-unresolved", ZOOKEEPER, |_, s| own(s, OwnAddress::Unanswered)),
+        ("address-unresolved", ZOOKEEPER, |c, s| {
+            hosts_file(c);
+            own(s, OwnAddress::Unresolved("Name or service not known".into()));
+        }),
+        ("address-not-up", ZOOKEEPER, |c, s| {
+            hosts_file(c);
+            own(s, OwnAddress::NotUp("10.0.2.9".parse().expect("an address")));
+        }),
+        ("port-held", ZOOKEEPER, |_, s| {
+            held(s, "10.0.2.4", &["nc"]);
+            s.listeners[0].port = 2888;
+        }),
+        ("directory-foreign", ZOOKEEPER, |_, s| defect(s, Defect::DeniedLater, &["/data/zookeeper/version-2/log.1"])),
+    ];
+    for (code, role, change) in cases {
+        let findings = judged(*role, *change);
+        assert_eq!(findings.iter().map(|it| (it.code, it.weight)).collect::<Vec<_>>(), [(*code, Weight::Warn)]);
+        assert_eq!(outcome(&findings), PreflightOutcome::Passed, "{code}");
+    }
+}
+
+#[test]
+fn a_full_disk_endangers_a_restart_unless_another_one_has_room() {
+    let (config, mut seen) = changed(KAFKA, |_, s| s.directories[0].space = space(56 * MIB, 1_000_000));
+    let plan = make(config, facts("11.0.24"));
+    assert!(judge(&plan, KAFKA, &seen)[0].endangers_restart());
+    seen.directories.push(DirectoryFacts { identity: Ok(None), ..directory(KAFKA, "/disk2/kafka", b"") });
+    assert!(!judge(&plan, KAFKA, &seen)[0].endangers_restart());
+    assert_eq!(failed_directories(&plan, &seen.directories), [], "its retention may free it");
+}
+
+#[test]
+fn a_newer_zookeeper_deletes_its_last_empty_log_itself() {
+    let starts = |version: &str, kind| {
+        let ((config, mut seen), mut facts) = (changed(ZOOKEEPER, |_, _| ()), facts("11.0.24"));
+        defect(&mut seen, kind, &["/data/zookeeper/version-2/log.9"]);
+        facts.kafka.zookeeper = Some(version.to_owned());
+        outcome(&judge(&make(config, facts), ZOOKEEPER, &seen)) == PreflightOutcome::Passed
+    };
+    assert!(starts("3.9.3", Defect::EmptyLastLog));
+    assert!(!starts("3.9.2", Defect::EmptyLastLog) && !starts("3.9.3", Defect::EmptyLog));
+}
+
+#[test]
+fn the_file_that_a_guard_names_lets_the_service_start_with_all_its_directories() {
+    for guard in Guard::ALL {
+        let Some(file) = guard.ignore_file() else { continue };
+        let (code, role, change) = CASES.iter().find(|(code, ..)| *code == guard.code()).expect(&file);
+        let (config, mut seen) = changed(*role, *change);
+        let plan = make(config, facts("11.0.24"));
+        let mut findings = judge(&plan, *role, &seen);
+        name_overrides(&plan.config.paths.runtime_dir, &mut findings);
+        assert!(findings[0].remedy.ends_with(&format!("touch /run/kafka-node/{file}")), "{}", findings[0]);
+        (seen.ignored, seen.directories[0].ignored) = (vec![*guard], vec![*guard]);
+        assert_eq!(outcome(&judge(&plan, *role, &seen)), PreflightOutcome::Passed, "{code}");
+        assert!(*role != KAFKA || failed_directories(&plan, &seen.directories).is_empty(), "{code}");
     }
 }
 
@@ -287,7 +356,7 @@ fn zookeeper_starts_whatever_state_the_data_of_kafka_is_in() {
 fn the_heaviest_finding_comes_first() {
     let findings = judged(ZOOKEEPER, |_, s| {
         s.directories[0].space = space(3 * GIB, 1_000_000);
-        s.unresolved = vec![NodeName::new("kafkanode2")];
+        s.own_addresses = vec![("kafkanode1".into(), OwnAddress::Unresolved(String::new()))];
         s.directories.push(directory(ZOOKEEPER, "/x", b"2\n"));
     });
     let weights: Vec<_> = findings.iter().map(|finding| finding.weight).collect();

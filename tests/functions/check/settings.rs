@@ -7,10 +7,10 @@ use std::path::Path;
 use kafka_node::checks::settings::{
     forbids, misplaced_metadata, refused_setting, several_directories, unknown_properties, unworkable,
 };
-use kafka_node::checks::{Finding, Weight};
+use kafka_node::checks::{Finding, Guard, Weight};
 use kafka_node::jvm::rehearsal::{Verdict, documented};
 use kafka_node::machine::programs::ProgramOutput;
-use kafka_node::model::{Role, WaitReason};
+use kafka_node::model::Role;
 use kafka_node::plan::{Plan, make};
 
 use crate::builder::{THREE_NODES, facts, read};
@@ -209,14 +209,15 @@ fn a_second_directory_needs_the_metadata_version_of_3_7() {
 #[test]
 fn an_old_problem_forbids_only_a_restart() {
     // Old or new, first without a restart and then with one.
-    let forbidden = |weight, code| {
-        let wait = (weight >= Weight::Wait).then_some(WaitReason::Preflight);
-        let finding = Finding { wait, ..Finding::new(weight, code, "", "") };
+    let table = |finding: Finding| {
         [(false, false), (true, false), (false, true), (true, true)].map(|it| u8::from(forbids(&finding, it.0, it.1)))
     };
-    let silence = Finding::new(Weight::Wait, "address-unresolved", kafka_node::checks::preflight::NO_ANSWER, "");
-    assert!(!forbids(&Finding { wait: Some(WaitReason::Preflight), ..silence }, true, true));
-    assert_eq!(forbidden(Weight::Refuse, "disk-full"), [0, 1, 1, 1]);
+    let forbidden = |weight, code| {
+        let guard = Guard::ALL.iter().find(|guard| guard.code() == code && weight >= Weight::Wait);
+        table(guard.map_or(Finding::new(weight, code, "", ""), |guard| guard.holds(Role::Kafka, "", "")))
+    };
+    assert_eq!(forbidden(Weight::Warn, "address-unresolved"), [0; 4], "a slow resolver");
+    assert_eq!(table(Finding { is_risky: true, ..Finding::new(Weight::Warn, "disk-full", "", "") }), [0, 1, 1, 1]);
     assert_eq!(forbidden(Weight::Wait, "address-not-up"), [0, 1, 1, 1]);
     assert_eq!(forbidden(Weight::Refuse, "identity-myid"), [1, 1, 1, 1]);
     assert_eq!(forbidden(Weight::Warn, "identity-broker"), [0, 1, 0, 1]);

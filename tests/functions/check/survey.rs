@@ -278,7 +278,7 @@ fn each_bad_fact_has_its_one_finding() {
     for (code, change) in CASES {
         let findings = judged(change);
         let [finding] = findings.as_slice() else { panic!("{code}: {findings:#?}") };
-        assert_eq!((finding.code, &finding.wait), (*code, &None), "the supervisor is never held back by it");
+        assert_eq!((finding.code, finding.wait()), (*code, None), "the supervisor is never held back by it");
         assert!(!finding.text.ends_with('.') && !finding.remedy.ends_with('.'), "{finding:?}");
         assert_eq!(finding.remedy.is_empty(), *code == "not-known", "{finding:?}");
         aloud += &format!("{finding}\n");

@@ -289,7 +289,7 @@ fn a_port_is_told_with_its_holder() {
 }
 
 #[test]
-fn an_address_of_another_machine_and_names_of_nobody_are_waited_for() {
+fn an_address_of_another_machine_is_waited_for_but_not_the_name_of_another_node() {
     let others = "[[node]]\nname = \"nobody.invalid\"\nid = 2\n[[node]]\nname = \"localhost\"\nid = 3\n";
     let machine = Machine::with("192.0.2.77", others);
     machine.make("data/zookeeper");
@@ -298,8 +298,30 @@ fn an_address_of_another_machine_and_names_of_nobody_are_waited_for() {
     assert_eq!(binds(&machine.config, Role::ZooKeeper).len(), 3, "client, peer and election port");
     assert_eq!(seen.unresolved, [NodeName::new("nobody.invalid")]);
     let own = WaitReason::OwnAddress { address: "192.0.2.77".into() };
-    let names = WaitReason::PeerNames { names: vec![NodeName::new("nobody.invalid")] };
-    assert_eq!(outcome(&machine.findings(Role::ZooKeeper)), PreflightOutcome::Blocked(vec![own, names]));
+    assert_eq!(outcome(&machine.findings(Role::ZooKeeper)), PreflightOutcome::Blocked(vec![own]));
+}
+
+#[test]
+fn zookeeper_needs_only_the_addresses_that_it_binds() {
+    let more = "zookeeper.properties = { quorumListenOnAllIPs = true }\n\
+                [[node]]\nname = 'localhost'\nid = 2\n";
+    let bound = binds(&Machine::with("127.0.31.61", more).config, Role::ZooKeeper);
+    assert_eq!(bound.iter().map(|(_, at)| at.host.as_str()).collect::<Vec<_>>(), ["127.0.31.61", "0.0.0.0", "0.0.0.0"]);
+}
+
+#[test]
+fn zookeeper_does_not_start_with_snapshots_whose_transaction_logs_are_gone() {
+    let mut machine = Machine::new("127.0.31.62");
+    let logs = machine.path("data/logs");
+    machine.config.nodes[0].member_properties.push(property("dataLogDir", &logs.display().to_string(), 1));
+    assert_eq!(machine.make("data/zookeeper").codes(Role::ZooKeeper), [""; 0], "a new server creates the directory");
+    machine.write("data/zookeeper/version-2/snapshot.9", "ZKSN......\0\0\0\x01/");
+    assert_eq!(machine.codes(Role::ZooKeeper), ["zookeeper-logs-gone"]);
+    assert_eq!(machine.make("data/logs").codes(Role::ZooKeeper), ["zookeeper-logs-gone"], "a new disk");
+    machine.write("etc/fstab", &format!("/dev/sdb1 {} xfs defaults 0 0\n", logs.display()));
+    assert_eq!(machine.codes(Role::ZooKeeper), ["directory-unmounted"]);
+    machine.write("etc/fstab", "");
+    assert_eq!(machine.make("data/logs/version-2").codes(Role::ZooKeeper), [""; 0], "no change since the snapshot");
 }
 
 /// The value of `key` in the file `name` of `spec`.

@@ -123,12 +123,10 @@ fn an_adopted_jvm_has_former_settings_and_a_refused_option_does_not_stop_the_nod
 fn a_start_that_only_the_new_settings_block_goes_back() {
     let mut node = proven(229, "");
     let _taken = std::net::TcpListener::bind((node.address(), 2182)).expect("a port");
-    for (settings, cause) in [("zookeeper.client_port = 2182", "2182"), ("zookeeper.heap = '800g'", "the heaps need")] {
-        restart(&mut node, settings);
-        node.status_with("back", is_back);
-        let (why, ..) = node.cli(&["why"]);
-        assert!(why.contains(cause), "{why}");
-    }
+    restart(&mut node, "zookeeper.client_port = 2182");
+    node.status_with("back", is_back);
+    let (why, ..) = node.cli(&["why"]);
+    assert!(why.contains("2182"), "{why}");
 }
 
 #[test]
