@@ -19,7 +19,7 @@ use crate::inspection;
 use crate::machine::processes::set_own_name;
 use crate::membership::apply::{self, document::ApplyDoc};
 use crate::runtime::child::{Call, Reply, Request};
-use crate::runtime::fulfil;
+use crate::runtime::{fulfil, release_signals};
 use crate::upgrade::work::{execute, recall};
 
 use super::Exit;
@@ -28,6 +28,7 @@ use super::common::{block_on, fail, print};
 pub(super) fn child() -> Exit {
     // The kernel has named this process after /proc/self/exe.
     set_own_name(c"kafka-node");
+    release_signals();
     let call: Call = match serde_json::from_reader(std::io::stdin().lock()) {
         Ok(call) => call,
         // The error could quote a secret.

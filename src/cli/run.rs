@@ -120,7 +120,6 @@ fn keep_jvms(source: &SourceArgs, obstacle: Obstacle) -> Exit {
 
 /// Replaces this process by the program that is installed now.
 fn restart_program() -> Exit {
-    runtime::hold_signals(); // a signal that arrives now stays pending until the new program is ready
     let error = runtime::exec_successor();
     fail(
         Exit::No,

@@ -30,4 +30,4 @@ pub use node::{Before, NodeEnd, SuccessorCheck};
 pub(crate) use orphans::keep_orphans_running;
 pub use orphans::{Obstacle, OrphansEnd};
 pub(crate) use share::fulfil;
-pub(crate) use signal::hold as hold_signals;
+pub(crate) use signal::{hold as hold_signals, release as release_signals};

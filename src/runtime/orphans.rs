@@ -31,7 +31,7 @@ use crate::model::Role;
 use crate::plan::properties::parse;
 
 use super::node::{Before, SuccessorCheck};
-use super::signal::{SignalRequest, Signals, release};
+use super::signal::{SignalRequest, Signals};
 use super::systemd;
 
 /// Interval between two checks of the configuration.
@@ -93,7 +93,6 @@ fn find_orphans(state_dir: PathBuf) -> Option<Orphans> {
 
 async fn wait_for_config(orphans: &[Orphans], obstacle: Obstacle, check: &SuccessorCheck) -> OrphansEnd {
     let Ok(mut signals) = Signals::listen() else { return OrphansEnd::NoOrphans };
-    release();
     let (until, status, interval) = match obstacle {
         Obstacle::Configuration => (
             "until the configuration is valid; their output is still logged. Correct the configuration; supervision then resumes automatically",

@@ -71,7 +71,6 @@ impl Reporter {
         heartbeat: Arc<AtomicU64>,
     ) -> Result<Reporter, StartError> {
         let signals = Signals::listen().map_err(|error| StartError::System { what: "handle signals".into(), error })?;
-        super::signal::release();
         let control = Control::bind(&plan.config.paths.runtime_dir).await?;
         let (sender, requests) = mpsc::channel(REQUEST_QUEUE);
         let listen = plan.config.http.listen.clone();

@@ -1,34 +1,36 @@
 //! Signals to the supervisor, with their sender. SIGTERM and SIGINT request a stop, SIGHUP a reload. The loops in
 //! `node` and `orphans` receive them.
 //!
+//! No signal is lost when the program replaces itself. All threads block these signals, except one that lives as long
+//! as [`Signals`]. Before and after that, a signal stays pending in the kernel, which keeps it across an `exec`.
+//!
 //! Absent on purpose: SIGPIPE, which Rust's runtime ignores at the start of the program, and SIGCHLD, which tokio
 //! handles.
 //!
-//! Effects: handles the signals of the process.
+//! Effects: handles the signals of the process, on a thread of its own.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
+use std::thread::{self, JoinHandle};
 
-use futures_core::Stream;
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::{SigSet, Signal, kill};
+use nix::unistd::Pid;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::exfiltrator::WithOrigin;
+use signal_hook::iterator::{Handle, SignalsInfo};
 use signal_hook::low_level::siginfo::Origin;
-use signal_hook_tokio::SignalsInfo;
+use tokio::sync::mpsc;
 
 use crate::model::StopCause;
 
-/// Blocks the signals that the loop handles later. A signal that arrives before the loop is ready then stays pending,
-/// instead of killing the process without a log entry. Call this at the very start of the process, before it has other
-/// threads.
+/// Blocks the signals that the loop handles. A signal that arrives before the loop is ready then stays pending, instead
+/// of killing the process without a log entry. Call this at the very start of the process: later threads inherit it.
 pub fn hold() {
     let _ = handled_signals().thread_block();
 }
 
-/// Unblocks the signals. Call this when the loop is ready to receive them.
+/// Unblocks the signals in this thread. A child process inherits them blocked.
 pub fn release() {
     let _ = handled_signals().thread_unblock();
 }
@@ -41,8 +43,11 @@ fn handled_signals() -> SigSet {
     set
 }
 
+/// Receives the signals. When it is dropped, those that were not read become pending again.
 pub struct Signals {
-    stream: SignalsInfo<WithOrigin>,
+    received: mpsc::UnboundedReceiver<Origin>,
+    handle: Handle,
+    thread: Option<JoinHandle<()>>,
 }
 
 /// The request that a signal stands for.
@@ -55,34 +60,60 @@ pub enum SignalRequest {
 }
 
 impl Signals {
-    /// Replaces the default actions of the signals. Requires a tokio runtime.
+    /// Replaces the default actions of the signals.
     pub fn listen() -> io::Result<Signals> {
-        Ok(Signals { stream: SignalsInfo::new([SIGTERM, SIGINT, SIGHUP])? })
+        let mut signals = SignalsInfo::<WithOrigin>::new([SIGTERM, SIGINT, SIGHUP])?;
+        let (handle, (sender, received)) = (signals.handle(), mpsc::unbounded_channel());
+        let thread = thread::Builder::new().name("signals".to_owned()).spawn(move || {
+            let forward = |origin| drop(sender.send(origin));
+            release();
+            signals.forever().for_each(forward);
+            hold();
+            signals.pending().for_each(forward);
+        })?;
+        Ok(Signals { received, handle, thread: Some(thread) })
     }
 
     /// Waits for the next signal. No signal is lost if the future is dropped and the method is called again.
     pub async fn next(&mut self) -> SignalRequest {
-        match poll_fn(|context| Pin::new(&mut self.stream).poll_next(context)).await {
+        match self.received.recv().await {
             Some(origin) => request(&origin),
-            // The stream ends only if its handle is closed, which no code does.
+            // The thread ends only when this value is dropped.
             None => std::future::pending().await,
+        }
+    }
+}
+
+impl Drop for Signals {
+    fn drop(&mut self) {
+        self.handle.close();
+        let _ = self.thread.take().map(JoinHandle::join);
+        while let Ok(origin) = self.received.try_recv() {
+            let _ = Signal::try_from(origin.signal).map(send_to_self);
         }
     }
 }
 
 /// Requests a reload of this process.
 pub fn reload() {
-    let _ = signal_hook::low_level::raise(SIGHUP);
+    send_to_self(Signal::SIGHUP);
+}
+
+/// `raise` would send the signal to the calling thread, which blocks it.
+fn send_to_self(signal: Signal) {
+    let _ = kill(Pid::this(), signal);
 }
 
 fn request(origin: &Origin) -> SignalRequest {
     if origin.signal == SIGHUP {
         return SignalRequest::Reload;
     }
+    // The sender of a signal that was made pending again is not known any more.
+    let sender = origin.process.filter(|process| process.pid != Pid::this().as_raw());
     SignalRequest::Stop(StopCause::Signal {
         signal: origin.signal,
-        pid: origin.process.map(|process| process.pid),
-        uid: origin.process.map(|process| process.uid),
+        pid: sender.map(|process| process.pid),
+        uid: sender.map(|process| process.uid),
     })
 }
 
@@ -95,7 +126,7 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let seen = runtime.block_on(async {
             let mut signals = Signals::listen().expect("signals");
-            signal_hook::low_level::raise(SIGHUP).expect("raise");
+            reload();
             let first = signals.next().await;
             let pid = std::process::id().to_string();
             let kill = std::process::Command::new("/bin/sh").args(["-c", "kill -TERM $0; echo $$", &pid]).output();

@@ -10,6 +10,7 @@ mod guards;
 mod left;
 mod pending;
 mod settings;
+mod stops;
 mod watchdog;
 
 use std::io::{BufRead, BufReader, Read, Write};
