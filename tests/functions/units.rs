@@ -264,8 +264,17 @@ fn a_refused_reload_fails_and_its_result_is_cleared_afterwards() {
     let script = start.strip_prefix("/bin/sh -c \"").and_then(|rest| rest.strip_suffix('"')).expect("a shell command");
     let reset = "reset-failed kafka-node.service\n";
     // A unit that has really failed stays failed.
-    for (is_active, result, expected) in [(true, "success", ""), (true, "exit-code", reset), (false, "exit-code", "")] {
-        let cases = format!("is-active) {is_active};; show) echo Result={result};; *) echo $*;;");
+    for (is_active, result, status, expected) in [
+        (true, "success", 0, ""),
+        (true, "exit-code", 0, reset),
+        (false, "exit-code", 0, reset), // a clean stop came first
+        (false, "exit-code", 3, reset),
+        (false, "exit-code", 1, ""),
+        (false, "exit-code", 78, ""),
+        (false, "resources", 0, ""),
+    ] {
+        let show = format!("echo Result={result}; echo ExecMainStatus={status}");
+        let cases = format!("is-active) {is_active};; show) {show};; *) echo $*;;");
         let stub = format!("systemctl() {{ case $1 in {cases} esac; }}; {script}");
         let output = std::process::Command::new("/bin/sh").args(["-c", &stub]).output().expect("a shell");
         assert_eq!((String::from_utf8_lossy(&output.stdout).as_ref(), output.status.success()), (expected, true));
