@@ -91,7 +91,9 @@ pub async fn sweep(state_dir: &Path, grace: Duration) -> SweepReport {
         return report;
     }
     for role in Role::ALL.into_iter().rev() {
-        let kafka_stays = report.swept.iter().any(|swept| !swept.is_stopped());
+        // A broker that has survived SIGKILL runs no more code, and needs no quorum.
+        let kafka_stays =
+            report.swept.iter().any(|swept| !swept.is_stopped() && swept.result != SweepResult::StillThere);
         for record in file.runs.iter().filter(|record| record.role == role && !record.exited) {
             let mut record = record.clone();
             let result = match kafka_stays && role != Role::Kafka {
@@ -127,9 +129,12 @@ async fn stop(mut process: RunProcess, grace: Duration) -> SweepResult {
     if let Err(errno @ Errno::EPERM) = kill(Pid::from_raw(process.id.pid), None) {
         return SweepResult::NotAllowed(errno.desc().to_owned());
     }
-    process.terminate();
-    if exits_in_time(&mut process, grace).await {
-        return SweepResult::Terminated(begun.elapsed());
+    // A process that its supervisor has abandoned gets no second grace period.
+    if !process_counters::is_killed(Path::new("/proc"), process.id.pid) {
+        process.terminate();
+        if exits_in_time(&mut process, grace).await {
+            return SweepResult::Terminated(begun.elapsed());
+        }
     }
     process.kill_group();
     match timeout(KILL_LIMIT, process.wait()).await {
@@ -146,8 +151,7 @@ async fn exits_in_time(process: &mut RunProcess, grace: Duration) -> bool {
     loop {
         let now = Moment::from_origin(begun.elapsed());
         if let Ok(read) = process_counters::read(Path::new("/proc"), process.id.pid) {
-            let (cpu, storage_bytes, state) = (read.cpu, read.storage_bytes, read.state);
-            timer.look(now, Progress { cpu, storage_bytes, state, ..Progress::default() });
+            timer.look(now, read.added_to(Progress::default()));
         }
         if let KillVerdict::Kill(_) = timer.judge(now) {
             return false;

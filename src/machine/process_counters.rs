@@ -12,7 +12,7 @@ use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::model::ProcessState;
+use crate::model::{ProcessState, Progress};
 
 /// State of one process, and counters that grow only while the process works.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,6 +21,16 @@ pub struct ProcessCounters {
     /// Bytes read from and written to storage; 0 if `/proc/PID/io` cannot be read.
     pub storage_bytes: u64,
     pub state: ProcessState,
+    /// See [`Progress::disk_waits`].
+    pub disk_waits: u64,
+}
+
+impl ProcessCounters {
+    /// `reported` with these counters.
+    pub fn added_to(self, reported: Progress) -> Progress {
+        let ProcessCounters { cpu, storage_bytes, state, disk_waits } = self;
+        Progress { cpu, storage_bytes, state, disk_waits, ..reported }
+    }
 }
 
 /// Clock ticks per second in `/proc/PID/stat`: USER_HZ, which is 100 in the ABI of every architecture on which Kafka
@@ -33,30 +43,48 @@ const FILE_CAP: u64 = 64 * 1024;
 pub fn read(proc_root: &Path, pid: i32) -> io::Result<ProcessCounters> {
     let directory = proc_root.join(pid.to_string());
     let stat = Stat::read(&directory)?;
+    let (busiest, disk_waits) = state_of_threads(&directory);
     let state = match stat.state {
         'T' => ProcessState::Stopped,
         't' => ProcessState::Traced,
         'D' => ProcessState::Uninterruptible,
         'Z' | 'X' | 'x' => ProcessState::Exited,
-        _ => state_of_threads(&directory),
+        _ => busiest,
     };
     let storage_bytes = bounded(&directory.join("io")).ok().as_deref().and_then(storage_bytes).unwrap_or(0);
-    Ok(ProcessCounters { cpu: stat.cpu, storage_bytes, state })
+    Ok(ProcessCounters { cpu: stat.cpu, storage_bytes, state, disk_waits })
 }
 
-/// The state of the busiest thread. The main thread of a JVM always sleeps, and so says nothing.
-fn state_of_threads(process: &Path) -> ProcessState {
-    let Ok(threads) = fs::read_dir(process.join("task")) else { return ProcessState::Unknown };
-    let mut state = ProcessState::Normal;
-    // A thread may exit meanwhile.
-    for thread in threads.flatten().filter_map(|thread| Stat::read(&thread.path()).ok()) {
-        match thread.state {
-            'D' => return ProcessState::Uninterruptible,
-            'R' => state = ProcessState::Running,
+/// The state of the busiest thread, and [`Progress::disk_waits`]. The main thread of a JVM always sleeps, and so says
+/// nothing.
+fn state_of_threads(process: &Path) -> (ProcessState, u64) {
+    let Ok(threads) = fs::read_dir(process.join("task")) else { return (ProcessState::Unknown, 0) };
+    let (mut state, mut disk_waits) = (ProcessState::Normal, 0_u64);
+    for thread in threads.flatten().map(|thread| thread.path()) {
+        // A thread may exit meanwhile.
+        match Stat::read(&thread).map(|stat| stat.state) {
+            Ok('D') => {
+                state = ProcessState::Uninterruptible;
+                disk_waits = disk_waits.wrapping_add(status(&thread, "voluntary_ctxt_switches:", 10).unwrap_or(0));
+            }
+            Ok('R') if state == ProcessState::Normal => state = ProcessState::Running,
             _ => {}
         }
     }
-    state
+    (state, disk_waits)
+}
+
+/// Whether `pid` has got SIGKILL, and only waits for the kernel to end it.
+pub fn is_killed(proc_root: &Path, pid: i32) -> bool {
+    const SIGKILL_BIT: u64 = 1 << 8;
+    status(&proc_root.join(pid.to_string()), "ShdPnd:", 16).is_some_and(|pending| pending & SIGKILL_BIT != 0)
+}
+
+/// A number in the file `status` of the process or thread with this directory.
+fn status(directory: &Path, key: &str, radix: u32) -> Option<u64> {
+    let bytes = bounded(&directory.join("status")).ok()?;
+    let text = String::from_utf8_lossy(&bytes);
+    u64::from_str_radix(text.lines().find_map(|line| line.strip_prefix(key))?.trim(), radix).ok()
 }
 
 /// The fields of `/proc/PID/stat` that kafka-node uses.
@@ -151,7 +179,7 @@ mod tests {
         for name in ["java", "a b", "(sd-pam)", ") R 1 2 (", "kafka) 9 9"] {
             let stat = format!("42 ({name}) S 1 42 42 0 -1 4194560 1 2 3 4 150 50 0 0 20 0 30 0 12345 1 2\n");
             let expected =
-                ProcessCounters { cpu: Duration::from_secs(2), storage_bytes: 12288, state: ProcessState::Normal };
+                ProcessCounters { cpu: Duration::from_secs(2), storage_bytes: 12288, ..ProcessCounters::default() };
             assert_eq!(process(&stat, Some(IO)).1.unwrap(), expected, "{name}");
         }
     }
@@ -219,7 +247,22 @@ mod tests {
             let thread = root.path().join(format!("42/task/{number}"));
             fs::create_dir_all(&thread).unwrap();
             fs::write(thread.join("stat"), line(letter)).unwrap();
-            assert_eq!(read(root.path(), 42).unwrap().state, expected, "{letter}");
+            fs::write(thread.join("status"), "voluntary_ctxt_switches:\t7\nnonvoluntary_ctxt_switches:\t1\n").unwrap();
+            let counters = read(root.path(), 42).unwrap();
+            assert_eq!(
+                (counters.state, counters.disk_waits),
+                (expected, if letter == "D" { 7 } else { 0 }),
+                "{letter}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_pending_sigkill_is_told_from_other_signals() {
+        let (root, _) = process("", None);
+        for (mask, expected) in [("0000000000004100", true), ("0000000000004000", false), ("", false)] {
+            fs::write(root.path().join("42/status"), format!("SigPnd:\t0\nShdPnd:\t{mask}\n")).unwrap();
+            assert_eq!(is_killed(root.path(), 42), expected, "{mask}");
         }
     }
 

@@ -373,6 +373,7 @@ pub fn entry_of(at: &str, notice: &Notice) -> Option<Entry> {
         }
         Notice::Terminates { reason, .. } => ("terminate", reason.code()),
         Notice::Kills { reason, .. } => ("kill", reason.code()),
+        Notice::Abandoned { .. } => ("stop", "abandoned"),
         Notice::StopBegins { .. } => ("stop", "asked"),
         Notice::StopAgain { .. } => ("stop", "asked-again"),
         Notice::Stopped { clean: true } => ("stop", "clean"),

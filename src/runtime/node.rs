@@ -16,7 +16,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
-use tokio::time::sleep_until;
+use tokio::time::{sleep_until, timeout};
 
 use crate::config::Gate;
 use crate::jvm::children::{Children, find_runs};
@@ -52,7 +52,7 @@ const EVENT_QUEUE: usize = 64;
 /// the whole cluster.
 const SAFETY_INTERVAL: Duration = Duration::from_secs(300);
 
-/// How long a reload waits for the probes of the disks.
+/// How long a reload waits for the probes of the disks, and an exit for the run file.
 const WRITES_LIMIT: Duration = Duration::from_secs(5);
 
 /// Checks whether the next program version can run with the present configuration. The error is the reason as text.
@@ -218,7 +218,11 @@ impl Node {
                 match action {
                     Action::Finish { .. } | Action::RestartInPlace if self.supervisor.has_stopped() => {
                         self.show();
-                        self.children.hand_over().await;
+                        // An abandoned run may be stuck in its start, and `state_dir` may be on the disk that hangs.
+                        match action {
+                            Action::Finish { .. } => drop(timeout(WRITES_LIMIT, self.children.hand_over()).await),
+                            _ => self.children.hand_over().await,
+                        }
                         return self.end(&action);
                     }
                     Action::RestartInPlace if self.may_hand_over(Ok(())).await => {

@@ -33,7 +33,7 @@ use crate::jvm::hsperf;
 use crate::jvm::started;
 use crate::logs::entries::Journal;
 use crate::machine::disks::Disks;
-use crate::machine::process_counters::{self, ProcessCounters};
+use crate::machine::process_counters;
 use crate::machine::reboot;
 use crate::membership::voters::{directory, replace};
 use crate::model::{
@@ -432,7 +432,7 @@ fn with_counters(pid: Option<i32>, reported: Progress) -> Progress {
     let Some(pid) = pid else { return reported };
     let jvm = hsperf::read(Path::new("/tmp"), pid);
     match process_counters::read(Path::new("/proc"), pid) {
-        Ok(ProcessCounters { cpu, storage_bytes, state }) => Progress { cpu, storage_bytes, state, jvm, ..reported },
+        Ok(counters) => counters.added_to(Progress { jvm, ..reported }),
         Err(_) => Progress { state: ProcessState::Unknown, jvm, ..reported },
     }
 }

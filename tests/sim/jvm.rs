@@ -3,7 +3,7 @@
 
 use kafka_node_core::model::{ExitStatus, JvmCounters, ProcessState, Progress, RunId};
 
-use crate::clock::{MS, SEC, Time, to_duration};
+use crate::clock::{MIN, MS, SEC, Time, to_duration};
 
 /// The phase of a ZooKeeper server or of a broker. The two have different phases, so that they cannot be confused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +37,25 @@ pub enum Stuck {
     Idle,
     /// It makes constant progress, and takes more than two grace periods.
     Busy,
+    /// It only flushes, for more than three grace periods: its thread waits for a slow disk, and wakes up.
+    Flushes,
+    /// A thread uses a core for ever.
+    Spins,
+    /// A thread sleeps in the kernel for ever. The process survives SIGKILL too.
+    Blocked,
+}
+
+impl Stuck {
+    pub const ALL: [Stuck; 5] = [Stuck::Idle, Stuck::Busy, Stuck::Flushes, Stuck::Spins, Stuck::Blocked];
+
+    /// How long the stop takes; `None` if it never finishes.
+    pub fn lasts(self, grace: Time) -> Option<Time> {
+        match self {
+            Stuck::Busy => Some(2 * grace + MIN),
+            Stuck::Flushes => Some(3 * grace + MIN),
+            Stuck::Idle | Stuck::Spins | Stuck::Blocked => None,
+        }
+    }
 }
 
 /// The ways in which a running process hangs, or seems to hang.
@@ -237,7 +256,11 @@ impl Jvm {
             (Some(Hang::Busy | Hang::ForcedGc), _) => Rate::Busy,
             (None, Phase::Recovers) => Rate::Recovering,
             (None, Phase::Loads | Phase::LoadsLogs) => Rate::Busy,
-            (None, Phase::Stops) if self.stuck != Some(Stuck::Idle) => Rate::Busy,
+            (None, Phase::Stops) => match self.stuck {
+                None | Some(Stuck::Busy) => Rate::Busy,
+                Some(Stuck::Spins) => Rate::Collecting,
+                Some(Stuck::Idle | Stuck::Flushes | Stuck::Blocked) => Rate::Idle,
+            },
             (None, _) => Rate::Idle,
         };
         self.counters.pauses = match self.hang(now) {
@@ -307,7 +330,9 @@ impl Jvm {
 
     pub fn progress(&mut self, now: Time) -> Progress {
         self.counters.bring_up_to(now);
+        let stuck = self.stuck.filter(|_| self.phase == Phase::Stops && self.hang(now).is_none());
         let state = match self.hang(now) {
+            None if matches!(stuck, Some(Stuck::Flushes | Stuck::Blocked)) => ProcessState::Uninterruptible,
             Some(Hang::Frozen) => ProcessState::Stopped,
             Some(Hang::Traced) => ProcessState::Traced,
             Some(Hang::SlowDisk | Hang::Stalled) => ProcessState::Uninterruptible,
@@ -329,6 +354,7 @@ impl Jvm {
             jvm: self.counted.then_some(counters),
             cpu: to_duration(self.counters.cpu),
             storage_bytes: self.counters.bytes,
+            disk_waits: if stuck == Some(Stuck::Flushes) { now / MS } else { 0 },
             recovery_steps: self.counters.steps / SEC,
             recovering: self.phase == Phase::Recovers,
             closed: false,

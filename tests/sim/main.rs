@@ -27,7 +27,8 @@
 //! replica:    in sync -> (its broker stops or loses its registration, unless it is the last one) -> behind -> in sync
 //! ```
 //! # Events
-//! - JVMs: deaths by signals and exit codes; stops that hang with and without progress; all kinds of hangs, of one JVM
+//! - JVMs: deaths by signals and exit codes; stops that are slow, flush, idle, spin, or survive SIGKILL;
+//!   all kinds of hangs, of one JVM
 //!   and of all brokers at once; brokers that lose their registration permanently; processes that cannot be started;
 //!   findings before a start.
 //! - Supervisors: killed, frozen, reloaded, killed between two actions; an event loop that is delayed; one or two stop

@@ -146,6 +146,36 @@ fn caught_taking_every_stop_for_a_shutdown() {
 }
 
 #[test]
+fn caught_taking_cpu_use_for_a_write() {
+    let change_event = |_: &mut Memory, event: &mut Event| {
+        if let Event::Progress { progress, .. } = event {
+            progress.storage_bytes += progress.cpu.as_millis() as u64 * 100;
+        }
+    };
+    expect_caught(Flaw { change_event, ..CORRECT }, "every_stop_ends");
+}
+
+#[test]
+fn caught_taking_every_wait_for_a_disk_for_a_flush() {
+    let change_event = |memory: &mut Memory, event: &mut Event| {
+        if let Event::Progress { progress, .. } = event {
+            progress.disk_waits = memory.now.since_origin().as_secs();
+        }
+    };
+    expect_caught(Flaw { change_event, ..CORRECT }, "every_stop_ends");
+}
+
+#[test]
+fn caught_overlooking_a_flush() {
+    let change_event = |_: &mut Memory, event: &mut Event| {
+        if let Event::Progress { progress, .. } = event {
+            progress.disk_waits = 0;
+        }
+    };
+    expect_caught(Flaw { change_event, ..CORRECT }, "kill_never_while_stop_progresses_unless_the_machine_goes_down");
+}
+
+#[test]
 fn caught_stopping_a_broker_during_its_startup() {
     let after_event = |memory: &mut Memory, event: &Event| {
         let run = memory.run(Role::Kafka).filter(|_| !memory.broker_responded)?;

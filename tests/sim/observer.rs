@@ -38,6 +38,8 @@ pub struct ObservedRun {
     pub unanswered: bool,
     /// When a probe last showed certain progress since the start, or since SIGTERM.
     pub progressed: Option<Time>,
+    /// The supervisor has announced that the stop goes on without this run.
+    pub abandoned: bool,
     /// The supervisor was told that the process is gone.
     died: bool,
     /// Combined: its controller responded to the last probe.
@@ -285,6 +287,11 @@ impl Observer {
         self.service(role).current.as_ref()
     }
 
+    /// The current run, unless it was abandoned.
+    pub fn awaited_run(&self, role: Role) -> Option<&ObservedRun> {
+        self.run(role).filter(|current| !current.abandoned)
+    }
+
     /// The record of this run, if it is the current one.
     pub fn run_with_id(&self, role: Role, run: RunId) -> Option<&ObservedRun> {
         self.run(role).filter(|current| current.run == run)
@@ -422,7 +429,7 @@ impl Observer {
     /// During a stop, a ZooKeeper that exits while Kafka is still running is started again, and its exit does not
     /// count.
     pub fn kafka_needs(&self, role: Role) -> bool {
-        let is_stopped_later = role != Role::Kafka && self.run(Role::Kafka).is_some() && !self.quorum_given_up;
+        let is_stopped_later = role != Role::Kafka && self.awaited_run(Role::Kafka).is_some() && !self.quorum_given_up;
         self.kept.map_or(is_stopped_later, |kept| kept == role)
     }
 
@@ -489,6 +496,7 @@ impl Observer {
             answered: false,
             unanswered: false,
             progressed: None,
+            abandoned: false,
             died: false,
             controller_responds: false,
             had_quorum: false,
@@ -556,6 +564,10 @@ impl Observer {
         match notice {
             // `history.rs` checks whether such a stop may begin.
             Notice::Node { state: NodeState::Stopping } if self.gated => (self.stopping, self.stop_at) = (true, now),
+            Notice::Abandoned { role, .. } => {
+                self.killed_any = true;
+                self.service_mut(*role).current.iter_mut().for_each(|current| current.abandoned = true);
+            }
             Notice::ClusterStop { .. } if self.gated => self.stops = self.stops.max(1),
             // A request belongs to the state that sent it. When the state ends, the next state may send the request
             // again.
@@ -623,7 +635,8 @@ impl ObservedRun {
         let Some((at, before)) = self.looked.replace((now, seen)) else { return };
         let moved = seen.storage_bytes.saturating_sub(before.storage_bytes) >= 4 * policy::PROGRESS_BYTES;
         let stepped = seen.recovery_steps > before.recovery_steps;
-        if now - at >= 200 * MS && (moved || stepped) {
+        let flushed = before.disk_waits > 0 && seen.disk_waits > before.disk_waits;
+        if now - at >= 200 * MS && (moved || stepped || flushed) {
             self.progressed = Some(now);
         }
     }

@@ -418,7 +418,6 @@ impl World {
             return;
         }
         let stuck = jvm.stuck;
-        let is_slow = stuck == Some(Stuck::Busy);
         let works = jvm.hang(self.now) != Some(Hang::Deadlocked);
         let (still, silent) = (jvm.is_still(self.now), jvm.is_silent(self.now));
         if still && !matches!(jvm.phase, Phase::Exiting(_)) {
@@ -440,7 +439,7 @@ impl World {
             (_, Phase::Loads) => self.exit_within(node, role, JVM_TERMINATED, 5 * MS),
             (Role::ZooKeeper | Role::Controller, _) => {
                 let lasts = between(&mut self.rng, 10 * MS, 500 * MS);
-                self.enter(node, role, Phase::Stops, stuck.is_none().then_some(lasts).or(is_slow.then_some(90 * SEC)));
+                self.enter(node, role, Phase::Stops, stuck.map_or(Some(lasts), |stuck| stuck.lasts(15 * SEC)));
             }
             // Kafka halts, and its log recovery must start again.
             (Role::Kafka, Phase::Connects | Phase::Recovers | Phase::LoadsLogs | Phase::Registers) => {
@@ -457,7 +456,7 @@ impl World {
                 let asked = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.observer.stopping);
                 let able = asked && self.nodes[node].stuck == [None, None];
                 self.nodes[node].stopping = able.then_some((self.now, left));
-                self.enter(node, role, Phase::Stops, is_slow.then_some(2 * self.schedule.grace + MIN));
+                self.enter(node, role, Phase::Stops, stuck.and_then(|stuck| stuck.lasts(self.schedule.grace)));
                 self.note_broker(node);
                 self.topics.remove_broker(node, self.brokers);
                 self.continue_stop(node);
@@ -519,6 +518,12 @@ impl World {
         let Some(jvm) = self.jvm(node, role) else { return };
         if jvm.run != run || matches!(jvm.phase, Phase::Exiting(ExitStatus::Signal(SIGKILL))) {
             return;
+        }
+        // Its disk never returns, so only the end of the machine ends it (`finished`).
+        let node_stops = self.nodes[node].alive.as_ref().is_some_and(|alive| alive.observer.stops > 0);
+        if (jvm.phase, jvm.stuck) == (Phase::Stops, Some(Stuck::Blocked)) && node_stops && !self.is_maintenance() {
+            self.enter(node, role, Phase::Exiting(ExitStatus::Signal(SIGKILL)), None);
+            return self.note_broker(node);
         }
         let slow = self.stage == Stage::Faults && self.rng.chance(10);
         let most = if slow { 50 * SEC } else { 20 * MS };

@@ -261,7 +261,7 @@ impl Schedule {
                     self.faults.push((at + rng.below(60 * SEC), Fault::Stop { node }));
                 }
                 if rng.chance(15) {
-                    let stuck = if rng.chance(50) { Stuck::Idle } else { Stuck::Busy };
+                    let stuck = pick(rng, &Stuck::ALL);
                     let role = if rng.chance(70) { Role::Kafka } else { self.quorum };
                     self.faults.push((0, Fault::StuckStop { node, role, stuck }));
                 }
@@ -489,7 +489,7 @@ impl Schedule {
             122..130 => Fault::Duplicate { node, lasts },
             0..30 => Fault::Death { node, role, how: rng.below(5) as u8 },
             30..36 => {
-                let stuck = if rng.chance(50) { Stuck::Idle } else { Stuck::Busy };
+                let stuck = pick(rng, &Stuck::ALL);
                 self.faults.push((later, Fault::Stop { node }));
                 Fault::StuckStop { node, role, stuck }
             }

@@ -255,7 +255,11 @@ impl World {
         // In a maintenance schedule only the unit has stopped. In the others the machine is off too.
         let (powered, this) = (self.is_maintenance(), &mut self.nodes[node]);
         (this.alive, this.powered, this.stopping, this.instance) = (None, powered, None, instance);
-        if this.machine.shutting_down {
+        let shutting_down = this.machine.shutting_down;
+        for role in self.roles().into_iter().filter(|_| !powered) {
+            self.die(node, role, ExitStatus::Signal(9)); // a JVM that was abandoned
+        }
+        if shutting_down {
             self.within(SEC..4 * SEC, Task::PowerOff { node, instance });
         } else if powered && self.store.cluster_stop.is_none() {
             self.within(10 * SEC..2 * MIN, Task::StartSupervisor { node, instance });

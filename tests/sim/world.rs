@@ -660,6 +660,9 @@ impl World {
                 let authorizers = self.ensemble.is_authorizers(session.0);
                 hold!(a_broker_is_back_only_with_a_new_registration(session.0, authorizers));
             }
+            Action::Announce(Notice::Abandoned { role, .. }) => {
+                hold!(only_a_jvm_that_survives_sigkill_is_abandoned(observer, role, now))
+            }
             Action::Announce(_) | Action::Ready | Action::Stopping | Action::ReleaseToken => {}
             Action::UseSettings { .. } => {}
             Action::RecordIntervention(_) | Action::KeepFenced { .. } | Action::ForgetReplacement => {}
@@ -783,7 +786,7 @@ impl World {
         }
         hold!(ready_is_sent_once(observer, &view));
         let kernel = if self.stage == Stage::Faults { 3 * MIN } else { 2 * MIN };
-        hold!(a_stop_ends_in_bounded_time(observer, self.now, kernel));
+        hold!(every_stop_ends(observer, self.now, kernel));
         Ok(())
     }
 

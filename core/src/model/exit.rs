@@ -280,6 +280,10 @@ pub enum SignalReason {
     // Reasons for SIGKILL:
     #[error("the shutdown timed out and was making no progress")]
     GraceOver,
+    #[error("the shutdown only uses the CPU, and has not written or flushed anything for three times [stop] grace")]
+    StopSpins,
+    #[error("the shutdown has not written anything for too long; check dmesg for a hung disk or NFS mount")]
+    StopBlocked,
     #[error("the machine is going down, and cannot wait any longer for the shutdown of this service")]
     StopTookTooLong,
     #[error("the shutdown timed out: the broker needs a ZooKeeper quorum and there is none")]
@@ -304,6 +308,8 @@ impl SignalReason {
             SignalReason::Members => "members",
             SignalReason::Health(kind) => kind.code(),
             SignalReason::GraceOver => "grace-over",
+            SignalReason::StopSpins => "stop-spins",
+            SignalReason::StopBlocked => "stop-blocked",
             SignalReason::StopTookTooLong => "stop-took-too-long",
             SignalReason::QuorumGone => "quorum-gone",
             SignalReason::LogsClosed => "logs-closed",

@@ -73,6 +73,7 @@ impl EventId {
     pub const TERMINATES: EventId = EventId(0x2bbe7359_1e9d42e9_b83e665e_6805dcba);
     pub const GRACE_PROLONGED: EventId = EventId(0x90330a19_4e3a4102_bc3f5947_3522a04b);
     pub const KILLS: EventId = EventId(0x38cfea30_b0194a45_9442ed71_9e7353f2);
+    pub const ABANDONED: EventId = EventId(0x6b1f0c7e_52d84a93_a7c41e09_d35f82b6);
     pub const ENDED_STOPPED: EventId = EventId(0x50f4d789_151a458d_a54d467e_e886b2be);
     pub const ENDED_AGAIN: EventId = EventId(0x52026196_efbf4efa_bd9685ff_dd83f7da);
     pub const ENDED_OPERATOR: EventId = EventId(0xe4bcb2fd_aaa24ff8_aa6b4e38_705e48c5);
@@ -162,6 +163,10 @@ pub enum Notice {
     GraceProlonged { role: Role, by: Duration },
     #[error("sending SIGKILL to {role} (run {run}): {reason}")]
     Kills { role: Role, run: RunId, reason: SignalReason },
+    #[error(
+        "{role} (run {run}) has survived SIGKILL, so the stop goes on without it; check dmesg for a hung disk or NFS mount"
+    )]
+    Abandoned { role: Role, run: RunId },
     #[error("{role} {} after {:.1} (run {run}): {cause}{}", .cause.verb(), Span(*.lived), restarts(*.again_in))]
     Exited {
         role: Role,
@@ -282,6 +287,7 @@ impl Notice {
             | Notice::Spawned { run, .. }
             | Notice::Terminates { run, .. }
             | Notice::Kills { run, .. }
+            | Notice::Abandoned { run, .. }
             | Notice::Adopted { run, .. }
             | Notice::NewSession { run, .. }
             | Notice::Hangs { run, .. }
@@ -325,6 +331,7 @@ impl Notice {
             Notice::GraceProlonged { role, .. } => (Warning, Some(*role), EventId::GRACE_PROLONGED),
             Notice::Kills { role, reason: SignalReason::LogsClosed, .. } => (Info, Some(*role), EventId::KILLS),
             Notice::Kills { role, .. } => (Error, Some(*role), EventId::KILLS),
+            Notice::Abandoned { role, .. } => (Error, Some(*role), EventId::ABANDONED),
             Notice::Exited { role, cause: ExitCause::Stopped, .. } => (Info, Some(*role), EventId::ENDED_STOPPED),
             Notice::Exited { role, cause, again_in, .. } => match (cause.restart_may_help(), again_in) {
                 (false, _) => (Error, Some(*role), EventId::ENDED_OPERATOR),

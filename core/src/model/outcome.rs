@@ -205,6 +205,9 @@ pub struct Progress {
     pub cpu: Duration,
     /// Bytes that it read from and wrote to storage (`/proc/PID/io`: read_bytes + write_bytes; zero if unreadable).
     pub storage_bytes: u64,
+    /// How often those of its threads that now wait for a disk have gone to sleep so far. A flush moves no
+    /// `storage_bytes`, which count when a page is changed, but it wakes its thread after each write.
+    pub disk_waits: u64,
     /// Number of lines in the log of this run that report a step of log loading or recovery.
     pub recovery_steps: u64,
     /// According to its output, it is recovering its logs after an unclean shutdown.

@@ -1,15 +1,20 @@
 //! Decides when a JVM that got SIGTERM gets SIGKILL. The supervisor (`stop`) and the sweep (`jvm::sweep`) both use it.
 //!
 //! # Invariants
-//! - A JVM that makes progress is never killed, unless the machine is known to go down.
-//! - Only recent polls prove that a JVM makes no progress. Time without polls proves nothing.
+//! - A JVM that moves data is never killed, unless the machine is known to go down.
+//! - Every other stop ends. CPU use, and a thread that sleeps in the kernel, count for [`DATALESS_GRACES`] grace periods.
+//!   A flush counts for [`FLUSH_LIMIT`], unless the disk is stalled for a grace period.
+//! - Only recent polls prove that a JVM makes no progress. Time without polls counts only towards [`FLUSH_LIMIT`].
 
 use std::time::Duration;
 
 use crate::config::SHUTDOWN_LIMIT;
-use crate::model::{Moment, Progress, SignalReason};
+use crate::model::{Moment, ProcessState, Progress, SignalReason};
 
-use super::policy::{CLOSED_GRACE, PROGRESS_INTERVAL, PROLONG_BY, PROLONG_IF_WITHIN};
+use super::policy::{
+    CLOSED_GRACE, DATALESS_GRACES, DISK_PATIENCE, FLUSH_LIMIT, PROGRESS_BYTES, PROGRESS_INTERVAL, PROLONG_BY,
+    PROLONG_IF_WITHIN,
+};
 use super::watchdog::health::ProgressWatch;
 
 /// A poll tells about the present for this long, and proves at most this much time without progress.
@@ -28,10 +33,16 @@ pub struct KillTimer {
     /// The broker has closed its logs.
     closed: bool,
     watch: ProgressWatch,
-    /// The time of the last poll, and the CPU time that it read.
-    polled: Option<(Moment, Duration)>,
+    /// The time of the last poll, and what it read.
+    polled: Option<(Moment, Progress)>,
     /// The time since the last progress that polls have covered.
     idle: Duration,
+    /// When the JVM last moved data; initially the time of the SIGTERM.
+    moved: Moment,
+    /// The time that polls have covered since the JVM last moved data or flushed.
+    dataless: Duration,
+    /// For how long a disk of the JVM has been stalled.
+    stalled: Duration,
 }
 
 /// What to do with a stopping JVM now.
@@ -48,8 +59,19 @@ pub enum KillVerdict {
 impl KillTimer {
     /// The JVM got SIGTERM now. It has at least `grace` to exit.
     pub fn begin(now: Moment, grace: Duration) -> KillTimer {
-        let (watch, idle) = (ProgressWatch::begin(now), Duration::ZERO);
-        KillTimer { since: now, grace, until: now + grace, limit: None, closed: false, watch, polled: None, idle }
+        KillTimer {
+            since: now,
+            grace,
+            until: now + grace,
+            limit: None,
+            closed: false,
+            watch: ProgressWatch::begin(now),
+            polled: None,
+            idle: Duration::ZERO,
+            moved: now,
+            dataless: Duration::ZERO,
+            stalled: Duration::ZERO,
+        }
     }
 
     /// Handles a poll of the JVM's counters.
@@ -58,13 +80,26 @@ impl KillTimer {
             (self.closed, self.until) = (true, self.until.min(now + CLOSED_GRACE));
         }
         // CPU time never decreases: the counters could not be read, or this reply is older than the last one.
-        if self.polled.is_some_and(|(_, cpu)| progress.cpu < cpu) {
+        if self.polled.is_some_and(|(_, before)| progress.cpu < before.cpu) {
             return;
         }
         self.watch.look(now, progress);
         let covered = self.polled.map_or(Duration::ZERO, |(at, _)| now.since(at).min(POLL_COVERS));
         self.idle = if self.watch.last == now { Duration::ZERO } else { self.idle + covered };
-        self.polled = Some((now, progress.cpu));
+        let Some((_, before)) = self.polled.replace((now, progress)) else { return };
+        if progress.storage_bytes.saturating_sub(before.storage_bytes) >= PROGRESS_BYTES
+            || progress.recovery_steps > before.recovery_steps
+        {
+            self.moved = now;
+        }
+        let flushes = progress.state == ProcessState::Uninterruptible && progress.disk_waits != before.disk_waits;
+        let may_work = self.moved == now || flushes || progress.state == ProcessState::Unknown;
+        self.dataless = if may_work { Duration::ZERO } else { self.dataless + covered };
+    }
+
+    /// Sets for how long a disk of the JVM has been stalled; zero if none is.
+    pub fn set_stalled(&mut self, stalled: Duration) {
+        self.stalled = stalled;
     }
 
     /// Sets since when the machine is known to go down; `None` if it is not. The JVM then has two grace periods, and a
@@ -85,14 +120,25 @@ impl KillTimer {
         let progresses = self.watch.last > self.since && now.since(self.watch.last) <= within;
         let is_polled = self.polled.is_some_and(|(at, _)| now.since(at) <= POLL_COVERS);
         let is_idle = !progresses && is_polled && self.idle >= within.min(self.grace) / 2;
-        if is_idle || self.grace.is_zero() || self.limit.is_some_and(|limit| limit <= now) {
-            return KillVerdict::Kill(match (self.closed, is_idle) {
-                (true, _) => SignalReason::LogsClosed,
-                (false, true) => SignalReason::GraceOver,
-                (false, false) => SignalReason::StopTookTooLong,
-            });
+        let waits = self.polled.is_some_and(|(_, last)| last.state == ProcessState::Uninterruptible);
+        let patience = (self.grace * DATALESS_GRACES).max(if waits { DISK_PATIENCE } else { Duration::ZERO });
+        let is_dataless = is_polled && self.dataless >= patience;
+        let unmoved = now.since(self.moved);
+        let is_blocked = (is_dataless && waits)
+            || unmoved.min(self.stalled) >= self.grace.max(DISK_PATIENCE)
+            || unmoved >= patience.max(FLUSH_LIMIT);
+        let is_late = self.grace.is_zero() || self.limit.is_some_and(|limit| limit <= now);
+        let reasons = [
+            (is_idle, SignalReason::GraceOver),
+            (is_late, SignalReason::StopTookTooLong),
+            (is_blocked, SignalReason::StopBlocked),
+            (is_dataless, SignalReason::StopSpins),
+        ];
+        if let Some((_, reason)) = reasons.into_iter().find(|(applies, _)| *applies) {
+            return KillVerdict::Kill(if self.closed { SignalReason::LogsClosed } else { reason });
         }
-        self.until = now + if progresses { more } else { PROGRESS_INTERVAL };
+        let more = if progresses { more.min(patience.saturating_sub(self.dataless)) } else { Duration::ZERO };
+        self.until = now + more.max(PROGRESS_INTERVAL);
         if progresses && !self.closed { KillVerdict::Prolong(self.wakeup().since(now)) } else { KillVerdict::Wait }
     }
 
@@ -139,10 +185,43 @@ mod tests {
     }
 
     #[test]
-    fn missing_or_unreadable_counters_prove_nothing() {
-        assert_eq!(killed(GRACE, u64::MAX, |_| None), None);
-        assert_eq!(killed(GRACE, u64::MAX, |second| (second < 100).then(|| worked(0))), None);
-        assert_eq!(killed(GRACE, u64::MAX, |second| Some(worked(if second < 100 { second } else { 0 }))), None);
+    fn missing_or_unreadable_counters_prove_nothing_for_an_hour() {
+        let blocked = |second| Some((second, SignalReason::StopBlocked));
+        assert_eq!(killed(GRACE, u64::MAX, |_| None), blocked(3600));
+        assert_eq!(killed(GRACE, u64::MAX, |second| (second < 100).then(|| worked(0))), blocked(3600));
+        assert_eq!(
+            killed(GRACE, u64::MAX, |second| Some(worked(if second < 100 { second } else { 0 }))),
+            blocked(3699)
+        );
+        assert_eq!(
+            killed(GRACE, u64::MAX, |_| Some(Progress { state: ProcessState::Unknown, ..worked(0) })),
+            blocked(3600)
+        );
+    }
+
+    fn spinning(second: u64) -> Progress {
+        Progress { cpu: Duration::from_secs(second), state: ProcessState::Running, ..Progress::default() }
+    }
+
+    fn waiting(disk_waits: u64) -> Progress {
+        Progress { state: ProcessState::Uninterruptible, disk_waits, ..Progress::default() }
+    }
+
+    #[test]
+    fn cpu_use_alone_counts_for_three_grace_periods_after_the_last_write() {
+        assert_eq!(killed(GRACE, u64::MAX, |second| Some(spinning(second))), Some((900, SignalReason::StopSpins)));
+        let writes_first = |second: u64| Some(Progress { storage_bytes: second.min(1000) << 20, ..spinning(second) });
+        assert_eq!(killed(GRACE, u64::MAX, writes_first), Some((1900, SignalReason::StopSpins)));
+    }
+
+    #[test]
+    fn a_thread_that_waits_for_a_disk_is_a_flush_only_if_it_wakes_up() {
+        let (short, blocked) = (Duration::from_secs(5), |second| Some((second, SignalReason::StopBlocked)));
+        assert_eq!(killed(GRACE, u64::MAX, |_| Some(waiting(7))), blocked(900));
+        assert_eq!(killed(short, u64::MAX, |_| Some(waiting(7))), blocked(60));
+        assert_eq!(killed(short, u64::MAX, |second| Some(waiting(second / 50))).map(|(at, _)| at / 60), Some(60));
+        let file_by_file = |second: u64| Some(Progress { storage_bytes: (second / 3000) << 20, ..waiting(second) });
+        assert_eq!(killed(short, u64::MAX, file_by_file), None);
     }
 
     #[test]

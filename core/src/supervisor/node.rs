@@ -369,7 +369,7 @@ impl Supervisor {
     /// it.
     fn wanted(&self, role: Role) -> bool {
         self.leaving.stop().is_none_or(|stop| {
-            let is_needed = role != Role::Kafka && !self.jvms.broker().is_down() && !self.keeps(Role::Kafka);
+            let is_needed = role != Role::Kafka && !self.jvms.broker().is_over() && !self.keeps(Role::Kafka);
             self.keeps(role) || (is_needed && !matches!(stop.quorum, Quorum::GivenUp { .. }))
         })
     }

@@ -120,6 +120,13 @@ pub const DEFER_PATIENCE: Duration = Duration::from_secs(30);
 pub const PROLONG_IF_WITHIN: Duration = Duration::from_secs(15);
 /// How much the grace period is extended at a time.
 pub const PROLONG_BY: Duration = Duration::from_secs(30);
+/// A stop gets this many grace periods in a row in which it neither moves data nor flushes.
+pub const DATALESS_GRACES: u32 = 3;
+/// A stop that waits for a disk gets at least this long, however short `[stop] grace` is.
+pub const DISK_PATIENCE: Duration = Duration::from_secs(60);
+/// A stop that has moved no data for this long is killed, even if it seems to flush or its counters cannot be read: a
+/// thread that waits for a dead file server wakes up too.
+pub const FLUSH_LIMIT: Duration = Duration::from_secs(3600);
 /// ZooKeeper's time from SIGTERM to SIGKILL, or `[stop] grace` if that is shorter. ZooKeeper has no shutdown hook and
 /// exits at once, but flushing to a slow disk may take this long.
 pub const ZOOKEEPER_GRACE: Duration = Duration::from_secs(30);
@@ -137,7 +144,8 @@ pub const ELECTION_PAUSE: Duration = Duration::from_secs(10);
 const ELECTION_TURN: Duration = Duration::from_secs(15);
 /// Time between queries whether the machine goes down, while the node stops. Each one runs `systemctl`.
 pub const SHUTDOWN_INTERVAL: Duration = Duration::from_secs(3);
-/// SIGKILL is repeated after this long: a process in an uninterruptible wait exits only when the wait ends.
+/// SIGKILL is repeated after this long: a process in an uninterruptible wait exits only when the wait ends. A
+/// stop of the node then goes on without it.
 pub const KILL_AGAIN: Duration = Duration::from_secs(30);
 
 /// A registration that is read this soon after a broker opened its listener is the broker's own, whatever its output

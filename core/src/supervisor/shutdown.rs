@@ -1,6 +1,6 @@
 //! Whether the machine goes down while the node stops. Neither SIGTERM nor the unit's state tells, and a shutdown can
-//! begin in the middle of a stop, so the supervisor asks systemd until it exits. Only a stop in a shutdown has a time
-//! limit.
+//! begin in the middle of a stop, so the supervisor asks systemd until it exits. Only in a shutdown does a JVM that
+//! moves data have a time limit.
 
 use crate::model::{Moment, SystemOutcome};
 
@@ -33,7 +33,7 @@ impl Supervisor {
             self.out.probe(Probe::System { ask });
         }
         for service in self.jvms.iter_mut() {
-            service.set_shutdown(self.shutdown.since);
+            service.limit_stop(self.shutdown.since, self.disks.stalled_for(service.role()));
         }
     }
 

@@ -41,7 +41,7 @@ impl Supervisor {
     fn status_line(&self, services: &[ServiceView], waiting_for: &[Waiting]) -> String {
         let mut parts: Vec<String> = Vec::new();
         if let Some(clean) = self.leaving.stop().and_then(|stop| stop.finished) {
-            if !self.jvms.iter().all(Service::is_down) {
+            if !self.jvms.iter().all(Service::is_over) {
                 return "reloading after the stop of one service".to_owned();
             }
             return if clean { "stopped cleanly" } else { "stopped, but not cleanly" }.to_owned();

@@ -3,7 +3,8 @@
 //! quorum.
 //! `node` passes the stop request in; the gate (the safety check in `down_request`) may delay it. This file also stops
 //! single JVMs: SIGTERM, a grace period that is extended while the stop progresses (`kill_timer`), then SIGKILL, which
-//! is repeated.
+//! is repeated. A JVM that survives SIGKILL is abandoned: it stays in the record of runs, so the next supervisor adopts
+//! it and starts no second one.
 //!
 //! A broker that stops without a quorum hangs until it is killed, or until something on the client port of a ZooKeeper
 //! server tells it that its session has expired (ADR 11). In that case ZooKeeper stops first, and kafka-node responds
@@ -128,12 +129,14 @@ impl Supervisor {
 
     /// Advances the stop as far as possible now.
     pub(super) fn advance_stop(&mut self, now: Moment) {
-        if self.leaving.stop().is_none() {
-            return;
+        let Some(stop) = self.leaving.stop() else { return };
+        // A restart needs the exit of the old process, so it waits, and the quorum member serves meanwhile.
+        if matches!(stop.after, After::Exit(_)) {
+            self.jvms.iter_mut().for_each(|service| service.abandon_if_unkillable(now, &mut self.out));
         }
         if !self.keeps(Role::Kafka) {
             self.stop_kafka(now);
-            if !self.jvms.broker().is_down() {
+            if !self.jvms.broker().is_over() {
                 self.stop_without_quorum(now);
                 return;
             }
@@ -158,7 +161,7 @@ impl Supervisor {
         }
         let (reason, grace) = (self.signal_reason(), self.out.policy.zookeeper_grace());
         members.iter().for_each(|role| self.jvms[*role].terminate(now, reason, grace, &mut self.out));
-        if !self.jvms.iter().all(|service| service.is_down() || self.keeps(service.role())) {
+        if !self.jvms.iter().all(|service| service.is_over() || self.keeps(service.role())) {
             return;
         }
         let clean = self.jvms.iter().all(|service| service.clean);
@@ -323,7 +326,7 @@ impl Supervisor {
         {
             return Some(since + self.quorum_patience());
         }
-        if service.is_down() || self.keeps(Role::Kafka) {
+        if service.is_over() || self.keeps(Role::Kafka) {
             let fenced_by = self.fencing.pending_since().map(|since| since + FENCE_AT_STOP);
             return earliest([fenced_by, self.stays_until()].map(|at| at.filter(|at| *at > self.last_advance)));
         }
@@ -338,6 +341,8 @@ pub(super) struct StoppingRun {
     pub(super) run: Run,
     /// Why SIGKILL was sent; `None` before that.
     pub(super) killed: Option<SignalReason>,
+    /// The process has survived SIGKILL, and the stop of the node no longer waits for it.
+    is_abandoned: bool,
     /// Why the run counts as hung; `None` if the node stops.
     pub(super) hang: Option<HangKind>,
     /// A broker may have opened its logs, and must close them for a clean stop.
@@ -381,10 +386,11 @@ impl Service {
         self.kill(now, SignalReason::Health(kind), out);
     }
 
-    /// Tells a stopping run since when the machine is known to go down.
-    pub(super) fn set_shutdown(&mut self, since: Option<Moment>) {
+    /// Tells a stopping run since when the machine is known to go down, and for how long its disk has been stalled.
+    pub(super) fn limit_stop(&mut self, shutdown: Option<Moment>, stalled: Duration) {
         if let State::Stopping(stopping) = &mut self.state {
-            stopping.timer.set_shutdown(since);
+            stopping.timer.set_shutdown(shutdown);
+            stopping.timer.set_stalled(stalled);
         }
     }
 
@@ -402,6 +408,7 @@ impl Service {
         let stopping = StoppingRun {
             run,
             killed: None,
+            is_abandoned: false,
             hang,
             may_have_logs,
             timer,
@@ -425,6 +432,21 @@ impl Service {
         }
         out.say(Notice::Kills { role: self.role(), run, reason });
         out.act(Action::Kill { role: self.role(), run });
+    }
+
+    /// Stops waiting for a run that has survived its SIGKILL for [`KILL_AGAIN`].
+    fn abandon_if_unkillable(&mut self, now: Moment, out: &mut Context) {
+        let (role, is_due) = (self.role(), now.since(self.since) >= KILL_AGAIN);
+        let State::Stopping(stopping) = &mut self.state else { return };
+        if is_due && stopping.killed.is_some() && !stopping.run.dead && !stopping.is_abandoned {
+            (stopping.is_abandoned, self.clean) = (true, false);
+            out.say(Notice::Abandoned { role, run: stopping.run.id });
+        }
+    }
+
+    /// Whether a stop of the node has nothing more to do for this service.
+    pub(super) fn is_over(&self) -> bool {
+        self.is_down() || self.stopping_run().is_some_and(|stopping| stopping.is_abandoned)
     }
 
     /// Handles the progress of a stopping run. After SIGKILL progress no longer matters.

@@ -270,3 +270,59 @@ fn a_step_with_one_service_is_repeated_only_if_that_service_is_older_than_it() {
         );
     }
 }
+
+fn in_state_d(disk_waits: u64) -> Progress {
+    Progress { state: kafka_node::model::ProcessState::Uninterruptible, disk_waits, ..Progress::default() }
+}
+
+impl Driver {
+    /// Lets these seconds pass, in which ZooKeeper is serving, and a thread of the broker waits for a disk and wakes
+    /// up. `stalled`: since then the disk has completed no write.
+    fn waits_for_disk(&mut self, seconds: u64, stalled: Option<Moment>) {
+        for _ in 0..seconds {
+            let outcome = QuorumAnswer::Serving(QuorumRole::Follower);
+            self.tell(Event::QuorumMember { run: self.zookeeper, outcome });
+            self.polls(1, in_state_d);
+            let pending = stalled.map(|since| StalledDirectory {
+                role: Role::Kafka,
+                path: "/data".into(),
+                since: self.now.since(since),
+            });
+            self.tell(Event::Disks { pending: pending.into_iter().collect() });
+        }
+    }
+}
+
+#[test]
+fn a_flush_goes_on_until_its_disk_is_stalled_and_the_stop_then_ends_without_the_broker() {
+    let mut driver = Driver::new(Roles::BOTH);
+    serve(&mut driver);
+    driver.stop();
+    driver.waits_for_disk(1800, None);
+    let stalled = Some(driver.now);
+    driver.waits_for_disk(299, stalled);
+    assert!(!driver.kills());
+    while !driver.kills() {
+        assert!(driver.now.since_origin().as_secs() < 2140, "no SIGKILL");
+        driver.waits_for_disk(1, stalled);
+    }
+    driver.waits_for_disk(28, stalled);
+    assert!(driver.says("has not written anything") && !driver.ends(Role::ZooKeeper));
+    driver.waits_for_disk(2, stalled);
+    assert!(driver.says("has survived SIGKILL") && driver.ends(Role::ZooKeeper));
+    driver.stops(Role::ZooKeeper);
+    assert!(driver.done.contains(&Action::Finish { clean: false }), "{:?}", driver.done.last());
+    assert!(!driver.done.iter().any(|action| matches!(action, Action::ForgetRun { role: Role::Kafka, .. })));
+    assert_eq!(driver.supervisor.view(driver.now).status, "stopped, but not cleanly");
+}
+
+#[test]
+fn a_restart_keeps_the_quorum_member_while_the_broker_survives_sigkill_but_a_stop_ends_it() {
+    let mut driver = restarts(&[Role::ZooKeeper, Role::Kafka]);
+    driver.waits_for_disk(600, Some(driver.now));
+    assert!(driver.kills() && !driver.ends(Role::ZooKeeper));
+    driver.stop();
+    assert!(driver.ends(Role::ZooKeeper));
+    driver.stops(Role::ZooKeeper);
+    assert!(driver.done.contains(&Action::Finish { clean: false }));
+}

@@ -64,3 +64,19 @@ fn a_reload_during_a_reload_follows_it() {
     node.terminate();
     assert_eq!(node.end(), 0);
 }
+
+#[test]
+fn a_jvm_that_spins_after_sigterm_is_killed_by_the_supervisor_and_by_the_sweep() {
+    let mut node = Node::new(183, "work-on-term 170000");
+    node.run();
+    let jvm = node.jvm(&node.status_with("ready", ready));
+    node.terminate();
+    assert_eq!(node.end(), 1);
+    assert!(!is_running(jvm) && node.log().contains("only uses the CPU"), "{}", node.log());
+
+    node.run();
+    let jvm = node.jvm(&node.status_with("ready", ready));
+    node.crash();
+    let (said, _, code) = node.cli(&["sweep", "--now"]);
+    assert!(!is_running(jvm) && said.contains("was killed") && code == 0, "{said}");
+}

@@ -170,7 +170,7 @@ pub fn kafka_failure_never_stops_zookeeper(observer: &Observer, role: Role, kafk
 }
 
 pub fn zookeeper_never_stops_before_kafka(observer: &Observer, role: Role, now: Time) -> Verdict {
-    let kafka = observer.run(Role::Kafka);
+    let kafka = observer.awaited_run(Role::Kafka);
     let health = observer.run(role).is_some_and(|current| current.health.is_some());
     // Without a quorum ZooKeeper may stop first, because kafka-node then answers the broker in its place. That is
     // impossible for a controller.
@@ -418,9 +418,16 @@ pub fn old_runs_are_ignored(before: &NodeView, after: &NodeView, actions: &[Acti
 // The end of a stop.
 
 pub fn finish_only_when_all_down(observer: &Observer) -> Verdict {
-    let is_down = |role| observer.run(role).is_none() || observer.kept == Some(role);
+    let is_down = |role| observer.awaited_run(role).is_none() || observer.kept == Some(role);
     require((observer.all_down() || is_down(observer.quorum) && is_down(Role::Kafka)) && observer.stopping, || {
         format!("stops {}, {:?}, {:?}", observer.stops, observer.run(Role::ZooKeeper), observer.run(Role::Kafka))
+    })
+}
+
+pub fn only_a_jvm_that_survives_sigkill_is_abandoned(observer: &Observer, role: Role, now: Time) -> Verdict {
+    let killed = observer.run(role).and_then(|current| current.killed);
+    require(observer.stops > 0 && killed.is_some_and(|at| now - at >= to_time(policy::KILL_AGAIN)), || {
+        format!("{role} abandoned; {} requests, SIGKILL at {killed:?}, now {now}", observer.stops)
     })
 }
 
@@ -435,10 +442,12 @@ pub fn nothing_is_done_after_the_finish(observer: &Observer) -> Verdict {
     require(observer.finished.is_none(), || String::from("an action after Finish"))
 }
 
-pub fn a_stop_ends_in_bounded_time(observer: &Observer, now: Time, slack: Time) -> Verdict {
-    // A stop that makes progress has a limit only if the machine goes down.
+pub fn every_stop_ends(observer: &Observer, now: Time, slack: Time) -> Verdict {
+    // A stop that writes or flushes has a limit only if the machine goes down.
     let since = observer.stop_at.max(observer.shutdown.unwrap_or(observer.stop_progressed));
-    let bound = 3 * observer.grace + 2 * observer.zookeeper_grace + slack;
+    let of_jvm = |grace: Time| (3 * grace).max(to_time(policy::DISK_PATIENCE)) + to_time(policy::KILL_AGAIN);
+    // The broker may finish its start first.
+    let bound = observer.grace + of_jvm(observer.grace) + of_jvm(observer.zookeeper_grace) + slack;
     require(!observer.stopping || observer.finished.is_some() || now - since <= bound, || {
         format!("asked to stop {} ago, bound {} from {since}", s(now - observer.stop_at), s(bound))
     })

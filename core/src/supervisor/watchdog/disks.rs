@@ -5,6 +5,8 @@
 //! - A directory is stalled only by two reports in a row, so that a pause of the whole machine is not taken for one.
 //! - A report that was lost proves nothing.
 
+use std::time::Duration;
+
 use crate::model::{Moment, Notice, Role, StalledDirectory, WaitReason};
 use crate::supervisor::event::Probe;
 use crate::supervisor::policy::DISK_AGAIN;
@@ -64,6 +66,11 @@ impl Disks {
     /// A stalled directory of this service.
     pub(in crate::supervisor) fn stalled(&self, role: Role) -> Option<&str> {
         self.stalled.iter().find(|it| it.role == role).map(|it| it.path.as_str())
+    }
+
+    /// The longest stall among the directories of this service; zero if none is stalled.
+    pub(in crate::supervisor) fn stalled_for(&self, role: Role) -> Duration {
+        self.stalled.iter().filter(|it| it.role == role).map(|it| it.since).max().unwrap_or_default()
     }
 
     pub(in crate::supervisor) fn any_stalled(&self) -> bool {
