@@ -11,7 +11,7 @@
 //! following was found in files of Kafka 2.6.0 on Java 11 and 17 with G1, and by watching forced collections:
 //! - `sun.os.hrt.ticks` is the JVM's own clock. Its sampler updates it every 50 ms, during a collection too; the clock
 //!   stops only while the process is stopped. All times are in ticks of this clock, `sun.os.hrt.frequency` per second
-//!   (10^9 on Linux).
+//!   (10^9 on Linux). Java 25 has no sampler, and lacks this counter: the supervisor then times a collection itself.
 //! - `sun.rt.safepointTime` is a sum that grows when a safepoint ends. Up to Java 11 it includes the time to reach the
 //!   safepoint; in Java 17 that time is only in `sun.rt.safepointSyncTime`.
 //! - `sun.gc.collector.N`: 0 is young, 1 is full, 2 is the pauses (remark, cleanup) of the concurrent cycle. All of
@@ -137,7 +137,7 @@ fn offset_at(bytes: &[u8], at: usize) -> Option<usize> {
 #[derive(Default)]
 struct Readings {
     frequency: u64,
-    clock: u64,
+    clock: Option<u64>,
     safepoints: u64,
     collectors: [Collector; MOST],
     generations: [u64; MOST],
@@ -209,7 +209,7 @@ impl Readings {
         } else {
             match name {
                 b"sun.os.hrt.frequency" => self.frequency = value,
-                b"sun.os.hrt.ticks" => self.clock = value,
+                b"sun.os.hrt.ticks" => self.clock = Some(value),
                 b"sun.rt.safepointTime" => self.safepoints = value,
                 _ => {}
             }
@@ -221,7 +221,7 @@ impl Readings {
             return None;
         }
         let stops = || self.collectors.iter().filter(|collector| !collector.concurrent);
-        let under_way = stops().map(|collector| collector.under_way(self.clock)).max().unwrap_or(0);
+        let under_way = stops().map(|collector| collector.under_way(self.clock.unwrap_or(0))).max().unwrap_or(0);
         let collecting = stops().map(|collector| collector.time).fold(under_way, u64::saturating_add);
         let heap_max = if self.shares_heap {
             self.generations.iter().copied().filter(|size| *size > 0).min().unwrap_or(0)
@@ -234,6 +234,7 @@ impl Readings {
             collections: self.collectors.iter().map(|collector| collector.invocations).fold(0, u64::saturating_add),
             heap_used: self.used,
             heap_max,
+            is_collecting_untimed: self.clock.is_none() && stops().any(|collector| collector.entered > collector.left),
         })
     }
 

@@ -33,6 +33,7 @@ fn a_broker_at_rest_says_what_jstat_says_of_it() {
         collections: 12 + 14,
         heap_used: 144_955_360 + 1_048_576 + 1_048_576,
         heap_max: HEAP,
+        is_collecting_untimed: false,
     };
     assert_eq!(parse(JAVA_11), Some(expected), "Java 11");
     let expected = JvmCounters {
@@ -41,6 +42,7 @@ fn a_broker_at_rest_says_what_jstat_says_of_it() {
         collections: 12 + 14,
         heap_used: 146_443_264 + 2_097_152 + 684_200,
         heap_max: HEAP,
+        is_collecting_untimed: false,
     };
     assert_eq!(parse(JAVA_17), Some(expected), "Java 17");
 }
@@ -156,8 +158,19 @@ fn counters_of_all_collectors_and_generations_are_added_up() {
         collections: 3,
         heap_used: 77,
         heap_max: 600,
+        is_collecting_untimed: false,
     };
     assert_eq!(counters, Some(expected));
+}
+
+#[test]
+fn without_the_clock_of_the_jvm_a_collection_under_way_is_only_reported() {
+    let is_untimed = |made: Made, left| {
+        let made = made.long("sun.gc.collector.1.lastEntryTime", 8_000).long("sun.gc.collector.1.lastExitTime", left);
+        made.parse().unwrap().is_collecting_untimed
+    };
+    assert!(is_untimed(Made::new(), 7_000));
+    assert!(!is_untimed(Made::new(), 8_500) && !is_untimed(Made::new().long("sun.os.hrt.ticks", 9_000), 7_000));
 }
 
 #[test]

@@ -197,6 +197,8 @@ pub struct JvmCounters {
     /// Bytes used in all spaces of the heap, usually as of the last collection.
     pub heap_used: u64,
     pub heap_max: u64,
+    /// A collection is under way, but `stopped` and `collecting` lack it: Java 25 does not publish its clock.
+    pub is_collecting_untimed: bool,
 }
 
 /// The state of a JVM process, and counters that increase only while it makes progress.

@@ -301,6 +301,7 @@ impl Service {
 
     /// Handles a poll of a run's progress, whether the run is stopping or not.
     pub(super) fn handle_progress(&mut self, now: Moment, run: RunId, progress: Progress, late: Duration) {
+        let Some(progress) = self.run_mut(run).map(|run| run.collection.complete(now, progress)) else { return };
         let Some(live) = self.live_run(run) else { return self.handle_stop_progress(now, run, progress) };
         live.watch.look(now, progress);
         live.note_recovery(progress.recovering);

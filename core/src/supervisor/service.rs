@@ -28,6 +28,7 @@ use super::poll_timer::{Backoff, earliest};
 use super::running::LiveRun;
 use super::stop::StoppingRun;
 use super::waiting::Wait;
+use super::watchdog::health::CollectionClock;
 
 #[derive(Debug)]
 pub(super) enum State {
@@ -78,6 +79,7 @@ pub(super) struct Run {
     pub(super) shutdown_announced: bool,
     /// The process is gone, but it is not known yet how it exited.
     pub(super) dead: bool,
+    pub(super) collection: CollectionClock,
 }
 
 impl Run {
@@ -200,9 +202,19 @@ impl Service {
             let logs_sessions = !sessions.is_empty();
             let served = past.served.then_some(now);
             let (id, born, registered) = (past.run, now - lived, None);
-            let (shutdown_announced, dead) = (past.shutdown_announced, false);
-            let run =
-                Run { id, pid: Some(pid), born, served, sessions, registered, logs_sessions, shutdown_announced, dead };
+            let (shutdown_announced, dead, collection) = (past.shutdown_announced, false, CollectionClock::default());
+            let run = Run {
+                id,
+                pid: Some(pid),
+                born,
+                served,
+                sessions,
+                registered,
+                logs_sessions,
+                shutdown_announced,
+                dead,
+                collection,
+            };
             let mut live = LiveRun::new(now, run, out.late);
             live.controller = service.is_combined().then(|| SharedController::new(now, past.served));
             live.begin_probing(now, now);
@@ -304,6 +316,7 @@ impl Service {
             logs_sessions: false,
             shutdown_announced: false,
             dead: false,
+            collection: CollectionClock::default(),
         };
         let mut live = LiveRun::new(now, new_run, out.late);
         live.previous_session = previous_session;

@@ -1,7 +1,7 @@
 //! The time limits of a stop, of a power-off, and of the return after a step in a rolling restart.
 
 use kafka_node::cluster::documents::roll::RollDoc;
-use kafka_node::model::{MarkOutcome, Notice, RollVerb, SafetyOutcome, StepResult, SystemOutcome};
+use kafka_node::model::{JvmCounters, MarkOutcome, Notice, RollVerb, SafetyOutcome, StepResult, SystemOutcome};
 
 use super::*;
 
@@ -325,4 +325,21 @@ fn a_restart_keeps_the_quorum_member_while_the_broker_survives_sigkill_but_a_sto
     assert!(driver.ends(Role::ZooKeeper));
     driver.stops(Role::ZooKeeper);
     assert!(driver.done.contains(&Action::Finish { clean: false }));
+}
+
+/// Java 25 with a full heap: each collection takes 20 s, and shows in the counters only when it has ended.
+fn collects_in_vain(second: u64) -> Progress {
+    let stopped = Duration::from_secs(second / 20 * 20);
+    let jvm =
+        JvmCounters { stopped, heap_used: 99, heap_max: 100, is_collecting_untimed: true, ..JvmCounters::default() };
+    Progress { cpu: Duration::from_secs(second), jvm: Some(jvm), ..Progress::default() }
+}
+
+#[test]
+fn long_futile_collections_of_java_25_are_no_progress_of_a_stop() {
+    let mut driver = Driver::new(Roles::BOTH);
+    serve(&mut driver);
+    driver.stop();
+    driver.polls(305, collects_in_vain);
+    assert!(driver.kills() && !driver.says("makes progress"));
 }

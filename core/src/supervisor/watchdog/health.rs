@@ -255,6 +255,31 @@ impl Verdict {
     }
 }
 
+/// Times the collection that is under way, for a JVM that does not publish its own clock.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::supervisor) struct CollectionClock {
+    /// The last poll during the pause, the JVM's sum of earlier pauses, and the age of this one.
+    seen: Option<(Moment, Duration, Duration)>,
+}
+
+impl CollectionClock {
+    /// Adds the age of the current pause to the counters. It counts from the first poll that saw it.
+    pub(in crate::supervisor) fn complete(&mut self, now: Moment, progress: Progress) -> Progress {
+        let Some(jvm) = progress.jvm else { return progress };
+        // The sum grows when a pause ends, which may have several collections.
+        let same_pause = self.seen.filter(|(_, earlier, _)| *earlier == jvm.stopped);
+        let is_suspended = matches!(progress.state, ProcessState::Stopped | ProcessState::Traced);
+        let age = match same_pause {
+            Some((at, _, age)) if jvm.is_collecting_untimed && !is_suspended => age + now.since(at),
+            Some((_, _, age)) => age,
+            None if jvm.is_collecting_untimed => Duration::ZERO,
+            None => return progress,
+        };
+        self.seen = Some((now, jvm.stopped, age));
+        Progress { jvm: Some(JvmCounters { stopped: jvm.stopped + age, ..jvm }), ..progress }
+    }
+}
+
 /// Detects the progress of one run from its counters.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::supervisor) struct ProgressWatch {
@@ -391,6 +416,32 @@ mod tests {
         let health = silent(Probed::Silent, 400, collecting);
         assert!(health.serves_nothing(at(400), Duration::ZERO));
         assert_eq!(health.judge(at(400), Duration::ZERO, &policy()), Verdict::Slow { since: secs(300) });
+    }
+
+    #[test]
+    fn a_collection_without_a_clock_counts_like_any_other_unless_a_debugger_holds_it() {
+        let endless = |state| {
+            let clock = std::cell::Cell::new(CollectionClock::default());
+            silent(Probed::Silent, 140, |second| {
+                let jvm =
+                    JvmCounters { heap_used: 9, heap_max: 10, is_collecting_untimed: true, ..JvmCounters::default() };
+                let mut timed = clock.get();
+                let progress =
+                    timed.complete(at(second.into()), Progress { jvm: Some(jvm), ..using(900, state)(second) });
+                clock.set(timed);
+                progress
+            })
+        };
+        let health = endless(ProcessState::Running);
+        assert!(health.serves_nothing(at(140), Duration::ZERO));
+        assert_eq!(
+            health.judge(at(140), Duration::ZERO, &policy()),
+            Verdict::Hung(HangKind::Collecting { deficit: secs(39) })
+        );
+        assert_eq!(
+            endless(ProcessState::Traced).judge(at(140), Duration::ZERO, &policy()),
+            Verdict::Traced { since: secs(40) }
+        );
     }
 
     #[test]
