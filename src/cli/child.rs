@@ -16,6 +16,7 @@ use crate::cluster::store::Store;
 use crate::cluster::watch::questions::ask_directly;
 use crate::config::Config;
 use crate::inspection;
+use crate::machine::disks;
 use crate::machine::processes::set_own_name;
 use crate::membership::apply::{self, document::ApplyDoc};
 use crate::runtime::child::{Call, Reply, Request};
@@ -42,6 +43,11 @@ pub(super) fn child() -> Exit {
         print(&serde_json::to_string(&reply).unwrap_or_default());
         Exit::Yes
     })
+}
+
+pub(super) fn probe_disks() -> Exit {
+    disks::serve();
+    Exit::Yes
 }
 
 async fn answer(config: &Config, request: Request) -> Reply {

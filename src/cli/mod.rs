@@ -335,6 +335,9 @@ Exit codes:
     /// Do the request on stdin; only kafka-node itself runs this command
     #[command(hide = true)]
     Child,
+    /// Write to the directories on stdin; only kafka-node itself runs this command
+    #[command(hide = true)]
+    ProbeDisks,
     /// Show the watchdog, or switch it off or on
     ///
     /// The watchdog fences and restarts services that run but do not respond. While it is off, kafka-node only logs
@@ -436,6 +439,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
             with_running(&line.source, |config| child::for_earlier_release(&config, Request::Elect))
         }
         Command::Child => child::child(),
+        Command::ProbeDisks => child::probe_disks(),
         Command::Watchdog(args) => watchdog::watchdog(&line.source, args),
         Command::Sweep { now } => with_config(&line.source, |config| stop::sweep(&config, now)),
         Command::Start(_) => fail(Exit::Usage, &help::use_systemctl("start")),

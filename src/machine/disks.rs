@@ -1,28 +1,42 @@
-//! Finds out whether the disk of a directory completes writes: a small synced write, from a thread that may block for
-//! ever. `runtime::probes` calls it for the data directories of the running JVMs.
+//! Finds out whether the disk of a directory completes writes: a small synced write, which may block for ever.
+//! `runtime::probes` calls it for the data directories of the running JVMs.
+//!
+//! A child process writes ([`serve`]), because a process can neither exit nor `exec` while one of its threads waits for
+//! a disk. It reads one directory a line from stdin, and exits at the end of that.
 //!
 //! A disk that is merely slow must not count as stalled, and on a busy one a sync can take many seconds. So the wait
-//! counts only from the last write that the block device has completed, for any process.
+//! counts only from the last write that the block device has completed, for any process. ZFS, btrfs and NFS have no such
+//! counter. There the wait counts only while the JVM itself waits for a disk, and has no storage traffic.
 //!
 //! Absent on purpose: write errors. The JVM gets them too, and handles them itself.
 //!
-//! Effects: overwrites a file in each directory, on a thread of its own; reads `/sys`; the clock.
+//! Effects: a child process that overwrites a file in each directory; threads; reads `/sys` and `/proc`; the clock.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::Shutdown;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::fcntl::OFlag;
 use nix::sys::stat::{major, minor};
+use serde::{Deserialize, Serialize};
+
+use crate::model::ProcessState;
 
 use super::deadline::Deadline;
+use super::process_counters::{self, ProcessCounters};
+use super::processes::set_own_name;
 
 /// Kafka and ZooKeeper ignore files that they do not know. This one is overwritten in place: a new file would make ext4
 /// commit its journal, and with it the broker's unwritten data.
@@ -34,97 +48,211 @@ const CONTENT: &[u8] = b"kafka-node overwrites this file to notice a stalled dis
 const REST_FACTOR: u32 = 20;
 const LONGEST_REST: Duration = Duration::from_secs(60);
 
+/// The hidden command of the child.
+const COMMAND: &str = "probe-disks";
+
 /// The writes in progress. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Disks(Arc<(Mutex<BTreeMap<PathBuf, Directory>>, Condvar)>);
+pub struct Disks(Arc<(Mutex<State>, Condvar)>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// The connection to the child, until that is reaped.
+    writer: Option<UnixStream>,
+    /// No further child starts.
+    is_closed: bool,
+    directories: BTreeMap<PathBuf, Directory>,
+}
 
 #[derive(Debug, Default)]
 struct Directory {
-    /// The device of the directory, from an earlier write.
     device: Option<u64>,
-    /// While a write is pending: since when the device has completed no write, and how many it had completed then.
-    pending: Option<(Instant, Option<u64>)>,
+    /// When the write that is pending was requested.
+    requested: Option<Instant>,
+    /// The child has begun that write. A child that does not run says nothing about the disk.
+    has_begun: bool,
+    /// Since when that write has waited without a sign of life of the disk, and the counter of such signs.
+    quiet: Option<(Instant, u64)>,
     /// After a write: until when the disk may rest, and how many writes the device had completed at the last look.
     rest: Option<(Deadline, u64)>,
 }
 
+/// What the child reports about the write to a directory.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+enum Step {
+    Begun,
+    Device(u64),
+    Ended,
+}
+
+/// What a probe uses of the machine; tests replace it.
+#[derive(Clone, Copy)]
+struct Machine {
+    /// Starts the writer, with this end of the connection.
+    start: fn(UnixStream) -> io::Result<Option<Child>>,
+    completed_writes: fn(u64) -> Option<u64>,
+    process: fn(i32) -> Option<ProcessCounters>,
+}
+
 impl Disks {
-    /// Begins a write in each directory that has none pending, and waits up to `limit` for them. Returns the
-    /// directories whose write is still pending, each with the time since its device last completed one. Blocks.
-    pub fn probe(&self, paths: &[PathBuf], limit: Duration) -> Vec<(PathBuf, Duration)> {
-        self.probe_by(paths, limit, write, completed_writes)
+    /// Begins a write in each directory that has none pending, and waits up to `limit` for them. `used` has the pid of
+    /// each directory's JVM. Returns the directories whose write is still pending, each with the time since the last
+    /// sign of life of its disk. Blocks.
+    pub fn probe(&self, used: &BTreeMap<PathBuf, i32>, limit: Duration) -> Vec<(PathBuf, Duration)> {
+        let process = |pid| process_counters::read(Path::new("/proc"), pid).ok();
+        self.probe_on(Machine { start: start_child, completed_writes, process }, used, limit)
     }
 
-    /// Waits up to `limit` for all writes. The error is a directory whose write is still pending: its thread would
-    /// block an `exec` or the exit of this process. Blocks.
+    /// Waits up to `limit` for all writes. The error is a directory whose write is still pending. Blocks.
     pub fn finish(&self, limit: Duration) -> Result<(), PathBuf> {
-        let all = self.wait(limit, |_| true);
-        all.iter().find(|(_, directory)| directory.pending.is_some()).map_or(Ok(()), |(path, _)| Err(path.clone()))
+        let state = self.wait(limit, |state| state.directories.values().any(|it| it.requested.is_some()));
+        state.directories.iter().find(|(_, it)| it.requested.is_some()).map_or(Ok(()), |(path, _)| Err(path.clone()))
     }
 
-    fn probe_by(
-        &self,
-        paths: &[PathBuf],
-        limit: Duration,
-        write: fn(&Path) -> io::Result<u64>,
-        completed_writes: fn(u64) -> Option<u64>,
-    ) -> Vec<(PathBuf, Duration)> {
-        for path in paths {
-            let mut all = self.lock();
-            let directory = all.entry(path.clone()).or_default();
-            if directory.pending.is_some() {
-                continue;
+    /// Ends the child, and waits up to `limit` for its exit. Blocks.
+    pub fn close(&self, limit: Duration) {
+        let mut state = self.lock();
+        state.is_closed = true;
+        let _ = state.writer.as_ref().map(|writer| writer.shutdown(Shutdown::Both));
+        drop(state);
+        drop(self.wait(limit, |state| state.writer.is_some()));
+    }
+
+    fn probe_on(&self, machine: Machine, used: &BTreeMap<PathBuf, i32>, limit: Duration) -> Vec<(PathBuf, Duration)> {
+        self.request(machine, used.keys());
+        let is_pending = |state: &State, path| state.directories.get(path).is_some_and(|it| it.requested.is_some());
+        let mut state = self.wait(limit, |state| used.keys().any(|path| is_pending(state, path)));
+        let pending = state.directories.iter_mut().filter(|(_, it)| it.has_begun).filter_map(|(path, directory)| {
+            let pid = *used.get(path)?;
+            let of_jvm = || (machine.process)(pid).filter(|it| it.state == ProcessState::Uninterruptible);
+            let signs = directory.device.and_then(machine.completed_writes).or_else(|| Some(of_jvm()?.storage_bytes));
+            if directory.quiet.map(|(_, before)| before) != signs {
+                directory.quiet = signs.map(|signs| (Instant::now(), signs));
             }
-            if let Some((until, before)) = directory.rest.take()
-                && !until.is_over()
-                && let Some(completed) = directory.device.and_then(completed_writes).filter(|now| *now != before)
-            {
-                directory.rest = Some((until, completed));
-                continue;
-            }
-            let (disks, path, begun) = (self.clone(), path.clone(), Instant::now());
-            let started = thread::Builder::new().name("disk".to_owned()).spawn(move || {
-                let device = write(&path).ok();
-                let until = Deadline::after((begun.elapsed() * REST_FACTOR).min(LONGEST_REST));
-                let rest = device.and_then(completed_writes).map(|completed| (until, completed));
-                disks.lock().insert(path, Directory { device, pending: None, rest });
-                disks.0.1.notify_all();
-            });
-            directory.pending = started.ok().map(|_| (Instant::now(), directory.device.and_then(completed_writes)));
-        }
-        let mut all = self.wait(limit, |path| paths.contains(path));
-        let pending = all.iter_mut().filter(|(path, _)| paths.contains(path)).filter_map(|(path, directory)| {
-            let (since, before) = directory.pending.as_mut()?;
-            let completed = directory.device.and_then(completed_writes);
-            if completed != *before {
-                (*since, *before) = (Instant::now(), completed);
-            }
-            Some((path.clone(), since.elapsed()))
+            Some((path.clone(), directory.quiet.map_or(Duration::ZERO, |(since, _)| since.elapsed())))
         });
         pending.collect()
     }
 
-    fn wait(&self, limit: Duration, wanted: impl Fn(&PathBuf) -> bool) -> MutexGuard<'_, BTreeMap<PathBuf, Directory>> {
-        let any_pending =
-            |all: &mut BTreeMap<PathBuf, Directory>| all.iter().any(|(path, it)| it.pending.is_some() && wanted(path));
-        self.0.1.wait_timeout_while(self.lock(), limit, any_pending).unwrap_or_else(PoisonError::into_inner).0
+    fn request<'a>(&self, machine: Machine, paths: impl Iterator<Item = &'a PathBuf>) {
+        let mut state = self.lock();
+        if state.writer.is_none() && !state.is_closed {
+            state.writer = self.start(machine).ok();
+        }
+        let State { writer: Some(writer), directories, .. } = &mut *state else { return };
+        for path in paths {
+            let directory = directories.entry(path.clone()).or_default();
+            if directory.requested.is_some() {
+                continue;
+            }
+            if let Some((until, before)) = directory.rest.take()
+                && !until.is_over()
+                && let Some(completed) = directory.device.and_then(machine.completed_writes).filter(|it| *it != before)
+            {
+                directory.rest = Some((until, completed));
+                continue;
+            }
+            directory.requested = send(writer, path).ok().map(|()| Instant::now());
+        }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Directory>> {
+    /// Starts the child, and a thread that follows it until it has exited.
+    fn start(&self, machine: Machine) -> io::Result<UnixStream> {
+        let (ours, theirs) = UnixStream::pair()?;
+        let (disks, replies) = (self.clone(), BufReader::new(ours.try_clone()?));
+        thread::Builder::new().name("disks".to_owned()).spawn(move || {
+            let child = (machine.start)(theirs);
+            for line in replies.lines().map_while(Result::ok) {
+                let _ = serde_json::from_str(&line).map(|(path, step)| disks.note(machine, path, step));
+            }
+            if let Ok(Some(mut child)) = child {
+                let _ = child.kill();
+                let _ = child.wait();
+            }
+            let mut state = disks.lock();
+            (state.writer, state.directories) = (None, BTreeMap::new());
+            disks.0.1.notify_all();
+        })?;
+        Ok(ours)
+    }
+
+    fn note(&self, machine: Machine, path: PathBuf, step: Step) {
+        let mut state = self.lock();
+        let directory = state.directories.entry(path).or_default();
+        match step {
+            Step::Begun => directory.has_begun = true,
+            Step::Device(device) => directory.device = Some(device),
+            Step::Ended => {
+                let took = directory.requested.map_or(Duration::ZERO, |at| at.elapsed());
+                let until = Deadline::after((took * REST_FACTOR).min(LONGEST_REST));
+                let rest = directory.device.and_then(machine.completed_writes).map(|completed| (until, completed));
+                *directory = Directory { device: directory.device, rest, ..Directory::default() };
+                self.0.1.notify_all();
+            }
+        }
+    }
+
+    fn wait(&self, limit: Duration, goes_on: impl Fn(&State) -> bool) -> MutexGuard<'_, State> {
+        let waited = self.0.1.wait_timeout_while(self.lock(), limit, |state| goes_on(state));
+        waited.unwrap_or_else(PoisonError::into_inner).0
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Writes and syncs the file in `directory`, and returns its device.
-fn write(directory: &Path) -> io::Result<u64> {
+fn start_child(connection: UnixStream) -> io::Result<Option<Child>> {
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("kafka-node-disk").arg(COMMAND).env_remove("NOTIFY_SOCKET").stderr(Stdio::null());
+    command.stdin(OwnedFd::from(connection.try_clone()?)).stdout(OwnedFd::from(connection)).spawn().map(Some)
+}
+
+/// Writes one line at once, so that the lines of two threads do not mix.
+fn send(to: &mut impl Write, message: &impl Serialize) -> io::Result<()> {
+    to.write_all((serde_json::to_string(message)? + "\n").as_bytes())
+}
+
+/// The main function of the child.
+pub fn serve() {
+    set_own_name(c"kafka-node-disk");
+    answer(io::stdin().lock(), io::stdout(), |path| Ok(fs::metadata(path)?.dev()), write);
+}
+
+/// Writes to each directory that is requested, on a thread of its own.
+fn answer(
+    requests: impl BufRead,
+    replies: impl Write + Send + 'static,
+    device: fn(&Path) -> io::Result<u64>,
+    write: fn(&Path) -> io::Result<()>,
+) {
+    let replies = Arc::new(Mutex::new(replies));
+    for path in requests.lines().map_while(|line| serde_json::from_str::<PathBuf>(&line.ok()?).ok()) {
+        let replies = Arc::clone(&replies);
+        let probe = move || {
+            let report =
+                |step| drop(send(&mut *replies.lock().unwrap_or_else(PoisonError::into_inner), &(&path, step)));
+            report(Step::Begun);
+            // Before the write, so that the very first one can be told from a stall.
+            let _ = device(&path).map(|device| report(Step::Device(device)));
+            let _ = write(&path);
+            report(Step::Ended);
+        };
+        if thread::Builder::new().spawn(probe).is_err() {
+            return; // the next probe starts another child
+        }
+    }
+}
+
+/// Writes and syncs the file in `directory`.
+fn write(directory: &Path) -> io::Result<()> {
     // A link or a named pipe of this name is an error, not a place to write to or to wait at.
     let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(false).mode(0o640).custom_flags(flags.bits());
     let mut file = options.open(directory.join(PROBE_FILE))?;
     file.write_all(CONTENT)?;
-    file.sync_data()?;
-    Ok(file.metadata()?.dev())
+    file.sync_data()
 }
 
 /// How many writes a block device has completed; `None` for NFS, ZFS and others that have no single device.
@@ -142,52 +270,102 @@ mod tests {
     const AMPLE: Duration = Duration::from_secs(60);
     const SHORT: Duration = Duration::from_millis(20);
 
+    /// The writer as a thread of the test. All directories are on device 7.
+    fn writer(connection: UnixStream, write: fn(&Path) -> io::Result<()>) -> io::Result<Option<Child>> {
+        let requests = BufReader::new(connection.try_clone()?);
+        thread::spawn(move || answer(requests, connection, |_| Ok(7), write));
+        Ok(None)
+    }
+
+    fn blocks(_: &Path) -> io::Result<()> {
+        loop {
+            thread::park();
+        }
+    }
+
+    const WORKING: Machine = Machine { start: |it| writer(it, write), completed_writes: |_| None, process: |_| None };
+
+    fn data() -> BTreeMap<PathBuf, i32> {
+        BTreeMap::from([(PathBuf::from("/data"), 42)])
+    }
+
+    /// For how long a write that never ends counts as stalled at each of five probes.
+    fn stalls(machine: Machine) -> Vec<Duration> {
+        let disks = Disks::default();
+        let machine = Machine { start: |it| writer(it, blocks), ..machine };
+        let deadline = Deadline::after(AMPLE);
+        while disks.lock().directories.values().all(|it| it.device.is_none()) {
+            assert!(!deadline.is_over(), "the device is not known before the write ends");
+            disks.probe_on(machine, &data(), SHORT);
+        }
+        let stalls = (0..5).map(|_| {
+            let before = Instant::now();
+            let since = disks.probe_on(machine, &data(), SHORT)[0].1;
+            if since < before.elapsed() { Duration::ZERO } else { since }
+        });
+        let stalls = stalls.collect();
+        assert_eq!(disks.finish(SHORT), Err(PathBuf::from("/data")));
+        disks.close(AMPLE);
+        assert!(disks.lock().writer.is_none());
+        stalls
+    }
+
+    fn growing() -> u64 {
+        static COUNTER: AtomicU64 = AtomicU64::new(0);
+        COUNTER.fetch_add(1, Ordering::SeqCst)
+    }
+
     #[test]
     fn a_working_disk_and_a_missing_directory_are_not_stalled() {
         let (dir, disks) = (tempfile::tempdir().unwrap(), Disks::default());
-        assert_eq!(disks.probe(&[dir.path().to_owned(), dir.path().join("missing")], AMPLE), []);
+        let used = BTreeMap::from([(dir.path().to_owned(), 42), (dir.path().join("missing"), 42)]);
+        assert_eq!(disks.probe_on(WORKING, &used, AMPLE), []);
         assert_eq!(fs::read(dir.path().join(PROBE_FILE)).unwrap(), CONTENT);
         assert_eq!(disks.finish(SHORT), Ok(()));
+    }
+
+    #[test]
+    fn a_child_that_does_not_start_proves_nothing() {
+        let machine = Machine { start: |_| Err(io::Error::other("no memory")), completed_writes: Some, ..WORKING };
+        assert_eq!(Disks::default().probe_on(machine, &data(), AMPLE), []);
     }
 
     #[test]
     fn a_slow_disk_gets_no_write_while_it_completes_those_of_others() {
         static WRITES: AtomicU64 = AtomicU64::new(0);
         static COMPLETED: AtomicU64 = AtomicU64::new(0);
-        let slow = |_: &Path| {
+        fn slow(_: &Path) -> io::Result<()> {
             if WRITES.fetch_add(1, Ordering::SeqCst) == 0 {
                 (0..25).for_each(|_| thread::sleep(SHORT));
             }
-            Ok(7)
-        };
-        let (disks, paths) = (Disks::default(), [PathBuf::from("/data")]);
+            Ok(())
+        }
+        let completed_writes = |_| Some(COMPLETED.load(Ordering::SeqCst));
+        let (disks, machine) =
+            (Disks::default(), Machine { start: |it| writer(it, slow), completed_writes, ..WORKING });
         let writes_after = |others| {
             COMPLETED.fetch_add(others, Ordering::SeqCst);
-            assert_eq!(disks.probe_by(&paths, AMPLE, slow, |_| Some(COMPLETED.load(Ordering::SeqCst))), []);
+            assert_eq!(disks.probe_on(machine, &data(), AMPLE), []);
             WRITES.load(Ordering::SeqCst)
         };
         assert_eq!([0, 3, 1, 0].map(writes_after), [1, 1, 1, 2]);
     }
 
     #[test]
-    fn a_blocked_write_costs_one_thread_and_counts_only_while_the_device_completes_nothing() {
-        static BLOCKED: AtomicU64 = AtomicU64::new(0);
-        static COMPLETED: AtomicU64 = AtomicU64::new(0);
-        let blocks = |_: &Path| {
-            BLOCKED.fetch_add(1, Ordering::SeqCst);
-            loop {
-                thread::park();
-            }
-        };
-        let completed = |_| Some(COMPLETED.load(Ordering::SeqCst));
-        let (disks, paths) = (Disks::default(), [PathBuf::from("/data")]);
-        assert_eq!(disks.probe_by(&paths, AMPLE, |_| Ok(7), completed), []);
-        let waited: Vec<Duration> = (0..5).map(|_| disks.probe_by(&paths, SHORT, blocks, completed)[0].1).collect();
-        assert!(waited[4] >= SHORT * 5 && BLOCKED.load(Ordering::SeqCst) <= 1, "{waited:?}");
-        assert_eq!(disks.finish(SHORT), Err(paths[0].clone()));
+    fn even_the_first_write_counts_only_while_the_device_completes_nothing() {
+        assert!(stalls(Machine { completed_writes: Some, ..WORKING })[4] >= SHORT * 4);
+        assert_eq!(stalls(Machine { completed_writes: |_| Some(growing()), ..WORKING }), [Duration::ZERO; 5]);
+    }
 
-        COMPLETED.fetch_add(1, Ordering::SeqCst);
-        let before = Instant::now();
-        assert!(disks.probe_by(&paths, SHORT, blocks, completed)[0].1 < before.elapsed(), "the disk is only slow");
+    #[test]
+    fn without_a_device_a_write_counts_only_while_the_jvm_waits_too_and_writes_nothing() {
+        fn jvm(state: ProcessState, storage_bytes: u64) -> Option<ProcessCounters> {
+            Some(ProcessCounters { state, storage_bytes, ..ProcessCounters::default() })
+        }
+        let of = |process| stalls(Machine { process, ..WORKING });
+        assert!(of(|_| jvm(ProcessState::Uninterruptible, 1))[4] >= SHORT * 4);
+        assert_eq!(of(|_| jvm(ProcessState::Uninterruptible, growing())), [Duration::ZERO; 5]);
+        assert_eq!(of(|_| jvm(ProcessState::Normal, 1)), [Duration::ZERO; 5], "an idle broker");
+        assert_eq!(of(|_| None), [Duration::ZERO; 5]);
     }
 }

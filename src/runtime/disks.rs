@@ -17,14 +17,18 @@ use crate::plan::{Plan, properties};
 /// How long one probe waits for the writes. A healthy disk needs milliseconds.
 const WRITE_LIMIT: Duration = Duration::from_millis(250);
 
-/// The directories of the `running` services in which a write is pending. The broker no longer uses those that are
-/// `offline`. Blocks.
-pub(super) fn pending(disks: &Disks, plan: &Plan, running: &[Role], offline: &[PathBuf]) -> Vec<StalledDirectory> {
-    let used = running.iter().flat_map(|role| directories(plan, *role).into_iter().map(|path| (*role, path)));
-    let used: Vec<(Role, PathBuf)> = used.filter(|(_, path)| !offline.contains(path)).collect();
-    let paths: Vec<PathBuf> = used.iter().map(|(_, path)| path.clone()).collect();
-    let pending = disks.probe(&paths, WRITE_LIMIT);
-    let stalled = used.into_iter().filter_map(|(role, path)| {
+/// The directories of the `running` services, each with its pid, in which a write is pending. The broker no longer uses
+/// those that are `offline`. Blocks.
+pub(super) fn pending(
+    disks: &Disks,
+    plan: &Plan,
+    running: &[(Role, i32)],
+    offline: &[PathBuf],
+) -> Vec<StalledDirectory> {
+    let used = running.iter().flat_map(|jvm| directories(plan, jvm.0).into_iter().map(|path| (*jvm, path)));
+    let used: Vec<((Role, i32), PathBuf)> = used.filter(|(_, path)| !offline.contains(path)).collect();
+    let pending = disks.probe(&used.iter().map(|((_, pid), path)| (path.clone(), *pid)).collect(), WRITE_LIMIT);
+    let stalled = used.into_iter().filter_map(|((role, _), path)| {
         let (_, since) = pending.iter().find(|(pending, _)| *pending == path)?;
         Some(StalledDirectory { role, path: path.display().to_string(), since: *since })
     });

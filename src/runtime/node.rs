@@ -350,7 +350,7 @@ impl Node {
             return false;
         }
         let (check, disks) = (Arc::clone(&self.check), self.probes.disks.clone());
-        // `exec` waits for all threads, and nothing would read the output of the JVMs meanwhile.
+        // The next program may wait for that disk at its start, and nothing would read the output of the JVMs meanwhile.
         let is_stalled =
             |path: PathBuf| format!("a write to {} does not finish; reload when its disk works", path.display());
         let check = move || {
@@ -445,8 +445,9 @@ impl Node {
                 self.probes.preflight(plan, former, role);
             }
             Action::Probe(Probe::Disks) => {
-                self.probes
-                    .probe_disks(Role::ALL.into_iter().filter(|role| self.children.pid(*role).is_some()).collect());
+                self.probes.probe_disks(
+                    Role::ALL.into_iter().filter_map(|role| Some((role, self.children.pid(role)?))).collect(),
+                );
             }
             Action::Probe(mut probe) => {
                 self.watchdog.before_probe(&mut probe);

@@ -273,8 +273,8 @@ impl Probes {
         });
     }
 
-    /// Starts [`Probe::Disks`] for the services that are `running`.
-    pub fn probe_disks(&mut self, running: Vec<Role>) {
+    /// Starts [`Probe::Disks`] for the services that are `running`, each with its pid.
+    pub fn probe_disks(&mut self, running: Vec<(Role, i32)>) {
         let (disks, plan, offline) = (self.disks.clone(), Arc::clone(&self.plan), self.directories.offline());
         let probe = move || Event::Disks { pending: disks::pending(&disks, &plan, &running, &offline) };
         self.begin_blocking((discriminant(&Probe::Disks), None), probe);
@@ -338,9 +338,11 @@ impl Probes {
         self.response_times.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Cancels the probes in progress and closes the ZooKeeper session. Called when the node ends.
+    /// Cancels the probes in progress, ends the writer of the disk probes, and closes the ZooKeeper session.
+    /// Called when the node ends.
     pub async fn close(self) {
         drop(self.tasks);
+        self.disks.close(CLOSE_LIMIT);
         let _ = timeout(CLOSE_LIMIT, self.session.close()).await;
     }
 

@@ -80,3 +80,35 @@ fn a_jvm_that_spins_after_sigterm_is_killed_by_the_supervisor_and_by_the_sweep()
     let (said, _, code) = node.cli(&["sweep", "--now"]);
     assert!(!is_running(jvm) && said.contains("was killed") && code == 0, "{said}");
 }
+
+/// A thread that waits for a disk would keep the supervisor's process from exiting.
+#[test]
+fn another_process_writes_the_probes_of_the_disks_and_ends_with_each_supervisor() {
+    let mut node = Node::new(184, "");
+    node.run();
+    let writer_after = |earlier: i32| {
+        let writer = || {
+            let processes = std::fs::read_dir("/proc").expect("processes").flatten();
+            processes.filter_map(|entry| std::fs::read_to_string(entry.path().join("stat")).ok()).find_map(|stat| {
+                let (pid, rest) = stat.split_once(" (kafka-node-disk) ")?;
+                let is_child = rest.split(' ').nth(1)? == node.pid().to_string();
+                pid.parse().ok().filter(|pid| is_child && *pid != earlier)
+            })
+        };
+        let pid = until("the writer of the probes", writer, || node.log());
+        until("a probe", || std::fs::remove_file(node.path("data/.kafka-node-probe")).ok(), || node.log());
+        pid
+    };
+    let is_gone = |pid: i32| !std::path::Path::new(&format!("/proc/{pid}")).exists();
+    node.status_with("ready", ready);
+    let killed = writer_after(0);
+    send(killed, Signal::SIGKILL);
+    let before_reload = writer_after(killed);
+    send(node.pid(), Signal::SIGHUP);
+    let last = writer_after(before_reload);
+    assert!(is_gone(killed) && is_gone(before_reload), "a zombie is left");
+    send(last, Signal::SIGSTOP);
+    node.terminate();
+    assert_eq!(node.end(), 0);
+    assert!(!is_running(last) && !node.log().contains("stalled"), "{}", node.log());
+}
