@@ -17,6 +17,7 @@ use kafka_node::model::{
 };
 use kafka_node::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, Policy, Probe, RunFact, Supervisor};
 
+mod access;
 mod election;
 mod stops;
 
@@ -43,6 +44,7 @@ fn policy(roles: Roles, other_member: Option<Role>, gate: Gate) -> Policy {
         quorum: if roles.controller { Role::Controller } else { Role::ZooKeeper },
         other_member,
         peers: vec![NodeName::new("kafkanode2"), NodeName::new("kafkanode3")],
+        dynamic: false,
         level: ReadinessLevel::Serving,
         probe_interval: Duration::from_secs(2),
         hang_after: Duration::from_secs(10),
@@ -712,7 +714,9 @@ fn a_broker_starts_although_kafka_node_has_no_access_to_the_controllers() {
     let denied = || QuorumAnswer::NoAccess("the key is too long".to_owned());
     // Whether the node has a controller, and its answer. Its own certificate needs no authority.
     for own in [Some(denied()), Some(QuorumAnswer::NotServing), None] {
-        let mut driver = Driver::new(Roles { zookeeper: false, controller: own.is_some(), kafka: true });
+        let roles = Roles { zookeeper: false, controller: own.is_some(), kafka: true };
+        let policy = Policy { quorum: Role::Controller, ..policy(roles, None, Gate::Never) };
+        let mut driver = Driver::of(policy, &FoundRuns::default());
         driver.tell(Event::Preflight { role: Role::Kafka, outcome: PreflightOutcome::Passed });
         if let Some(outcome) = own.clone() {
             driver.tell(Event::Preflight { role: Role::Controller, outcome: PreflightOutcome::Passed });
@@ -725,7 +729,8 @@ fn a_broker_starts_although_kafka_node_has_no_access_to_the_controllers() {
             driver.tell(Event::Ensemble { view: EnsembleView { peers, ..EnsembleView::default() } });
         }
         let view = driver.supervisor.view(driver.now);
-        let reason = WaitReason::ControllerAccess { error: "the key is too long".to_owned() };
+        let peer = if own == Some(denied()) { "" } else { "kafkanode2: " };
+        let reason = WaitReason::ControllerAccess { error: format!("{peer}the key is too long") };
         assert!(view.waiting_for.iter().any(|it| it.reason == reason), "{own:?}: {view:?}");
         driver.absent();
         assert!(driver.done.iter().any(|it| matches!(it, Action::Spawn { role: Role::Kafka, .. })), "{own:?}");

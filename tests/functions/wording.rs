@@ -29,6 +29,7 @@ fn reasons(role: Role) -> Vec<WaitReason> {
         Quorum { role, silent: nodes(), not_serving: nodes() },
         ControllerObserver { next: text() },
         ControllerAccess { error: text() },
+        ZooKeeperAccess { error: text() },
         RegistrationUnread { error: text() },
         StaleRegistration { broker, session, seen_for: since },
         RegistrationTaken { broker, session, endpoint: text() },

@@ -14,7 +14,7 @@ use kafka_node::client::kafka::prober::BrokerProber;
 use kafka_node::client::kafka::quorum::{Controller, leader};
 use kafka_node::client::zookeeper::session::ZooKeeperSession;
 use kafka_node::client::zookeeper::srvr;
-use kafka_node::cluster::watch::liveness::BrokerLiveness;
+use kafka_node::cluster::watch::liveness::{BrokerLiveness, MemberLiveness};
 use kafka_node::model::{
     BrokerId, BrokerOutcome, FenceOutcome, Hidden, InSyncOutcome, Partitions, QuorumAnswer, QuorumRole,
     RegistrationOutcome, SessionId,
@@ -141,6 +141,46 @@ mod zookeeper {
         let seen = run(srvr::probe("no-such-node.invalid:2181", AMPLE));
         let QuorumAnswer::Invalid(reason) = seen else { panic!("{seen:?}") };
         assert!(reason.starts_with("the name cannot be resolved"), "{reason}");
+    }
+
+    #[test]
+    fn a_failed_handshake_is_missing_access_for_the_probe_and_for_the_session() {
+        with_servers(async {
+            let address = server(|stream, _| async move { drop(stream) }).await;
+            let (host, port) = address.rsplit_once(':').unwrap();
+            let text = format!(
+                "[[node]]\nname = 'n1'\nid = 1\naddress = '127.0.32.11'\nroles = ['kafka']\n\
+                 [[node]]\nname = 'n2'\nid = 2\naddress = '{host}'\nroles = ['zookeeper']\n\
+                 [zookeeper.properties]\nsecureClientPort = {port}\n\
+                 serverCnxnFactory = 'org.apache.zookeeper.server.NettyServerCnxnFactory'\n\
+                 [kafka.properties]\nzookeeper.ssl.client.enable = true\n\
+                 zookeeper.clientCnxnSocket = 'org.apache.zookeeper.ClientCnxnSocketNetty'\n\
+                 zookeeper.ssl.truststore.location = '{}/tests/stores/own.pem'\n",
+                env!("CARGO_MANIFEST_DIR")
+            );
+            let config = kafka_node::config::read(&[("test".to_owned(), text)], Some("n1"), &[]).unwrap();
+            let (seen, _) = srvr::survey(&Connector::for_zookeeper(&config), &address, AMPLE).await;
+            assert!(matches!(&seen, QuorumAnswer::NoAccess(why) if why.contains("handshake")), "{seen:?}");
+            let read = ZooKeeperSession::of(&config).registration(BROKER, AMPLE).await;
+            assert!(matches!(&read, RegistrationOutcome::NoAccess(why) if why.contains("handshake")), "{read:?}");
+        });
+    }
+
+    #[test]
+    fn a_member_is_silent_only_if_a_new_connection_is_established() {
+        with_servers(async {
+            let probe = async |address: String| MemberLiveness::new(address).probe(SHORT, std::future::pending()).await;
+            assert_eq!(probe(server(|stream, _| silence(stream)).await).await, QuorumAnswer::TimedOut);
+            // The kernel drops new connections to a socket whose queue is full, as a firewall would.
+            let socket = tokio::net::TcpSocket::new_v4().unwrap();
+            socket.bind("127.0.32.10:0".parse().unwrap()).unwrap();
+            let full = socket.listen(0).unwrap();
+            let (address, mut queued) = (full.local_addr().unwrap(), Vec::new());
+            while let Ok(stream) = tokio::time::timeout(SHORT, TcpStream::connect(address)).await {
+                queued.push(stream.unwrap());
+            }
+            assert_eq!(probe(address.to_string()).await, QuorumAnswer::Unaccepted);
+        });
     }
 
     #[test]

@@ -122,6 +122,8 @@ pub struct Observer {
     pub peers_serve: bool,
     /// When another quorum member was first ready since this node's ZooKeeper was last ready.
     pub peers_serve_since: Option<Time>,
+    /// When a probe of a quorum member last failed on the supervisor's side.
+    pub blind_at: Option<Time>,
     pub registration: ObservedRegistration,
     /// The supervisor announced that it started the broker without reading the registration.
     pub started_unread: bool,
@@ -249,6 +251,7 @@ impl Observer {
             zookeeper_served: 0,
             peers_serve: false,
             peers_serve_since: None,
+            blind_at: None,
             registration: ObservedRegistration { ask: 0, read: false, read_at: now, held: false },
             started_unread: false,
             awaited: [None; KINDS],
@@ -371,6 +374,9 @@ impl Observer {
             }
             Event::QuorumMember { ref outcome, .. } => {
                 let answered = matches!(outcome, QuorumAnswer::Serving(_) | QuorumAnswer::NotServing);
+                if matches!(outcome, QuorumAnswer::Invalid(_)) {
+                    self.blind_at = Some(now);
+                }
                 if answered {
                     self.zookeeper = Some(outcome.clone());
                 }
@@ -390,6 +396,9 @@ impl Observer {
             }
             Event::Ensemble { ref view } => {
                 self.peers_serve = view.peers.iter().any(|peer| matches!(peer.answer, QuorumAnswer::Serving(_)));
+                if view.peers.iter().any(|peer| matches!(peer.answer, QuorumAnswer::Invalid(_))) {
+                    self.blind_at = Some(now);
+                }
                 if self.peers_serve {
                     self.peers_serve_since.get_or_insert(now);
                 }
@@ -400,7 +409,10 @@ impl Observer {
                     current.logged_session = true;
                 }
             }
-            Event::Registration { outcome: RegistrationOutcome::Unreadable(_), .. } => {}
+            Event::Registration {
+                outcome: RegistrationOutcome::Unreadable(_) | RegistrationOutcome::NoAccess(_),
+                ..
+            } => {}
             Event::Registration { ask, ref outcome } => {
                 let held = *outcome != RegistrationOutcome::Absent;
                 self.registration = ObservedRegistration { ask, read: true, read_at: now, held };

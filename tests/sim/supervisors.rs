@@ -80,6 +80,7 @@ impl World {
             // With ZooKeeper this list only serves to watch the other machines.
             others: others.filter(|_| self.is_kraft() || self.is_maintenance()).map(name).collect(),
             leaving: Vec::new(),
+            dynamic: false,
             election_turn: None,
             first_run: RunId(u64::from(self.nodes[node].instance) << 32),
         }

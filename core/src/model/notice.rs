@@ -128,10 +128,9 @@ pub enum Notice {
     #[error("{role} is running as pid {pid} (run {run})")]
     Spawned { role: Role, run: RunId, pid: i32 },
     #[error(
-        "kafka-node could not check within {} whether the broker id is in use; starting Kafka anyway, which exits if another broker has this id",
-        Span(*.waited)
+        "kafka-node cannot check whether the broker id is in use: {error}; starting Kafka anyway, which exits if another broker has this id"
     )]
-    StartsUnread { waited: Duration },
+    StartsUnread { error: String },
     #[error("{} on this node is not ready; starting Kafka with the quorum of the other nodes", .member.name())]
     StartsOnPeers { member: Role },
     /// `member` is ZooKeeper or the controller.

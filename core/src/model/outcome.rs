@@ -20,13 +20,15 @@ pub enum QuorumAnswer {
     NotServing,
     /// A controller follows the leader, but the leader lists it only as an observer.
     NotVoter,
-    /// The controller runs, but kafka-node has no access to it, so its state is unknown. Contains the reason.
+    /// The member runs, but kafka-node has no access to it, so its state is unknown. Contains the reason.
     NoAccess(String),
     Refused,
     /// No complete response in time.
     TimedOut,
-    /// There is no valid response, for a reason that does not show a hang: a failed lookup, a missing route, a lack of
-    /// file descriptors, a connection that the server closed. Contains the reason.
+    /// As `TimedOut`, but this node's member may never have received the request: no new connection is established.
+    Unaccepted,
+    /// There is no valid response, for a reason that does not show a hang: a failed lookup, a lack of file descriptors,
+    /// a connection that the server closed. Contains the reason.
     Invalid(String),
 }
 
@@ -53,8 +55,10 @@ pub enum RegistrationOutcome {
     /// The znode exists and belongs to this session. `endpoint` is the broker's `host:port` from the znode's JSON;
     /// empty if it could not be read.
     Held { session: SessionId, endpoint: String },
-    /// The znode could not be read (no session, no quorum, no permission). Contains the reason.
+    /// The znode could not be read (no session, no quorum). Contains the reason.
     Unreadable(String),
+    /// The TLS handshake or the login failed, or an ACL forbids the read, so waiting does not help. Contains the reason.
+    NoAccess(String),
 }
 
 /// Whether the broker is in the ISR of every partition that it has a replica of, according to its own metadata.

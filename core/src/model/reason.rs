@@ -54,6 +54,8 @@ pub enum WaitReason {
     ControllerObserver { next: String },
     #[error("kafka-node has no access to a controller, so it cannot tell whether there is a quorum: {error}")]
     ControllerAccess { error: String },
+    #[error("kafka-node has no access to ZooKeeper, so it cannot tell whether there is a quorum: {error}")]
+    ZooKeeperAccess { error: String },
     /// `error` is empty while the registration is being read.
     #[error(
         "{}{}",
@@ -225,6 +227,7 @@ impl WaitReason {
             WaitReason::Quorum { .. } => "quorum",
             WaitReason::ControllerObserver { .. } => "controller-observer",
             WaitReason::ControllerAccess { .. } => "controller-access",
+            WaitReason::ZooKeeperAccess { .. } => "zookeeper-access",
             WaitReason::RegistrationUnread { .. } => "registration-unread",
             WaitReason::StaleRegistration { .. } => "stale-registration",
             WaitReason::RegistrationTaken { .. } => "registration-taken",

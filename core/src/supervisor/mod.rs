@@ -11,6 +11,7 @@
 // Every combination of state and event is written out.
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants))]
 
+mod access;
 mod cluster_sync;
 mod combined;
 mod down_request;

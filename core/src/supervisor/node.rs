@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::model::{
-    EnsembleView, Evidence, ExitCause, ExitStatus, Moment, NodeState, Notice, PeerView, QuorumAnswer, Rng, Role, RunId,
-    ServiceState, SessionId, SpawnFailure, TokenOutcome, WaitReason,
+    EnsembleView, Evidence, ExitCause, ExitStatus, Moment, NodeState, Notice, PeerView, QuorumAnswer,
+    RegistrationOutcome, Rng, Role, RunId, ServiceState, SessionId, SpawnFailure, TokenOutcome, WaitReason,
 };
 
 use super::cluster_sync::ClusterSync;
@@ -74,6 +74,8 @@ pub struct Supervisor {
     pub(super) missing: Option<WaitReason>,
     /// Since when another quorum member is serving, while this node's own server is not.
     pub(super) others_serve: Option<Moment>,
+    /// Since when the replies of the members neither prove a quorum nor rule one out.
+    pub(super) undecided: Option<Moment>,
     /// Since when this node's own server is not serving; `None` while it is.
     pub(super) local_unready: Option<Moment>,
     /// `Action::Ready` was sent.
@@ -125,6 +127,7 @@ impl Supervisor {
             others: None,
             others_serve: None,
             missing: None,
+            undecided: None,
             local_unready: Some(now),
             was_ready: false,
             state: NodeState::Starting,
@@ -188,6 +191,11 @@ impl Supervisor {
             }
             Event::Registration { ask, outcome } => {
                 let waited = matches!(self.jvms.broker().state, State::Waiting(_));
+                let outcome = match (outcome, self.missing_access().filter(|_| waited)) {
+                    // The session meets the same obstacle as the polls of the members.
+                    (RegistrationOutcome::Unreadable(_), Some(error)) => RegistrationOutcome::NoAccess(error),
+                    (outcome, _) => outcome,
+                };
                 self.jvms.broker_mut().handle_registration(now, ask, outcome, &mut self.out);
                 let started = waited && self.jvms.broker().live().is_some();
                 if started
@@ -388,8 +396,7 @@ impl Supervisor {
             let serves = self.jvms.member().is_in_quorum();
             self.local_unready = if serves { None } else { self.local_unready.or(Some(now)) };
             let (quorum, is_fencing) = (self.quorum(now), self.fencing.pending_since().is_some());
-            // Without access a quorum can never be proven. A broker that starts without one waits for it.
-            let unprovable = matches!(self.jvms.broker().state, State::Waiting(_)) && self.missing_access().is_some();
+            let unprovable = self.note_undecided(now) && matches!(self.jvms.broker().state, State::Waiting(_));
             let may_start = quorum || unprovable || self.out.policy.combined;
             self.jvms.broker_mut().tick(now, may_start, is_fencing, &mut self.out);
             self.note_registration(now);
@@ -472,23 +479,6 @@ impl Supervisor {
         self.local_unready.is_none() || registered || (fresh && others)
     }
 
-    /// Why kafka-node has no access to this node's controller, or to another one while none reports a quorum.
-    pub(super) fn missing_access(&self) -> Option<&str> {
-        let own = self.jvms.member().live().and_then(|live| live.no_access.as_deref());
-        let mut peers = self.others.iter().filter(|_| self.others_serve.is_none()).flat_map(|(_, view)| &view.peers);
-        own.or_else(|| {
-            peers.find_map(|peer| match &peer.answer {
-                QuorumAnswer::NoAccess(reason) => Some(reason.as_str()),
-                QuorumAnswer::Serving(_)
-                | QuorumAnswer::NotServing
-                | QuorumAnswer::NotVoter
-                | QuorumAnswer::Refused
-                | QuorumAnswer::TimedOut
-                | QuorumAnswer::Invalid(_) => None,
-            })
-        })
-    }
-
     /// Whether another member reports that it is serving: there is a quorum without this node's own server.
     pub(super) fn others_serve(&self, now: Moment) -> bool {
         self.others_serve.is_some() && self.ensemble_view_is_fresh(now)
@@ -502,9 +492,11 @@ impl Supervisor {
         others == 0 || serving * 2 > others + 1
     }
 
-    /// Whether no other member is serving, by a recent poll. Without a recent poll this is unknown, and `false`.
+    /// Whether no other member is serving, by a recent poll. Without a recent poll or without access this is unknown,
+    /// and `false`.
     pub(super) fn no_other_serves(&self, now: Moment) -> bool {
-        self.out.policy.peers.is_empty() || (self.ensemble_view_is_fresh(now) && self.others_serve.is_none())
+        self.out.policy.peers.is_empty()
+            || (self.ensemble_view_is_fresh(now) && self.others_serve.is_none() && self.missing_access().is_none())
     }
 
     /// Whether enough members respond to elect a leader, this node's own among them.

@@ -26,6 +26,8 @@ pub struct Policy {
     pub other_member: Option<Role>,
     /// Every other voting member of the quorum, in the configuration's order.
     pub peers: Vec<NodeName>,
+    /// The quorum is dynamic, so it may have voters that the configuration lacks.
+    pub dynamic: bool,
     /// When the node counts as ready.
     pub level: ReadinessLevel,
     /// Time between probes of a service that is ready.
@@ -278,6 +280,7 @@ impl Policy {
             quorum,
             other_member: config.other_member().map(Config::quorum),
             peers: config.other_voters().map(|server| server.name.clone()).collect(),
+            dynamic: config.is_dynamic(quorum),
             level: config.readiness,
             probe_interval: config.watchdog.probe_interval,
             hang_after: config.watchdog.hang_after,

@@ -52,6 +52,8 @@ pub(super) struct LiveRun {
     pub(super) controller: Option<SharedController>,
     /// Why kafka-node had no access to the controller at the last probe.
     pub(super) no_access: Option<String>,
+    /// Why kafka-node may not read the broker's registration. The broker's own list of brokers then takes its place.
+    pub(super) locked_out: Option<String>,
     /// Polls the broker's registration. Idle until the broker responds.
     pub(super) registration: PollTimer,
     /// Polls whether the broker is in sync. Idle until the broker is ready.
@@ -95,6 +97,7 @@ impl LiveRun {
             lacks_vote: false,
             controller: None,
             no_access: None,
+            locked_out: None,
             registration: PollTimer::default(),
             in_sync: PollTimer::default(),
             sync: None,
@@ -124,19 +127,20 @@ impl LiveRun {
     pub(super) fn note_registration(&mut self, now: Moment, outcome: RegistrationOutcome, out: &Context) {
         match outcome {
             RegistrationOutcome::Absent => {
-                self.registered = None;
+                (self.registered, self.locked_out) = (None, None);
                 self.note_unregistered(now);
             }
             RegistrationOutcome::Held { session, .. } => {
-                self.unregistered = None;
+                (self.unregistered, self.locked_out) = (None, None);
                 self.registered = (self.previous_session != Some(session)).then_some(session);
             }
             // There may be no quorum, and then the broker cannot register either.
             RegistrationOutcome::Unreadable(_) => self.unregistered = None,
+            RegistrationOutcome::NoAccess(error) => (self.unregistered, self.locked_out) = (None, Some(error)),
         }
         let registered = self.registered.is_some();
         self.registered_since = registered.then(|| self.registered_since.unwrap_or(now));
-        self.registration.schedule(if registered {
+        self.registration.schedule(if registered || self.locked_out.is_some() {
             next_aligned(now, out.policy.probe_interval)
         } else {
             now + EAGER_INTERVAL
@@ -150,7 +154,9 @@ impl LiveRun {
             QuorumAnswer::Serving(role) => self.role = Some(*role),
             QuorumAnswer::NotServing | QuorumAnswer::NotVoter => self.role = None,
             QuorumAnswer::NoAccess(reason) => (self.role, self.no_access) = (None, Some(reason.clone())),
-            QuorumAnswer::Refused | QuorumAnswer::TimedOut | QuorumAnswer::Invalid(_) => return false,
+            QuorumAnswer::Refused | QuorumAnswer::TimedOut | QuorumAnswer::Unaccepted | QuorumAnswer::Invalid(_) => {
+                return false;
+            }
         }
         true
     }
@@ -173,6 +179,9 @@ impl LiveRun {
                 }
                 Some(_) | None => WaitReason::BrokerStarting,
             },
+            Role::Kafka if self.answers && self.locked_out.is_some() => {
+                WaitReason::ZooKeeperAccess { error: self.locked_out.clone()? }
+            }
             Role::Kafka if self.answers => WaitReason::BrokerUnregistered { role: out.policy.quorum },
             Role::Kafka if self.served() && self.refuses => WaitReason::BrokerRefuses,
             Role::Kafka if self.served() => WaitReason::BrokerSilent { since },
@@ -223,6 +232,7 @@ impl Service {
         let probed = match (live.note_answer(outcome), outcome) {
             (true, _) => Probed::Responds,
             (false, QuorumAnswer::Invalid(error)) => Probed::Unknown(error.clone()),
+            (false, QuorumAnswer::Unaccepted) => Probed::Unaccepted,
             (false, _) => Probed::Silent,
         };
         self.note_probe(now, probed, out);
@@ -320,7 +330,8 @@ impl Service {
             Role::Kafka => {
                 // In KRaft mode the list of brokers in the metadata is enough: it lacks every broker that a controller
                 // has fenced. In ZooKeeper mode the registration is up to date sooner than the list.
-                let registered = live.registered.is_some() || out.policy.quorum == Role::Controller;
+                let registered =
+                    live.registered.is_some() || live.locked_out.is_some() || out.policy.quorum == Role::Controller;
                 let serves = live.answers && live.listed && registered;
                 (serves, serves)
             }

@@ -160,6 +160,9 @@ impl Supervisor {
             };
             return Some(live.missing(now, role, &self.out).unwrap_or(quorum));
         }
+        if let Some(error) = live.locked_out.clone().filter(|_| live.behind().is_none_or(|behind| behind == 0)) {
+            return Some(WaitReason::ZooKeeperAccess { error });
+        }
         let error = match &live.sync {
             Some(InSyncOutcome::Seen(Partitions { behind: 0, .. })) => return None,
             Some(InSyncOutcome::Seen(Partitions { behind, replicas, .. })) => {
@@ -194,8 +197,8 @@ impl Supervisor {
 
     /// The missing quorum, with the names of the missing members if they were polled.
     pub(super) fn missing_quorum(&self) -> WaitReason {
-        if let Some(error) = self.missing_access() {
-            return WaitReason::ControllerAccess { error: error.to_owned() };
+        if let Some(reason) = self.access_reason() {
+            return reason;
         }
         let (mut silent, mut not_serving): (Vec<NodeName>, Vec<NodeName>) = (Vec::new(), Vec::new());
         for peer in self.others.iter().flat_map(|(_, view)| &view.peers) {
@@ -204,7 +207,10 @@ impl Supervisor {
                 QuorumAnswer::NotServing | QuorumAnswer::NotVoter | QuorumAnswer::NoAccess(_) => {
                     not_serving.push(peer.name.clone())
                 }
-                QuorumAnswer::Refused | QuorumAnswer::TimedOut | QuorumAnswer::Invalid(_) => {
+                QuorumAnswer::Refused
+                | QuorumAnswer::TimedOut
+                | QuorumAnswer::Unaccepted
+                | QuorumAnswer::Invalid(_) => {
                     silent.push(peer.name.clone());
                 }
             }

@@ -89,7 +89,7 @@ impl Wait {
             None if self.registration.is_idle() => None,
             None => Some(WaitReason::RegistrationUnread { error: String::new() }),
             Some((_, RegistrationOutcome::Absent)) => None, // the broker starts now
-            Some((_, RegistrationOutcome::Unreadable(error))) => {
+            Some((_, RegistrationOutcome::Unreadable(error) | RegistrationOutcome::NoAccess(error))) => {
                 Some(WaitReason::RegistrationUnread { error: error.clone() })
             }
             Some((since, RegistrationOutcome::Held { session, endpoint })) => {
@@ -149,17 +149,26 @@ impl Service {
                     // a different result starts its own waiting time
                     _ => now,
                 };
-                let waited = now.since(since);
-                let unread = matches!(outcome, RegistrationOutcome::Unreadable(_)) && waited >= REGISTRATION_PATIENCE;
+                let unread = match &outcome {
+                    RegistrationOutcome::NoAccess(error) => Some(error),
+                    RegistrationOutcome::Unreadable(error) => {
+                        (now.since(since) >= REGISTRATION_PATIENCE).then_some(error)
+                    }
+                    RegistrationOutcome::Absent | RegistrationOutcome::Held { .. } => None,
+                };
                 if let RegistrationOutcome::Held { session, .. } = outcome {
                     wait.previous_session = Some(session);
                 }
-                if wait.may_start(now) && (unread || outcome == RegistrationOutcome::Absent) {
-                    if unread {
-                        out.say(Notice::StartsUnread { waited });
+                if wait.may_start(now) && (unread.is_some() || outcome == RegistrationOutcome::Absent) {
+                    if let Some(error) = unread.cloned() {
+                        out.say(Notice::StartsUnread { error });
                     }
                     let previous_session = wait.previous_session;
-                    return self.spawn(now, previous_session, out);
+                    self.spawn(now, previous_session, out);
+                    if let (State::Running(live), RegistrationOutcome::NoAccess(error)) = (&mut self.state, outcome) {
+                        live.locked_out = Some(error);
+                    }
+                    return;
                 }
                 wait.registration_seen = (outcome != RegistrationOutcome::Absent).then_some((since, outcome));
             }

@@ -29,7 +29,10 @@ pub enum NoConnection {
     Unreachable,
     #[error("the name cannot be resolved: {0}")]
     Unresolvable(String),
-    /// This machine could not even try, for example because it has no route, no free file descriptors or no permission.
+    /// The kernel or a router has given up. The machine may run, but no process of this one reaches it.
+    #[error("no connection: {0}")]
+    NoRoute(String),
+    /// This machine could not even try, for example because it has no free file descriptors or no permission.
     #[error("no connection: {0}")]
     Local(String),
     /// The server accepts connections, but the TLS handshake or the login failed.
@@ -90,6 +93,7 @@ fn classify(error: &io::Error) -> NoConnection {
     match error.kind() {
         ErrorKind::ConnectionRefused => NoConnection::Refused,
         ErrorKind::TimedOut => NoConnection::Unreachable,
+        ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable => NoConnection::NoRoute(error.to_string()),
         _ => NoConnection::Local(error.to_string()),
     }
 }

@@ -83,7 +83,9 @@ async fn probe_in(api: (i16, i16), controller: &Controller, limit: Duration) -> 
             ControllerOutcome::NoAccess(error.about(Role::Controller))
         }
         Ok(Err(Failure::NoConnection(NoConnection::Refused))) => ControllerOutcome::Refused,
-        Err(_) | Ok(Err(Failure::NoConnection(NoConnection::Unreachable))) => ControllerOutcome::TimedOut,
+        Err(_) | Ok(Err(Failure::NoConnection(NoConnection::Unreachable | NoConnection::NoRoute(_)))) => {
+            ControllerOutcome::TimedOut
+        }
         Ok(Err(failure)) => ControllerOutcome::Invalid(failure.to_string()),
     }
 }

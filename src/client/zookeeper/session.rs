@@ -60,6 +60,8 @@ pub struct ZooKeeperSession {
     has_acls: bool,
     /// The session belongs to Kafka's own ZooKeeper user.
     logged_in: AtomicBool,
+    /// The last attempt to open a session failed at the TLS handshake or the login.
+    is_locked_out: AtomicBool,
     /// The shared documents are not in ZooKeeper any more (`handover`).
     pub(crate) moved: AtomicBool,
     /// A node is moving the shared documents to the topic.
@@ -164,7 +166,7 @@ impl ZooKeeperSession {
     }
 
     fn with(servers: Vec<String>, chroot: String) -> ZooKeeperSession {
-        let [logged_in, moved, moving] = [const { AtomicBool::new(false) }; 3];
+        let [logged_in, is_locked_out, moved, moving] = [const { AtomicBool::new(false) }; 4];
         let client = Mutex::default();
         ZooKeeperSession {
             servers,
@@ -174,6 +176,7 @@ impl ZooKeeperSession {
             jaas_file: None,
             has_acls: false,
             logged_in,
+            is_locked_out,
             moved,
             moving,
         }
@@ -219,11 +222,24 @@ impl ZooKeeperSession {
     pub async fn registration(&self, broker: BrokerId, limit: Duration) -> RegistrationOutcome {
         let path = format!("{IDS}/{broker}");
         let path = path.as_str();
-        match self.ask(limit, |client| async move { Ok(client.get_data(path).await?) }).await {
-            Ok((data, stat)) => {
-                RegistrationOutcome::Held { session: SessionId(stat.ephemeral_owner), endpoint: endpoint(&data) }
+        let read = |client: Client| async move {
+            match client.get_data(path).await {
+                Ok((data, stat)) => Ok(RegistrationOutcome::Held {
+                    session: SessionId(stat.ephemeral_owner),
+                    endpoint: endpoint(&data),
+                }),
+                Err(error @ (ClientError::AuthFailed | ClientError::NoAuth)) => {
+                    Ok(RegistrationOutcome::NoAccess(format!("cannot read {path}: {error}")))
+                }
+                Err(error) => Err(error.into()),
             }
+        };
+        match self.ask(limit, read).await {
+            Ok(outcome) => outcome,
             Err(ZooKeeperError::NoNode) => RegistrationOutcome::Absent,
+            Err(ZooKeeperError::NotSent(error)) if self.is_locked_out.load(Ordering::Relaxed) => {
+                RegistrationOutcome::NoAccess(error)
+            }
             Err(error) => RegistrationOutcome::Unreadable(error.to_string()),
         }
     }
@@ -360,6 +376,8 @@ impl ZooKeeperSession {
         *session = None;
         let (mut refusal, login) = (String::new(), self.login().await);
         self.logged_in.store(login.is_some(), Ordering::Relaxed);
+        self.is_locked_out.store(false, Ordering::Relaxed);
+        let mut is_rejected = false;
         for (servers, route) in self.servers.iter().zip(self.routes().await?) {
             let mut connector =
                 Client::connector().with_session_timeout(SESSION_TIMEOUT).with_connection_timeout(SERVER_TIMEOUT);
@@ -380,10 +398,14 @@ impl ZooKeeperSession {
                 Err(ClientError::NoHosts) => {
                     refusal = format!("none of the ZooKeeper servers {} accepts a session", self.servers().join(","));
                 }
-                Err(error) => refusal = format!("cannot open a ZooKeeper session with {servers}: {error}"),
+                Err(error) => {
+                    is_rejected |= error == ClientError::AuthFailed;
+                    refusal = format!("cannot open a ZooKeeper session with {servers}: {error}");
+                }
             }
         }
         let handshake = self.tls.as_ref().and_then(|(_, tunnels)| tunnels.get()?.take_failure());
+        self.is_locked_out.store(is_rejected || handshake.is_some(), Ordering::Relaxed);
         Err(ZooKeeperError::NotSent(handshake.unwrap_or(refusal)))
     }
 

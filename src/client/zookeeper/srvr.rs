@@ -15,6 +15,8 @@ use crate::client::connection::connector::Connector;
 use crate::client::connection::dial::NoConnection;
 use crate::model::{QuorumAnswer, QuorumRole};
 
+use super::tunnels::explained;
+
 /// Real replies have 230 to 300 bytes. A longer one than this is not from ZooKeeper.
 const REPLY_CAP: u64 = 64 * 1024;
 /// The reply of a server without a quorum (AbstractFourLetterCommand of ZooKeeper 3.5; the same in later releases).
@@ -46,17 +48,20 @@ pub async fn survey(connector: &Connector, address: &str, limit: Duration) -> (Q
 /// No newline is sent after `srvr`: the server closes the connection without reading it, and the reset that follows can
 /// overtake the reply (18 of 180 replies were empty for this reason, `docs/development/facts.md`).
 async fn exchange(connector: &Connector, address: &str) -> Result<Vec<u8>, QuorumAnswer> {
-    let link = connector.connect_to_zookeeper(address).await.map_err(|failure| match failure {
+    let mut link = connector.connect_to_zookeeper(address).await.map_err(|failure| match failure {
         NoConnection::Refused => QuorumAnswer::Refused,
-        NoConnection::Unreachable => QuorumAnswer::TimedOut,
-        NoConnection::Unresolvable(_) | NoConnection::Local(_) | NoConnection::Access(_) => {
-            QuorumAnswer::Invalid(failure.to_string())
-        }
+        NoConnection::Unreachable | NoConnection::NoRoute(_) => QuorumAnswer::TimedOut,
+        NoConnection::Access(error) => QuorumAnswer::NoAccess(error.to_string()),
+        NoConnection::Unresolvable(_) | NoConnection::Local(_) => QuorumAnswer::Invalid(failure.to_string()),
     })?;
-    let mut stream = link.stream;
-    stream.write_all(b"srvr").await.and(stream.flush().await).map_err(|_| closed_early())?;
+    link.stream.write_all(b"srvr").await.and(link.stream.flush().await).map_err(|_| closed_early())?;
     let mut reply = Vec::new();
-    match stream.take(REPLY_CAP + 1).read_to_end(&mut reply).await {
+    let read = (&mut link.stream).take(REPLY_CAP + 1).read_to_end(&mut reply).await;
+    // In TLS 1.3 a server rejects the client's certificate only after the handshake.
+    if let Some(NoConnection::Access(error)) = read.as_ref().err().and_then(|error| link.reason(error)) {
+        return Err(QuorumAnswer::NoAccess(explained(&error)));
+    }
+    match read {
         Ok(_) if reply.len() as u64 > REPLY_CAP => {
             Err(QuorumAnswer::Invalid(format!("the reply to srvr has more than {REPLY_CAP} bytes")))
         }

@@ -60,7 +60,7 @@ impl Connector {
 }
 
 /// Rewords the error for ZooKeeper, because the sentences of [`AccessError`] are about brokers and their properties.
-fn explained(error: &AccessError) -> String {
+pub(super) fn explained(error: &AccessError) -> String {
     let what = match error {
         AccessError::Expired => "has expired".to_owned(),
         AccessError::NotYetValid => "is not valid yet".to_owned(),

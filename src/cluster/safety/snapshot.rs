@@ -252,7 +252,9 @@ fn state(outcome: &QuorumAnswer, zxid: Option<u64>) -> MemberState {
     match outcome {
         QuorumAnswer::Serving(role) => MemberState::Serving { role: *role, zxid },
         QuorumAnswer::NotServing | QuorumAnswer::NotVoter | QuorumAnswer::NoAccess(_) => MemberState::NotServing,
-        QuorumAnswer::Refused | QuorumAnswer::TimedOut | QuorumAnswer::Invalid(_) => MemberState::Silent,
+        QuorumAnswer::Refused | QuorumAnswer::TimedOut | QuorumAnswer::Unaccepted | QuorumAnswer::Invalid(_) => {
+            MemberState::Silent
+        }
     }
 }
 

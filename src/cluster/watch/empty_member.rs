@@ -226,7 +226,9 @@ async fn others_states(config: &Config, role: Role, addresses: &[String]) -> Vec
     let states = answers.iter().map(|answer| match answer {
         QuorumAnswer::Serving(_) | QuorumAnswer::NotVoter => Voter::InQuorum,
         QuorumAnswer::NotServing | QuorumAnswer::NoAccess(_) => Voter::Running,
-        QuorumAnswer::Refused | QuorumAnswer::TimedOut | QuorumAnswer::Invalid(_) => Voter::Silent,
+        QuorumAnswer::Refused | QuorumAnswer::TimedOut | QuorumAnswer::Unaccepted | QuorumAnswer::Invalid(_) => {
+            Voter::Silent
+        }
     });
     let states: Vec<Voter> = states.collect();
     if states.contains(&Voter::InQuorum) {

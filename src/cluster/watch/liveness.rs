@@ -4,7 +4,7 @@
 //! A second request goes over a new connection, in case a firewall has dropped the first one. There is never a third:
 //! new connections would add load to a JVM that has too much of it.
 //!
-//! Effects: a task for each request; the clock for time limits.
+//! Effects: a task for each request; a TCP connection to a silent quorum member; the clock for time limits.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{timeout, timeout_at};
 
+use crate::client::connection::dial::connect;
 use crate::client::connection::resolver;
 use crate::client::kafka::prober::BrokerProber;
 use crate::machine::deadline::Deadline;
@@ -21,6 +22,8 @@ use crate::model::{BrokerOutcome, QuorumAnswer};
 /// How long a request waits for its reply: twice as long as Kafka's clients do.
 pub const LATE_LIMIT: Duration = Duration::from_secs(60);
 const MOST_REQUESTS: usize = 2;
+/// The kernel of this machine establishes a connection at once, also for a JVM that hangs.
+const CONNECT_LIMIT: Duration = Duration::from_millis(200);
 
 /// The requests to one JVM that have no reply yet.
 #[derive(Debug)]
@@ -97,11 +100,15 @@ impl BrokerLiveness {
 
 /// Whether one run of a ZooKeeper server or controller responds.
 #[derive(Debug)]
-pub struct MemberLiveness(Requests<QuorumAnswer>);
+pub struct MemberLiveness {
+    requests: Requests<QuorumAnswer>,
+    /// A new connection was established since the last reply.
+    accepts: bool,
+}
 
 impl MemberLiveness {
     pub fn new(address: String) -> MemberLiveness {
-        MemberLiveness(Requests::to(address))
+        MemberLiveness { requests: Requests::to(address), accepts: false }
     }
 
     /// `request` asks the member, within [`LATE_LIMIT`].
@@ -110,7 +117,15 @@ impl MemberLiveness {
         limit: Duration,
         request: impl Future<Output = QuorumAnswer> + Send + 'static,
     ) -> QuorumAnswer {
-        let reply = self.0.reply(limit, || request).await;
-        reply.map_or_else(QuorumAnswer::Invalid, |answer| answer.unwrap_or(QuorumAnswer::TimedOut))
+        let reply = self.requests.reply(limit, || request).await;
+        let answer = reply.map_or_else(QuorumAnswer::Invalid, |answer| answer.unwrap_or(QuorumAnswer::TimedOut));
+        if answer != QuorumAnswer::TimedOut {
+            self.accepts = false;
+            return answer;
+        }
+        // A firewall that drops new connections makes a healthy, idle member look like a deadlocked one.
+        self.accepts =
+            self.accepts || matches!(timeout(CONNECT_LIMIT, connect(&self.requests.address)).await, Ok(Ok(_)));
+        if self.accepts { answer } else { QuorumAnswer::Unaccepted }
     }
 }

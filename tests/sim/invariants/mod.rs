@@ -88,7 +88,7 @@ pub fn kafka_never_starts_before_quorum_ready(observer: &Observer, woke: Time, n
         false => observer.peers_serve,
         true => observer.peers_serve && observer.peers_serve_since.is_some_and(|since| now - since + SEC >= patience),
     };
-    require(own || theirs || observer.combined, || {
+    require(own || theirs || observer.combined || is_blind(observer, now), || {
         format!(
             "own ZooKeeper: {:?}; a peer serves: {}, since {:?}, now {now}",
             observer.zookeeper, observer.peers_serve, observer.peers_serve_since
@@ -96,9 +96,15 @@ pub fn kafka_never_starts_before_quorum_ready(observer: &Observer, woke: Time, n
     })
 }
 
-/// The registration has been unreadable for so long that the broker may start without reading it.
+/// The supervisor cannot look at the quorum, so it has no proof that a start cannot succeed.
+fn is_blind(observer: &Observer, now: Time) -> bool {
+    observer.blind_at.is_some_and(|at| now - at <= READY_FOR)
+}
+
+/// The registration has been unreadable for so long that the broker may start without reading it, or waiting for it
+/// cannot help.
 fn unread_for_long(observer: &Observer, now: Time) -> bool {
-    now - observer.registration.read_at + SEC >= to_time(policy::REGISTRATION_PATIENCE)
+    now - observer.registration.read_at + SEC >= to_time(policy::REGISTRATION_PATIENCE) || is_blind(observer, now)
 }
 
 pub fn kafka_never_starts_against_a_registration_seen_held(observer: &Observer, now: Time) -> Verdict {

@@ -29,7 +29,7 @@ pub(in crate::supervisor) enum Probed {
     Responds,
     /// The JVM got the request and did not reply, or does not listen.
     Silent,
-    /// There is no reply, but the broker may not have accepted the connection.
+    /// There is no reply, but the JVM may not have accepted the connection.
     Unaccepted,
     /// The probe failed for this reason, which says nothing about the JVM.
     Unknown(String),
@@ -81,7 +81,7 @@ pub(in crate::supervisor) enum Verdict {
     Starved { since: Duration, late: Duration },
     /// Silent, because a debugger has stopped it.
     Traced { since: Duration },
-    /// Silent and idle, but the broker may never have received the request.
+    /// Silent and idle, but the JVM may never have received the request.
     Unaccepted,
     /// Hung: it must be restarted.
     Hung(HangKind),
@@ -248,7 +248,9 @@ impl Verdict {
             Verdict::Starved { since, late } => Some(WaitReason::Starved { since, late }),
             Verdict::Traced { since } => Some(WaitReason::Traced { since }),
             Verdict::Unaccepted => Some(WaitReason::ProbeFailed {
-                error: "the broker does not reply on a new connection; check max.connections and the login".to_owned(),
+                error:
+                    "it does not reply on a new connection; check the firewall, its limit of connections and the login"
+                        .to_owned(),
             }),
             Verdict::Hung(kind) => Some(WaitReason::Hung { kind }),
         }
