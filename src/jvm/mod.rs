@@ -22,6 +22,7 @@ pub(crate) mod restart_check;
 mod run_file;
 mod run_process;
 mod run_task;
+mod shutdown;
 pub(crate) mod started;
 mod sweep;
 

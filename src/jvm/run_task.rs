@@ -20,6 +20,7 @@ use crate::logs::entries::Journal;
 use crate::machine::host::HostRoot;
 use crate::machine::proc::ProcessTag;
 use crate::model::{Evidence, ExitStatus, Priority, Role, RunId, SpawnFailure};
+use crate::plan::shutdown::{is_left_to_kafka, left_to_kafka};
 use crate::plan::{Plan, ServiceSpec};
 use crate::supervisor::Event;
 
@@ -28,7 +29,7 @@ use super::exit_evidence::Baseline;
 use super::inputs::Inputs;
 use super::reader::{Reader, Stage, Watches};
 use super::run_file::{RunWriter, unwritten};
-use super::{RunProcess, RunRecord, Stream, adopt, former, inter_broker, started};
+use super::{RunProcess, RunRecord, Stream, adopt, former, inter_broker, shutdown, started};
 
 /// Maximum delay of the report of an exit, so that the last log lines come first. A pipe stays open longer only if
 /// another process that the JVM started still holds it; then it is read for a while longer, but the report does not
@@ -135,7 +136,9 @@ impl RunTask {
     async fn spawn(&self) -> Result<(RunProcess, Baseline), SpawnFailure> {
         let (role, run, mut spec) = (self.role, self.run, self.spec.clone());
         let (mut plan, runs, journal) = (Arc::clone(&self.plan), Arc::clone(&self.writer.runs), self.journal.clone());
+        let mut controllers = Vec::new();
         if role == Role::Kafka {
+            controllers = shutdown::ask_controllers(&plan.config).await;
             plan = inter_broker::renewed(plan, &journal).await;
             spec.files = plan.service(role).map_or(spec.files, |broker| broker.files.clone());
         }
@@ -154,6 +157,12 @@ impl RunTask {
             spec = spec_for_start(&plan, spec, &preflight::directories(&plan.config, role, |_| true));
             if role == Role::Kafka {
                 log_unsaved_protocol(&journal, inter_broker::remember(&plan, &spec));
+            }
+            if let (Some(why), Some(file)) = (shutdown::obstacle(&plan, &controllers), spec.files.first_mut()) {
+                file.text = left_to_kafka(&file.text);
+                if is_left_to_kafka(file.text.as_bytes()) {
+                    journal.say(Priority::Info, format!("Kafka's own controlled shutdown stays on: {why}"));
+                }
             }
             spec.files.push(Inputs::read(&plan, &spec).record(&plan, role, run));
             spec.args.splice(..0, Archive::of(&plan, &spec).map(|archive| archive.option()));

@@ -11,7 +11,7 @@ use crate::model::Role;
 use super::dynamic::{UpdateMode, update_mode};
 use super::make::{OWN_TMPDIR, TMPDIR_OPTION};
 use super::properties::parse;
-use super::{OFFLINE, ServiceSpec};
+use super::{OFFLINE, ServiceSpec, shutdown};
 
 /// The name of a difference in the command line.
 pub const OPTION: &str = "command line";
@@ -61,12 +61,15 @@ pub fn differences(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
         let broker = spec.role() == Role::Kafka && spec.properties_path() == file.path.to_str();
         let prefix = if spec.properties_path() == file.path.to_str() { String::new() } else { format!("{name}: ") };
         let hidden = [present.as_deref().unwrap_or_default(), file.text.as_bytes()].map(keys_from_files).concat();
+        // It is no change of the configuration who moves the leaders in this run.
+        let is_left_to_kafka = present.as_deref().is_some_and(shutdown::is_left_to_kafka);
+        let planned = if is_left_to_kafka { shutdown::left_to_kafka(&file.text) } else { file.text.clone() };
         let mut present = present.as_deref().map(parse).unwrap_or_default();
         if broker {
             as_configured(&mut present, &spec.directory);
         }
         let (from, to): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            (present.into_iter().collect(), parse(file.text.as_bytes()).into_iter().collect());
+            (present.into_iter().collect(), parse(planned.as_bytes()).into_iter().collect());
         // Only the broker of a KRaft cluster has `process.roles`.
         let kraft = to.contains_key("process.roles");
         let mut keys: Vec<&String> = from.keys().chain(to.keys()).collect();

@@ -10,7 +10,7 @@ use crate::model::{Role, Version};
 
 use super::inter_broker::{self, InterBroker};
 use super::properties::Properties;
-use super::{HostFacts, KafkaInstall, MemoryBudget, controller, memory};
+use super::{HostFacts, KafkaInstall, MemoryBudget, controller, memory, shutdown};
 
 /// Replicas of a topic whose creator did not ask for a number. Three replicas survive the loss of one node and of a
 /// disk on another node.
@@ -113,8 +113,7 @@ fn without_zookeeper(file: &mut Properties, config: &Config) {
     controller::quorum(file, config, controller::protocols(config.this_node()));
     let why = "with the default 60000 a broker exits during its start if the controllers have no quorum";
     file.set_default("initial.broker.registration.timeout.ms", i32::MAX.to_string(), why);
-    let why = "before a stop, kafka-node asks the controllers to move the partition leaders; with the value true, the broker would ask them itself, and would wait 5 minutes if the controllers have no quorum";
-    file.set_default("controlled.shutdown.enable", "false", why);
+    shutdown::set_default(file);
     let why = "instead of the default 2000: if the active controller's machine fails, each broker must find the new active controller within \
                broker.session.timeout.ms, or it is fenced";
     // Before Kafka 4.1 the limit was half of the session timeout (`BrokerServer.scala`).

@@ -21,6 +21,7 @@ pub mod memory;
 pub mod properties;
 pub mod records;
 pub mod removed;
+pub mod shutdown;
 pub mod spec;
 pub mod unit_file;
 mod zookeeper;

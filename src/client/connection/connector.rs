@@ -201,13 +201,18 @@ impl Connector {
         self.0.is_some()
     }
 
+    /// Reads the stores and the login, as the first connection would. Blocks.
+    pub(crate) fn load(&self) -> Result<(), AccessError> {
+        self.0.as_ref().map_or(Ok(()), |secured| secured.load().map(drop))
+    }
+
     /// How long the broker holds back the rejection of a login, if the operator has set that.
     pub(crate) fn rejection_delay(&self) -> Option<Duration> {
         let (_, delay) = self.0.as_ref()?.properties.iter().rfind(|(key, _)| key == REJECTION_DELAY)?;
         delay.trim().parse().ok().map(Duration::from_millis)
     }
 
-    /// The name of kafka-node's user in ACLs, once a connection was opened.
+    /// The name of kafka-node's user in ACLs, once a connection was opened or the files were loaded.
     pub(crate) fn user(&self) -> String {
         let loaded = self.0.as_ref().and_then(|it| it.loaded.lock().unwrap_or_else(PoisonError::into_inner).clone());
         let login = loaded.as_ref().and_then(|it| it.login.as_ref()).map(|login| login.user.clone());

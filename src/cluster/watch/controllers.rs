@@ -3,7 +3,7 @@
 //!
 //! `runtime::share` exchanges the data that supervisors share, such as the maintenance lock.
 //!
-//! Effects: TCP connections; reads a file of the controller, and the release of this node.
+//! Effects: TCP connections; reads a file of the controller, the broker's properties, and the release of this node.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -26,6 +26,7 @@ use crate::model::{
     Role, SessionId,
 };
 use crate::plan::Plan;
+use crate::plan::shutdown::is_left_to_kafka;
 use crate::supervisor::PROBE_LIMIT;
 use crate::supervisor::policy::KEEP_FENCED;
 
@@ -203,6 +204,9 @@ impl Controllers {
             let _ = announce().await; // otherwise the leaders move when the broker has exited
             return;
         }
+        if moves_its_own_leaders(&plan).await {
+            return stop();
+        }
         let announced = match recorded.await {
             true => announce().await,
             false => Err("kafka-node cannot record the shutdown in [paths] state_dir".to_owned()),
@@ -233,6 +237,13 @@ pub(crate) fn led_epoch(config: &Config) -> Option<i32> {
     let own_id = i64::from(config.this_node().controller);
     let epoch = state["leaderEpoch"].as_i64().filter(|_| state["leaderId"].as_i64() == Some(own_id));
     epoch.and_then(|epoch| i32::try_from(epoch).ok())
+}
+
+/// Whether kafka-node has left Kafka's own controlled shutdown on for the running broker.
+async fn moves_its_own_leaders(plan: &Plan) -> bool {
+    let rendered = plan.config.paths.runtime_dir.join("server.properties");
+    let read = timeout(OTHERS_LIMIT, spawn_blocking(move || std::fs::read(rendered))).await;
+    matches!(read, Ok(Ok(Ok(text))) if is_left_to_kafka(&text))
 }
 
 /// Whether this node's broker uses the controllers now, and ZooKeeper after its next start.

@@ -7,6 +7,7 @@
 //! Effects: through `certificates` and `security`, which read the stores and the files of config providers.
 
 use crate::config::Config;
+use crate::security::access::AccessError;
 use crate::security::listener_stores::Harm;
 use crate::security::providers::provided;
 
@@ -24,4 +25,11 @@ pub fn check_key_stores(config: &Config) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// What is wrong with the stores of this node's controller, or beyond kafka-node's limits. Blocks.
+pub(crate) fn controller_store_problem(config: &Config) -> Option<AccessError> {
+    let (role, listener) =
+        tls_listeners(config).into_iter().find(|(_, it)| it.name == config.controller.listener.name)?;
+    judge_stores(config, role, &listener).problem
 }
