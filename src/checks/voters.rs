@@ -89,6 +89,30 @@ pub fn empty_dynamic_start(voters: &[Voter], own: usize) -> EmptyStart {
     }
 }
 
+/// Whether so many `voters` run that they may have a quorum.
+pub fn may_have_quorum(voters: &[Voter]) -> bool {
+    voters.iter().filter(|voter| **voter == Voter::Running).count() * 2 > voters.len()
+}
+
+/// The finding for a member without data if kafka-node cannot see whether the others have a quorum, because of `error`.
+/// Only a leader proves that the empty vote decides nothing, so the operator must look for one first.
+pub fn unseen_quorum(config: &Config, role: Role, error: &str) -> Finding {
+    let text = format!("{role} has no data, and kafka-node cannot tell whether the others have a quorum: {error}");
+    let proof = match role {
+        Role::Controller => "kafka-metadata-quorum.sh describe --status names a leader",
+        Role::ZooKeeper | Role::Kafka => "srvr shows a leader",
+    };
+    let touch = config.paths.runtime_dir.join(START_EMPTY);
+    let remedy = match config.is_dynamic(role) {
+        true => "correct that".to_owned(),
+        false => format!(
+            "correct that; or, only if {proof}: touch {} (without a leader, that can lose metadata)",
+            touch.display()
+        ),
+    };
+    Guard::MemberEmpty.holds(role, text, remedy)
+}
+
 /// The finding for a controller without data that is configured for a dynamic quorum, while the others have a static
 /// one. They would count its vote, but it would not know that it has one.
 pub fn static_quorum() -> Finding {

@@ -132,9 +132,8 @@ impl Node {
             what,
             || {
                 let status = self.status();
-                if let Some(pid) = status["services"]["zookeeper"]["pid"].as_i64() {
-                    self.jvms.borrow_mut().push(i32::try_from(pid).expect("a pid"));
-                }
+                let pids = ["zookeeper", "controller", "kafka"].map(|role| status["services"][role]["pid"].as_i64());
+                self.jvms.borrow_mut().extend(pids.into_iter().flatten().map(|pid| i32::try_from(pid).expect("a pid")));
                 let found = is(&status).then(|| status.clone());
                 last = status;
                 found

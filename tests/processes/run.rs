@@ -3,6 +3,7 @@
 //!
 //! Each test waits for conditions, shows the last status if one is not met, and stops its processes even if it fails.
 
+mod access;
 mod data_loss;
 mod findings;
 mod former;

@@ -22,8 +22,8 @@ use tokio::time::timeout;
 
 use crate::checks::preflight::{first, has_partitions, is_member_empty, resolve};
 use crate::checks::{
-    EmptyStart, Finding, START_EMPTY, VOTERS, Voter, empty_dynamic_start, empty_member, empty_start, outnumbered,
-    static_quorum, unformatted,
+    EmptyStart, Finding, START_EMPTY, VOTERS, Voter, empty_dynamic_start, empty_member, empty_start, may_have_quorum,
+    outnumbered, static_quorum, unformatted, unseen_quorum,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial;
@@ -169,14 +169,14 @@ fn survey(config: &Config, role: Role, own: Member) -> Survey {
     let ask = async move || {
         let others = voters(&moved, role).filter(|node| node.name != moved.this_node().name);
         let addresses: Vec<String> = others.map(|node| address(&moved, role, node)).collect();
-        let mut members = others_states(&moved, role, &addresses).await;
+        let (mut members, unseen) = others_states(&moved, role, &addresses).await;
         members.insert(index.min(members.len()), own);
         let has_quorum = moved.is_dynamic(role) && members.iter().any(|(state, _)| *state == Voter::InQuorum);
         let is_static = has_quorum
             && quorum::describe(&other_controllers(&moved)).await.is_ok_and(|(_, quorum)| !quorum.is_dynamic());
-        (members, is_static)
+        (members, is_static, unseen)
     };
-    let Some((members, is_static)) = block_on(Deadline::after(LIMIT * 6), ask) else {
+    let Some((members, is_static, unseen)) = block_on(Deadline::after(LIMIT * 6), ask) else {
         let finding = empty_member(config, role, &names, &vec![Voter::Silent; names.len()]);
         return Survey { start: EmptyStart::Wait, finding, members: Vec::new() };
     };
@@ -188,7 +188,12 @@ fn survey(config: &Config, role: Role, own: Member) -> Survey {
         return Survey { start: EmptyStart::Wait, finding, members };
     }
     let start = if config.is_dynamic(role) { empty_dynamic_start(&states, index) } else { empty_start(&states, index) };
-    Survey { start, finding: empty_member(config, role, &names, &states), members }
+    let Some(error) = unseen.filter(|_| start == EmptyStart::Wait) else {
+        return Survey { start, finding: empty_member(config, role, &names, &states), members };
+    };
+    // A dynamic quorum does not count the vote of a new directory (`KafkaRaftClient.isValidVoterKey`).
+    let start = if config.is_dynamic(role) && may_have_quorum(&states) { EmptyStart::Join } else { start };
+    Survey { start, finding: unseen_quorum(config, role, &error), members }
 }
 
 fn address(config: &Config, role: Role, node: &Node) -> String {
@@ -211,8 +216,9 @@ fn announce_new_cluster(config: &Config, role: Role, members: &[Member]) {
     block_on(Deadline::after(LIMIT * 2), tell);
 }
 
-/// The state of each other voter. `addresses` are those of their listeners.
-async fn others_states(config: &Config, role: Role, addresses: &[String]) -> Vec<Member> {
+/// The state of each other voter, and why they may have a quorum that kafka-node cannot see. `addresses` are those of
+/// their listeners.
+async fn others_states(config: &Config, role: Role, addresses: &[String]) -> (Vec<Member>, Option<String>) {
     let answers = if role == Role::Controller {
         quorum::answers(&quorum::probe_all(&other_controllers(config), LIMIT).await)
     } else {
@@ -230,9 +236,18 @@ async fn others_states(config: &Config, role: Role, addresses: &[String]) -> Vec
             Voter::Silent
         }
     });
-    let states: Vec<Voter> = states.collect();
+    let mut states: Vec<Voter> = states.collect();
+    for ((state, answer), address) in states.iter_mut().zip(&answers).zip(addresses) {
+        // Only a server that a majority has elected listens on that port (`Leader`), which shows without a handshake.
+        if role == Role::ZooKeeper
+            && matches!(answer, QuorumAnswer::NoAccess(_))
+            && matches!(timeout(LIMIT, dial::connect(address)).await, Ok(Ok(_)))
+        {
+            *state = Voter::InQuorum;
+        }
+    }
     if states.contains(&Voter::InQuorum) {
-        return states.into_iter().map(|state| (state, None)).collect();
+        return (states.into_iter().map(|state| (state, None)).collect(), None);
     }
     let replies = in_parallel(addresses.iter().map(|address| exchange(address.clone(), b""))).await;
     let each = states.into_iter().zip(replies).map(|(state, reply)| {
@@ -241,7 +256,19 @@ async fn others_states(config: &Config, role: Role, addresses: &[String]) -> Vec
         let mut found = known.filter_map(|(text, state)| Some((state, reply.strip_prefix(text)?)));
         found.next().map_or((state, None), |(state, rest)| (state, DirectoryId::parse(&String::from_utf8_lossy(rest))))
     });
-    each.collect()
+    let members: Vec<Member> = each.collect();
+    let unknown =
+        members.iter().zip(&answers).zip(addresses).find_map(|(((state, _), answer), address)| match (state, answer) {
+            (Voter::Running, QuorumAnswer::NoAccess(error)) | (Voter::Silent, QuorumAnswer::Invalid(error)) => {
+                Some(format!("{address}: {error}"))
+            }
+            _ => None,
+        });
+    let may_run = members.iter().zip(&answers).filter(|((state, _), answer)| {
+        matches!((state, answer), (Voter::Running, _) | (Voter::Silent, QuorumAnswer::Invalid(_)))
+    });
+    let unseen = unknown.filter(|_| may_run.count() * 2 > members.len() + 1);
+    (members, unseen)
 }
 
 /// Sends `message`, and returns the whole reply.

@@ -1,0 +1,135 @@
+//! Nodes whose quorum members reject kafka-node. The test plays those members.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::thread;
+
+use serde_json::Value;
+
+use crate::node::{Node, until};
+
+const NOT_LEADER: u8 = 6;
+const DENIED: u8 = 31;
+
+/// A node of Kafka 4 with these roles, in a cluster whose other two nodes are controllers.
+fn kraft_node(number: u8, roles: &str, controller: &str) -> Node {
+    let node = Node::new(number, "");
+    fs::write(node.path("java/release"), "JAVA_VERSION=\"17.0.15\"\n").expect("written");
+    fs::rename(node.path("kafka/libs/kafka_2.13-2.6.0.jar"), node.path("kafka/libs/kafka_2.13-4.4.0.jar"))
+        .expect("moved");
+    fs::create_dir(node.path("logs")).expect("made");
+    let broker = format!(
+        "[kafka]\nheap = '256m'\nbind = 'address'\nadvertised = 'address'\nlog_dirs = [{:?}]\n",
+        node.path("logs")
+    );
+    let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
+    let text = text.replace("[\"zookeeper\"]", roles).replace("[kafka]\n", &broker);
+    let text = text.replace("[zookeeper]\n", &format!("[controller]\nport = 9093\n{controller}\n"));
+    fs::write(node.path("kafka-node.toml"), text + &others(number, "controller") + "[cluster]\nid = 'orders'\n")
+        .expect("written");
+    node
+}
+
+fn others(number: u8, role: &str) -> String {
+    let entry = |n| format!("[[node]]\nname = 'n{n}'\naddress = '127.0.34.{n}'\nid = {n}\nroles = ['{role}']\n");
+    entry(number + 1) + &entry(number + 2)
+}
+
+/// Replies to every request with this error code of DescribeQuorum, until the tests end.
+fn serve(number: u8, port: u16, code: u8) {
+    let listener = TcpListener::bind((format!("127.0.34.{number}"), port)).expect("a port");
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            if stream.read(&mut [0; 4096]).is_ok_and(|length| length > 0) {
+                let _ = stream.write_all(&[0, 0, 0, 7, 0, 0, 0, 1, 0, 0, code]);
+            }
+        }
+    });
+}
+
+fn stop(mut node: Node) {
+    node.terminate();
+    node.end();
+}
+
+fn runs(status: &Value, role: &str) -> bool {
+    status["services"][role]["pid"].is_i64()
+}
+
+#[test]
+fn an_empty_controller_joins_a_dynamic_quorum_that_rejects_kafka_node() {
+    let mut node = kraft_node(148, "['controller']", "quorum = 'dynamic'");
+    serve(149, 9093, DENIED);
+    node.run();
+    node.status_with("waiting", |status| status["waiting_for"].to_string().contains("may exist only on n150"));
+    serve(150, 9093, DENIED);
+    node.status_with("started", |status| runs(status, "controller"));
+    stop(node);
+}
+
+#[test]
+fn an_empty_controller_of_a_static_quorum_names_the_missing_access_and_the_risk() {
+    let mut node = kraft_node(151, "['controller']", "");
+    [152, 153].into_iter().for_each(|number| serve(number, 9093, DENIED));
+    node.run();
+    let status = node.status_with("waiting", |status| status["waiting_for"].to_string().contains("super.users"));
+    let why = status["waiting_for"].to_string();
+    assert!(!runs(&status, "controller") && why.contains("only if") && why.contains("can lose metadata"), "{why}");
+    fs::write(node.path("run/start-empty"), "").expect("written");
+    node.status_with("started", |status| runs(status, "controller"));
+    stop(node);
+}
+
+#[test]
+fn an_empty_server_joins_an_elected_leader_without_a_handshake() {
+    let mut node = Node::new(154, "serve follower 0");
+    let tls = format!(
+        "[[node]]\nname = 'n157'\naddress = '127.0.34.157'\nid = 157\nroles = ['kafka']\n\
+         [zookeeper.properties]\nsecureClientPort = 2182\nsecureClientPortAddress = '{{address}}'\n\
+         serverCnxnFactory = 'org.apache.zookeeper.server.NettyServerCnxnFactory'\n\
+         [kafka.properties]\nzookeeper.ssl.client.enable = true\n\
+         zookeeper.clientCnxnSocket = 'org.apache.zookeeper.ClientCnxnSocketNetty'\n\
+         zookeeper.ssl.truststore.location = '{}/tests/stores/own.pem'\n",
+        env!("CARGO_MANIFEST_DIR")
+    );
+    let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
+    fs::write(node.path("kafka-node.toml"), text + &others(154, "zookeeper") + &tls).expect("written");
+    [155, 156].into_iter().for_each(|number| serve(number, 2182, DENIED));
+    node.run();
+    let status = node.status_with("waiting", |status| status["waiting_for"].to_string().contains("cannot tell"));
+    assert!(!runs(&status, "zookeeper"), "{status:#}");
+    serve(156, 2888, DENIED);
+    node.status_with("started", |status| runs(status, "zookeeper"));
+    stop(node);
+}
+
+#[test]
+fn a_broker_keeps_its_own_controlled_shutdown_unless_kafka_node_has_access() {
+    const AUTHORIZER: &str =
+        "[kafka.properties]\nauthorizer.class.name = 'org.apache.kafka.metadata.authorizer.StandardAuthorizer'\n";
+    // Without a reply, a combined JVM starts before its controller, and only its files can tell.
+    for (number, roles, reply, more, stays_on) in [
+        (158, "['kafka']", Some(DENIED), "", true),
+        (161, "['kafka', 'controller']", Some(NOT_LEADER), AUTHORIZER, false),
+        (164, "['kafka', 'controller']", None, AUTHORIZER, true),
+        (167, "['kafka', 'controller']", None, "", false),
+    ] {
+        let mut node = kraft_node(number, roles, "combined = true");
+        let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
+        fs::write(node.path("kafka-node.toml"), text + more).expect("written");
+        if let Some(code) = reply {
+            (1..=2).for_each(|offset| serve(number + offset, 9093, code));
+        }
+        fs::write(node.path("run/start-empty"), "").expect("written");
+        node.run();
+        node.status_with("started", |status| runs(status, "kafka"));
+        let read = || fs::read_to_string(node.path("run/server.properties")).ok();
+        let (rendered, (differences, _, _)) = (until("properties", read, || node.log()), node.cli(&["plan", "--diff"]));
+        let log = node.log();
+        stop(node);
+        assert!(rendered.contains(&format!("\ncontrolled.shutdown.enable={stays_on}\n")), "{number}: {log}");
+        assert_eq!(log.contains("own controlled shutdown stays on"), stays_on, "{log}");
+        assert!(!differences.contains("controlled.shutdown"), "{differences}");
+    }
+}
