@@ -211,6 +211,9 @@ impl Supervisor {
             Event::InSync { run, outcome } => self.jvms.broker_mut().handle_in_sync(now, run, outcome, &mut self.out),
             Event::Progress { role, run, progress } => {
                 self.comeback.look(now, self.jvms.broker(), run, progress);
+                if role == Role::ZooKeeper {
+                    self.election.look(now, progress);
+                }
                 let (service, out) = self.service_mut(role);
                 service.handle_progress(now, run, progress, out.late);
             }

@@ -138,8 +138,10 @@ pub const STOP_QUORUMLESS: Duration = Duration::from_secs(3);
 /// If a ZooKeeper server has not been serving for this long, the cluster does without it: a start and an election take
 /// 2 to 5 s.
 pub const QUORUMLESS: Duration = Duration::from_secs(15);
-/// An election that outlasts ZooKeeper's `initLimit` by this much has failed at least once.
+/// An election has failed at least once if a server has been idle in it for ZooKeeper's `initLimit` and this margin.
 const ELECTION_MARGIN: Duration = Duration::from_secs(5);
+/// The most time that snapshots add to an election: an election that keeps failing may write one in each round.
+pub const SLOW_ELECTION: Duration = Duration::from_secs(300);
 /// How long a ZooKeeper server stays down so that the others can elect a leader: two of their attempts.
 pub const ELECTION_PAUSE: Duration = Duration::from_secs(10);
 /// The time between the turns of two servers: the pause, a stop and a start.

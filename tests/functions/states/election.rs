@@ -71,6 +71,34 @@ fn no_server_stays_down_if_that_cannot_help() {
 }
 
 #[test]
+fn a_server_that_writes_a_snapshot_gets_more_time_but_not_for_ever() {
+    for (writes_for, stops_after) in [(15, 15 + TURN), (1000, 300 + TURN)] {
+        let mut driver = changing(Some(TURN));
+        let stopped = (1..1000).find(|second: &u64| {
+            let stops = driver.stops_server_within(1, &ELECTING);
+            let progress = Progress { storage_bytes: *second.min(&writes_for) << 20, ..Progress::default() };
+            driver.tell(Event::Progress { role: Role::ZooKeeper, run: driver.zookeeper, progress });
+            stops || driver.ends(Role::ZooKeeper)
+        });
+        assert!(stopped.is_some_and(|second| second.abs_diff(stops_after) <= 1), "{stopped:?}");
+    }
+}
+
+#[test]
+fn an_election_after_the_end_of_the_change_gets_minutes() {
+    let mut driver = changing(Some(TURN));
+    driver.elects(1, &QuorumAnswer::Serving(QuorumRole::Follower), &ELECTING);
+    let asked =
+        |action: &Action| if let Action::Probe(Probe::SharedState { ask, .. }) = action { Some(*ask) } else { None };
+    let ask = driver.done.iter().rev().find_map(asked).expect("a read of the documents");
+    let shared =
+        serde_json::from_str(r#"{"lock":"Free","roll":"Rest","power_down":null,"witnesses":[]}"#).expect("no change");
+    driver.tell(Event::SharedState { ask, outcome: SharedOutcome::Seen(shared) });
+    assert!(!driver.stops_server_within(300, &ELECTING));
+    assert!(driver.stops_server_within(TURN + 2, &ELECTING));
+}
+
+#[test]
 fn the_watchdog_switch_keeps_the_server_running() {
     let mut driver = changing(Some(TURN));
     let (by, because, since) = ("root".to_owned(), String::new(), String::new());

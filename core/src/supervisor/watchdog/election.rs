@@ -8,9 +8,16 @@
 //! # Invariants
 //! - A server stays down at most once until there is a quorum again, and only if the others are a majority without it.
 //! - Nothing is stopped while any server serves, or while nothing is known about the others.
+//! - A slow election is left alone: the time counts from the server's last use of its disk, because a leader and then its
+//!   followers write a snapshot before they serve (`Leader.lead`, `Learner.syncWithLeader`).
 
-use crate::model::{HangKind, Moment, PeerView, QuorumAnswer, Remedy, Role, ServiceState, SignalReason};
+use std::time::Duration;
+
+use crate::model::{
+    HangKind, Moment, PeerView, ProcessState, Progress, QuorumAnswer, Remedy, Role, ServiceState, SignalReason,
+};
 use crate::supervisor::node::Supervisor;
+use crate::supervisor::policy::{PROGRESS_BYTES, SLOW_ELECTION};
 
 use super::permit::Needs;
 
@@ -19,6 +26,21 @@ pub(in crate::supervisor) struct Election {
     /// Since when enough servers run for a quorum, and none serves.
     since: Option<Moment>,
     has_had_turn: bool,
+    /// The server's storage traffic at the last poll.
+    storage_bytes: Option<u64>,
+    /// For how long after `since` the server has used its disk.
+    busy_for: Duration,
+}
+
+impl Election {
+    /// Handles a poll of the counters of this node's server.
+    pub(in crate::supervisor) fn look(&mut self, now: Moment, progress: Progress) {
+        let before = self.storage_bytes.replace(progress.storage_bytes);
+        let moved = before.is_some_and(|before| progress.storage_bytes.saturating_sub(before) >= PROGRESS_BYTES);
+        if let Some(since) = self.since.filter(|_| moved || progress.state == ProcessState::Uninterruptible) {
+            self.busy_for = now.since(since);
+        }
+    }
 }
 
 impl Supervisor {
@@ -26,13 +48,19 @@ impl Supervisor {
     pub(in crate::supervisor) fn unblock_election(&mut self, now: Moment) {
         let Some(turn) = self.out.policy.election_turn else { return };
         if self.jvms.member().is_in_quorum() || self.others_serve(now) {
-            self.election = Election::default();
+            self.election = Election { storage_bytes: self.election.storage_bytes, ..Election::default() };
             return;
         }
         let elects = self.jvms.member().word() == ServiceState::Up && self.no_other_serves(now) && self.may_elect();
         self.election.since = elects.then(|| self.election.since.unwrap_or(now));
-        let Some(since) = self.election.since.map(|since| now.since(since)) else { return };
-        if since < turn || self.election.has_had_turn || !self.others_can_elect() {
+        let Some(since) = self.election.since.map(|since| now.since(since)) else {
+            self.election.busy_for = Duration::ZERO;
+            return;
+        };
+        // The lists can still differ after an aborted change, so the rule only waits longer.
+        let is_over = self.cluster.shared.as_ref().is_some_and(|shared| shared.change.is_none());
+        let delay = if is_over { SLOW_ELECTION } else { self.election.busy_for.min(SLOW_ELECTION) };
+        if since < turn + delay || self.election.has_had_turn || !self.others_can_elect() {
             return;
         }
         let kind = HangKind::NoLeader { since };
