@@ -736,3 +736,25 @@ fn a_broker_starts_although_kafka_node_has_no_access_to_the_controllers() {
         assert!(driver.done.iter().any(|it| matches!(it, Action::Spawn { role: Role::Kafka, .. })), "{own:?}");
     }
 }
+
+#[test]
+fn a_broker_has_time_to_register_again_after_a_stall_of_its_disk() {
+    let mut driver = Driver::new(Roles::BOTH);
+    serve(&mut driver);
+    let mut hangs_within = |seconds, is_stalled: bool| {
+        for _ in 0..seconds {
+            driver.pass(Duration::from_secs(1));
+            let stalled =
+                StalledDirectory { role: Role::Kafka, path: "/data".to_owned(), since: Duration::from_secs(9) };
+            driver.tell(Event::Disks { pending: is_stalled.then_some(stalled).into_iter().collect() });
+            driver.answers();
+            driver.tell(Event::Registration { ask: driver.ask, outcome: RegistrationOutcome::Absent });
+        }
+        driver
+            .done
+            .iter()
+            .any(|it| matches!(it, Action::Announce(kafka_node::model::Notice::Hangs { role: Role::Kafka, .. })))
+    };
+    assert!(!hangs_within(200, true) && !hangs_within(50, false));
+    assert!(hangs_within(20, false));
+}

@@ -406,6 +406,9 @@ impl Supervisor {
             self.watch_machines(now);
             let runs = self.jvms.iter().any(|service| service.run().is_some());
             self.disks.tick(now, runs, &mut self.out);
+            if self.disks.stalled(Role::Kafka).is_some() {
+                self.jvms.broker_mut().excuse_unregistered();
+            }
             self.watch(now);
             self.regain_vote(now);
             self.fencing.tick(now, &mut self.out);

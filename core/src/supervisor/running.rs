@@ -291,6 +291,14 @@ impl Service {
         }
     }
 
+    /// The broker's disk is stalled, so it cannot register, or kafka-node keeps it fenced. That time does not count:
+    /// the broker would be restarted just when its disk returns.
+    pub(super) fn excuse_unregistered(&mut self) {
+        if let State::Running(live) = &mut self.state {
+            live.unregistered = None;
+        }
+    }
+
     /// Handles a read of the ISRs.
     pub(super) fn handle_in_sync(&mut self, now: Moment, run: RunId, outcome: InSyncOutcome, out: &mut Context) {
         let Some(live) = self.live_run(run) else { return self.handle_drain(now, run, &outcome) };
