@@ -50,6 +50,7 @@ use super::disks;
 use super::follower::Follower;
 use super::node::{Before, SuccessorCheck};
 use super::share::SharedDocuments;
+use super::turns::LastHolder;
 
 /// Time limit for closing the ZooKeeper session. A server confirms it within milliseconds, but if the last server has
 /// just stopped, no confirmation arrives.
@@ -84,6 +85,7 @@ pub struct Probes {
     empty_members: HashMap<Role, Arc<Lock<EmptyMember>>>,
     pub disks: Disks,
     awaited_turn: Arc<Lock<Option<Instant>>>,
+    last_holder: Arc<Lock<LastHolder>>,
     pub directories: FailedDirectories,
     pub certificates: WatchedCertificates,
     response_times: Arc<Lock<Vec<ResponseTimes>>>,
@@ -131,6 +133,7 @@ impl Probes {
             empty_members: HashMap::new(),
             disks: Disks::default(),
             awaited_turn: Arc::default(),
+            last_holder: Arc::default(),
             response_times: Arc::new(Lock::new(
                 [config.quorum(), Role::Kafka]
                     .into_iter()
@@ -292,6 +295,7 @@ impl Probes {
             upgrade: Arc::clone(&self.upgrade),
             change: Arc::clone(&self.change),
             awaited_turn: Arc::clone(&self.awaited_turn),
+            last_holder: Arc::clone(&self.last_holder),
         }
     }
 

@@ -36,7 +36,7 @@ use crate::upgrade::work::choose::choose;
 use super::child::Child;
 use super::follower::Follower;
 use super::node::{Before, SuccessorCheck};
-use super::turns::{FENCINGS, RESTARTS};
+use super::turns::{FENCINGS, LastHolder, RESTARTS};
 
 /// The maximum number of attempts to send a notification from a child, and the delay between them.
 const NOTIFY_TRIES: u32 = 10;
@@ -117,6 +117,7 @@ pub(super) struct SharedDocuments {
     pub change: Arc<Follower<ChangeSeen>>,
     /// Set while this node waits for its turn by the clock to fence its broker: until when that turn is expected.
     pub awaited_turn: Arc<Mutex<Option<Instant>>>,
+    pub last_holder: Arc<Mutex<LastHolder>>,
 }
 
 impl SharedDocuments {
@@ -169,10 +170,14 @@ impl SharedDocuments {
             return Event::Token { ask, outcome: TokenOutcome::Held };
         }
         let outcome = self.take(SharedRequest::Token { reason: remedy.to_string() }).await;
-        if !matches!(outcome, TokenOutcome::Unreadable(_)) || self.session.is_some() {
+        if self.session.is_some() {
             return Event::Token { ask, outcome };
         }
         let now = since_1970();
+        let outcome = self.last_holder.lock().unwrap_or_else(PoisonError::into_inner).complete(outcome, now);
+        if !matches!(outcome, TokenOutcome::Unreadable(_)) {
+            return Event::Token { ask, outcome };
+        }
         let outcome = match remedy {
             Remedy::Restart { .. } if RESTARTS.wait(config, now).is_zero() => TokenOutcome::Held,
             Remedy::Restart { .. } | Remedy::ReplaceVoter | Remedy::GoBack { .. } => {

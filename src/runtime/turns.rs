@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use crate::config::Config;
+use crate::model::{TOKEN_WITHHELD, TokenOutcome};
+use crate::supervisor::policy::TOKEN_RENEW;
 
 /// The length of each node's turn, and the time at its beginning in which the node has the token. The rest is for the
 /// action, so that the next node's failover check sees its effect.
@@ -39,9 +41,42 @@ impl Turns {
     }
 }
 
+/// The other node that had the token when the topic was last read, and the time of that read. The restart of that
+/// node's broker is the likeliest reason why the topic cannot be read now, so the clock must not grant a second token.
+#[derive(Debug, Default)]
+pub(super) struct LastHolder(Option<(String, Duration)>);
+
+impl LastHolder {
+    /// `outcome`, or the last holder if the topic was not read and the holder need not have renewed its token yet.
+    pub(super) fn complete(&mut self, outcome: TokenOutcome, now: Duration) -> TokenOutcome {
+        match &outcome {
+            TokenOutcome::Taken(holder) if holder != TOKEN_WITHHELD => self.0 = Some((holder.clone(), now)),
+            TokenOutcome::Taken(_) | TokenOutcome::Held => self.0 = None,
+            TokenOutcome::Unreadable(_) => {
+                if let Some((holder, _)) = self.0.as_ref().filter(|(_, at)| now.abs_diff(*at) < TOKEN_RENEW) {
+                    return TokenOutcome::Taken(holder.clone());
+                }
+            }
+        }
+        outcome
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_clock_grants_no_token_that_another_node_had_a_moment_ago() {
+        let (mut last, at) = (LastHolder::default(), Duration::from_secs);
+        let (unread, taken) = (|| TokenOutcome::Unreadable(String::new()), || TokenOutcome::Taken("n2".to_owned()));
+        assert_eq!(last.complete(unread(), at(0)), unread());
+        last.complete(taken(), at(2));
+        assert_eq!([4, 121, 122].map(|now| last.complete(unread(), at(now))), [taken(), taken(), unread()]);
+        last.complete(taken(), at(200));
+        last.complete(TokenOutcome::Held, at(202));
+        assert_eq!(last.complete(unread(), at(204)), unread());
+    }
 
     #[test]
     fn one_node_at_a_time_has_the_token_and_each_knows_when_its_turn_begins() {
