@@ -39,6 +39,8 @@ pub enum AccessError {
         "the broker's certificate is not valid for {expected}, because it names {presented}; issue a new certificate, or change advertised.listeners"
     )]
     WrongName { expected: String, presented: String },
+    #[error("Java accepts no certificate for {0}, because the name has an underscore; use another name")]
+    Underscore(String),
     #[error("the broker's certificate is invalid: {0}")]
     InvalidCertificate(String),
     /// A limit of kafka-node that Java does not have.

@@ -18,6 +18,9 @@ use x509_parser::oid_registry::{OID_PKCS1_MD5WITHRSAENC, OID_PKCS1_RSAENCRYPTION
 use x509_parser::prelude::FromDer;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name, X509Version};
 
+use crate::config::Config;
+use crate::model::Role;
+
 use super::access::AccessError;
 use super::der;
 
@@ -33,11 +36,42 @@ pub(crate) enum Side {
     Client,
 }
 
+/// Which certificates of a trust store may issue others (`PKIXValidator.verifyTrustAnchor`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Issuers {
+    Authorities,
+    /// A JVM of this node has the option [`ANY_ISSUER`].
+    Any,
+}
+
+const ANY_ISSUER: &str = "-Djdk.security.allowNonCaAnchor";
+
+impl Issuers {
+    pub(crate) fn of(config: &Config) -> Issuers {
+        let allows = |role| {
+            let value = config.jvm(role).1.iter().rev().find_map(|option| option.text.strip_prefix(ANY_ISSUER));
+            value.is_some_and(|value| ["", "=", "=true"].iter().any(|it| it.eq_ignore_ascii_case(value)))
+        };
+        if Role::ALL.into_iter().any(allows) { Issuers::Any } else { Issuers::Authorities }
+    }
+}
+
+/// The certificates of a trust store.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Trust<'a> {
+    pub certificates: &'a [CertificateDer<'static>],
+    pub issuers: Issuers,
+}
+
+impl Trust<'_> {
+    pub(crate) const NONE: Trust<'static> = Trust { certificates: &[], issuers: Issuers::Authorities };
+}
+
 /// `sent` are the other certificates of the peer, in any order.
 pub(super) fn verify(
     leaf: &CertificateDer<'_>,
     sent: &[CertificateDer<'_>],
-    trusted: &[CertificateDer<'_>],
+    Trust { certificates: trusted, issuers }: Trust<'_>,
     algorithms: Algorithms,
     now: UnixTime,
 ) -> Result<(), AccessError> {
@@ -48,7 +82,7 @@ pub(super) fn verify(
     let leaf = parse(leaf)?;
     let sent: Vec<_> = sent.iter().filter_map(|it| parse(it).ok()).collect();
     let trusted: Vec<_> = trusted.iter().filter_map(|it| parse(it).ok()).collect();
-    let mut search = Search { sent: &sent, trusted: &trusted, algorithms, now, left: MOST_ISSUERS };
+    let mut search = Search { sent: &sent, trusted: &trusted, issuers, algorithms, now, left: MOST_ISSUERS };
     worst([verify_dates(&leaf, now), verify_extensions(&leaf), search.issuer_of(&leaf, &[])])
 }
 
@@ -60,6 +94,7 @@ fn worst(results: impl IntoIterator<Item = Result<(), AccessError>>) -> Result<(
 struct Search<'a> {
     sent: &'a [X509Certificate<'a>],
     trusted: &'a [X509Certificate<'a>],
+    issuers: Issuers,
     algorithms: Algorithms,
     now: UnixTime,
     left: u32,
@@ -78,8 +113,9 @@ impl Search<'_> {
             }
             self.left = self.left.checked_sub(1).ok_or_else(|| unsupported("so many authorities in a chain"))?;
             let result = match verify_signature(last, issuer, self.algorithms) {
-                // Of a trusted certificate only the name and the key count.
-                signed if is_trusted || signed == Err(AccessError::UnknownAuthority) => signed,
+                Err(AccessError::UnknownAuthority) => Err(AccessError::UnknownAuthority),
+                // The dates and constraints of a trusted certificate do not count.
+                signed if is_trusted => worst([signed, verify_anchor(issuer, self.issuers)]),
                 signed => worst([
                     self.issuer_of(issuer, &path),
                     signed,
@@ -191,6 +227,25 @@ fn verify_extensions(certificate: &X509Certificate<'_>) -> Result<(), AccessErro
     }))
 }
 
+/// Whether a trusted certificate may issue others. Otherwise each key of a store that pins certificates could.
+fn verify_anchor(anchor: &X509Certificate<'_>, issuers: Issuers) -> Result<(), AccessError> {
+    if issuers == Issuers::Any || anchor.version() != X509Version::V3 {
+        return Ok(());
+    }
+    let unreadable = |_| unsupported("the extensions of a trusted certificate");
+    let lacks = if !anchor.basic_constraints().map_err(unreadable)?.is_some_and(|it| it.value.ca) {
+        "is not an authority (CA:TRUE)"
+    } else if anchor.key_usage().map_err(unreadable)?.is_some_and(|usage| !usage.value.key_cert_sign()) {
+        "lacks the key usage keyCertSign"
+    } else {
+        return Ok(());
+    };
+    Err(invalid(&format!(
+        "its trusted issuer {} {lacks}, which Java accepts only with {ANY_ISSUER}=true",
+        anchor.subject()
+    )))
+}
+
 /// Whether an intermediate authority may issue the certificates of `path`, which begins with the leaf.
 fn verify_authority(authority: &X509Certificate<'_>, path: &[&X509Certificate<'_>]) -> Result<(), AccessError> {
     let refused = |what: &str| Err(invalid(&format!("its issuer {} {what}", authority.subject())));
@@ -267,8 +322,27 @@ fn covers(base: &GeneralName<'_>, name: &GeneralName<'_>) -> Result<bool, Access
     }
 }
 
-/// Whether the extended key usage allows this side of a connection (`EndEntityChecker`).
+/// Whether the key may sign a handshake (`EndEntityChecker`).
+pub(super) fn verify_signing(leaf: &X509Certificate<'_>) -> Result<(), AccessError> {
+    match leaf.key_usage() {
+        Ok(Some(usage)) if !usage.value.digital_signature() => Err(invalid("its key usage lacks digitalSignature")),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// Whether the extended key usage and Netscape's type allow this side of a connection (`EndEntityChecker`).
 pub(super) fn verify_purpose(leaf: &X509Certificate<'_>, side: Side) -> Result<(), AccessError> {
+    for extension in leaf.extensions() {
+        match (extension.parsed_extension(), side) {
+            (ParsedExtension::NSCertType(it), Side::Server) if !it.ssl_server() => {
+                return Err(invalid("its nsCertType lacks server"));
+            }
+            (ParsedExtension::NSCertType(it), Side::Client) if !it.ssl_client() => {
+                return Err(invalid("its nsCertType lacks client, which ssl.client.auth requires of the nodes"));
+            }
+            _ => {}
+        }
+    }
     let usage = leaf.extended_key_usage().map_err(|_| unsupported("this form of the extended key usage"))?;
     match (usage.map(|it| it.value).filter(|usage| !usage.any), side) {
         (Some(usage), Side::Server) if !usage.server_auth => Err(invalid("its extended key usage lacks serverAuth")),

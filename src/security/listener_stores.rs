@@ -12,7 +12,7 @@ use crate::config::Listener;
 use crate::model::Role;
 
 use super::access::{AccessError, Settings, StoreContent, StoreSettings};
-use super::chain::{self, Side};
+use super::chain::{self, Issuers, Side, Trust};
 use super::file::is_missing;
 use super::keystore::{Certificates, Format, Identity, KeystoreError};
 use super::{keystore_cache, tls};
@@ -58,7 +58,7 @@ fn weight(problem: Option<&AccessError>) -> u8 {
     match problem {
         None => 0,
         Some(AccessError::Unsupported(_)) => 1,
-        Some(AccessError::WrongName { .. }) => 2,
+        Some(AccessError::WrongName { .. } | AccessError::Underscore(_)) => 2,
         Some(_) => 3,
     }
 }
@@ -71,6 +71,7 @@ pub(crate) struct ListenerStores<'a> {
     pub read: &'a dyn Fn(&Path) -> Result<Vec<u8>, AccessError>,
     /// The major version of Java. It is rarely needed, and slow to find.
     pub java: &'a dyn Fn() -> Option<u32>,
+    pub issuers: Issuers,
     pub now: UnixTime,
 }
 
@@ -118,21 +119,24 @@ impl ListenerStores<'_> {
         let host = self.listener.advertised.host.trim_matches(['[', ']']);
         let host = Some(host).filter(|_| self.settings.checks_names() == Ok(true));
         let trusted = trusted.filter(|trusted| !trusted.is_empty() || self.is_between_nodes());
+        let trusted = trusted.map(|certificates| Trust { certificates, issuers: self.issuers });
         for problem in tls::problems(&identity, trusted, host, self.now) {
             let harm = match &problem {
                 AccessError::Expired | AccessError::NotYetValid if is_pinned => Harm::Unproven,
                 AccessError::Expired | AccessError::NotYetValid => between_nodes.max(Harm::Connections),
                 AccessError::InvalidCertificate(why) if why == tls::OTHER_KEY => between_nodes.max(Harm::Connections),
                 AccessError::WrongName { .. } => between_nodes.min(Harm::Connections).max(for_own_clients),
+                AccessError::Underscore(_) => between_nodes.min(Harm::Connections),
                 _ => between_nodes.max(for_own_clients),
             };
             verdict.note(problem, harm);
         }
         // Only the cipher suites without forward secrecy need no signature.
         let must_sign = !self.get("ssl.cipher.suites").is_some_and(|suites| suites.contains("TLS_RSA_"));
-        let usage = identity.leaf().ok().and_then(|leaf| Some(leaf.key_usage().ok()??.value.digital_signature()));
-        if must_sign && usage == Some(false) {
-            verdict.note(chain::invalid("its key usage lacks digitalSignature"), between_nodes);
+        if let Some(problem) =
+            identity.leaf().ok().and_then(|leaf| chain::verify_signing(&leaf).err()).filter(|_| must_sign)
+        {
+            verdict.note(problem, between_nodes);
         }
         Verdict { identity: Some(identity), ..verdict }
     }

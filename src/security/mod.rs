@@ -2,7 +2,7 @@
 //! logins. `client::connection` uses it.
 
 pub(crate) mod access;
-mod chain;
+pub(crate) mod chain;
 mod der;
 pub(crate) mod file;
 pub mod jaas;

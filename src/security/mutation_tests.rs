@@ -22,6 +22,7 @@ use crate::client::connection::sasl;
 use crate::model::Rng;
 
 use super::access::LoginSettings;
+use super::chain::{Issuers, Trust};
 use super::{jaas, keystore, tls};
 
 /// For one input, which has at most a few KiB. The time allows the most SCRAM iterations in a debug build.
@@ -92,7 +93,8 @@ fn certificate(bytes: &[u8]) -> bool {
     let now = UnixTime::since_unix_epoch(Duration::from_secs(3_000_000_000));
     // The original is the authority, so that a mutated certificate is verified and not just found in the trust store.
     let trusted = keystore::read(include_bytes!("../../tests/stores/own.jks"), None, None).unwrap_or_default().trusted;
-    seen.identities.first().is_some_and(|own| tls::problems(own, Some(&trusted), Some("test"), now).is_empty())
+    let trust = Trust { certificates: &trusted, issuers: Issuers::Authorities };
+    seen.identities.first().is_some_and(|own| tls::problems(own, Some(trust), Some("test"), now).is_empty())
 }
 
 /// A whole login. `|` separates the messages of the server, and `#` stands for the client's nonce. Accepted: only the

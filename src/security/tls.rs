@@ -26,7 +26,7 @@ use x509_parser::objects::{oid_registry, oid2abbrev};
 use x509_parser::x509::AttributeTypeAndValue;
 
 use super::access::AccessError;
-use super::chain::{self, Side, invalid, parse, unsupported};
+use super::chain::{self, Issuers, Side, Trust, invalid, parse, unsupported};
 use super::der::{self, BIT_STRING, EXPLICIT, OCTET_STRING, SEQUENCE, encode};
 use super::keystore::Identity;
 
@@ -54,9 +54,9 @@ pub(crate) enum ClientCertificate {
     Unusable(Arc<AccessError>),
 }
 
-/// The configuration of a TLS client. `trusted` are the certificates in the trust store.
+/// The configuration of a TLS client.
 pub(crate) fn client(
-    trusted: &[CertificateDer<'static>],
+    trusted: Trust<'_>,
     identity: Option<&Identity>,
     proof: Proof,
 ) -> Result<ClientConfig, AccessError> {
@@ -70,18 +70,19 @@ pub(crate) type Shown = Arc<OnceLock<CertificateDer<'static>>>;
 pub(crate) fn observer(identity: Option<&Identity>) -> Result<(ClientConfig, Shown), AccessError> {
     let shown = Shown::default();
     let identity = identity.filter(|it| certified(it).is_ok());
-    Ok((client_with(&[], identity, Proof::Nothing, Arc::clone(&shown))?, shown))
+    Ok((client_with(Trust::NONE, identity, Proof::Nothing, Arc::clone(&shown))?, shown))
 }
 
 fn client_with(
-    trusted: &[CertificateDer<'static>],
+    trusted: Trust<'_>,
     identity: Option<&Identity>,
     proof: Proof,
     shown: Shown,
 ) -> Result<ClientConfig, AccessError> {
     let provider = Arc::new(provider());
     let algorithms = provider.signature_verification_algorithms;
-    let verifier = Verifier { trusted: trusted.to_vec(), algorithms, proof, shown };
+    let verifier =
+        Verifier { trusted: trusted.certificates.to_vec(), issuers: trusted.issuers, algorithms, proof, shown };
     let key = identity.map(certified).transpose()?;
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.map_err(|error| AccessError::Handshake(error.to_string()))?;
@@ -104,7 +105,7 @@ fn provider() -> CryptoProvider {
 /// The key that kafka-node uses as a client: if possible one that a server with the same trust store accepts.
 pub(crate) fn client_identity<'a>(
     identities: &'a [Identity],
-    trusted: &[CertificateDer<'static>],
+    trusted: Trust<'_>,
     now: UnixTime,
 ) -> Option<Result<&'a Identity, AccessError>> {
     let usable = identities.iter().map(|identity| certified(identity).map(|_| identity));
@@ -159,7 +160,7 @@ pub(crate) fn expiry(certificate: &CertificateDer<'_>) -> Option<i64> {
 /// names only with `host`.
 pub(super) fn problems(
     identity: &Identity,
-    trusted: Option<&[CertificateDer<'static>]>,
+    trusted: Option<Trust<'_>>,
     host: Option<&str>,
     now: UnixTime,
 ) -> Vec<AccessError> {
@@ -175,11 +176,13 @@ pub(super) fn problems(
         trusted.map_or(Ok(()), |trusted| verify_issuer(identity, trusted, now)),
         chain::verify_purpose(&leaf, Side::Server),
         name.map_or(Ok(()), |name| verify_name(&leaf, &name)),
+        // `HostnameChecker.matchDNS`. Other clients, and kafka-node itself, accept such a name.
+        host.filter(|host| host.contains('_')).map_or(Ok(()), |host| Err(AccessError::Underscore(host.to_owned()))),
     ];
     results.into_iter().filter_map(Result::err).collect()
 }
 
-fn verify_issuer(identity: &Identity, trusted: &[CertificateDer<'static>], now: UnixTime) -> Result<(), AccessError> {
+fn verify_issuer(identity: &Identity, trusted: Trust<'_>, now: UnixTime) -> Result<(), AccessError> {
     let (leaf, others) = identity.chain.split_first().ok_or(AccessError::UnknownAuthority)?;
     chain::verify(leaf, others, trusted, provider().signature_verification_algorithms.all, now)
 }
@@ -187,6 +190,7 @@ fn verify_issuer(identity: &Identity, trusted: &[CertificateDer<'static>], now: 
 #[derive(Debug)]
 struct Verifier {
     trusted: Vec<CertificateDer<'static>>,
+    issuers: Issuers,
     algorithms: WebPkiSupportedAlgorithms,
     proof: Proof,
     shown: Shown,
@@ -250,7 +254,9 @@ impl Verifier {
         let parsed = parse(leaf)?;
         chain::verify_key(&parsed, self.algorithms.all)?;
         if self.proof != Proof::Nothing && !self.trusted.contains(leaf) {
-            chain::verify(leaf, sent, &self.trusted, self.algorithms.all, now)?;
+            let trust = Trust { certificates: &self.trusted, issuers: self.issuers };
+            chain::verify(leaf, sent, trust, self.algorithms.all, now)?;
+            chain::verify_signing(&parsed)?;
             chain::verify_purpose(&parsed, Side::Server)?;
         }
         if self.proof == Proof::AuthorityAndName { verify_name(&parsed, name) } else { Ok(()) }

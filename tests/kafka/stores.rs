@@ -103,7 +103,10 @@ const CASES: &[(&str, &str, &str, Expected)] = &[
     ("pss.pem", "roots.pem", "", Limit("rsassa-pss")),
     ("sha512.pem", "roots.pem", "", Limit("SHA512")),
     ("from-p521.pem", "roots.pem", "", Limit("secp521r1")),
-    ("no-signature.pem", "roots.pem", "", Refused("digitalSignature")),
+    ("no-signature.pem", "roots.pem", "", Untrusted("digitalSignature")),
+    ("netscape-server.pem", "roots.pem", NO_CLIENT, Works),
+    ("netscape-server.pem", "roots.pem", "", Untrusted("nsCertType lacks client")),
+    ("netscape-client.pem", "roots.pem", NO_CLIENT, Untrusted("nsCertType lacks server")),
     ("server-only.pem", "roots.pem", "", Untrusted("clientAuth")),
     ("client-only.pem", "roots.pem", NO_CLIENT, Untrusted("serverAuth")),
     ("md5.pem", "roots.pem", NO_CLIENT, Untrusted("MD5")),
@@ -111,6 +114,11 @@ const CASES: &[(&str, &str, &str, Expected)] = &[
     ("expired.pem", "roots.pem", NO_CLIENT, Untrusted("has expired")),
     ("impostor.pem", "roots.pem", NO_CLIENT, Untrusted("not in the trust store")),
     ("other-name.pem", "roots.pem", NO_CLIENT, Untrusted("not valid for 127.0.0.1")),
+    // Trusted certificates as issuers
+    ("old-anchor.pem", "old-anchor-ca.pem", "", Works),
+    ("plain-anchor.pem", "plain-anchor-ca.pem", NO_CLIENT, Untrusted("not an authority")),
+    ("bare-anchor.pem", "bare-anchor-ca.pem", NO_CLIENT, Untrusted("not an authority")),
+    ("unsigning-anchor.pem", "unsigning-anchor-ca.pem", NO_CLIENT, Untrusted("keyCertSign")),
     // Intermediate authorities
     ("version-1.pem", "roots.pem", "ssl.endpoint.identification.algorithm=", Works),
     ("policies.pem", "roots.pem", "", Works),
@@ -151,13 +159,18 @@ fn properties_file(dir: &Path, key_store: &str, trust_store: &str, more: &str) -
 
 /// A broker whose only listener is at `port`.
 fn config(properties_file: &str, port: &str) -> Config {
+    config_with(properties_file, port, "127.0.0.1", "")
+}
+
+/// As [`config`], with an advertised `host`, and more keys in `[kafka]`.
+fn config_with(properties_file: &str, port: &str, host: &str, keys: &str) -> Config {
     let properties: std::collections::BTreeMap<_, _> =
         properties::parse(properties_file.as_bytes()).into_iter().collect();
     let lines = properties.iter().map(|(key, value)| format!("\"{key}\" = {}\n", serde_json::json!(value)));
     let text = format!(
         "[[node]]\nname = \"kafkanode1\"\nid = 1\naddress = \"127.0.0.1\"\nroles = [\"kafka\"]\n[zookeeper]\nconnect = \"127.0.63.1:19080\"\n\
-         [java]\nhome = \"{}\"\n[kafka]\nhome = \"{}\"\n[kafka.properties]\nlisteners = \"SSL://127.0.0.1:{port}\"\n\
-         \"advertised.listeners\" = \"SSL://127.0.0.1:{port}\"\n\"security.inter.broker.protocol\" = \"SSL\"\n{}",
+         [java]\nhome = \"{}\"\n[kafka]\nhome = \"{}\"\n{keys}\n[kafka.properties]\nlisteners = \"SSL://127.0.0.1:{port}\"\n\
+         \"advertised.listeners\" = \"SSL://{host}:{port}\"\n\"security.inter.broker.protocol\" = \"SSL\"\n{}",
         provided("KAFKA_NODE_TEST_JAVA_17"),
         provided("KAFKA_NODE_TEST_KAFKA_3_HOME"),
         lines.collect::<String>()
@@ -234,4 +247,12 @@ async fn kafka_and_kafka_node_agree_on_every_store() {
     }
     java.wait().expect("the end of Java");
     assert!(differences.is_empty(), "{}", differences.join("\n"));
+
+    // These two need other options or names than the one JVM has.
+    let file = properties_file(dir, "plain-anchor.pem", "plain-anchor-ca.pem", "");
+    let option = "jvm_options = ['-Djdk.security.allowNonCaAnchor=true']";
+    assert_eq!(check_key_stores(&config_with(&file, "9092", "127.0.0.1", option)), Ok(()));
+    let file = properties_file(dir, "underscore.pem", "roots.pem", "");
+    let refusal = check_key_stores(&config_with(&file, "9092", "kafka_1.example", ""));
+    assert!(refusal.as_ref().is_err_and(|why| why.contains("underscore")), "{refusal:?}");
 }

@@ -28,6 +28,7 @@ use crate::machine::sockets::is_served_by_stranger;
 use crate::model::Role;
 use crate::plan::properties;
 use crate::security::access::{Access, AccessError, LoginSettings, Settings, StoreSettings, TlsSettings};
+use crate::security::chain::{Issuers, Trust};
 use crate::security::file::read_file;
 use crate::security::jaas::JaasFile;
 use crate::security::keystore::Certificates;
@@ -58,6 +59,7 @@ struct Secured {
     source: Result<String, PathBuf>,
     properties: Vec<(String, String)>,
     jaas_file: Option<JaasFile>,
+    issuers: Issuers,
     /// The broker asks for a client certificate, whose subject is then the name of the user.
     asks_for_identity: bool,
     /// kafka-node's own listener, and the rendered properties of the broker, which contain the login for it.
@@ -84,6 +86,7 @@ impl TlsClients {
     /// An unusable key store is no error, because most listeners need no client certificate. Blocks.
     fn new(
         settings: &TlsSettings,
+        issuers: Issuers,
         read: &mut impl FnMut(&Path) -> Result<Vec<u8>, AccessError>,
     ) -> Result<TlsClients, AccessError> {
         let trust = store(&settings.trust, read)?.trusted;
@@ -96,9 +99,10 @@ impl TlsClients {
             let Certificates { identities, key_problem, .. } = store(&key_store, read)?;
             key_problem.filter(|_| identities.is_empty()).map_or(Ok(identities), |it| Err(key_store.error(it)))
         });
+        let trusting = |certificates| Trust { certificates, issuers };
         let chosen = keys.as_ref().map_err(AccessError::clone);
         let (identity, certificate) =
-            match chosen.and_then(|keys| tls::client_identity(keys, &trust, UnixTime::now()).transpose()) {
+            match chosen.and_then(|keys| tls::client_identity(keys, trusting(&trust), UnixTime::now()).transpose()) {
                 Ok(Some(identity)) => (Some(identity), ClientCertificate::Present),
                 Ok(None) => (None, ClientCertificate::Absent),
                 Err(problem) => (None, ClientCertificate::Unusable(Arc::new(problem))),
@@ -106,8 +110,8 @@ impl TlsClients {
         let with_own: Vec<_> = keys.iter().flatten().filter_map(|it| it.chain.first()).chain(&trust).cloned().collect();
         let proof = if settings.checks_names { Proof::AuthorityAndName } else { Proof::Authority };
         Ok(TlsClients {
-            other_brokers: Arc::new(tls::client(&trust, identity, proof)?),
-            own_broker: Arc::new(tls::client(&with_own, identity, Proof::Authority)?),
+            other_brokers: Arc::new(tls::client(trusting(&trust), identity, proof)?),
+            own_broker: Arc::new(tls::client(trusting(&with_own), identity, Proof::Authority)?),
             certificate,
             subject: identity.and_then(|it| tls::subject(it.chain.first()?)),
         })
@@ -155,6 +159,7 @@ impl Connector {
             properties: pairs(&node.properties),
             asks_for_identity: asks_for_identity(&node.properties, &listener.name),
             jaas_file: JaasFile::of(config, Role::Kafka),
+            issuers: Issuers::of(config),
             loopback: listener
                 .is_loopback
                 .then(|| (listener.clone(), config.paths.runtime_dir.join("server.properties"))),
@@ -164,10 +169,18 @@ impl Connector {
     }
 
     /// For a server with this security protocol, and the stores in these properties.
-    pub(crate) fn with_properties(protocol: &str, properties: Vec<(String, String)>) -> Connector {
+    pub(crate) fn with_properties(protocol: &str, properties: Vec<(String, String)>, issuers: Issuers) -> Connector {
         let (protocol, source, loaded) = (protocol.to_owned(), Ok(String::new()), Mutex::default());
-        let secured =
-            Secured { protocol, source, properties, jaas_file: None, asks_for_identity: false, loopback: None, loaded };
+        let secured = Secured {
+            protocol,
+            source,
+            properties,
+            jaas_file: None,
+            issuers,
+            asks_for_identity: false,
+            loopback: None,
+            loaded,
+        };
         Connector(Some(Arc::new(secured)))
     }
 
@@ -192,6 +205,7 @@ impl Connector {
             properties,
             asks_for_identity: asks_for_identity(of_service, &listener.name),
             jaas_file: JaasFile::of(config, role),
+            issuers: Issuers::of(config),
             loopback: None,
             loaded: Mutex::default(),
         })))
@@ -242,7 +256,7 @@ impl Connector {
             if !secured.protocol.ends_with("SSL") {
                 return Ok(stream.into());
             }
-            let client = Arc::new(tls::client(&[], None, Proof::Nothing)?);
+            let client = Arc::new(tls::client(Trust::NONE, None, Proof::Nothing)?);
             return shake_hands(stream, address, &client, &ClientCertificate::Absent).await;
         }
         let server = stream.peer_addr().ok();
@@ -331,7 +345,7 @@ impl Secured {
             read_file(file)
         };
         let access = self.access(&mut read)?;
-        let tls = access.tls.as_ref().map(|settings| TlsClients::new(settings, &mut read)).transpose()?;
+        let tls = access.tls.as_ref().map(|settings| TlsClients::new(settings, self.issuers, &mut read)).transpose()?;
         let loaded = Arc::new(Loaded { files, tls, login: access.login });
         *last = Some(Arc::clone(&loaded));
         Ok(loaded)

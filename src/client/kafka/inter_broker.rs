@@ -17,6 +17,7 @@ use crate::client::connection::wire::{Failure, exchange, request, text};
 use crate::config::{Config, Node};
 use crate::model::{BrokerId, Fields, NodeName, Role};
 use crate::plan::inter_broker::{BrokerProtocol, InterBroker, KEY};
+use crate::security::chain::Issuers;
 
 use super::prober::{API_VERSIONS, versions};
 
@@ -49,9 +50,11 @@ async fn ask(
         let (name, broker) = (node.name.clone(), node.broker);
         // The loopback listener of another node cannot be reached, but ApiVersions needs no login.
         let (listener, connector, target) = match node.network_listener() {
-            Some(network) if !network.for_kafka_node && name != config.this_node().name => {
-                (Some(network), Connector::with_properties(&network.protocol, Vec::new()), Target::OwnWithoutLogin)
-            }
+            Some(network) if !network.for_kafka_node && name != config.this_node().name => (
+                Some(network),
+                Connector::with_properties(&network.protocol, Vec::new(), Issuers::Authorities),
+                Target::OwnWithoutLogin,
+            ),
             Some(_) | None => (node.client_listener(), connector.clone(), Target::Any),
         };
         let address = listener.map(|listener| listener.advertised.to_string());

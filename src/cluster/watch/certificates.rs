@@ -29,6 +29,7 @@ use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostRoot};
 use crate::model::{BrokerId, Fields, Role};
 use crate::security::access::{AccessError, Settings, StoreContent, StoreSettings};
+use crate::security::chain::Issuers;
 use crate::security::file::read_file;
 use crate::security::keystore::Identity;
 use crate::security::listener_stores::{Harm, ListenerStores, Verdict};
@@ -117,7 +118,10 @@ impl ListenerCertificate {
     /// Whether the broker can work with the certificate. One without the advertised name may be intended: clients can
     /// turn the check of names off.
     pub fn is_usable(&self) -> bool {
-        matches!(self.problem, None | Some(AccessError::WrongName { .. } | AccessError::Unsupported(_)))
+        matches!(
+            self.problem,
+            None | Some(AccessError::WrongName { .. } | AccessError::Underscore(_) | AccessError::Unsupported(_))
+        )
     }
 
     /// The stable code of the problem, for `check` and the metrics. A limit of kafka-node is no problem of Kafka.
@@ -126,7 +130,7 @@ impl ListenerCertificate {
             None if self.is_served == Some(false) => Some("certificate-not-loaded"),
             None => None,
             Some(AccessError::Expired) => Some("certificate-expired"),
-            Some(AccessError::WrongName { .. }) => Some("certificate-name"),
+            Some(AccessError::WrongName { .. } | AccessError::Underscore(_)) => Some("certificate-name"),
             Some(AccessError::Store { .. }) => Some("certificate-unreadable"),
             Some(_) => Some("certificate-invalid"), // its sentence names the problem
         }
@@ -289,7 +293,8 @@ impl ListenerSettings {
         let properties = resolved(&self.properties, &mut read_file);
         let settings = &Settings { properties: &properties, listener: Some(&listener.name), jaas_file: None };
         let java = &|| host::facts(&self.config, &HostRoot::machine()).ok().map(|facts| facts.java.major);
-        let stores = ListenerStores { role, listener, settings, read: &read_file, java, now: UnixTime::now() };
+        let issuers = Issuers::of(&self.config);
+        let stores = ListenerStores { role, listener, settings, read: &read_file, java, issuers, now: UnixTime::now() };
         (stores.judge(served), settings.store("keystore").ok().flatten())
     }
 }

@@ -63,6 +63,16 @@ sign deep-ca middle /CN=deep chain-ca "$CA"
 leaf deep deep-ca
 sign version-1 own /CN=node chain-ca ""
 
+# anchor NAME EXTENSIONS: a certificate from a trusted one with these extensions
+anchor() { below "$1" "$2"; cat own.key "$1.crt" >"$1.pem"; }
+anchor plain-anchor basicConstraints=CA:FALSE
+anchor bare-anchor subjectAltName=DNS:anchor.example
+anchor unsigning-anchor "$CA\nkeyUsage=digitalSignature"
+anchor old-anchor ""
+leaf netscape-client ca nsCertType=client
+leaf netscape-server ca nsCertType=server
+sign underscore own /CN=node ca subjectAltName=DNS:kafka_1.example
+
 sed 's/^/    /' chain.pem >indented.pem
 cat chain.key chain-ca.crt chain.crt >reversed.pem
 cat chain.key chain.crt >incomplete.pem
