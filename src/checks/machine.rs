@@ -278,7 +278,9 @@ pub(super) fn versions(plan: &Plan, found: &mut Findings) {
             );
         }
     };
+    // Confluent's patches change to later lines of ZooKeeper.
     if let Some(zookeeper) = install.zookeeper.as_ref().filter(|_| plan.config.zookeeper.home.is_none())
+        && !Version::is_confluent(kafka)
         && Version::of(zookeeper).line().is_some_and(|line| line != (major, minor))
     {
         let text = format!(

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::config::Property;
-use crate::model::NodeName;
+use crate::model::{NodeName, Version};
 use crate::plan::inter_broker::{BrokerProtocol, InterBroker, KEY, LastRun, has_standstill, is_ours, planned};
 use crate::plan::{Plan, features};
 
@@ -61,7 +61,7 @@ fn standstill(run: &LastRun) -> Option<Finding> {
         run.release
     );
     // With 2.8 and later, an older protocol may lose the ids of topics.
-    let also = if run.release.starts_with("2.6") || run.release.starts_with("2.7") {
+    let also = if Version::of(&run.release).line() < Some((2, 8)) {
         format!(", or set \"{KEY}\" = \"2.5\" in [kafka.properties]")
     } else {
         String::new()

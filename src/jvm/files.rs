@@ -90,8 +90,13 @@ fn write_once(file: &RenderedFile) -> Result<(), SpawnFailure> {
 }
 
 /// Writes the features of a new cluster if the controller's directory is not formatted yet. A formatted directory
-/// belongs to a cluster that already has features.
+/// belongs to a cluster that already has features. Kafka reads the file at each start, so one that it cannot use is
+/// replaced; that changes no feature of a cluster that has a metadata log.
 fn write_features(file: &RenderedFile) -> Result<(), SpawnFailure> {
+    if fs::read(&file.path).is_ok_and(|present| features::is_of_later_release(&present, &file.text)) {
+        return write_whole(&file.path, &features::encoded(&file.text), PLAIN_MODE, Durability::PowerCut)
+            .map_err(|error| failure(&file.path, &error));
+    }
     match file.path.with_file_name("meta.properties").exists() {
         true => Ok(()),
         false => write_if_absent(&file.path, &features::encoded(&file.text)),
@@ -209,6 +214,21 @@ mod tests {
         fs::write(dir.path().join("meta.properties"), "version=1\n").expect("formatted");
         write_features(&file).expect("nothing to do");
         assert!(!file.path.exists(), "its cluster has features already");
+    }
+
+    #[test]
+    fn the_features_of_a_later_release_are_replaced_if_kafka_node_wrote_them() {
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::write(dir.path().join("meta.properties"), "version=1\n").expect("formatted");
+        let text = |release| features::of_release(release).map(|(name, level)| format!("{name}={level}\n")).collect();
+        let [earlier, planned, later]: [String; 3] = ["4.0.0", "4.1.0", "4.4.0"].map(text);
+        let (file, foreign) =
+            (rendered(&dir.path().join(features::FILE), &planned), "metadata.version=33\n".to_owned());
+        for (present, expected) in [(&later, &planned), (&earlier, &earlier), (&foreign, &foreign)] {
+            fs::write(&file.path, features::encoded(present)).expect("written");
+            write_features(&file).expect("done");
+            assert!(fs::read(&file.path).expect("the features") == features::encoded(expected), "{present}");
+        }
     }
 
     #[test]

@@ -7,9 +7,26 @@ use std::fmt;
 pub struct Version(Vec<u32>);
 
 impl Version {
-    /// Reads all numbers of `3.9.1`, `7.6.0-ccs`, `1.8.0_412` or `3.10.0-1160.el7`.
+    /// Reads all numbers of `3.9.1`, `1.8.0_412` or `3.10.0-1160.el7`. A release of Confluent Platform counts as the
+    /// Kafka that it contains: `7.6.1-ccs` is 3.6.1. The third number stays Confluent's, and only orders its patches.
     pub fn of(text: &str) -> Version {
-        Version(text.split(|c: char| !c.is_ascii_digit()).filter_map(|part| part.parse().ok()).collect())
+        let mut numbers: Vec<u32> =
+            text.split(|c: char| !c.is_ascii_digit()).filter_map(|part| part.parse().ok()).collect();
+        if let (true, [major, minor, ..]) = (Version::is_confluent(text), numbers.as_mut_slice()) {
+            (*major, *minor) = match *major {
+                ..=4 => (*major, *minor),
+                5 => (2, *minor),
+                6 => (2, minor.saturating_add(6)),
+                7.. => (*major - 4, *minor),
+            };
+        }
+        Version(numbers)
+    }
+
+    /// Whether this version in the name of a jar is one of Confluent Platform: of its community packages (`-ccs`), or of
+    /// Confluent Server (`-ce`).
+    pub fn is_confluent(text: &str) -> bool {
+        text.split('-').skip(1).any(|part| ["ccs", "ce"].contains(&part))
     }
 
     pub fn new(numbers: &[u32]) -> Version {
@@ -46,7 +63,14 @@ mod tests {
         let rising =
             ["", "1.8.0_92", "1.8.0_412", "3.9", "3.9.1", "3.10.0-957.el7", "3.10.0-1160.el7", "11.0.9", "11.0.24"];
         assert!(rising.map(Version::of).is_sorted_by(|one, next| one < next));
-        assert_eq!(Version::of("7.6.0-ccs").line(), Some((7, 6)));
         assert_eq!((Version::of("25-ea").major(), Version::of("25-ea").line()), (Some(25), None));
+    }
+
+    #[test]
+    fn a_release_of_confluent_counts_as_its_kafka() {
+        let releases = ["2.1.1-cp1", "5.5.1-ccs", "6.0.0-ccs", "6.2.15-ce", "7.0.1-ccs", "7.9.2-ccs", "8.1.0-12-ccs"];
+        let lines = [(2, 1), (2, 5), (2, 6), (2, 8), (3, 0), (3, 9), (4, 1)];
+        assert_eq!(releases.map(|release| Version::of(release).line()), lines.map(Some));
+        assert_eq!(Version::of("6.1.0-centos").line(), Some((6, 1)));
     }
 }

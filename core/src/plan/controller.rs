@@ -153,6 +153,6 @@ pub(super) fn meta(directory: &Path, cluster: &str, node: i32) -> RenderedFile {
 
 /// The file with the features that a new cluster of this release starts with, for the data `directory` of a controller.
 pub(super) fn bootstrap(directory: &Path, release: &str) -> Option<RenderedFile> {
-    let text: String = features::of_release(release).map(|(name, level)| format!("{name}={level}\n")).collect();
+    let text = features::text(release);
     (!text.is_empty()).then(|| RenderedFile { path: directory.join(features::FILE), text })
 }

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::config::{Config, FROM_FILE, HIDDEN, Listener, Node, masked, masked_variable};
-use crate::model::{Role, Roles, size};
+use crate::model::{Role, Roles, Version, size};
 
 use super::{ARGV_LIMIT, Plan, RenderedFile, ServiceSpec};
 
@@ -83,6 +83,10 @@ fn head(text: &mut String, plan: &Plan) {
     line(text, &format!("services  {}; user {}", roles.join(", then "), plan.facts.user));
     line(text, &format!("java      {} in {} ({})", java.version, java.home.display(), java.found));
     let (kafka, zookeeper) = (version(&install.kafka), version(&install.zookeeper));
+    let kafka = match Version::of(&kafka).line().filter(|_| Version::is_confluent(&kafka)) {
+        Some((major, minor)) => format!("{kafka} (Apache Kafka {major}.{minor})"),
+        None => kafka,
+    };
     let chosen = if install.chosen.is_some() { " (chosen by kafka-node upgrade)" } else { "" };
     let home = format!("{}{chosen}", plan.config.kafka.home.display());
     match &plan.config.zookeeper.home {

@@ -60,6 +60,25 @@ fn defaults(version: &str) -> impl Iterator<Item = (&'static str, i16)> {
     of_release(version).chain(of_3.map(|(_, level)| (METADATA, *level)))
 }
 
+/// The text of [`FILE`] for this release; empty if it needs none. Confluent Platform 7 gets one, because that replaces
+/// the file of a later release ([`is_of_later_release`]).
+pub fn text(version: &str) -> String {
+    let line = |(name, level)| format!("{name}={level}\n");
+    match Version::is_confluent(version) {
+        true => defaults(version).map(line).collect(),
+        false => of_release(version).map(line).collect(),
+    }
+}
+
+/// Whether `present` is the [`FILE`] that kafka-node writes for a later release than the one with the features
+/// `planned`. Kafka cannot start a cluster from it. kafka-node 0.3.0 gave each release of Confluent the file of 4.4.
+pub fn is_of_later_release(present: &[u8], planned: &str) -> bool {
+    let level = parse(planned.as_bytes()).into_iter().find(|(name, _)| name == METADATA);
+    let level = level.and_then(|(_, level)| level.parse().ok()).unwrap_or(i16::MAX);
+    let mut later = LEVELS.iter().filter(|(_, levels)| levels[0] > level);
+    later.any(|((major, minor), _)| encoded(&text(&format!("{major}.{minor}"))) == present)
+}
+
 /// The features whose level in `cluster` is below this release's default, each with that default.
 pub fn lower_than(cluster: &BTreeMap<String, i16>, version: &str) -> Vec<(&'static str, i16)> {
     let level = |name: &str| cluster.get(name).copied().unwrap_or_default();

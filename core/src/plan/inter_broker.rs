@@ -23,13 +23,13 @@ pub const KEY: &str = "inter.broker.protocol.version";
 pub struct InterBroker(Version);
 
 impl InterBroker {
-    /// Reads a protocol (`2.5`, `3.6-IV2`) or the version of a release (`3.9.1`).
+    /// Reads a protocol (`2.5`, `3.6-IV2`) or the version of a release (`3.9.1`, `7.9.1-ccs`).
     pub fn read(text: &str) -> Option<InterBroker> {
         let name = text.trim().split('-').next()?;
-        let version = Version::of(name);
+        let version = Version::of(if Version::is_confluent(text) { text } else { name });
         // Before 1.0 the name of a release had three numbers, such as 0.11.0.
         let length = if version.line()?.0 == 0 { version.numbers().len().min(3) } else { 2 };
-        (version.to_string() == name).then(|| InterBroker(Version::new(&version.numbers()[..length])))
+        (Version::of(name).to_string() == name).then(|| InterBroker(Version::new(&version.numbers()[..length])))
     }
 
     fn is(&self, major: u32, minor: u32) -> bool {
@@ -202,7 +202,7 @@ fn avoid_2_6(protocol: &InterBroker) -> InterBroker {
 /// already knows. This concerns 2.6.0 to 3.4.0 (fixed in 3.4.1 and 3.5.0). With protocol 2.6 or later, a broker that
 /// shuts down receives such requests, and acks=all writes to its partitions can wait for `replica.lag.time.max.ms`.
 pub fn has_standstill(release: &str) -> bool {
-    Version::of(release).line().is_some_and(|line| ((2, 6)..=(3, 3)).contains(&line)) || release.starts_with("3.4.0")
+    (Version::new(&[2, 6])..Version::new(&[3, 4, 1])).contains(&Version::of(release))
 }
 
 /// Whether kafka-node chooses the protocol of this node's broker, because `config` does not set it.

@@ -182,7 +182,7 @@ pub struct Java {
 /// What the home directories of the two services contain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KafkaInstall {
-    /// Kafka's version, from the name of `kafka_2.13-2.6.0.jar`.
+    /// Kafka's version, from the name of `kafka_2.13-2.6.0.jar`. It may be a vendor's: compare it only as a `Version`.
     pub kafka: Option<String>,
     /// ZooKeeper's version, from the name of `zookeeper-3.5.8.jar`.
     pub zookeeper: Option<String>,
