@@ -85,7 +85,17 @@ pub enum HostError {
 
 /// All machine facts that a plan of `config` needs.
 pub fn facts(config: &Config, root: &HostRoot) -> Result<HostFacts, HostError> {
-    facts_of_release(config, root, chosen_release(config))
+    facts_of_release(config, root, chosen_release(config).map(|chosen| or_later_package(config, chosen)))
+}
+
+/// A package manager replaces a release in place, so the one that an upgrade has chosen may no longer exist.
+fn or_later_package(config: &Config, chosen: Release) -> Release {
+    let home = home_of(config, &chosen.kafka);
+    let in_package = is_of_packages(&home).then(|| release_in(&home)).flatten();
+    match in_package.filter(|release| Version::of(release) > Version::of(&chosen.kafka)) {
+        Some(kafka) => Release { kafka, ..chosen },
+        None => chosen,
+    }
 }
 
 /// As [`facts`], as if an upgrade had chosen `release` for this node; `None` stands for the release in `[kafka] home`.
@@ -159,13 +169,31 @@ fn user() -> String {
 
 /// Directories of a home that contain jars: Kafka's, ZooKeeper's and those of a vendor's package. ZooKeeper 3.4 keeps
 /// its own jar in the home itself.
-const JARS: [&str; 4] = ["libs", "lib", "share/java/kafka", ""];
+const JARS: [&str; 4] = ["libs", "lib", PACKAGE_JARS, ""];
+const PACKAGE_JARS: &str = "share/java/kafka";
 
-/// The directory of a release of Kafka: beside `[kafka] home`, where `kafka-node setup` unpacks each release, or
-/// `[kafka] home` itself if there is no such directory.
+/// Whether `home` is `/usr`, which belongs to the package manager and has other programs too.
+pub(crate) fn is_of_packages(home: &Path) -> bool {
+    home.ends_with("usr")
+}
+
+/// Where `kafka-node setup` unpacks a release: beside `[kafka] home`, or in `/opt` if that is `/usr`.
+pub(crate) fn release_directory(home: &Path, kafka: &str) -> PathBuf {
+    let name = format!("kafka-{kafka}");
+    if is_of_packages(home) { home.with_file_name("opt").join(name) } else { home.with_file_name(name) }
+}
+
+/// The version of the Kafka in `home`.
+pub(crate) fn release_in(home: &Path) -> Option<String> {
+    jars_of(home).ok()?.1.iter().find_map(|name| kafka_jar(name)).map(str::to_owned)
+}
+
+/// The directory of a release of Kafka: where `kafka-node setup` unpacks it, beside `[kafka] home`, or `[kafka] home`
+/// itself if there is no such directory.
 fn home_of(config: &Config, kafka: &str) -> PathBuf {
     let home = &config.kafka.home;
-    Some(home.with_file_name(format!("kafka-{kafka}"))).filter(|path| path.is_dir()).unwrap_or_else(|| home.clone())
+    let places = [release_directory(home, kafka), home.with_file_name(format!("kafka-{kafka}"))];
+    places.into_iter().find(|path| path.is_dir()).unwrap_or_else(|| home.clone())
 }
 
 /// The bridge release, which this node can run on the way from ZooKeeper to KRaft: the present one, or the newest
@@ -178,9 +206,9 @@ pub fn bridge_version(config: &Config) -> Option<String> {
     present.or_else(|| releases(config).into_iter().filter(is_bridge).max_by_key(|version| Version::of(version)))
 }
 
-/// The releases beside `[kafka] home`, where `kafka-node setup` unpacks them.
+/// The releases that `kafka-node setup` has unpacked.
 pub fn releases(config: &Config) -> Vec<String> {
-    let entries = config.kafka.home.parent().and_then(|parent| fs::read_dir(parent).ok());
+    let entries = release_directory(&config.kafka.home, "").parent().and_then(|parent| fs::read_dir(parent).ok());
     let names = entries.into_iter().flatten().flatten().filter_map(|entry| entry.file_name().into_string().ok());
     let versions = names.filter_map(|name| name.strip_prefix("kafka-").map(str::to_owned));
     versions.filter(|version| starts_with_digit(version)).collect()
@@ -244,7 +272,8 @@ fn jars_of(home: &Path) -> Result<(Vec<PathBuf>, Vec<String>), String> {
     let linked = home.is_symlink().then(|| fs::canonicalize(home).ok()).flatten();
     let home = linked.as_deref().unwrap_or(home);
     let (mut directories, mut names) = (Vec::new(), Vec::new());
-    for directory in JARS.map(|below| home.join(below)) {
+    let is_package = is_of_packages(home) && home.join(PACKAGE_JARS).is_dir();
+    for directory in JARS.iter().filter(|below| !is_package || **below == PACKAGE_JARS).map(|below| home.join(below)) {
         let entries = match fs::read_dir(&directory) {
             Err(error) if [ErrorKind::NotFound, ErrorKind::NotADirectory].contains(&error.kind()) => continue,
             entries => entries

@@ -11,12 +11,11 @@ use std::path::{Path, PathBuf};
 
 use crate::config::{Config, ConfigError, Source, lacks_cluster_id, load, load_as, load_with_id, with_cluster_id};
 use crate::jvm::files::random;
-use crate::machine::host::HostRoot;
+use crate::machine::host::{HostRoot, release_in};
 use crate::machine::node_release::chosen_file;
 use crate::model::{DirectoryId, Role, Version};
 use crate::plan::{properties, separate_metadata_dir};
 
-use super::release::release_in;
 use super::step::{Action, SetupStep, State};
 
 /// The id that setup offers, or the reason why it offers none.

@@ -1,6 +1,6 @@
 //! The steps of `setup` that install a release of Kafka. Each release is unpacked next to `[kafka] home`, into a
 //! directory with its version, and `home` is a link to the release in use. Existing files are never replaced or
-//! removed.
+//! removed. If `home` is `/usr`, the releases are in `/opt`, and there is no link.
 //!
 //! Unpacking a release does not upgrade the node: the link changes only in a first installation, after an upgrade, or
 //! if `--use` names the release. So a node that restarts for any other reason keeps its release.
@@ -17,6 +17,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::checks::used_paths::used_paths;
+use crate::machine::host::{is_of_packages, release_directory, release_in};
 use crate::machine::kafka_jar;
 use crate::machine::node_release::{chosen_file, offsets_file, read_release};
 use crate::machine::programs::Programs;
@@ -52,7 +53,7 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
         return vec![step(format!("Kafka {wanted}"), State::Cannot, format!("it {detail}"))];
     }
     let place = machine.root.at(home);
-    let link = fs::read_link(&place).ok();
+    let link = fs::read_link(&place).ok().filter(|_| !is_of_packages(home));
     let version = release_in(&place);
     if let Some(wanted) = &request.release {
         let present = chosen(machine).map(|chosen| chosen.kafka).or(version.clone()).unwrap_or_default();
@@ -102,11 +103,12 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
         Some(_) => "the same as --sha512",
         None => "to verify it, set --sha512 to the value on the download page",
     };
-    let target = home.with_file_name(format!("kafka-{}", archive.version));
+    let target = release_directory(home, &archive.version);
     // The operator created a directory at `home`, not a link. Another release goes beside it, where an upgrade finds
     // it.
     let is_directory = link.is_none() && fs::symlink_metadata(&place).is_ok() && target != *home;
-    let is_in_home = is_directory && version.as_ref().is_none_or(|version| *version == archive.version);
+    let is_in_home =
+        is_directory && !is_of_packages(home) && version.as_ref().is_none_or(|version| *version == archive.version);
     let unpacked = if is_in_home { home } else { &target };
     let shown = unpacked.display();
     let what = format!("Kafka {} in {}", archive.version, target.display());
@@ -138,12 +140,6 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     let ignored = request.release.as_deref().filter(|_| is_directory && !is_in_home);
     let ignored = ignored.map(|wanted| switch_to(machine, wanted, link.as_deref()));
     [unpack].into_iter().chain(linked).chain(ignored).collect()
-}
-
-/// The version of the Kafka that is unpacked in `home`.
-pub(super) fn release_in(home: &Path) -> Option<String> {
-    let mut jars = fs::read_dir(home.join("libs")).into_iter().flatten().flatten();
-    jars.find_map(|jar| kafka_jar(jar.file_name().to_str()?).map(str::to_owned))
 }
 
 /// Unpacks into a temporary directory next to the target. The owners and modes in the archive are ignored. Without
@@ -189,9 +185,10 @@ fn follow_upgrade(machine: &Machine<'_>, old: Option<&str>, link: Option<&Path>)
     let (home, old) = (&machine.config.kafka.home, old?);
     let chosen =
         chosen(machine).filter(|it| it.kafka != old && it.phase().is_none_or(|phase| phase == MigrationPhase::Done))?;
-    let [target, aside] = [&chosen.kafka, old].map(|version| home.with_file_name(format!("kafka-{version}")));
-    // A `home` with the version in its name is the place of that release.
-    if !machine.root.at(&target).is_dir() || aside == *home {
+    let [target, aside] = [&chosen.kafka, old].map(|version| release_directory(home, version));
+    // A `home` with the version in its name is the place of that release. A vendor's `home` has other programs too.
+    let is_apaches = !is_of_packages(home) && machine.root.at(home).join("libs").is_dir();
+    if !machine.root.at(&target).is_dir() || aside == *home || !is_apaches {
         return None;
     }
     let mut step = link_step(home, link, &target);
@@ -233,7 +230,7 @@ fn follow_upgrade(machine: &Machine<'_>, old: Option<&str>, link: Option<&Path>)
 /// Switches the node to a release that was unpacked before.
 fn switch_to(machine: &Machine<'_>, wanted: &str, link: Option<&Path>) -> SetupStep {
     let home = &machine.config.kafka.home;
-    let target = home.with_file_name(format!("kafka-{wanted}"));
+    let target = release_directory(home, wanted);
     let shown = target.display();
     let cannot = |detail| step(format!("Kafka {wanted} in {shown}"), State::Cannot, detail);
     if link.is_none() && fs::symlink_metadata(machine.root.at(home)).is_ok() {
@@ -242,8 +239,7 @@ fn switch_to(machine: &Machine<'_>, wanted: &str, link: Option<&Path>) -> SetupS
             "{home} is not a link, so setup does not replace it: use kafka-node upgrade --to {wanted}, which needs no link"
         ));
     }
-    let jars = fs::read_dir(machine.root.at(&target).join("libs")).into_iter().flatten().flatten();
-    if !jars.into_iter().any(|jar| jar.file_name().to_str().and_then(kafka_jar) == Some(wanted)) {
+    if release_in(&machine.root.at(&target)).as_deref() != Some(wanted) {
         return cannot(format!(
             "{shown} does not contain Kafka {wanted}: first unpack that version with setup --kafka FILE"
         ));
