@@ -14,9 +14,10 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::checks::used_paths::used_paths;
+use crate::checks::used_paths::{UsedPath, used_paths};
 use crate::machine::host::{is_of_packages, release_directory, release_in};
 use crate::machine::kafka_jar;
 use crate::machine::node_release::{chosen_file, offsets_file, read_release};
@@ -133,9 +134,9 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     };
     let linked = (target != *home && !is_directory).then(|| match (&request.release, version) {
         (Some(wanted), _) if *wanted != archive.version => switch_to(machine, wanted, link.as_deref()),
-        (Some(wanted), _) => forget_chosen(machine, wanted, link_step(home, link.as_deref(), &target)),
+        (Some(wanted), _) => forget_chosen(machine, wanted, safe_link_step(machine, link.as_deref(), &target)),
         (None, Some(_)) => keep_link(link_step(home, link.as_deref(), &target), &archive.version),
-        (None, None) => link_step(home, link.as_deref(), &target),
+        (None, None) => safe_link_step(machine, link.as_deref(), &target),
     });
     let ignored = request.release.as_deref().filter(|_| is_directory && !is_in_home);
     let ignored = ignored.map(|wanted| switch_to(machine, wanted, link.as_deref()));
@@ -202,8 +203,7 @@ fn follow_upgrade(machine: &Machine<'_>, old: Option<&str>, link: Option<&Path>)
         ))
     };
     let has_aside = fs::symlink_metadata(machine.root.at(&aside)).is_ok();
-    if let Some(used) = used_paths(machine.config).iter().find(|used| used.path.starts_with(home) && used.path != *home)
-    {
+    if let Some((used, _)) = paths_in_home(machine).first() {
         return left(format!("the configuration uses {}, so {} stays as it is", used.path.display(), home.display()));
     }
     let keep = match (link, has_aside) {
@@ -244,15 +244,14 @@ fn switch_to(machine: &Machine<'_>, wanted: &str, link: Option<&Path>) -> SetupS
             "{shown} does not contain Kafka {wanted}: first unpack that version with setup --kafka FILE"
         ));
     }
-    let step = link_step(home, link, &target);
-    forget_chosen(machine, wanted, step)
+    forget_chosen(machine, wanted, safe_link_step(machine, link, &target))
 }
 
 /// Adds an action that replaces the choice of `kafka-node upgrade`, because the node would otherwise ignore the release
 /// `wanted`.
 fn forget_chosen(machine: &Machine<'_>, wanted: &str, mut step: SetupStep) -> SetupStep {
     let file = chosen_file(machine.config);
-    if machine.root.at(&file).exists() {
+    if step.state != State::Cannot && machine.root.at(&file).exists() {
         let current = chosen(machine);
         let phase = current.as_ref().and_then(|release| release.phase());
         let file = file.display().to_string();
@@ -282,6 +281,53 @@ fn forget_chosen(machine: &Machine<'_>, wanted: &str, mut step: SetupStep) -> Se
         step.actions.extend(action);
     }
     step
+}
+
+/// As [`link_step`] for `[kafka] home`, unless the node would lose a path below the link. A running JVM follows the
+/// link too, and fails at once without its data.
+fn safe_link_step(machine: &Machine<'_>, current_target: Option<&Path>, target: &Path) -> SetupStep {
+    let home = &machine.config.kafka.home;
+    let step = link_step(home, current_target, target);
+    let is_lost = |(used, rest): &(UsedPath, PathBuf)| {
+        // An entry of the class path may end with a wildcard.
+        let rest = rest.parent().filter(|_| rest.ends_with("*")).unwrap_or(rest);
+        let [now, then] = [home.as_path(), target].map(|top| fs::canonicalize(machine.root.at(top).join(rest)).ok());
+        now.is_some() && if used.written { now != then } else { then.is_none() }
+    };
+    let Some((used, _)) = paths_in_home(machine).into_iter().find(is_lost).filter(|_| step.state == State::Change)
+    else {
+        return step;
+    };
+    let (key, path, home) = (used.key, used.path.display(), home.display());
+    let detail = format!(
+        "{key} uses {path}, which would stay behind in the old release: use kafka-node upgrade, which needs no link, or first move it out of {home}"
+    );
+    SetupStep::new(step.what, step.why, State::Cannot, detail)
+}
+
+/// The paths of the configuration that lead through `[kafka] home`, each with its part below it.
+fn paths_in_home(machine: &Machine<'_>) -> Vec<(UsedPath, PathBuf)> {
+    let each = used_paths(machine.config).into_iter().filter_map(|used| {
+        let rest = below_home(machine, &used.path)?;
+        (used.written || !rest.as_os_str().is_empty()).then_some((used, rest))
+    });
+    each.collect()
+}
+
+/// Follows the links in `path` as the kernel does, until it reaches `[kafka] home`, and returns the rest.
+fn below_home(machine: &Machine<'_>, path: &Path) -> Option<PathBuf> {
+    const MOST_LINKS: usize = 40;
+    let inode = |path: &Path| fs::symlink_metadata(machine.root.at(path)).ok().map(|meta| (meta.dev(), meta.ino()));
+    let (home, mut path) = (inode(&machine.config.kafka.home)?, path.to_owned());
+    for _ in 0..MOST_LINKS {
+        let first = path.ancestors().filter(|it| inode(it) == Some(home) || machine.root.at(it).is_symlink()).last()?;
+        let rest = path.strip_prefix(first).ok()?;
+        if inode(first) == Some(home) {
+            return Some(rest.to_owned());
+        }
+        path = first.parent()?.join(fs::read_link(machine.root.at(first)).ok()?).join(rest);
+    }
+    None
 }
 
 /// Makes `home` a link to `target`.

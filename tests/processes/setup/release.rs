@@ -8,7 +8,7 @@ use std::process::Command;
 
 use kafka_node::machine::host::HostRoot;
 use kafka_node::machine::programs::ProgramOutput;
-use kafka_node::setup::{Request, State};
+use kafka_node::setup::{Machine, Request, State};
 
 use super::machine::{Fakes, SYSTEM, pack, release, root, unpacked};
 use super::states::config;
@@ -280,4 +280,50 @@ fn a_release_that_would_lose_the_consumer_offsets_cannot_be_used() {
         steps.iter().any(|step| step.state == State::Cannot && step.words.contains("consumer offsets")),
         "{steps:?}"
     );
+}
+
+#[test]
+fn the_link_stays_while_the_configuration_needs_a_path_below_it() {
+    for (line, changes) in [
+        ("log_dirs = ['/opt/kafka/data']", false),
+        ("log_dirs = ['/linked/data']", false),
+        ("class_path = ['/opt/kafka/data/*']", false),
+        ("log4j = '/opt/kafka/config/server.properties'", true),
+        ("log_dirs = ['/opt/kafka/shared']", true),
+        ("log_dirs = ['/opt/kafka-2.6.0/data']", true),
+    ] {
+        let (dir, root) = root();
+        for version in ["2.6.0", "2.6.1"] {
+            unpacked(&root.at(format!("opt/kafka-{version}")), version);
+            symlink("../../run", root.at(format!("opt/kafka-{version}/shared"))).expect("a link");
+        }
+        fs::create_dir(root.at("opt/kafka-2.6.0/data")).expect("made");
+        symlink("kafka-2.6.0", root.at("opt/kafka")).expect("a link");
+        symlink("opt/kafka", root.at("linked")).expect("a link");
+        let using = Request { release: Some("2.6.1".to_owned()), ..Request::default() };
+        for using in [Request { archive: Some(release(dir.path(), "2.6.1", |_| {})), ..using.clone() }, using] {
+            let (config, mut fakes) = (config(&format!("[kafka]\n{line}\n")), Fakes::new(&root));
+            let steps = Machine { config: &config, request: &using, root: &root, programs: &mut fakes }.steps();
+            let link = steps.iter().find(|step| step.what.starts_with("/opt/kafka ->")).expect("a step");
+            assert_eq!(link.state, if changes { State::Change } else { State::Cannot }, "{line}: {link:?}");
+            assert!(changes || link.words.contains("/data"), "{link:?}");
+        }
+    }
+}
+
+#[test]
+fn a_package_stays_in_usr_and_other_releases_go_to_opt() {
+    let (dir, root) = root();
+    let jar = root.at("usr/share/java/kafka/kafka_2.13-7.5.3-ccs.jar");
+    fs::create_dir_all(jar.parent().expect("a directory")).expect("made");
+    fs::write(&jar, "").expect("written");
+    let config = config("[kafka]\nhome = '/usr'\n");
+    let run = set_up(&config, &Request::default(), &root, &mut Fakes::new(&root));
+    assert!(run.steps.iter().any(|step| step.state == State::Already && step.words == "Kafka 7.5.3-ccs"));
+    set_up(&config, &request(&release(dir.path(), "3.9.1", |_| {})), &root, &mut Fakes::new(&root)).all_changed();
+    assert!(root.at("opt/kafka-3.9.1/libs").is_dir());
+    fs::create_dir_all(root.at("var/lib/kafka-node")).expect("made");
+    fs::write(root.at("var/lib/kafka-node/release"), "kafka=3.9.1\n").expect("written");
+    set_up(&config, &Request::default(), &root, &mut Fakes::new(&root));
+    assert!(jar.exists() && !root.at("usr").is_symlink());
 }
