@@ -2,7 +2,7 @@
 //! ZooKeeper ensemble. `properties` and `rules` build both.
 
 use std::fmt;
-use std::net::Ipv6Addr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use crate::model::{NodeName, Role};
 
@@ -32,6 +32,12 @@ impl Endpoint {
             host => host,
         };
         Endpoint { host: host.to_owned(), port: self.port }
+    }
+
+    /// Whether the host means another machine on each node.
+    fn is_local(&self) -> bool {
+        let address = self.host.trim_matches(['[', ']']).parse::<IpAddr>();
+        address.is_ok_and(|address| address.is_loopback()) || self.host.to_ascii_lowercase().starts_with("localhost")
     }
 
     /// Parses `host:port`. Accepts the characters that Kafka accepts.
@@ -98,13 +104,14 @@ pub(super) type InvalidProperty = (&'static str, String);
 
 /// The listeners of a broker with these properties, and the values that Kafka would refuse. If the properties do not
 /// set the listeners, the broker listens on `default`, and `advertised` is the host that others connect to. `loopback`
-/// is added if kafka-node can log in to no other listener.
+/// is added if kafka-node can log in to no other listener. `is_alone`: the cluster has no other node.
 pub(super) fn listeners(
     properties: &[Property],
     default: &Endpoint,
     advertised: &str,
     client: &KafkaClient,
     loopback: Option<Listener>,
+    is_alone: bool,
 ) -> Result<(Vec<Listener>, Vec<InvalidProperty>), InvalidProperty> {
     let value = |key| properties.iter().find(|property| property.key == key).map(|property| property.value.as_str());
     let mut invalid: Vec<InvalidProperty> = Vec::new();
@@ -125,8 +132,7 @@ pub(super) fn listeners(
         let found = pairs.find(|(listener, _)| listener.trim().eq_ignore_ascii_case(name));
         found.map(|(_, protocol)| protocol.trim().to_ascii_uppercase())
     };
-    let inter_broker = value("inter.broker.listener.name").or(value("security.inter.broker.protocol"));
-    let inter_broker = inter_broker.unwrap_or("PLAINTEXT").trim().to_ascii_uppercase();
+    let inter_broker = inter_broker_listener(value);
     let mut listeners = Vec::new();
     for (name, bind) in binds {
         let mapped = protocol(value("listener.security.protocol.map").unwrap_or(DEFAULT_PROTOCOLS), &name);
@@ -165,12 +171,27 @@ pub(super) fn listeners(
     }
     let mechanism = value("sasl.mechanism.inter.broker.protocol").unwrap_or("GSSAPI").trim().to_ascii_uppercase();
     let loopback = loopback.filter(|added| listeners.iter().all(|listener| listener.name != added.name));
-    match for_kafka_node(&listeners, client, &mechanism) {
+    // Nodes that share a machine have only loopback addresses.
+    let is_local = |listener: &Listener| listener.bind.is_local() || listener.advertised.is_local();
+    let has_one_machine = is_alone || listeners.iter().any(|listener| listener.between_brokers && is_local(listener));
+    let is_reachable = |listener: &Listener| has_one_machine || is_advertised(listener) && !is_local(listener);
+    let chosen = for_kafka_node(&listeners, client, &mechanism, &is_reachable).or_else(|what| match loopback {
+        Some(_) => Err(what),
+        // A listener at which kafka-node reaches only its own broker is better than none.
+        None => for_kafka_node(&listeners, client, &mechanism, &|_| true),
+    });
+    match chosen {
         Ok(index) => listeners[index].for_kafka_node = true,
         Err(("sasl.mechanism.inter.broker.protocol", _)) if loopback.is_some() => listeners.extend(loopback),
         Err(what) => return Err(invalid.into_iter().next().unwrap_or(what)),
     }
     Ok((listeners, invalid))
+}
+
+/// The name of the listener between brokers, as Kafka finds it in its properties.
+pub(crate) fn inter_broker_listener<'a>(value: impl Fn(&'static str) -> Option<&'a str>) -> String {
+    let name = value("inter.broker.listener.name").or(value("security.inter.broker.protocol"));
+    name.unwrap_or("PLAINTEXT").trim().to_ascii_uppercase()
 }
 
 /// The SASL mechanisms that kafka-node supports.
@@ -179,9 +200,14 @@ pub const MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
 pub(super) const CLIENT_LISTENER: &str = "client.listener";
 
 /// The index of the listener that kafka-node itself connects to: the one that the operator has chosen; otherwise one
-/// without TLS and SASL, if possible the one between brokers; otherwise the one between brokers, with the login of the
-/// broker.
-fn for_kafka_node(listeners: &[Listener], client: &KafkaClient, mechanism: &str) -> Result<usize, InvalidProperty> {
+/// without TLS and SASL that other nodes can reach, if possible the one between brokers; otherwise the one between
+/// brokers, with the login of the broker.
+fn for_kafka_node(
+    listeners: &[Listener],
+    client: &KafkaClient,
+    mechanism: &str,
+    is_reachable: &dyn Fn(&Listener) -> bool,
+) -> Result<usize, InvalidProperty> {
     let each = || listeners.iter().enumerate();
     let chosen = match &client.listener {
         Some(name) => each().find(|(_, listener)| listener.name.eq_ignore_ascii_case(name)).ok_or_else(|| {
@@ -189,7 +215,8 @@ fn for_kafka_node(listeners: &[Listener], client: &KafkaClient, mechanism: &str)
             (CLIENT_LISTENER, format!("brokers have no listener {name}, expected one of {}", names.join(", ")))
         })?,
         None => {
-            let plain = each().filter(|(_, it)| it.protocol == "PLAINTEXT").min_by_key(|(_, it)| !it.between_brokers);
+            let plain = each().filter(|(_, it)| it.protocol == "PLAINTEXT" && is_reachable(it));
+            let plain = plain.min_by_key(|(_, it)| !it.between_brokers);
             let chosen = plain.or_else(|| each().find(|(_, it)| it.between_brokers));
             chosen.ok_or_else(|| {
                 ("listeners", "brokers have no listener to connect to each other: add one to \"listeners\"".to_owned())

@@ -184,6 +184,7 @@ fn broker_listeners(
         &by_keys.advertised,
         &config.kafka.client,
         loopback::offered(config, node),
+        config.nodes.len() == 1,
     );
     let (listeners, wrong) = listeners.map_err(|(key, what)| refuse(key, &what))?;
     let mut warnings = Vec::new();

@@ -100,7 +100,9 @@ impl Config {
         let (properties, configured) = (broker.properties(), self.this_node().clone());
         let is_combined = value(&properties, "process.roles").is_some_and(combined::has_both_roles);
         let of_broker = without_controller_listeners(&properties);
-        let Some(listeners) = listeners(&of_broker, &configured, &self.kafka.client) else { return };
+        let Some(listeners) = listeners(&of_broker, &configured, &self.kafka.client, self.nodes.len() == 1) else {
+            return;
+        };
         for (index, other) in self.nodes.iter_mut().enumerate() {
             if index != self.this && other.roles.kafka {
                 other.listeners = listeners.iter().map(|own| like(own, &configured, other)).collect();
@@ -262,13 +264,18 @@ fn without_controller_listeners(properties: &[Property]) -> Vec<Property> {
 }
 
 /// The listeners of a running broker. kafka-node uses the one that `client` selects, if the broker has it.
-fn listeners(properties: &[Property], configured: &Node, client: &KafkaClient) -> Option<Vec<Listener>> {
+fn listeners(
+    properties: &[Property],
+    configured: &Node,
+    client: &KafkaClient,
+    is_alone: bool,
+) -> Option<Vec<Listener>> {
     value(properties, "listeners")?;
-    let host = configured.listeners.first().map_or(configured.name.as_str(), |listener| &listener.advertised.host);
+    let host = host_for_brokers(configured).unwrap_or(configured.name.as_str());
     let unused = Endpoint { host: String::new(), port: 1 };
     let with = |listener: Option<&str>, properties_file: Option<PathBuf>| {
         let client = KafkaClient { listener: listener.map(str::to_owned), properties_file, ..client.clone() };
-        endpoints::listeners(properties, &unused, host, &client, None).ok().map(|(listeners, _)| listeners)
+        endpoints::listeners(properties, &unused, host, &client, None, is_alone).ok().map(|(listeners, _)| listeners)
     };
     // With a file of client properties, the broker's own SASL mechanism is no obstacle.
     let any_login = || Some(PathBuf::new());
@@ -280,12 +287,18 @@ fn listeners(properties: &[Property], configured: &Node, client: &KafkaClient) -
     with(client.listener.as_deref(), client.properties_file.clone()).or_else(|| with(None, any_login()))
 }
 
+/// The host at which other brokers reach the broker of `node`.
+fn host_for_brokers(node: &Node) -> Option<&str> {
+    let listener = node.listeners.iter().min_by_key(|listener| !listener.between_brokers)?;
+    Some(&listener.advertised.host)
+}
+
 /// The listener of `other` that corresponds to `own`, a listener of the running broker of the node `configured`.
 fn like(own: &Listener, configured: &Node, other: &Node) -> Listener {
     let named = |node: &'_ Node| node.listeners.iter().find(|listener| listener.name == own.name).cloned();
     let Some(theirs) = named(other) else {
-        let host = other.listeners.first().map_or(&other.address, |listener| &listener.advertised.host);
-        let at = |port| Endpoint { host: host.clone(), port };
+        let host = host_for_brokers(other).unwrap_or(&other.address);
+        let at = |port| Endpoint { host: host.to_owned(), port };
         return Listener { bind: at(own.bind.port), advertised: at(own.advertised.port), ..own.clone() };
     };
     // A port that differs between the nodes in the files says nothing about the other node.
