@@ -3,6 +3,7 @@
 mod joined;
 mod kraft;
 mod layouts;
+mod listeners;
 mod living;
 mod moves;
 mod odd;
@@ -156,7 +157,7 @@ fn settings_that_cannot_be_imported_are_refused() {
     insta::assert_snapshot!(text);
 }
 
-const REFUSED: [(&str, Change); 21] = [
+const REFUSED: [(&str, Change); 20] = [
     ("comments behind values, quotes around them", |tree| {
         let lines = "num.io.threads=8   # eight\nlog.retention.ms=7 // days\nauto.create.topics.enable='false'\nbroker.rack=a # b\n";
         tree.append(SERVER, lines);
@@ -177,10 +178,6 @@ const REFUSED: [(&str, Change); 21] = [
     ("no myid", |tree| fs::remove_file(tree.at("data/zookeeper/myid")).expect("removed")),
     ("a member without a number", |tree| tree.replace(ZOOKEEPER, "server.3", "server.0")),
     ("ports by member", |tree| tree.replace(ZOOKEEPER, "kafkanode3:2888:3888", "kafkanode3:2889:3889")),
-    ("no plain listener", |tree| {
-        tree.replace(SERVER, "listeners=PLAINTEXT:", "listeners=SASL_SSL:");
-        tree.append(SERVER, "security.inter.broker.protocol=SASL_SSL\n");
-    }),
     ("a broker without a number", |tree| tree.replace(SERVER, "broker.id=1\n", "")),
     ("a broker's number is a word", |tree| tree.replace(SERVER, "broker.id=1", "broker.id=one")),
     ("a role that Kafka does not have", |tree| tree.append(SERVER, "process.roles=broker,voter\n")),

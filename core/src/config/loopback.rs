@@ -80,7 +80,32 @@ pub(super) fn add_properties(node: &mut Node) {
     properties.sort_by(|one, other| one.key.cmp(&other.key));
 }
 
+/// The value of a broker's property without what [`add_properties`] has appended to it.
+pub(crate) fn without_loopback<'a>(key: &str, value: &'a str) -> &'a str {
+    let added = match key {
+        "listeners" | "advertised.listeners" | "listener.security.protocol.map" => format!(",{NAME}:"),
+        "super.users" => format!(";User:{PLANNED_USER}"),
+        _ => return value,
+    };
+    value.rsplit_once(&added).map_or(value, |(before, _)| before)
+}
+
+impl Config {
+    /// This configuration for a broker that kafka-node has not started, and to which it therefore cannot log in.
+    #[must_use]
+    pub fn without_loopback_login(&self) -> Config {
+        let mut config = self.clone();
+        config.nodes[self.this].properties.retain(|property| property.key != LOGIN_KEY);
+        config
+    }
+}
+
 impl Node {
+    /// Whether kafka-node can log in to the [loopback listener](Node::loopback_listener).
+    pub fn has_loopback_login(&self) -> bool {
+        self.passes(LOGIN_KEY)
+    }
+
     /// The listener that kafka-node has added for itself. With it, kafka-node cannot log in to the brokers of other
     /// nodes.
     pub fn loopback_listener(&self) -> Option<&Listener> {

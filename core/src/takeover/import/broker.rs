@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 use std::path::Path;
 
+use crate::config::{ControllerListener, DEFAULT_PROTOCOLS, inter_broker_listener};
 use crate::model::Role;
 
 use super::draft::DraftNode;
@@ -21,6 +22,13 @@ pub(super) fn is_wildcard(host: &str) -> bool {
 /// The hosts of a listener list such as `INTERNAL://a:9092,EXTERNAL://b:9094`.
 pub(super) fn hosts(listeners: &str) -> impl Iterator<Item = &str> {
     listeners.split(',').filter_map(|listener| Some(host_and_port(listener.split_once("://")?.1)?.0))
+}
+
+/// The host of the listener between brokers in `listeners`, a list of the broker with the properties `file`.
+pub(super) fn host_for_brokers<'a>(file: &Effective, listeners: &'a str) -> Option<&'a str> {
+    let wanted = inter_broker_listener(|key| file.get(key).map(String::as_str));
+    let is_wanted = |listener: &&str| listener.trim().to_ascii_uppercase().starts_with(&format!("{wanted}://"));
+    hosts(listeners.split(',').find(is_wanted)?).next()
 }
 
 /// Splits `host:port`. An IPv6 address is returned without its brackets.
@@ -169,9 +177,13 @@ impl Import<'_> {
             return;
         }
         let keys = ["listener.security.protocol.map", "inter.broker.listener.name", "security.inter.broker.protocol"];
-        // Without the mechanism, a draft whose only listener has SASL would be invalid.
-        let keys = keys.into_iter().chain(["sasl.mechanism.inter.broker.protocol"]);
-        let security_properties = keys.filter_map(|key| Some((key, property(key)?)));
+        // Without the mechanism, a draft whose only listener has SASL would be invalid. Kafka's default is GSSAPI.
+        let map = property("listener.security.protocol.map").unwrap_or(DEFAULT_PROTOCOLS);
+        let has_sasl =
+            ControllerListener::in_map(map, &inter_broker_listener(property)).is_some_and(|it| it.has_sasl());
+        let key = "sasl.mechanism.inter.broker.protocol";
+        let mechanism = property(key).or(has_sasl.then_some("GSSAPI")).map(|mechanism| (key, mechanism));
+        let security_properties = keys.into_iter().filter_map(|key| Some((key, property(key)?))).chain(mechanism);
         // These properties belong together: if one contains an address of this machine, all of them go into the
         // properties of this `[[node]]`.
         let is_node_specific = [&text, &to_advertise]

@@ -4,7 +4,7 @@
 //! Each old property is covered by a key of the draft (the new configuration), left out, or copied into the draft
 //! unchanged. A difference without an explanation is a bug in kafka-node, so the import is refused.
 
-use crate::config::{self, is_secret};
+use crate::config::{self, is_secret, without_loopback};
 use crate::model::Role;
 use crate::plan::properties::parse;
 use crate::plan::{HostFacts, Java, KafkaInstall, Plan, ServiceSpec, make};
@@ -165,6 +165,13 @@ impl<'a> Import<'a> {
             }
             self.verify(role, file, &planned);
         }
+        if let Some(listener) = plan.config.this_node().loopback_listener() {
+            let why = format!(
+                "kafka-node cannot log in with this mechanism, so it adds the listener {} on {} for itself (docs/security-reference.md)",
+                listener.name, listener.bind
+            );
+            self.warn("the brokers use GSSAPI or OAUTHBEARER between each other", why);
+        }
         for warning in plan.warnings.iter().skip(plan.config.warnings.len()) {
             self.warn("this machine", &warning.text);
         }
@@ -228,8 +235,11 @@ impl<'a> Import<'a> {
     /// For each service of the node: its old properties, and the properties that the plan writes instead.
     fn old_and_new(&self, plan: &Plan) -> Vec<(Role, &'a Effective, Effective)> {
         let side = |service: &ServiceSpec| {
-            let mut planned = parse(service.files.first()?.text.as_bytes()).into_iter().collect();
+            let mut planned: Effective = parse(service.files.first()?.text.as_bytes()).into_iter().collect();
             split_listeners(&mut planned);
+            if plan.config.this_node().loopback_listener().is_some() {
+                planned.iter_mut().for_each(|(key, value)| *value = without_loopback(key, value).to_owned());
+            }
             Some((service.role(), self.found.file(service.role())?, planned))
         };
         plan.services.iter().filter_map(side).collect()
@@ -354,6 +364,7 @@ pub fn known(line: &str) -> Option<(&'static str, &'static str)> {
 fn normalized(key: &str, value: &str) -> String {
     let value = value.replace("://:", "://0.0.0.0:");
     let value = if key.starts_with("server.") { value.split(';').next().unwrap_or_default() } else { &value };
+    let value = if key == "super.users" { value.trim_end_matches(';') } else { value };
     let slashes = |part: &str| part.split('/').filter(|name| !name.is_empty()).collect::<Vec<_>>().join("/");
     let chroot = value.find('/').filter(|_| key == "zookeeper.connect").unwrap_or(value.len());
     let (value, chroot) = value.split_at(chroot);

@@ -11,7 +11,7 @@ use crate::config::{CONTROLLERS, HIDDEN, may_show};
 use crate::model::Role;
 use crate::plan::properties::parse;
 
-use super::broker::{LOOPBACK, host_and_port, hosts, is_wildcard};
+use super::broker::{LOOPBACK, host_and_port, host_for_brokers, hosts, is_wildcard};
 use super::draft::{DraftNode, UNKNOWN_ID};
 use super::{FileContent, Found, Import, NoteKind, Service};
 
@@ -85,7 +85,9 @@ impl Found {
         let entries = connect.split(',').map(|entry| host_and_port(entry).map_or(entry.trim(), |(host, _)| host));
         let left: Vec<&str> =
             entries.filter(|host| !others.iter().any(|member| self.same_host(&member.host, host))).collect();
-        let advertised = hosts(self.property(Role::Kafka, "advertised.listeners"));
+        let advertised = self.property(Role::Kafka, "advertised.listeners");
+        let for_brokers = self.file(Role::Kafka).and_then(|file| host_for_brokers(file, advertised));
+        let advertised = for_brokers.into_iter().chain(hosts(advertised));
         let candidate = left.first().filter(|_| left.len() == 1).copied();
         let mut all =
             candidate.into_iter().chain(advertised).chain([self.property(Role::ZooKeeper, "clientPortAddress")]);
@@ -293,7 +295,7 @@ impl Import<'_> {
         let listeners = file.and_then(|file| file.get("advertised.listeners").or(file.get("listeners")));
         // Kafka accepts some hosts that kafka-node's configuration does not. Keep those only in the listeners.
         let is_plain = |host: &str| !host.contains(['_', '%']) && !host.ends_with('.');
-        let address = listeners.and_then(|text| hosts(text).next());
+        let address = file.zip(listeners).and_then(|(file, text)| host_for_brokers(file, text));
         let address = address.filter(|host| *host != name && !is_wildcard(host) && is_plain(host));
         let (name, address) = (name.to_owned(), address.map(str::to_owned));
         let why = "the only broker in the configuration, because this machine's properties files do not name the other brokers: import on all nodes, and merge the files with kafka-node import --join";

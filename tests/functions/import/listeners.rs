@@ -1,0 +1,81 @@
+//! Which listener gives a node its address, and at which one kafka-node reaches the brokers.
+
+use kafka_node::model::Role;
+
+use super::kraft::{imported, joined, planned, property, to_check};
+use super::tree::{SERVER, Tree};
+use crate::builder::read;
+
+/// A stock node whose broker has these lines, and no other listeners.
+fn with_listeners(node: u32, lines: &str) -> Tree {
+    let tree = Tree::stock(node);
+    tree.replace(SERVER, "advertised.listeners=", "#");
+    tree.replace(SERVER, "listeners=PLAINTEXT://0.0.0.0:9092", lines);
+    tree
+}
+
+#[test]
+fn brokers_with_kerberos_or_oauth_keep_their_listeners() {
+    for more in [
+        "sasl.mechanism.inter.broker.protocol=GSSAPI",
+        "sasl.mechanism.inter.broker.protocol=OAUTHBEARER\nadvertised.listeners=SASL_PLAINTEXT://kafkanode1:9092",
+        "sasl.kerberos.service.name=kafka\nlistener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT",
+        // The name of the service is in the JAAS file.
+        "authorizer.class.name=kafka.security.authorizer.AclAuthorizer\nsuper.users=User:kafka;User:admin;",
+    ] {
+        let lines = format!("listeners=SASL_PLAINTEXT://:9092\nsecurity.inter.broker.protocol=SASL_PLAINTEXT\n{more}");
+        let ended = imported(&with_listeners(1, &lines));
+        assert!(to_check(&ended).contains("adds the listener KAFKANODE"), "{}", ended.shown());
+        assert!(!ended.out.contains("KAFKANODE"), "{}", ended.out);
+        let listeners = property(&planned(&ended, "kafkanode1", Role::Kafka), "listeners");
+        assert_eq!(listeners.as_deref(), Some("SASL_PLAINTEXT://:9092,KAFKANODE://127.0.0.1:9646"));
+    }
+}
+
+#[test]
+fn the_address_of_a_broker_is_that_of_the_listener_between_brokers() {
+    for (name, choice) in [
+        ("INTERNAL", "inter.broker.listener.name=internal"),
+        ("PLAINTEXT", ""),
+        ("SSL", "security.inter.broker.protocol=SSL"),
+    ] {
+        let brokers = [1, 2].map(|n| {
+            let tree = Tree::empty();
+            let properties = format!(
+                "broker.id={n}\nzookeeper.connect=zk:2181\nlog.dirs=/data/kafka\n{choice}\n\
+                 listeners=EXTERNAL://:9094,{name}://:9092\n\
+                 advertised.listeners=EXTERNAL://kafka.example.com:1909{n},{name}://10.0.1.{n}:9092\n\
+                 listener.security.protocol.map=EXTERNAL:SSL,INTERNAL:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL\n"
+            );
+            tree.write("etc/hostname", format!("b{n}\n"));
+            tree.write("etc/b.properties", properties);
+            let unit = "[Service]\nExecStart=/opt/kafka/bin/kafka-server-start.sh /etc/b.properties\n";
+            tree.write("etc/systemd/system/kafka.service", unit);
+            tree
+        });
+        let config = read("b1", &joined(&brokers).out);
+        let addresses: Vec<&str> = config.nodes.iter().map(|node| node.address.as_str()).collect();
+        assert_eq!(addresses, ["10.0.1.1", "10.0.1.2"], "{name}");
+    }
+}
+
+#[test]
+fn kafka_node_prefers_a_plain_listener_only_if_other_nodes_reach_it() {
+    let chosen = |nodes: u32, cluster: &str, mechanism: &str, binds: &str, advertises: &str| {
+        let nodes: String = (1..=nodes).map(|n| format!("[[node]]\nname = 'k{n}'\nid = {n}\n")).collect();
+        let text = format!(
+            "{cluster}\n{nodes}[kafka.properties]\nlisteners = 'SASL_SSL://:9094,PLAINTEXT://{binds}:9092'\n\
+             'advertised.listeners' = 'SASL_SSL://{{name}}:9094{advertises}'\n\
+             'security.inter.broker.protocol' = 'SASL_SSL'\n'sasl.mechanism.inter.broker.protocol' = '{mechanism}'\n"
+        );
+        read("k1", &text).this_node().client_listener().expect("a listener").name.clone()
+    };
+    let (kraft, local, named) = ("cluster.id = 'a'", ",PLAINTEXT://localhost:9092", ",PLAINTEXT://{name}:9092");
+    for (binds, advertises) in [("localhost", local), ("", local), ("127.0.0.1", named), ("[::1]", named), ("", "")] {
+        assert_eq!(chosen(3, kraft, "PLAIN", binds, advertises), "SASL_SSL", "{binds} {advertises}");
+    }
+    assert_eq!(chosen(3, kraft, "PLAIN", "", named), "PLAINTEXT");
+    assert_eq!(chosen(1, kraft, "PLAIN", "localhost", local), "PLAINTEXT");
+    assert_eq!(chosen(3, "", "GSSAPI", "localhost", ""), "KAFKANODE");
+    assert_eq!(chosen(3, kraft, "GSSAPI", "localhost", local), "PLAINTEXT", "the configuration stays valid");
+}
