@@ -16,6 +16,7 @@ mod released;
 mod removed_directory;
 mod repair;
 mod roll;
+mod takeover;
 mod token;
 mod unlisted;
 mod watchdog;

@@ -53,7 +53,7 @@ const REGISTERED_LIMIT: Duration = Duration::from_secs(20);
 const BATCH: usize = 50;
 /// The number of connections that send these requests in parallel.
 const CONNECTIONS: usize = 4;
-const MIN_INSYNC: &str = "min.insync.replicas";
+pub(super) const MIN_INSYNC: &str = "min.insync.replicas";
 
 /// Reads the cluster of `config` as seen from this node, within `limit` in total.
 pub async fn read_snapshot(config: &Config, limit: Duration) -> ClusterSnapshot {

@@ -3,7 +3,7 @@
 //!
 //! That broker may be cut off from the controller, so its metadata proves nothing. It is asked only for
 //! `min.insync.replicas`, which it reads from ZooKeeper for each request. Whatever cannot be read is an error, so the
-//! safety check refuses.
+//! safety check refuses. Before a takeover kafka-node can log in to no broker, and works that setting out itself.
 //!
 //! Effects: reads and writes ZooKeeper, and sends requests to the broker of this node; the clock for time limits.
 
@@ -22,10 +22,10 @@ use crate::client::zookeeper::session::{ZooKeeperError, ZooKeeperSession};
 use crate::client::zookeeper::znode::{DELETIONS, TOPICS, created, read, read_all};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, PartitionSeen};
+use crate::model::{BrokerId, PartitionSeen, Role};
 
 use super::election::{ELECTED_AT_ONCE, NEW_LEADER_LIMIT};
-use super::snapshot::min_insync;
+use super::snapshot::{MIN_INSYNC, min_insync};
 use super::verdict::{ClusterSnapshot, TopicSeen};
 
 /// The controller elects the preferred leaders of the partitions in this znode, and then deletes it.
@@ -55,15 +55,33 @@ struct Controller {
     brokerid: i32,
 }
 
+/// `/config/topics/NAME` and `/config/brokers/ID`.
+#[derive(Deserialize)]
+struct Stored {
+    config: BTreeMap<String, String>,
+}
+
 /// Adds the topics and the controller to `snapshot`.
 pub(crate) async fn read_topics(config: &Config, deadline: Deadline, view: &mut ClusterSnapshot) -> Result<(), String> {
     let session = ZooKeeperSession::of(config);
     let seen = session.ask(deadline.left(), metadata).await;
+    let stored = match &seen {
+        Ok(seen) if !config.this_node().has_loopback_login() => {
+            Some(session.ask(deadline.left(), |client| stored_min_insync(client, config, seen)).await)
+        }
+        Ok(_) | Err(_) => None,
+    };
     session.close().await;
     let seen = seen.map_err(|error| format!("the topics in ZooKeeper are unknown: {error}"))?;
     view.controller = seen.controller;
-    let broker = connect_to_any(config, deadline, |node| node.name == config.this_node().name).await?;
-    let mut numbers = min_insync(&broker, &seen, deadline).await;
+    let mut numbers = match stored {
+        Some(stored) => stored.map_err(|error| format!("{MIN_INSYNC} cannot be read from ZooKeeper: {error}"))?,
+        None => {
+            let broker = connect_to_any(config, deadline, |node| node.name == config.this_node().name).await?;
+            let numbers = min_insync(&broker, &seen, deadline).await.into_iter();
+            numbers.map(|(name, number)| (name, number.map_err(|error| error.to_string()))).collect()
+        }
+    };
     for (name, topic) in seen.topics {
         let number = numbers
             .remove(&name)
@@ -73,6 +91,40 @@ pub(crate) async fn read_topics(config: &Config, deadline: Deadline, view: &mut 
         view.topics.push(TopicSeen { name, min_insync, partitions: topic.partitions });
     }
     Ok(())
+}
+
+/// `min.insync.replicas` of each topic: its own, or else the highest of all brokers, because any may become its leader.
+/// A broker has its stored value, the cluster's, or that of its properties, in this order (`DynamicBrokerConfig`).
+async fn stored_min_insync(
+    client: Client,
+    config: &Config,
+    seen: &ClusterMetadata,
+) -> Result<BTreeMap<String, Result<u32, String>>, ZooKeeperError> {
+    let topics = seen.topics.keys().map(|name| format!("/config/topics/{name}"));
+    let of_topics = stored_values(&client, topics.collect()).await?;
+    let brokers = config.nodes_with(Role::Kafka).map(|node| format!("/config/brokers/{}", node.broker));
+    let mut of_brokers =
+        stored_values(&client, brokers.chain(["/config/brokers/<default>".to_owned()]).collect()).await?;
+    let of_cluster = of_brokers.pop().flatten();
+    let number = |text: &str| text.trim().parse::<u32>().map_err(|_| "its value is not a number".to_owned());
+    let highest = config.nodes_with(Role::Kafka).zip(&of_brokers).try_fold(1, |highest: u32, (node, stored)| {
+        let configured = node.properties.iter().find(|it| it.key == MIN_INSYNC).map(|it| &it.value);
+        let value = stored.as_ref().or(of_cluster.as_ref()).or(configured);
+        value.map_or(Ok(1), |value| number(value)).map(|number| number.max(highest))
+    });
+    let numbers = of_topics.iter().map(|own| own.as_deref().map_or_else(|| highest.clone(), number));
+    Ok(seen.topics.keys().cloned().zip(numbers).collect())
+}
+
+/// The value of `min.insync.replicas` in each of these znodes, which need not exist.
+async fn stored_values(client: &Client, paths: Vec<String>) -> Result<Vec<Option<String>>, ZooKeeperError> {
+    let znodes = read_all(client, &paths).await?.into_iter().zip(paths);
+    let values = znodes.map(|(znode, path)| match serde_json::from_slice::<Stored>(&znode.data) {
+        Ok(mut stored) => Ok(stored.config.remove(MIN_INSYNC)),
+        Err(_) if znode.data.is_empty() => Ok(None),
+        Err(_) => Err(ZooKeeperError::Failed(format!("{path} is invalid"))),
+    });
+    values.collect()
 }
 
 /// As `election::elect_preferred`.

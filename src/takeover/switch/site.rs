@@ -136,6 +136,7 @@ async fn until_signalled<O: Operator>(work: impl Future<Output = Result<(), Fail
 /// Runs the safety check for this node.
 pub(crate) async fn denials(config: &Config, store: &Store) -> Vec<Denial> {
     let identity = identity(config).ok();
+    let config = &config.without_loopback_login();
     let mut denials = check_safety(config, store, identity.as_ref(), false, SAFETY_LIMIT).await.denials;
     // Nodes that were not taken over yet run no kafka-node. Their brokers and ZooKeeper servers are queried directly.
     denials.retain(|denial| !matches!(denial, Denial::NodesAbsent { .. }));
@@ -203,6 +204,7 @@ fn in_sync(report: &StatusReport) -> bool {
 }
 
 async fn await_old(config: &Config, operator: &mut impl Operator) {
+    let config = &config.without_loopback_login();
     let (policy, mut shown) = (SafetyPolicy::of(config, false), String::new());
     while let Some(waiting_for) = missing(&read_snapshot(config, CLUSTER_TIMEOUT).await, &policy) {
         if waiting_for != shown {
