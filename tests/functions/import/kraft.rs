@@ -218,6 +218,7 @@ fn settings_that_are_new_for_the_controllers_are_reported() {
 #[test]
 fn a_replication_factor_that_only_the_brokers_had_is_reported() {
     let tree = node(1, BOTH);
+    assert!(!to_check(&imported(&tree)).contains("default.replication.factor"), "no file has the line");
     tree.append(BROKER, "default.replication.factor=3\n");
     assert!(to_check(&imported(&tree)).contains("default.replication.factor=3"));
     tree.append(CONTROLLER, "default.replication.factor=3\n");

@@ -104,6 +104,8 @@ impl Import<'_> {
         for (key, value) in written.iter().filter_map(|(key, value)| Some((key, value.as_str()?))) {
             let why = match found.controller().map(|controller| &controller.properties) {
                 _ if !changes_controllers(key, value, written.keys().map(String::as_str)) => continue,
+                // A default of kafka-node is reported with the other new properties.
+                _ if found.property(Role::Kafka, key).is_empty() => continue,
                 Some(file) if file.contains_key(key) => continue,
                 Some(_) => format!("the controllers did not have this line, {NOW_EFFECTIVE}"),
                 None => format!(
