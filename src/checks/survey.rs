@@ -277,15 +277,21 @@ fn denied(uid: u32, path: &Path, needed: u32) -> Option<(PathBuf, String)> {
     (allowed & needed != needed).then(|| (path.to_owned(), user_name(meta.uid())))
 }
 
+/// `file` or a directory above it, if its mode certainly keeps `user` from reading `file`.
+pub(crate) fn closed_to(user: &str, file: &Path) -> Option<PathBuf> {
+    let uid = uid_of(user)?;
+    denied(uid, file, READ).or_else(|| file.ancestors().skip(1).find_map(|it| denied(uid, it, ENTER))).map(|it| it.0)
+}
+
 /// The finding about the first configuration file that `user` cannot read. One that only the group root may read gets a
 /// warning, because it may have an ACL.
 pub fn closed_configuration(config: &Config, user: &str) -> Option<Finding> {
-    let uid = uid_of(user)?;
+    uid_of(user)?;
     config.origin.paths().map(Path::new).find_map(|file| {
-        let closed = denied(uid, file, READ).or_else(|| file.ancestors().skip(1).find_map(|it| denied(uid, it, ENTER)));
+        let closed = closed_to(user, file);
         let is_roots = fs::metadata(file).is_ok_and(|it| (it.uid(), it.gid(), it.mode() & READ) == (0, 0, 0));
         let (weight, obstacle) =
-            closed.map(|it| (Weight::Refuse, it.0)).or(is_roots.then(|| (Weight::Warn, file.into())))?;
+            closed.map(|it| (Weight::Refuse, it)).or(is_roots.then(|| (Weight::Warn, file.into())))?;
         let (file, obstacle) = (file.display(), obstacle.display());
         let text = format!("the service runs as {user}, but the mode of {obstacle} does not let that user read {file}");
         Some(Finding::new(

@@ -10,11 +10,13 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use crate::checks::survey::closed_to;
 use crate::checks::{Finding, Weight};
-use crate::cluster::watch::logins;
+use crate::cluster::watch::logins::{self, Keytab};
 use crate::config::Config;
 use crate::machine::host::as_root;
 use crate::model::Role;
+use crate::security::file::is_missing;
 use crate::security::jaas::JaasFile;
 use crate::security::providers::provided;
 
@@ -76,6 +78,12 @@ pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {
         needed.extend(key_stores.clone());
     }
     files.extend(key_stores);
+    for keytab in logins::keytabs(config) {
+        match unreadable_keytab(&keytab, user) {
+            Some(finding) => found.push(finding),
+            None => drop(files.insert(keytab.path)),
+        }
+    }
     files.extend(jaas_file.into_iter().chain(config.kafka.client.properties_file.clone()));
     found.extend(files.iter().filter_map(|file| {
         let metadata = fs::metadata(file).ok()?;
@@ -85,6 +93,21 @@ pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {
         Some(if fails { Finding { weight: Weight::Refuse, ..finding } } else { finding })
     }));
     found
+}
+
+fn unreadable_keytab(Keytab { path, is_needed }: &Keytab, user: &str) -> Option<Finding> {
+    let file = path.display();
+    let (text, remedy) = if is_missing(path) {
+        (format!("the keytab {file} does not exist"), "create the file, or correct keyTab in the login".to_owned())
+    } else {
+        let obstacle = closed_to(user, path)?;
+        let obstacle = obstacle.display();
+        let text = format!(
+            "the service runs as {user}, but the mode of {obstacle} does not let that user read the keytab {file}"
+        );
+        (text, format!("chgrp {user} {obstacle} && chmod g+rX {obstacle}"))
+    };
+    Some(Finding::new(if *is_needed { Weight::Refuse } else { Weight::Warn }, "keytab-unreadable", text, remedy))
 }
 
 fn judge(file: &Path, mode: u32, (owner, group): (u32, u32), user: &str) -> Option<Finding> {
@@ -109,5 +132,42 @@ mod tests {
         assert_eq!([code(0o600, (7, 7)), code(0o640, (0, 7))], [None; 2]);
         assert_eq!([code(0o644, (7, 7)), code(0o660, (0, 7))], [Some("secret-mode"); 2]);
         assert_eq!([code(0o600, (0, 7)), code(0o640, (0, 0))], [Some(UNREADABLE); 2]);
+    }
+
+    #[test]
+    fn a_missing_keytab_is_refused_only_if_the_login_needs_it() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let jaas = dir.path().join("jaas.conf");
+        let judged = |section: &str, options: &str| {
+            let module = format!("com.sun.security.auth.module.Krb5LoginModule required {options};");
+            let other = if section == "KafkaServer" { "Other" } else { "KafkaServer" };
+            fs::write(&jaas, format!("{other} {{ a.B required; }}; {section} {{ {module} }};")).expect("written");
+            let login = match section {
+                "" => {
+                    format!("[kafka.properties]\n'listener.name.sasl_plaintext.gssapi.sasl.jaas.config' = '{module}'")
+                }
+                _ => format!(
+                    "kafka.jvm_options = ['-Djava.security.auth.login.config={}']\n[kafka.properties]",
+                    jaas.display()
+                ),
+            };
+            let text = format!(
+                "{login}\nlisteners = 'PLAINTEXT://:9092,SASL_PLAINTEXT://:9094'\n[[node]]\nname = 'a'\nid = 1\n"
+            );
+            let config = crate::config::read(&[("a.toml".to_owned(), text)], Some("a"), &[]).expect("valid");
+            let found = findings(&config, "root").into_iter().find(|finding| finding.code == "keytab-unreadable");
+            let weight = found.inspect(|it| assert!(it.text.contains("/missing.keytab"), "{it}")).map(|it| it.weight);
+            assert_eq!(logins::check_logins(&config).is_err(), weight == Some(Weight::Refuse));
+            weight
+        };
+        let missing = "useKeyTab=true keyTab=\"/missing.keytab\"";
+        assert_eq!([judged("", missing), judged("KafkaServer", missing)], [Some(Weight::Refuse); 2]);
+        assert_eq!(judged("Client", missing), Some(Weight::Warn));
+        for more in ["useTicketCache=true", "isInitiator=false"] {
+            assert_eq!(judged("", &format!("{missing} {more}")), Some(Weight::Warn), "{more}");
+        }
+        assert_eq!(judged("", "useKeyTab=true keyTab=\"/run/credentials/missing.keytab\""), Some(Weight::Warn));
+        assert_eq!([judged("KafkaClient", missing), judged("", "keyTab=\"/missing.keytab\"")], [None; 2]);
+        assert_eq!(judged("", &format!("useKeyTab=true keyTab=\"{}\"", jaas.display())), None);
     }
 }

@@ -20,12 +20,27 @@ const FILE_PROPERTY: &str = "java.security.auth.login.config";
 /// Prefixes of the system properties that the JVM or the plan sets.
 const BUILT_IN: [&str; 10] =
     ["file.", "java.", "jdk.", "kafka.logs", "line.", "log4j", "os.", "path.", "sun.", "user."];
+const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule";
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
 /// One login module.
 pub struct Module {
     class: String,
+    /// The login fails if this module fails.
+    is_required: bool,
     options: BTreeMap<String, String>,
+}
+
+impl Module {
+    /// The keytab of a Kerberos login, and whether the login fails without it. Java may also use a ticket cache, and
+    /// reads the keytab of a login that only accepts connections later (`Krb5LoginModule`).
+    pub fn keytab(&self) -> Option<(&str, bool)> {
+        let option = |name: &str| self.options.get(name).map(|value| value.eq_ignore_ascii_case("true"));
+        let is_used = self.class == KERBEROS && option("useKeyTab") == Some(true);
+        let others = ["useTicketCache", "tryFirstPass", "useFirstPass"].into_iter().any(|it| option(it) == Some(true));
+        let is_needed = self.is_required && !others && option("isInitiator") != Some(false);
+        Some((self.options.get("keyTab").filter(|_| is_used)?, is_needed))
+    }
 }
 
 /// The modules of each section of a file.
@@ -165,8 +180,11 @@ fn lenient_modules(tokens: &[Token]) -> Vec<Module> {
         [name, Token::Sign('='), value] => Some((name.text()?.to_owned(), value.text()?.to_owned())),
         _ => None,
     };
-    let module =
-        |tokens: &[Token]| Module { class: String::new(), options: tokens.windows(3).filter_map(option).collect() };
+    let module = |tokens: &[Token]| Module {
+        class: String::new(),
+        is_required: false,
+        options: tokens.windows(3).filter_map(option).collect(),
+    };
     tokens.split(|token| *token == Token::Sign(';')).map(module).collect()
 }
 
@@ -226,7 +244,8 @@ impl Reader<'_> {
     fn module(&mut self, expanded: impl Fn(&str) -> Option<String>) -> Result<Module, String> {
         let class = self.text("the class of a login module")?;
         let flag = "required, requisite, sufficient or optional after the class";
-        if !FLAGS.contains(&self.text(flag)?.to_ascii_lowercase().as_str()) {
+        let given = self.text(flag)?.to_ascii_lowercase();
+        if !FLAGS.contains(&given.as_str()) {
             return Err(self.expected(flag));
         }
         let mut options = BTreeMap::new();
@@ -241,7 +260,7 @@ impl Reader<'_> {
             let value = value.ok_or_else(|| self.expected("a -D option of the JVM with a value for each ${name}"))?;
             options.insert(name, value);
         }
-        Ok(Module { class, options })
+        Ok(Module { class, is_required: given.starts_with("requi"), options })
     }
 
     fn text(&mut self, what: &str) -> Result<String, String> {

@@ -1,15 +1,17 @@
 //! Checks whether the JVMs of this node would accept their JAAS files and properties at the next start, for
 //! `inspection::secrets` and `jvm::restart_check`. A running JVM keeps what it has read.
 //!
-//! Absent on purpose: what the login modules make of their options, and what only the JVM can read.
+//! Absent on purpose: what the login modules make of their options, except for keytabs, and what only the JVM can read.
 //!
 //! Effects: through `security`, which reads the JAAS files and the files of config providers.
+
+use std::path::{Path, PathBuf};
 
 use crate::config::{Config, PLANNED_LOGIN, pairs};
 use crate::model::Role;
 use crate::security::access::Settings;
 use crate::security::file::{is_missing, read_file};
-use crate::security::jaas::{self, JaasFile};
+use crate::security::jaas::{self, JaasFile, Module};
 use crate::security::providers::resolved;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,18 +21,50 @@ pub struct LoginProblem {
     pub stops_start: bool,
 }
 
+/// The keytab of a Kerberos login.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Keytab {
+    pub path: PathBuf,
+    /// The JVM does not start if it cannot read the file that this process sees at `path`.
+    pub is_needed: bool,
+}
+
+/// What the logins of the JVMs have.
+#[derive(Default)]
+struct Found {
+    problems: Vec<LoginProblem>,
+    keytabs: Vec<Keytab>,
+}
+
 /// Fails with the reason why the node must not be restarted. Blocks.
 pub fn check_logins(config: &Config) -> Result<(), String> {
-    problems(config).into_iter().find(|problem| problem.stops_start).map_or(Ok(()), |problem| Err(problem.text))
+    let Found { problems, keytabs } = examine(config);
+    let missing = keytabs.into_iter().filter(|keytab| keytab.is_needed && is_missing(&keytab.path));
+    let missing = missing.map(|keytab| format!("the keytab {} does not exist", keytab.path.display()));
+    let problems = problems.into_iter().filter(|problem| problem.stops_start).map(|problem| problem.text);
+    problems.chain(missing).next().map_or(Ok(()), Err)
 }
 
 /// Blocks.
 pub fn problems(config: &Config) -> Vec<LoginProblem> {
-    let roles = config.this_node().roles.iter();
-    roles.flat_map(|role| of_jvm(config, role)).collect()
+    examine(config).problems
 }
 
-fn of_jvm(config: &Config, role: Role) -> Vec<LoginProblem> {
+/// Each keytab that a JVM of this node logs in with, once. Blocks.
+pub fn keytabs(config: &Config) -> Vec<Keytab> {
+    let mut keytabs = examine(config).keytabs;
+    keytabs.sort_by_key(|keytab| (keytab.path.clone(), !keytab.is_needed));
+    keytabs.dedup_by_key(|keytab| keytab.path.clone());
+    keytabs
+}
+
+fn examine(config: &Config) -> Found {
+    let mut found = Found::default();
+    config.this_node().roles.iter().for_each(|role| of_jvm(config, role, &mut found));
+    found
+}
+
+fn of_jvm(config: &Config, role: Role, Found { problems, keytabs }: &mut Found) {
     let node = config.this_node();
     let (properties, listeners): (_, Vec<_>) = match role {
         Role::Kafka => (&node.properties, node.listeners.iter().map(|it| (&it.name, &it.protocol)).collect()),
@@ -40,7 +74,7 @@ fn of_jvm(config: &Config, role: Role) -> Vec<LoginProblem> {
         Role::Controller | Role::ZooKeeper => (&node.member_properties, Vec::new()),
     };
     let properties = resolved(&pairs(properties), &mut read_file);
-    let (mut found, mut needed) = (Vec::new(), Vec::new());
+    let mut needed = Vec::new();
     for (name, _) in listeners.into_iter().filter(|(_, protocol)| protocol.starts_with("SASL_")) {
         let settings = Settings { properties: &properties, listener: Some(name), jaas_file: None };
         let Ok(mechanisms) = settings.get("sasl.enabled.mechanisms") else { continue };
@@ -51,30 +85,55 @@ fn of_jvm(config: &Config, role: Role) -> Vec<LoginProblem> {
                 // The value is set at the start, or by a config provider that only Kafka has.
                 Ok(Some(text)) if text == PLANNED_LOGIN || text.contains("${") => {}
                 Err(_) => {}
-                Ok(Some(text)) => found.extend(jaas::property(text).err().map(|why| LoginProblem {
-                    text: format!("{role}: Kafka refuses {key} of the listener {name}: {why}"),
-                    stops_start: true,
-                })),
+                Ok(Some(text)) => match jaas::property(text) {
+                    Ok(module) => keytabs.extend(keytab(&module, true)),
+                    Err(why) => problems.push(LoginProblem {
+                        text: format!("{role}: Kafka refuses {key} of the listener {name}: {why}"),
+                        stops_start: true,
+                    }),
+                },
             }
         }
     }
     // ZooKeeper's server and client read the file even if it has no section for them.
     let is_read = !needed.is_empty() || role == Role::ZooKeeper || role == Role::Kafka && config.uses_zookeeper();
-    found.extend(JaasFile::of(config, role).and_then(|file| {
-        let (why, is_certain) = of_file(&file, &needed)?;
+    let Some(file) = JaasFile::of(config, role) else { return };
+    problems.extend(of_file(&file, &needed).map(|(why, is_certain)| {
         let text = format!("{role}: Java refuses the JAAS file {}: {why}", file.path.display());
-        Some(LoginProblem { text, stops_start: is_read && is_certain })
+        LoginProblem { text, stops_start: is_read && is_certain }
     }));
-    found
+    let text = read_file(&file.path).unwrap_or_default();
+    let sections = file.sections(&String::from_utf8_lossy(&text)).unwrap_or_default();
+    for modules in needed.iter().filter_map(|names| names.iter().find_map(|name| sections.get(name))) {
+        // An earlier module may be sufficient.
+        keytabs.extend(modules.iter().enumerate().filter_map(|(index, module)| keytab(module, index == 0)));
+    }
+    // Further settings decide whether these logins are used, and whether their failure ends the JVM.
+    let of_zookeeper: &[&str] = match role {
+        Role::ZooKeeper => &["Server", "QuorumServer", "QuorumLearner"],
+        Role::Kafka if config.uses_zookeeper() => &["Client"],
+        Role::Kafka | Role::Controller => &[],
+    };
+    let modules = of_zookeeper.iter().filter_map(|name| sections.get(*name)).flatten();
+    keytabs.extend(modules.filter_map(|module| keytab(module, false)));
+}
+
+/// The keytab of a module, if it has an absolute path. `is_run`: the JVM runs this module during its start.
+fn keytab(module: &Module, is_run: bool) -> Option<Keytab> {
+    let (path, is_needed) = module.keytab().filter(|(path, _)| path.starts_with('/') && !path.contains("${"))?;
+    Some(Keytab { path: path.into(), is_needed: is_run && is_needed && is_same_in_unit(Path::new(path)) })
+}
+
+/// The unit has its own /tmp, and gets its credentials in /run.
+fn is_same_in_unit(path: &Path) -> bool {
+    !["/run", "/tmp", "/var/tmp"].iter().any(|directory| path.starts_with(directory))
 }
 
 /// What is wrong with the file, and whether that holds for the JVM too. The file must have one section of each pair in
 /// `needed`.
 fn of_file(file: &JaasFile, needed: &[[String; 2]]) -> Option<(String, bool)> {
     if is_missing(&file.path) {
-        // The unit has its own /tmp, and gets its credentials in /run.
-        let is_certain = !["/run", "/tmp", "/var/tmp"].iter().any(|directory| file.path.starts_with(directory));
-        return Some(("the file does not exist".to_owned(), is_certain));
+        return Some(("the file does not exist".to_owned(), is_same_in_unit(&file.path)));
     }
     let sections = match file.sections(&String::from_utf8_lossy(&read_file(&file.path).ok()?)) {
         Ok(sections) => sections,

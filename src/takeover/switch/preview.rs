@@ -6,6 +6,7 @@
 
 use crate::checks::{Finding, Weight, service_user, survey};
 use crate::cluster::store::CLUSTER_TIMEOUT;
+use crate::cluster::watch::logins::keytabs;
 use crate::config::Config;
 use crate::inspection::node::{access, examine};
 use crate::jvm::next_settings::judge_options;
@@ -69,6 +70,20 @@ pub(crate) fn preview(config: &Config, Facts { running, user, .. }: &Facts) -> P
         let remedy = format!("chgrp kafka {path} && chmod g+r {path}; the same for its directory, with g+rx");
         Finding::new(Weight::Refuse, "configuration", format!("user {user} cannot read {path}"), remedy)
     }));
+    // The group of the old user may be the only one that can read a keytab.
+    if findings.iter().all(|finding| finding.code != "keytab-unreadable") {
+        findings.extend(keytabs(config).iter().filter_map(|keytab| {
+            let path = keytab.path.to_str().filter(is_closed)?;
+            let remedy = format!("setfacl -m u:{user}:r {path}; the same for its directory, with rx");
+            let weight = if keytab.is_needed { Weight::Refuse } else { Weight::Warn };
+            Some(Finding::new(
+                weight,
+                "keytab-unreadable",
+                format!("user {user} cannot read the keytab {path}"),
+                remedy,
+            ))
+        }));
+    }
     let is_own_port = |finding: &Finding| running.iter().any(|service| finding.port_holder == Some(service.jvm.pid));
     // The old services use the ports, the memory and the data until they stop.
     findings.retain(|it| !is_own_port(it) && !["directory-owner", "memory-busy"].contains(&it.code));

@@ -18,6 +18,7 @@ const ELSEWHERE: &[&str] = &[
     "configuration",
     "directory-only-copy",
     "quorum-member-empty",
+    "keytab-unreadable",
     "login-invalid",
     "memory-unknown",
     "java",
