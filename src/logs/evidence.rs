@@ -49,10 +49,11 @@ const JVM_OUTPUT: [&[u8]; 5] = [
 /// How the JVM begins a single line of its own, which may appear in the middle of a stack trace that log4j prints.
 const JVM_LINE: [&[u8]; 3] = [b"OpenJDK ", b"Java HotSpot", b"#"];
 /// Kafka's last line of a startup and of a shutdown, around the broker's ID: "[KafkaServer id=1] started"; for a broker
-/// with KRaft controllers "[BrokerServer id=1] Transition from STARTING to STARTED".
-static SERVER: LazyLock<[SearchText; 2]> =
-    LazyLock::new(|| ["[KafkaServer id=", "[BrokerServer id="].map(SearchText::new));
-const STARTED: [&[u8]; 2] = [b"] started", b"] Transition from STARTING to STARTED"];
+/// with KRaft "[KafkaRaftServer nodeId=1] Kafka Server started". "Transition from STARTING to STARTED" proves nothing:
+/// `BrokerServer` logs it before the error of a failed startup too.
+static SERVER: LazyLock<[SearchText; 3]> =
+    LazyLock::new(|| ["[KafkaServer id=", "[BrokerServer id=", "[KafkaRaftServer nodeId="].map(SearchText::new));
+const STARTED: [&[u8]; 2] = [b"] started", b"] Kafka Server started"];
 const STOPPED: &[u8] = b"] shut down completed";
 /// "Shutdown complete. (kafka.log.LogManager)". Since Kafka 4 LogManager is in another package.
 static CLOSED: LazyLock<SearchText> = LazyLock::new(|| SearchText::new("Shutdown complete."));

@@ -142,6 +142,14 @@ fn a_clean_run_is_clean_at_each_of_its_lines_too() {
 }
 
 #[test]
+fn a_trouble_of_the_startup_explains_no_exit_of_a_kraft_broker_that_has_started() {
+    let failed = samples().into_iter().find(|sample| sample.file == "keytab.txt").expect("the sample").text;
+    let started =
+        "[2026-12-28 18:11:44,679] INFO [KafkaRaftServer nodeId=1] Kafka Server started (k.s.KafkaRaftServer)";
+    assert_ne!(code_of(Role::Kafka, &format!("{started}\n{failed}")), "keytab");
+}
+
+#[test]
 fn every_row_has_a_sample_and_every_sample_says_where_it_comes_from() {
     let samples = samples();
     for signature in signatures() {
