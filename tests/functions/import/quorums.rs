@@ -181,6 +181,27 @@ fn ids_that_no_file_shows_are_left_to_the_join() {
 }
 
 #[test]
+fn nodes_of_separate_quorums_are_not_joined() {
+    let join = |voters: [&str; 3]| {
+        let all = Tree::empty();
+        for (id, voters) in (1..).zip(voters) {
+            let name = format!("k{id}");
+            let tree = stopped(&name, &[&file(&name, "broker,controller", id, &format!("{BOOTSTRAP}={ALL}"))]);
+            let log = metadata_log(&format!("voters CONTROLLER {voters}\n"));
+            tree.write("data/broker-controller/__cluster_metadata-0/00000000000000000000.log", log);
+            all.write(&name, imported(&tree).out);
+        }
+        all.run(&["--join", "TREE/k1", "TREE/k2", "TREE/k3"])
+    };
+    let three = "1@k1:9093,2@k2:9093,3@k3:9093";
+    assert_eq!(join([three; 3]).code, 0);
+    for voters in [["1@k1:9093", "2@k2:9093", "3@k3:9093"], ["1@k1:9093", three, three]] {
+        let ended = join(voters);
+        assert!(ended.code == 1 && ended.err.contains("k1 and k2 are not in the same quorum"), "{}", ended.shown());
+    }
+}
+
+#[test]
 fn a_broker_with_only_bootstrap_servers_does_not_make_a_quorum_dynamic() {
     let voters = "1@k1:9093";
     let broker = stopped("k2", &[&file("k2", "broker", 2, &format!("{BOOTSTRAP}=k1:9093"))]);

@@ -139,6 +139,14 @@ pub fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
             settings.extend(Some((connect, chroot)).filter(|(_, chroot)| *chroot != ""));
         }
     }
+    if let Some((one, other)) = strangers(&sources) {
+        let what = format!("{} and {} are not in the same quorum", one.node.name, other.node.name);
+        let why = format!(
+            "the voters in {} do not include {}, so these nodes are separate clusters, as after kafka-storage.sh format --standalone on each: join only the files of one cluster; if the voters have changed since the import, import again",
+            one.file, other.node.name
+        );
+        add_note(NoteKind::Refused, what, why);
+    }
     let paths: BTreeSet<&Path> = sources.iter().flat_map(|source| source.settings.keys()).collect();
     for path @ [table, key, line] in paths {
         let needing: Vec<&NodeFile> = sources.iter().filter(|source| source.needs(path)).collect();
@@ -218,6 +226,18 @@ pub fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
         });
     }
     Ok(Imported::new(&joined, &source_nodes, notes))
+}
+
+/// Two quorum members of which the first does not list the second. A list with unknown ids has only bootstrap servers,
+/// and may be incomplete.
+fn strangers<'a>(sources: &'a [NodeFile<'a>]) -> Option<(&'a NodeFile<'a>, &'a NodeFile<'a>)> {
+    let is_member = |source: &&NodeFile| source.node.member().is_some();
+    let members = || sources.iter().filter(is_member);
+    let mut complete = members().filter(|source| source.listed.iter().all(|node| node.id != UNKNOWN_ID));
+    complete.find_map(|one| {
+        let other = members().find(|other| one.listed.iter().all(|node| node.member() != other.node.member()))?;
+        Some((one, other))
+    })
 }
 
 /// The JVM options of all `sources` as one list, if they differ only in the name or address of the node.
