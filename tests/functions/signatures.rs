@@ -210,6 +210,12 @@ fn a_running_jvm_reports_a_trouble_in_errors_and_warnings_and_once_a_record() {
     assert!(reported(Role::Kafka, taken).is_empty());
 }
 
+#[test]
+fn a_broker_that_keeps_trying_to_register_reports_the_rejection() {
+    let rejected = include_str!("signatures/registration-invalid.txt");
+    assert_eq!(reported(Role::Kafka, rejected), [("registration-invalid", 1)]);
+}
+
 const DISK_FULL: &str = "[2026-11-22 16:30:00,000] ERROR Error while appending records to t-0 in dir /data/k (k.s.L)\n\
                          java.io.IOException: No space left on device\n";
 
