@@ -101,8 +101,8 @@ fn read(runtime_dir: &Path, render: &dyn Fn(&StatusReport) -> String) -> Reading
 /// Why the node is not healthy; empty if it is. Unlike `ready`, this does not depend on `[readiness] level`.
 fn obstacles(report: &StatusReport) -> Vec<Obstacle> {
     let is_in_sync = |kafka: &KafkaReport| kafka.readiness == BrokerReadiness::InSync.as_str();
-    let has_stalled_disk = report.waiting_for.iter().any(|it| it.code == "disk-stalled");
-    if report.node.ready && report.services.kafka.as_ref().is_none_or(is_in_sync) && !has_stalled_disk {
+    let has_fault = report.waiting_for.iter().any(|it| ["disk-stalled", "quorum-separate"].contains(&it.code.as_str()));
+    if report.node.ready && report.services.kafka.as_ref().is_none_or(is_in_sync) && !has_fault {
         return Vec::new();
     }
     let reasons = report.waiting_for.iter().map(|WaitingReport { service, code, text, .. }| {
@@ -326,6 +326,7 @@ mod tests {
         assert_eq!(texts(report("in-sync", "lock-held")), [""; 0]);
         assert_eq!(texts(report("serving", "lock-held")), ["lock-held: why", "n1 is ready, but not healthy yet"]);
         assert_eq!(texts(report("in-sync", "disk-stalled"))[0], "disk-stalled: why");
+        assert_eq!(texts(report("in-sync", "quorum-separate"))[0], "quorum-separate: why");
         let why = as_reasons(&report("in-sync", "lock-held"), SystemTime::UNIX_EPOCH, Colours::Off);
         assert_eq!(why, "kafka:  lock-held: why\nn1 (id 0) is ready\n");
     }

@@ -18,6 +18,7 @@ use crate::checks::{
 };
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::inter_broker::ask_others;
+use crate::client::kafka::quorum;
 use crate::client::kafka::rights::DeniedRights;
 use crate::client::kafka::settings::{Resource, Settings};
 use crate::cluster::safety::snapshot::min_insync;
@@ -26,11 +27,12 @@ use crate::cluster::watch::{empty_member, removed_directories};
 use crate::config::Config;
 use crate::jvm::next_settings::{Occasion, judge_settings};
 use crate::jvm::started;
-use crate::machine::background::spawn;
+use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostError, HostRoot, as_root};
 use crate::machine::java;
 use crate::machine::programs::SystemPrograms;
+use crate::membership::voters::logged;
 use crate::model::{NodeName, Version, WaitReason};
 use crate::plan::inter_broker::BrokerProtocol;
 use crate::plan::{self, Java, KafkaInstall, Plan};
@@ -55,12 +57,22 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     let running = ask::status(&config.paths.runtime_dir).ok();
     let (mut findings, plan) = examine(config, &access(), running.as_ref());
     let losses = plan.clone().map(|plan| spawn(move || data_loss_findings(&plan)));
+    let voters = plan.clone().map(|plan| spawn(move || voter_findings(&plan)));
     let judged = plan.map(|plan| judge_settings(&plan, Occasion::Check, ask_directly)).unwrap_or_default();
     // A proof replaces the warning about the same address.
     findings.retain(|it| it.code != LOOPBACK_CODE || judged.iter().all(|proof| proof.code != LOOPBACK_CODE));
     findings.splice(..0, judged);
     findings.extend(losses.and_then(|losses| losses.wait(Deadline::after(LIMIT * 2))).unwrap_or_default());
+    findings.extend(voters.and_then(|voters| voters.wait(Deadline::after(LIMIT))).unwrap_or_default());
     sorted(findings)
+}
+
+/// The warnings about a KRaft quorum: there are several, or this node's voters may form none.
+fn voter_findings(plan: &Plan) -> Vec<Finding> {
+    let Some(config) = plan.config.with_controllers().cloned() else { return Vec::new() };
+    let mut reasons = if config.this_node().roles.controller { logged::obstacles(&config) } else { Vec::new() };
+    reasons.extend(block_on(Deadline::after(LIMIT), async move || quorum::separate(&config, LIMIT).await).flatten());
+    reasons.iter().map(|reason| Finding::new(Weight::Warn, reason.code(), reason.to_string(), "")).collect()
 }
 
 /// The findings about a start that could lose metadata or records.

@@ -23,6 +23,7 @@ mod share;
 mod signal;
 pub mod systemd;
 mod turns;
+mod voters;
 mod watchdog;
 
 pub(crate) use begin::{exec_successor, run};

@@ -44,6 +44,7 @@ use super::former::FormerSettings;
 use super::probes::Probes;
 use super::reporter::Reporter;
 use super::signal::SignalRequest;
+use super::voters::VoterFaults;
 use super::watchdog::WatchdogState;
 
 /// Maximum number of queued events of the JVMs. If the queue is full, the task of the JVM waits, not the loop.
@@ -95,6 +96,7 @@ pub(super) struct Node {
     settings: FormerSettings,
     probes: Probes,
     damaged: DamagedDocuments,
+    voters: VoterFaults,
     watchdog: WatchdogState,
     events: mpsc::Receiver<Event>,
     check: SuccessorCheck,
@@ -199,6 +201,7 @@ impl Node {
             check,
             reload: None,
             damaged: DamagedDocuments::default(),
+            voters: VoterFaults::default(),
             watchdog,
             reboot: None,
             measure: Measure::default(),
@@ -260,6 +263,7 @@ impl Node {
                 Wakeup::Time => self.supervisor.handle_timeout(self.reporter.clock.now()),
                 Wakeup::Tick => {
                     self.refresh_facts();
+                    self.refresh_voters();
                     self.reporter.update_troubles(self.children.troubles());
                     status_outdated = true;
                 }
@@ -304,6 +308,13 @@ impl Node {
             (report.figures.processes, report.figures.disks) = measured.await;
             let _ = answer.send(report);
         });
+    }
+
+    fn refresh_voters(&mut self) {
+        let view = self.supervisor.view(self.reporter.clock.now());
+        for text in self.voters.refresh(&view, self.probes.plan()) {
+            self.reporter.log(Priority::Error, Some(Role::Controller), text);
+        }
     }
 
     fn refresh_facts(&mut self) {
@@ -532,6 +543,7 @@ impl Node {
         let mut view = self.supervisor.view(now);
         self.probes.directories.add_to(&mut view);
         self.damaged.add_to(&mut view);
+        self.voters.add_to(&mut view);
         view
     }
 

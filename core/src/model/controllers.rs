@@ -93,6 +93,17 @@ pub fn active(outcomes: &[(i32, ControllerOutcome)]) -> Option<&QuorumSeen> {
     leads.max_by_key(|quorum| quorum.epoch)
 }
 
+/// The leaders of separate quorums; empty if there is at most one quorum. A deposed leader may still report that it
+/// leads, but it and its successor list each other as voters.
+pub fn separate_leaders(outcomes: &[(i32, ControllerOutcome)]) -> Vec<i32> {
+    let quorums: Vec<&QuorumSeen> = outcomes.chunks(1).filter_map(active).collect();
+    let lacks = |one: &QuorumSeen, other: &QuorumSeen| one.voters.iter().all(|voter| voter.id != other.leader);
+    let is_apart = |one: &QuorumSeen| {
+        quorums.iter().any(|other| one.leader != other.leader && (lacks(one, other) || lacks(other, one)))
+    };
+    quorums.iter().filter(|quorum| is_apart(quorum)).map(|quorum| quorum.leader).collect()
+}
+
 /// The state of each controller, in the terms used for ZooKeeper servers.
 pub fn answers(outcomes: &[(i32, ControllerOutcome)]) -> Vec<QuorumAnswer> {
     let quorum = active(outcomes);

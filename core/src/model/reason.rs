@@ -52,6 +52,21 @@ pub enum WaitReason {
         "the controller has no vote: the dynamic quorum lists it only as an observer, as after a disk was replaced; {next}"
     )]
     ControllerObserver { next: String },
+    #[error(
+        "{} each lead a controller quorum of their own, so these nodes are separate clusters; keep one of them (docs/kraft.md, \"Separate quorums\")",
+        List(.leaders, ", ")
+    )]
+    SeparateQuorums { leaders: Vec<NodeName> },
+    /// `logged` has the name of each node whose address differs, and its address in the log.
+    #[error(
+        "the controllers look for each other at the addresses in the metadata log, which are not the configured ones: {}; go back to them and change one node at a time, or forward them to the new ones until there is a quorum",
+        List(.logged, ", ")
+    )]
+    VoterAddresses { logged: Vec<String> },
+    #[error(
+        "the controller has no vote, because {directory} lacks the directory id of its voter; if you moved the metadata log there, stop the node and move meta.properties from the former directory too; a new disk gets its vote once the others have a quorum"
+    )]
+    VoterDirectory { directory: String },
     #[error("kafka-node has no access to a controller, so it cannot tell whether there is a quorum: {error}")]
     ControllerAccess { error: String },
     #[error("kafka-node has no access to ZooKeeper, so it cannot tell whether there is a quorum: {error}")]
@@ -226,6 +241,9 @@ impl WaitReason {
             WaitReason::MemberSilent { .. } => "zookeeper-silent",
             WaitReason::Quorum { .. } => "quorum",
             WaitReason::ControllerObserver { .. } => "controller-observer",
+            WaitReason::SeparateQuorums { .. } => "quorum-separate",
+            WaitReason::VoterAddresses { .. } => "voter-addresses",
+            WaitReason::VoterDirectory { .. } => "voter-directory",
             WaitReason::ControllerAccess { .. } => "controller-access",
             WaitReason::ZooKeeperAccess { .. } => "zookeeper-access",
             WaitReason::RegistrationUnread { .. } => "registration-unread",

@@ -20,8 +20,10 @@ use tokio::time::{sleep, timeout, timeout_at};
 use crate::client::connection::dial::NoConnection;
 use crate::client::connection::parallel::in_parallel;
 use crate::client::connection::wire::{Failure, error_code, request, text};
+use crate::config::Config;
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, DirectoryId, FenceOutcome, Fields, Role};
+use crate::model::controllers::separate_leaders;
+use crate::model::{BrokerId, DirectoryId, FenceOutcome, Fields, Role, WaitReason};
 
 pub use super::controller::Controller;
 pub use crate::model::controllers::{ControllerOutcome, QuorumSeen, ReplicaSeen, active, answers};
@@ -98,6 +100,13 @@ pub async fn probe_all(controllers: &[Controller], limit: Duration) -> Vec<(i32,
     });
     let outcomes = in_parallel(requests).await.into_iter().map(|it| it.unwrap_or(ControllerOutcome::TimedOut));
     controllers.iter().map(|controller| controller.id).zip(outcomes).collect()
+}
+
+/// The reason to show if the controllers of `config` form several quorums. `limit` is shortened to that of one exchange.
+pub(crate) async fn separate(config: &Config, limit: Duration) -> Option<WaitReason> {
+    let ids = separate_leaders(&probe_all(&Controller::all(config), limit.min(EXCHANGE_LIMIT)).await);
+    let leaders = config.nodes_with(Role::Controller).filter(|node| ids.contains(&node.controller));
+    (!ids.is_empty()).then(|| WaitReason::SeparateQuorums { leaders: leaders.map(|node| node.name.clone()).collect() })
 }
 
 /// Fences a crashed or frozen broker, within `limit`: the active controller removes it from ISRs and moves its
@@ -427,6 +436,15 @@ mod tests {
         assert_eq!(answers(&nothing_committed), [NotServing, NotServing, Refused]);
         let one_is_deposed = [leader_of(1001, 3, 17, &[(1002, 0)]), leader_of(1002, 4, 17, &[(1001, 0)])];
         assert_eq!(answers(&one_is_deposed), [NotServing, Serving(QuorumRole::Leader)]);
+    }
+
+    #[test]
+    fn leaders_that_do_not_know_each_other_have_separate_quorums() {
+        let (alone, all) = (|id| leader_of(id, 1, 17, &[(id, 0)]), [(1, 0), (2, 0), (3, 0)]);
+        assert_eq!(separate_leaders(&[alone(1), alone(2), alone(3)]), [1, 2, 3]);
+        assert_eq!(separate_leaders(&[alone(1), leader_of(2, 5, 17, &all), (3, ControllerOutcome::Follows)]), [1, 2]);
+        assert!(separate_leaders(&[leader_of(1, 4, 17, &all), leader_of(2, 5, 17, &all)]).is_empty(), "1 is deposed");
+        assert!(separate_leaders(&[alone(1), (2, ControllerOutcome::Follows)]).is_empty(), "2 is being added");
     }
 
     #[test]

@@ -85,6 +85,11 @@ pub async fn read_snapshot(config: &Config, limit: Duration) -> ClusterSnapshot 
         view.unread.extend(await_written(config, deadline.left().min(WRITE_LIMIT)).await.err());
     }
     store.close().await;
+    if has_controllers && members.iter().any(|member| member.state == MemberState::NotServing) {
+        // The rest of the view is then that of only one of the clusters.
+        let separate = quorum::separate(deciding, deadline.left()).await;
+        view.unread.splice(..0, separate.map(|reason| format!("{}: {reason}", reason.code())));
+    }
     view.members = members;
     match registered {
         Ok(mut registered) => {

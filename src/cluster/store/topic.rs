@@ -20,6 +20,7 @@ use tokio::time::sleep;
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::bootstrap::{connect, connect_to_any};
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
+use crate::client::kafka::quorum;
 use crate::client::kafka::requests::{NewTopic, Reason, UNCOMPRESSED};
 use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE, WATCHDOG};
 use crate::cluster::documents::identity::{self, NodeIdentity, TopicFields};
@@ -261,6 +262,12 @@ impl Topic {
         let replicas = i16::try_from(replicas).unwrap_or(1);
         let topic = NewTopic { name: TOPIC, partitions: 2, replicas, configs: &configs };
         match client.create_topic(&topic, deadline.left()).await {
+            Err(error) if error.is(Reason::InvalidReplicationFactor) => {
+                Err(match quorum::separate(&self.config, deadline.left() / 2).await {
+                    Some(reason) => StoreError::Failed(format!("{}: {reason}", reason.code())),
+                    None => error.into(),
+                })
+            }
             Err(error) if !error.is(Reason::TopicAlreadyExists) => Err(error.into()),
             Ok(()) | Err(_) => Err(StoreError::Conflict),
         }
