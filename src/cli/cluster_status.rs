@@ -8,6 +8,7 @@ use crate::cluster::store::CLUSTER_TIMEOUT;
 use crate::config::{Config, Node};
 use crate::inspection::Obstacle;
 use crate::inspection::cluster::{ClusterStatus, UNREAD, read, state};
+use crate::inspection::node::CLOCK_CODE;
 use crate::model::{Role, Span};
 
 use super::common::{Row, table, with_store};
@@ -118,6 +119,7 @@ fn text(status: &ClusterStatus<'_>, colours: Colours) -> String {
     for (name, online) in status.config.nodes.iter().filter_map(|node| Some((&node.name, status.presence(node)?))) {
         text.extend(online.facts.gone_back().map(|what| format!("former-settings: {name}: {what}\n")));
     }
+    text.extend(status.clocks().iter().map(|clock| format!("{CLOCK_CODE}: {clock}\n")));
     if let Some(order) = &status.view.cluster_stop {
         text.push_str(&format!("all nodes are stopping: {order}\n"));
     }

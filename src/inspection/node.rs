@@ -21,7 +21,9 @@ use crate::client::kafka::inter_broker::ask_others;
 use crate::client::kafka::quorum;
 use crate::client::kafka::rights::DeniedRights;
 use crate::client::kafka::settings::{Resource, Settings};
+use crate::cluster::documents::presence::differing_clocks;
 use crate::cluster::safety::snapshot::min_insync;
+use crate::cluster::store::Store;
 use crate::cluster::watch::questions::ask_directly;
 use crate::cluster::watch::{empty_member, removed_directories};
 use crate::config::Config;
@@ -50,6 +52,8 @@ const ALL_BROKERS_LIMIT: Duration = Duration::from_millis(2500);
 const BROKER_LIMIT: Duration = Duration::from_millis(800);
 /// The code of the findings about missing rights.
 const RIGHTS_CODE: &str = "authorizer-rights";
+/// The code for a clock that differs from those of the other nodes.
+pub(crate) const CLOCK_CODE: &str = "clock-differs";
 
 /// All findings, the most severe first. Blocks for some seconds.
 pub(crate) fn findings(config: Config) -> Vec<Finding> {
@@ -58,13 +62,33 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     let (mut findings, plan) = examine(config, &access(), running.as_ref());
     let losses = plan.clone().map(|plan| spawn(move || data_loss_findings(&plan)));
     let voters = plan.clone().map(|plan| spawn(move || voter_findings(&plan)));
+    // A read may create the topic of the presences, which a running supervisor does anyway.
+    let clocks = plan.clone().filter(|_| running.is_some()).map(|plan| spawn(move || clock_findings(plan.config)));
     let judged = plan.map(|plan| judge_settings(&plan, Occasion::Check, ask_directly)).unwrap_or_default();
     // A proof replaces the warning about the same address.
     findings.retain(|it| it.code != LOOPBACK_CODE || judged.iter().all(|proof| proof.code != LOOPBACK_CODE));
     findings.splice(..0, judged);
     findings.extend(losses.and_then(|losses| losses.wait(Deadline::after(LIMIT * 2))).unwrap_or_default());
-    findings.extend(voters.and_then(|voters| voters.wait(Deadline::after(LIMIT))).unwrap_or_default());
+    let deadline = Deadline::after(LIMIT);
+    findings.extend([voters, clocks].into_iter().filter_map(|found| found?.wait(deadline)).flatten());
     sorted(findings)
+}
+
+/// The warnings about nodes whose clocks differ.
+fn clock_findings(config: Config) -> Vec<Finding> {
+    if config.nodes.len() < 2 {
+        return Vec::new();
+    }
+    let read = async move || {
+        let store = Store::of(&config);
+        let online = store.presences(ALL_BROKERS_LIMIT).await.unwrap_or_default();
+        store.close().await;
+        differing_clocks(online.iter().flatten())
+    };
+    let remedy =
+        "correct it, and check the time service there: a broker whose clock is ahead deletes records too early";
+    let clocks = block_on(Deadline::after(LIMIT), read).unwrap_or_default();
+    clocks.into_iter().map(|text| Finding::new(Weight::Warn, CLOCK_CODE, text, remedy)).collect()
 }
 
 /// The warnings about a KRaft quorum: there are several, or this node's voters may form none.

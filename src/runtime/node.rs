@@ -464,7 +464,9 @@ impl Node {
                 self.watchdog.before_probe(&mut probe);
                 if let Probe::SharedState { presence, .. } = &mut probe {
                     let facts = self.facts.current(self.main_jvm());
-                    presence.facts = Some(Box::new(NodeFacts { former_settings: self.settings.roles(), ..facts }));
+                    let (former_settings, sent_at) =
+                        (self.settings.roles(), i64::try_from(since_epoch().as_millis()).ok());
+                    presence.facts = Some(Box::new(NodeFacts { former_settings, sent_at, ..facts }));
                 }
                 let (pid, reported) = match &probe {
                     Probe::Progress { role, run } => self.children.progress(*role, *run),

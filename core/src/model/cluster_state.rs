@@ -75,9 +75,24 @@ pub struct NodeFacts {
     /// The configuration files or their secrets have changed since the supervisor loaded them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub needs_reload: bool,
+    /// The node's own clock when it sent these facts, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sent_at: Option<i64>,
 }
 
+/// After this many milliseconds by the node's clock, facts that are otherwise the same are written to ZooKeeper again.
+const FACTS_LAST: u64 = 5 * 60_000;
+
 impl NodeFacts {
+    /// Whether these facts need not replace the `stored` ones. A jump of the clock replaces them at once.
+    pub fn is_like(&self, stored: &NodeFacts) -> bool {
+        let is_recent = match (self.sent_at, stored.sent_at) {
+            (Some(now), Some(then)) => now.abs_diff(then) < FACTS_LAST,
+            (now, then) => now == then,
+        };
+        is_recent && *stored == NodeFacts { sent_at: stored.sent_at, ..self.clone() }
+    }
+
     /// A sentence for each JVM that has gone back.
     pub fn gone_back(&self) -> impl Iterator<Item = String> {
         let text = "uses its former settings, because it did not start with the new ones; see kafka-node why there";

@@ -217,7 +217,8 @@ impl Topic {
             if let Some(entry) = latest.filter(|entry| age(now, entry.at) <= PRESENCE_LASTS) {
                 let TopicFields { since, .. } = json::parse(entry.value.as_bytes(), "the presence").unwrap_or_default();
                 let lasting = age(now, since.unwrap_or(entry.at));
-                online.push((node.name.clone(), presence::parse(node.name.clone(), entry.value.as_bytes(), lasting)));
+                let parsed = presence::parse(node.name.clone(), entry.value.as_bytes(), lasting);
+                online.push((node.name.clone(), parsed.map(|it| OnlineNode { stored_at: Some(entry.at), ..it })));
             }
         }
         Ok(online)

@@ -74,8 +74,9 @@ impl ZooKeeperSession {
         changed.await
     }
 
-    /// As long as nothing changes, this costs one round trip with at most ten requests and no write. The presence
-    /// exists as long as this session. If this fails, the old presence may still be there.
+    /// As long as nothing changes, this costs one round trip with at most ten requests and no write, except
+    /// that the time in the facts is renewed every few minutes. The presence exists as long as this session.
+    /// If this fails, the old presence may still be there.
     pub(crate) async fn announce(
         &self,
         me: &NodeIdentity,
@@ -111,7 +112,7 @@ impl ZooKeeperSession {
             }
             if let Some((published, path, line)) = facts
                 && let Ok(published) = published.await
-                && is_outdated(&published, line)
+                && (owner(&published) != Some(client.session_id().0) || !has_facts(&published, presence))
             {
                 // The documents matter more than the facts. The next exchange tries again.
                 let _ = write_presence(&client, path, published.stat, line, self.protects()).await;
@@ -270,11 +271,18 @@ async fn online_nodes(client: &Client) -> Result<Vec<(NodeName, Result<OnlineNod
     for ((node, presence), facts) in znodes.into_iter().zip(facts) {
         // Those of another session were left by an earlier supervisor.
         let facts = facts.await.ok().filter(|facts| owner(facts) == owner(&presence));
+        let stored_at = facts.as_ref().and_then(|facts| Some(facts.stat?.mtime));
         let facts = facts.and_then(|facts| json::parse(&facts.data, "the facts").ok()).unwrap_or_default();
         let parsed = presence::parse(node.clone(), &presence.data, age(&presence));
-        online.push((node, parsed.map(|parsed| OnlineNode { facts, ..parsed })));
+        online.push((node, parsed.map(|parsed| OnlineNode { facts, stored_at, ..parsed })));
     }
     Ok(online)
+}
+
+/// Whether the facts in `znode` are as good as those of `presence`.
+fn has_facts(znode: &Znode, presence: &Presence) -> bool {
+    let stored = json::parse(&znode.data, "the facts").ok();
+    presence.facts.as_ref().zip(stored).is_some_and(|(facts, stored)| facts.is_like(&stored))
 }
 
 /// The session that has created an ephemeral znode.

@@ -34,6 +34,7 @@ impl ClusterStatus<'_> {
             "progress": self.progress(),
             "power_down": self.view.cluster_stop,
             "watchdog_off": self.watchdog.as_ref().ok(),
+            "clocks": self.clocks(),
             "unread": self.view.unread,
         })
     }

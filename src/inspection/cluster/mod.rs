@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::cluster::documents::identity::wall_clock;
 use crate::cluster::documents::lock::LockDoc;
-use crate::cluster::documents::presence::OnlineNode;
+use crate::cluster::documents::presence::{OnlineNode, differing_clocks};
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::{ClusterSnapshot, MemberState};
@@ -85,6 +85,11 @@ impl ClusterStatus<'_> {
     /// The node's presence: the status that its running kafka-node publishes for the other nodes.
     pub(crate) fn presence(&self, node: &Node) -> Option<&OnlineNode> {
         self.online_nodes.iter().flatten().flatten().find(|online| online.node == node.name)
+    }
+
+    /// A sentence for each node whose clock differs from those of the others.
+    pub(crate) fn clocks(&self) -> Vec<String> {
+        differing_clocks(self.online_nodes.iter().flatten().flatten())
     }
 
     pub(crate) fn member(&self, node: &Node) -> Option<MemberState> {

@@ -15,6 +15,7 @@ const ELSEWHERE: &[&str] = &[
     "certificate-not-loaded",
     "certificate-unreadable",
     "certificate-unsupported",
+    "clock-differs",
     "configuration",
     "directory-only-copy",
     "quorum-member-empty",

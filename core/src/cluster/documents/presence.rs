@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use crate::model::{NodeFacts, NodeName, Presence, WatchdogOff, Witness};
+use crate::model::{NodeFacts, NodeName, Presence, Span, WatchdogOff, Witness};
 
 use super::json;
 
@@ -27,8 +27,29 @@ pub struct OnlineNode {
     /// Empty before kafka-node 0.3.0.
     #[serde(default)]
     pub facts: NodeFacts,
+    /// When `facts` were stored, by the clock of ZooKeeper or of the topic's leader.
+    #[serde(skip)]
+    pub stored_at: Option<i64>,
     #[serde(flatten)]
     pub seen: PresenceSeen,
+}
+
+/// Far more than a write takes, and less than the 5 minutes at which Kerberos fails.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
+
+/// A sentence for each node whose clock differs from the middle one. Each clock is first compared with that of the
+/// store, so the reader's own does not matter.
+pub fn differing_clocks<'a>(nodes: impl Iterator<Item = &'a OnlineNode>) -> Vec<String> {
+    let ahead = |it: &'a OnlineNode| Some((it.facts.sent_at?.saturating_sub(it.stored_at?), &it.node));
+    let mut clocks: Vec<(i64, &NodeName)> = nodes.filter_map(ahead).collect();
+    clocks.sort();
+    let Some((middle, reference)) = clocks.get(clocks.len().saturating_sub(1) / 2) else { return Vec::new() };
+    let sentence = |(ahead, node): &(i64, &NodeName)| {
+        let seconds = ahead.abs_diff(*middle).saturating_add(5000) / 10_000 * 10;
+        let (by, side) = (Duration::from_secs(seconds), if ahead > middle { "ahead of" } else { "behind" });
+        (by >= CLOCK_TOLERANCE).then(|| format!("the clock of {node} is {} {side} that of {reference}", Span(by)))
+    };
+    clocks.iter().filter_map(sentence).collect()
 }
 
 /// Reads two facts from the presence of another node: which machines it cannot reach, and whether its broker is
@@ -79,4 +100,45 @@ pub struct PresenceSeen {
     pub version: String,
     /// The fingerprint of the node's configuration.
     pub config: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAYS_30: i64 = 30 * 86_400_000;
+
+    /// Each node's facts were stored at another time. `None` is a node of kafka-node 0.3.0.
+    fn clocks(ahead: &[Option<i64>]) -> Vec<String> {
+        let node = |(number, ahead): (i64, &Option<i64>)| {
+            let stored_at = DAYS_30 * 600 + number * 200_000;
+            let facts = ahead.map_or(String::new(), |ahead| format!(r#","facts":{{"sent_at":{}}}"#, stored_at + ahead));
+            let text =
+                format!(r#"{{"v":1,"machine":"","boot":"","well":true,"words":"","version":"","config":""{facts}}}"#);
+            let node = parse(NodeName::new(format!("n{number}")), text.as_bytes(), Duration::ZERO).expect("valid");
+            OnlineNode { stored_at: Some(stored_at), ..node }
+        };
+        differing_clocks((1..).zip(ahead).map(node).collect::<Vec<_>>().iter())
+    }
+
+    #[test]
+    fn the_clock_that_differs_from_most_others_is_named_whichever_the_store_has() {
+        let ahead = ["the clock of n3 is 30d 0h ahead of that of n2"];
+        assert_eq!(clocks(&[Some(-9), Some(-5), Some(DAYS_30 - 80)]), ahead);
+        assert_eq!(clocks(&[Some(-DAYS_30 - 9), Some(-DAYS_30), Some(-80)]), ahead, "n3 has the store");
+        assert_eq!(clocks(&[Some(-120_000), Some(0), Some(9), None]), ["the clock of n1 is 2m 0s behind that of n2"]);
+        for same in [&[Some(-20_000), Some(0), Some(0)][..], &[Some(DAYS_30), None], &[]] {
+            assert_eq!(clocks(same), [""; 0]);
+        }
+    }
+
+    #[test]
+    fn only_a_change_or_an_old_time_replaces_stored_facts() {
+        let at = |time| NodeFacts { sent_at: Some(time), ..NodeFacts::default() };
+        assert!(at(DAYS_30 + 60_000).is_like(&at(DAYS_30)));
+        for new in [at(0), at(DAYS_30 + 300_000), NodeFacts { needs_reload: true, ..at(DAYS_30) }] {
+            assert!(!new.is_like(&at(DAYS_30)), "{new:?}");
+        }
+        assert!(!at(0).is_like(&NodeFacts::default()));
+    }
 }
