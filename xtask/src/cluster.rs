@@ -318,6 +318,11 @@ impl Status {
         [self.pid("zookeeper"), controller, self.pid("kafka")].into_iter().flatten()
     }
 
+    /// The time of the supervisor's first event. It is later after a reload.
+    pub fn first_event(&self) -> Option<&str> {
+        self.0["events"][0]["at"].as_str()
+    }
+
     /// The status line that `systemctl status` shows.
     pub fn line(&self) -> &str {
         self.0["node"]["status"].as_str().unwrap_or_default()

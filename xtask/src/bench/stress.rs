@@ -8,8 +8,10 @@
 mod disk;
 mod machines;
 mod nodes;
+mod restarts;
 mod situations;
 mod table;
+mod tls;
 mod trial;
 
 use std::path::{Path, PathBuf};
@@ -29,13 +31,14 @@ use nodes::{Layout, Nodes};
 use situations::{SITUATIONS, Situation};
 use table::Row;
 
-const PROGRAMS: [fetch::Program; 7] = [
+const PROGRAMS: [fetch::Program; 8] = [
     ("ip", "iproute2", "iproute"),
     ("unshare", "util-linux", "util-linux"),
     ("nsenter", "util-linux", "util-linux"),
     ("fsfreeze", "util-linux", "util-linux"),
     ("mount", "mount", "util-linux"),
     ("mkfs.ext4", "e2fsprogs", "e2fsprogs"),
+    ("openssl", "openssl", "openssl"),
     ("systemctl", "systemd", "systemd"),
 ];
 
@@ -81,7 +84,7 @@ enum Sides {
 enum Side {
     /// The kafka-node at this path.
     KafkaNode(PathBuf),
-    /// Kafka's own command lines, each like a unit with `Restart=on-abnormal`.
+    /// Kafka's own command lines, each like a unit with `Restart=on-failure`.
     Plain,
 }
 
@@ -120,11 +123,8 @@ impl Options {
         let applies = |situation: &Situation| situation.layout(self.variant).is_some();
         let named = |situation: &Situation| self.only.iter().any(|name| name == situation.name);
         if let Some(other) = SITUATIONS.iter().find(|situation| named(situation) && !applies(situation)) {
-            bail!(
-                "{} applies only {} --kraft or --combined",
-                other.name,
-                if self.variant.is_kraft() { "without" } else { "with" }
-            );
+            let layouts: Vec<String> = other.layouts.iter().map(Layout::to_string).collect();
+            bail!("{} applies only to a cluster {}; see --kraft and --combined", other.name, layouts.join(" or "));
         }
         Ok(SITUATIONS.into_iter().filter(|it| if self.only.is_empty() { applies(it) } else { named(it) }).collect())
     }
@@ -189,12 +189,12 @@ impl Bench<'_> {
             let kind = match layout {
                 Layout::Kraft => "kraft-",
                 Layout::Combined => "combined-",
-                Layout::ZooKeeper | Layout::External => "",
+                Layout::ZooKeeper | Layout::External | Layout::Tls => "",
             };
             let name = format!("stress-{side}-{kind}{first}");
             within(self.task, &name, self.options.keep_logs, |dir| {
                 self.task.print(format!("stress: {side}: starting a cluster {layout}"));
-                let mut nodes = Nodes::start(self.side, layout, self.servers, dir)?;
+                let mut nodes = Nodes::create(self.side, layout, self.servers, dir)?;
                 while let Some((situation, rest)) = left.split_first().filter(|it| it.0.layout(variant) == Some(layout))
                 {
                     let measured = trial::measure(self, &mut nodes, situation);

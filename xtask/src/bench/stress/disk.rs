@@ -1,4 +1,4 @@
-//! The disk of a broker: ext4 on a loop device, which can stall or be slow.
+//! The disk of a broker: ext4 on a loop device, which can stall, be slow or be full.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -8,15 +8,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use nix::fcntl::posix_fallocate;
 use nix::sys::stat::{major, minor};
+use nix::sys::statvfs::statvfs;
 
 use crate::files;
 use crate::process;
 
 /// The image is sparse.
 const SIZE: u64 = 8 << 30;
-/// Keeps a file system frozen until stdin is closed. The kernel closes it even if the benchmark is killed.
-const FREEZE: &str = r#"trap '' HUP INT TERM PIPE; fsfreeze -f "$0" || exit; echo frozen; read -r _; fsfreeze -u "$0""#;
+/// Keeps a file system frozen until stdin is closed. The kernel closes it even if the benchmark is killed. The time
+/// limit frees a benchmark that is blocked itself: reading the command line of a process can wait for its disk.
+const FREEZE: &str = r#"trap '' HUP INT TERM PIPE; fsfreeze -f "$0" || exit; echo frozen
+timeout -s KILL 180 cat; ended=$?; fsfreeze -u "$0" && exit $ended"#;
 
 /// A mounted disk. Drop it after the processes that use it have exited.
 #[derive(Debug)]
@@ -35,7 +39,8 @@ impl Disk {
         files::make_dir(&mount)?;
         files::create(&image)?.set_len(SIZE)?;
         let lazy = "lazy_itable_init=1,lazy_journal_init=1,nodiscard";
-        process::output(Command::new("mkfs.ext4").args(["-q", "-F", "-E", lazy]).arg(&image))?;
+        // The JVMs run as root, and must not have reserved blocks beyond the free space.
+        process::output(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0", "-E", lazy]).arg(&image))?;
         process::output(Command::new("mount").args(["-o", "loop,noinit_itable"]).arg(&image).arg(&mount))?;
         let disk = Self { mount, freezer: None, cgroup: None };
         files::make_dir(disk.log_dir()).map(|()| disk)
@@ -44,6 +49,14 @@ impl Disk {
     /// The broker's log directory.
     pub fn log_dir(&self) -> PathBuf {
         self.mount.join("kafka")
+    }
+
+    /// Leaves this many bytes free, until the returned file is removed. The image does not grow.
+    pub fn fill(&self, free: u64) -> Result<PathBuf> {
+        let (filler, space) = (self.mount.join("filler"), statvfs(&self.mount)?);
+        let size = (space.blocks_available() * space.fragment_size()).saturating_sub(free);
+        posix_fallocate(files::create(&filler)?, 0, i64::try_from(size)?).context("fill the disk")?;
+        Ok(filler)
     }
 
     /// Blocks every write until [`Disk::heal`].
@@ -70,7 +83,7 @@ impl Disk {
     pub fn heal(&mut self) -> Result<()> {
         if let Some(mut freezer) = self.freezer.take() {
             // `wait` closes stdin first.
-            ensure!(freezer.wait()?.success(), "fsfreeze failed for {}", self.mount.display());
+            ensure!(freezer.wait()?.success(), "{} did not stay frozen, or cannot be thawed", self.mount.display());
         }
         self.limit(None)
     }

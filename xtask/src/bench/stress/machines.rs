@@ -41,7 +41,7 @@ pub fn create() -> Result<()> {
     // This also hides the sockets of the real machine's systemd, journal and name service caches.
     run(&["mount", "-t", "tmpfs", "tmpfs", "/run"])?;
     replace("/etc/hosts", HOSTS, "")?;
-    set_names(true)?;
+    set_names(&NAMES)?;
     replace("/etc/nsswitch.conf", "/run/nsswitch.conf", "passwd: files\ngroup: files\nhosts: files dns\n")?;
     // No name server listens there, so a name that is not in the file fails as it does while DNS is down.
     replace("/etc/resolv.conf", "/run/resolv.conf", "nameserver 127.0.0.1\n")?;
@@ -76,10 +76,11 @@ pub fn enter(n: usize) -> [String; 2] {
     ["nsenter".to_owned(), format!("--net=/run/netns/{}", NAMES[n])]
 }
 
-/// Lets the names of the machines resolve, or not, for all machines and the clients.
-pub fn set_names(resolve: bool) -> Result<()> {
+/// Lets only these names of machines resolve, for all machines and the clients.
+pub fn set_names(names: &[&str]) -> Result<()> {
     let mut text = format!("127.0.0.1 localhost {}\n", files::read("/proc/sys/kernel/hostname")?.trim());
-    text.extend(ADDRESSES.iter().zip(NAMES).filter(|_| resolve).map(|(address, name)| format!("{address} {name}\n")));
+    let known = ADDRESSES.iter().zip(NAMES).filter(|(_, name)| names.contains(name));
+    text.extend(known.map(|(address, name)| format!("{address} {name}\n")));
     files::write(HOSTS, text)
 }
 

@@ -1,18 +1,19 @@
-//! Three nodes on the [`machines`], under kafka-node or as plain Kafka, and the part of systemd that restarts them.
+//! Three nodes on the [`machines`], under kafka-node or as plain Kafka, and the part of systemd that stops and
+//! restarts them.
 
 use std::fmt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nix::libc::{SIGHUP, SIGINT, SIGPIPE, SIGTERM};
 use nix::sys::signal::Signal;
 
-use super::Side;
 use super::disk::Disk;
 use super::machines::{self, BRIDGE, NAMES};
+use super::{Side, tls};
 use crate::bench::{RESTART, stock};
 use crate::cluster::{CLUSTER_ID, COMBINED, SYSTEMD_VARIABLES, Status};
 use crate::fetch::Fetched;
@@ -30,6 +31,10 @@ const PROPERTIES: &str = "auto.leader.rebalance.enable=false\nauto.create.topics
 pub const MAX_CONNECTIONS: usize = 30;
 /// The maximum time for killed processes to exit.
 const KILL_LIMIT: Duration = Duration::from_secs(10);
+/// `RestartPreventExitStatus` of kafka-node's unit.
+const STAYS_DOWN: [i32; 2] = [78, 3];
+/// systemd gives up on a process after this many times `TimeoutStopSec`: it sends SIGTERM and SIGKILL twice each.
+const STOP_TIMEOUTS: u32 = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Layout {
@@ -37,6 +42,8 @@ pub enum Layout {
     ZooKeeper,
     /// Each node has only a broker. One ZooKeeper server runs on the bridge.
     External,
+    /// Each node has a broker. The first also has the only ZooKeeper server, to which the brokers connect with TLS.
+    Tls,
     /// Each node has a broker and a controller.
     Kraft,
     /// Each node has broker and controller in one JVM. The quorum is dynamic.
@@ -48,6 +55,7 @@ impl fmt::Display for Layout {
         f.write_str(match self {
             Layout::ZooKeeper => "with ZooKeeper",
             Layout::External => "with an external ensemble",
+            Layout::Tls => "with TLS to ZooKeeper",
             Layout::Kraft => "with KRaft",
             Layout::Combined => "of combined nodes",
         })
@@ -82,13 +90,58 @@ struct Unit {
     child: Child,
     /// When the process was first found dead.
     died: Option<Instant>,
-    stopping: bool,
+    /// When its stop began.
+    stopping: Option<Instant>,
+    is_supervisor: bool,
+    /// `child` is `kafka-node sweep`, which the unit runs after the supervisor (`ExecStopPost`).
+    sweeps: bool,
+}
+
+impl Unit {
+    fn start(&mut self) -> Result<()> {
+        (self.child, self.died, self.stopping, self.sweeps) = (spawn(&self.words, &self.log)?, None, None, false);
+        Ok(())
+    }
+
+    /// Whether systemd restarts the unit after this exit. A JVM exits with 143 after SIGTERM.
+    fn restarts_after(&self, status: ExitStatus) -> bool {
+        match (self.is_supervisor, status.code()) {
+            (true, code) => code.is_none_or(|code| !STAYS_DOWN.contains(&code)),
+            (false, Some(code)) => ![0, 143].contains(&code),
+            (false, None) => status.signal().is_some_and(|it| ![SIGHUP, SIGINT, SIGTERM, SIGPIPE].contains(&it)),
+        }
+    }
+
+    /// Advances the stop, and returns `true` when it has ended. kafka-node's unit has no `timeout`.
+    fn stop(&mut self, timeout: Option<Duration>) -> Result<bool> {
+        let (is_first, waited) = (self.stopping.is_none(), self.stopping.get_or_insert_with(Instant::now).elapsed());
+        if self.child.try_wait()?.is_some() {
+            if !self.is_supervisor || self.sweeps {
+                return Ok(true);
+            }
+            let mut words = self.words.clone();
+            words.pop();
+            words.push("sweep".to_owned());
+            (self.child, self.sweeps) = (spawn(&words, &self.log)?, true);
+            return Ok(false);
+        }
+        let timeout = timeout.filter(|_| !self.is_supervisor);
+        if is_first {
+            process::signal(self.child.id(), Signal::SIGTERM);
+        } else if timeout.is_some_and(|timeout| waited >= timeout) {
+            process::signal(self.child.id(), Signal::SIGKILL);
+        }
+        Ok(timeout.is_some_and(|timeout| waited >= timeout * STOP_TIMEOUTS))
+    }
 }
 
 impl<'a> Nodes<'a> {
-    pub fn start(side: &'a Side, layout: Layout, fetched: &Fetched, dir: &'a Path) -> Result<Self> {
+    pub fn create(side: &'a Side, layout: Layout, fetched: &Fetched, dir: &'a Path) -> Result<Self> {
         let disks = NAMES.iter().map(|name| Disk::create(&dir.join(name))).collect::<Result<_>>()?;
         let mut nodes = Self { side, layout, dir, disks, units: Vec::new() };
+        if layout == Layout::Tls {
+            tls::create(dir)?;
+        }
         if layout == Layout::External {
             let home = dir.join("ensemble");
             let text = stock::zookeeper_properties(&home.join("data"), &[BRIDGE], 0)?;
@@ -128,10 +181,16 @@ impl<'a> Nodes<'a> {
         let quorum = match self.layout {
             Layout::ZooKeeper => format!("[zookeeper]\n{member}"),
             Layout::External => format!("[zookeeper]\nconnect = \"{BRIDGE}:2181\""),
+            Layout::Tls => {
+                format!("[zookeeper]\n{member}\n[zookeeper.properties]\n{}", tls::server_properties(self.dir))
+            }
             Layout::Kraft => format!("[cluster]\nid = \"{CLUSTER_ID}\"\n[controller]\n{member}"),
             Layout::Combined => format!("[cluster]\nid = \"{CLUSTER_ID}\"\n[controller]\n{COMBINED}"),
         };
-        let nodes = NAMES.iter().zip(1..).map(|(name, id)| format!("[[node]]\nname = \"{name}\"\nid = {id}\n"));
+        let nodes = NAMES.iter().zip(1..).map(|(name, id)| {
+            let roles = if self.layout == Layout::Tls && id > 1 { "roles = [\"kafka\"]\n" } else { "" };
+            format!("[[node]]\nname = \"{name}\"\nid = {id}\n{roles}")
+        });
         format!(
             r#"{nodes}{quorum}
 [java]
@@ -159,10 +218,11 @@ heap = "{heap}"
         )
     }
 
-    /// The broker properties of both sides, as lines that are also TOML.
+    /// The broker properties of both sides, as lines of TOML.
     fn properties(&self) -> String {
         match self.layout {
             Layout::External => format!("{PROPERTIES}max.connections={MAX_CONNECTIONS}\n"),
+            Layout::Tls => format!("{PROPERTIES}{}", tls::broker_properties(self.dir)),
             Layout::ZooKeeper | Layout::Kraft | Layout::Combined => PROPERTIES.to_owned(),
         }
     }
@@ -171,8 +231,9 @@ heap = "{heap}"
     fn plain(&self, fetched: &Fetched, n: usize) -> Result<Vec<(&'static str, Vec<String>)>> {
         let home = self.dir.join(NAMES[n]);
         let (data, log_dir) = (home.join("member"), self.disks[n].log_dir());
+        // Without their quotes, the lines of TOML are properties.
         let unit = |name, heap, main, text: &str| -> Result<_> {
-            let arguments = stock::arguments(fetched, &home, name, heap, main, text)?;
+            let arguments = stock::arguments(fetched, &home, name, heap, main, &text.replace('"', ""))?;
             Ok((name, [vec![fetched.java("java"), C1.to_owned()], arguments].concat()))
         };
         let (member, quorum) = match self.layout {
@@ -181,6 +242,14 @@ heap = "{heap}"
                 (Some(unit("zookeeper", HEAPS.0, stock::ZOOKEEPER, &text)?), stock::with_zookeeper(&NAMES, n))
             }
             Layout::External => (None, stock::with_zookeeper(&[BRIDGE], n)),
+            Layout::Tls => {
+                let server = || {
+                    let text = stock::zookeeper_properties(&data, &NAMES[..1], 0)? + &tls::server_properties(self.dir);
+                    unit("zookeeper", HEAPS.0, stock::ZOOKEEPER, &text)
+                };
+                let quorum = stock::with_zookeeper(&NAMES[..1], n).replace(":2181", &format!(":{}", tls::PORT));
+                ((n == 0).then(server).transpose()?, quorum)
+            }
             Layout::Kraft => {
                 let text = stock::controller_properties(&data, &NAMES, n);
                 let controller = unit("controller", HEAPS.0, stock::BROKER, &text)?;
@@ -203,7 +272,8 @@ heap = "{heap}"
     fn launch(&mut self, node: Option<usize>, name: &str, words: Vec<String>) -> Result<()> {
         let log = self.dir.join(format!("{name}.log"));
         let child = spawn(&words, &log)?;
-        self.units.push(Unit { node, words, log, child, died: None, stopping: false });
+        let is_supervisor = node.is_some() && *self.side != Side::Plain;
+        self.units.push(Unit { node, words, log, child, died: None, stopping: None, is_supervisor, sweeps: false });
         Ok(())
     }
 
@@ -212,36 +282,41 @@ heap = "{heap}"
         self.dir.join(NAMES[n]).join(if *self.side == Side::Plain { "server.properties" } else { "kafka-node.toml" })
     }
 
-    /// Restarts the units that have died, like `Restart=on-abnormal`: after a signal, except those that ask for a stop.
+    /// Restarts the units that have died: kafka-node as its unit says, plain Kafka like `Restart=on-failure`.
     pub fn tend(&mut self) -> Result<()> {
-        for unit in self.units.iter_mut().filter(|unit| !unit.stopping) {
-            let signal = unit.child.try_wait()?.and_then(|status| status.signal());
-            let abnormal = signal.is_some_and(|signal| ![SIGHUP, SIGINT, SIGTERM, SIGPIPE].contains(&signal));
-            if abnormal && unit.died.get_or_insert_with(Instant::now).elapsed() >= RESTART {
-                (unit.child, unit.died) = (spawn(&unit.words, &unit.log)?, None);
+        for unit in self.units.iter_mut().filter(|unit| unit.stopping.is_none()) {
+            let restarts = unit.child.try_wait()?.is_some_and(|status| unit.restarts_after(status));
+            if restarts && unit.died.get_or_insert_with(Instant::now).elapsed() >= RESTART {
+                unit.start()?;
             }
         }
         Ok(())
     }
 
-    /// Advances the stop of a node: its units get SIGTERM one after the other, the broker first. Returns `true` when
-    /// all have exited.
-    pub fn stop(&mut self, n: usize) -> Result<bool> {
+    /// Starts the units of a node that do not run, like `systemctl start`.
+    pub fn start(&mut self, n: usize) -> Result<()> {
+        for unit in self.units.iter_mut().filter(|unit| unit.node == Some(n)) {
+            if unit.child.try_wait()?.is_some() {
+                unit.start()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Advances the stop of a node: its units stop one after the other, the broker first. Returns `true` when
+    /// `systemctl stop` would return. `timeout` is `TimeoutStopSec` of plain Kafka's units.
+    pub fn stop(&mut self, n: usize, timeout: Option<Duration>) -> Result<bool> {
         for unit in self.units.iter_mut().rev().filter(|unit| unit.node == Some(n)) {
-            let asked = std::mem::replace(&mut unit.stopping, true);
-            if unit.child.try_wait()?.is_none() {
-                if !asked {
-                    process::signal(unit.child.id(), Signal::SIGTERM);
-                }
+            if !unit.stop(timeout)? {
                 return Ok(false);
             }
         }
         Ok(true)
     }
 
-    /// Reloads all supervisors. Plain Kafka has no reload.
-    pub fn reload(&mut self) -> Result<()> {
-        for unit in self.units.iter_mut().filter(|unit| unit.node.is_some() && *self.side != Side::Plain) {
+    /// Reloads the supervisors of these nodes. Plain Kafka has no reload.
+    pub fn reload(&mut self, nodes: &[usize]) -> Result<()> {
+        for unit in self.units.iter_mut().filter(|it| it.is_supervisor && it.node.is_some_and(|n| nodes.contains(&n))) {
             if unit.child.try_wait()?.is_none() {
                 process::signal(unit.child.id(), Signal::SIGHUP);
             }
@@ -249,10 +324,26 @@ heap = "{heap}"
         Ok(())
     }
 
+    /// The exit code and the last line of a node's supervisor, if it has exited and is not restarted.
+    pub fn refusal(&mut self, n: usize) -> Result<Option<(i32, String)>> {
+        let Some(unit) = self.units.iter_mut().find(|it| it.is_supervisor && it.node == Some(n)) else {
+            return Ok(None);
+        };
+        let code = unit.child.try_wait()?.and_then(|status| status.code()).filter(|code| STAYS_DOWN.contains(code));
+        Ok(code.map(|code| (code, process::last_lines(&unit.log, 0, 1).trim().to_owned())))
+    }
+
     /// The units and the JVMs of a node.
     pub fn pids(&self, n: usize) -> Vec<u32> {
         let units = self.units.iter().filter(|unit| unit.node == Some(n)).map(|unit| unit.child.id());
         units.chain(self.jvms().iter().filter(|jvm| jvm.node == n).map(|jvm| jvm.id.pid)).collect()
+    }
+
+    /// The same with all their descendants, as far as they exist.
+    pub fn processes(&self, n: usize) -> Vec<ProcessId> {
+        let (own, all) = (process::tree(std::process::id()), self.pids(n).into_iter().flat_map(process::tree));
+        // The pid of a unit that has exited may belong to a stranger by now.
+        all.filter(|pid| own.contains(pid)).filter_map(ProcessId::of).collect()
     }
 
     /// The running JVMs, by their command lines: the last word is a file of their node.
@@ -270,7 +361,11 @@ heap = "{heap}"
 
     /// The number of JVMs in a healthy cluster.
     pub fn all_jvms(&self) -> usize {
-        NAMES.len() * if matches!(self.layout, Layout::External | Layout::Combined) { 1 } else { 2 }
+        match self.layout {
+            Layout::External | Layout::Combined => NAMES.len(),
+            Layout::Tls => NAMES.len() + 1,
+            Layout::ZooKeeper | Layout::Kraft => NAMES.len() * 2,
+        }
     }
 
     pub fn broker(&self, n: usize) -> Result<ProcessId> {
@@ -298,6 +393,12 @@ heap = "{heap}"
     }
 }
 
+/// A JVM looks dead as soon as its first thread has exited, but keeps its ports and its cgroup until the last.
+pub fn has_exited(pid: u32) -> bool {
+    let threads = files::entries(format!("/proc/{pid}/task")).map_or(0, |all| all.len());
+    threads <= 1 && !ProcessId::of(pid).is_some_and(ProcessId::alive)
+}
+
 fn spawn(words: &[String], log: &Path) -> Result<Child> {
     let mut command = Command::new(&words[0]);
     for variable in SYSTEMD_VARIABLES {
@@ -316,11 +417,8 @@ impl Drop for Nodes<'_> {
         let (me, begun) = (std::process::id(), Instant::now());
         while begun.elapsed() < KILL_LIMIT {
             let others = process::tree(me).into_iter().filter(|pid| *pid != me);
-            // A JVM looks dead as soon as its first thread has exited, but keeps its ports and its cgroup until the
-            // last.
-            let threads = |pid: &u32| files::entries(format!("/proc/{pid}/task")).map_or(0, |all| all.len());
             let killed = |pid: &u32| ProcessId::of(*pid).is_some_and(|process| process.signal(Signal::SIGKILL));
-            if others.filter(|pid| killed(pid) || threads(pid) > 1).count() == 0 {
+            if others.filter(|pid| killed(pid) || !has_exited(*pid)).count() == 0 {
                 break;
             }
             std::thread::sleep(POLL);

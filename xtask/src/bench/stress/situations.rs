@@ -11,9 +11,10 @@ use nix::sys::signal::Signal;
 
 use super::machines::{self, ADDRESSES, NAMES};
 use super::nodes::{Layout, MAX_CONNECTIONS};
+use super::restarts::{certificate, dead_name, full_disk, hung_stop, late_secret, member_disk, spinning_stop};
 use super::trial::Trial;
 use crate::cluster::wire::{self, requests};
-use crate::cluster::{HEALTHY_LIMIT, STOP_LIMIT, Variant};
+use crate::cluster::{HEALTHY_LIMIT, Variant};
 use crate::files;
 use crate::load::PLAIN;
 use crate::process;
@@ -38,7 +39,7 @@ pub struct Situation {
     pub name: &'static str,
     title: &'static str,
     /// The layouts in which it applies.
-    layouts: &'static [Layout],
+    pub layouts: &'static [Layout],
     /// Its duration, and that with `--short`.
     seconds: (u64, u64),
     /// The settings of the producer whose writes are measured.
@@ -46,13 +47,18 @@ pub struct Situation {
     pub act: fn(&mut Trial<'_, '_>) -> Result<()>,
 }
 
-const BOTH: &[Layout] = &[Layout::ZooKeeper, Layout::Kraft];
-const KRAFT: &[Layout] = &[Layout::Kraft];
+const BOTH: &[Layout] = &[Layout::ZooKeeper, Layout::Kraft, Layout::Combined];
+const KRAFT: &[Layout] = &[Layout::Kraft, Layout::Combined];
+const SEPARATE: &[Layout] = &[Layout::ZooKeeper, Layout::Kraft];
 const EXTERNAL: &[Layout] = &[Layout::External];
+const TLS: &[Layout] = &[Layout::Tls];
+/// After these times a start or a stop counts as one that never ends.
+const START: (u64, u64) = (45, 30);
+const STOP: (u64, u64) = (90, 75);
 
 /// All situations in the order in which they run. kafka-node acts on a node only twice an hour, so the pauses hit one
 /// node and the disks another.
-pub const SITUATIONS: [Situation; 10] = [
+pub const SITUATIONS: [Situation; 17] = [
     situation("typo", "a typing error in one node's file, no reload", KRAFT, (45, 36), typo),
     situation("no-route", "one node has no route to another", BOTH, (15, 10), no_route),
     situation("names", "host names do not resolve", BOTH, (100, 70), names),
@@ -64,9 +70,16 @@ pub const SITUATIONS: [Situation; 10] = [
         producer: PLAIN,
         ..situation("slow-disk", "a disk with 10 writes a second, and 60 producers", BOTH, (90, 70), slow_disk)
     },
+    situation("dead-name", "a dead machine's name does not resolve, another node restarts", BOTH, START, dead_name),
+    situation("member-disk", "a start without the quorum member's disk", SEPARATE, START, member_disk),
+    situation("late-secret", "a start with a secret that arrives after 8 s", BOTH, START, late_secret),
+    situation("full-disk", "a start with 56 MB free", BOTH, START, full_disk),
+    situation("hung-stop", "a stop while the broker's disk hangs", BOTH, STOP, hung_stop),
+    situation("spinning-stop", "a stop while a thread of the broker spins", BOTH, STOP, spinning_stop),
     situation("power-off", "a power-off while another node is down, then a power cut", BOTH, (90, 45), power_off),
     situation("max-connections", "a broker at max.connections, external ensemble", EXTERNAL, (60, 45), max_connections),
     situation("split", "two sites lose their link, external ensemble", EXTERNAL, (60, 30), split),
+    situation("certificate", "starts after ZooKeeper got a key of P-521", TLS, START, certificate),
 ];
 
 const fn situation(
@@ -80,11 +93,13 @@ const fn situation(
 }
 
 impl Situation {
-    /// The layout in which the situation runs, or `None` if it does not apply. What applies to KRaft also applies to
-    /// combined nodes.
+    /// The layout in which the situation runs, or `None` if it does not apply.
     pub fn layout(&self, variant: Variant) -> Option<Layout> {
-        let found = self.layouts.iter().copied().find(|layout| (*layout == Layout::Kraft) == variant.is_kraft());
-        found.map(|layout| if variant.combined { Layout::Combined } else { layout })
+        self.layouts.iter().copied().find(|layout| match layout {
+            Layout::ZooKeeper | Layout::External | Layout::Tls => !variant.is_kraft(),
+            Layout::Kraft => variant.is_kraft() && !variant.combined,
+            Layout::Combined => variant.combined,
+        })
     }
 
     pub fn time(&self, short: bool) -> Duration {
@@ -136,10 +151,10 @@ fn no_route(trial: &mut Trial<'_, '_>) -> Result<()> {
 }
 
 fn names(trial: &mut Trial<'_, '_>) -> Result<()> {
-    machines::set_names(false)?;
+    machines::set_names(&[])?;
     trial.pass(trial.time)?;
     trial.note_down();
-    machines::set_names(true)
+    machines::set_names(&NAMES)
 }
 
 /// Stops a broker with SIGSTOP, as a long garbage collection does.
@@ -170,7 +185,7 @@ fn port(trial: &mut Trial<'_, '_>) -> Result<()> {
             let text = files::read(&file)?.replace(&format!("port = {old}"), &format!("port = {new}"));
             files::write(&file, text.replace(&format!(":{old}"), &format!(":{new}")))?;
         }
-        trial.nodes.reload()
+        trial.nodes.reload(&[0, 1, 2])
     };
     change(trial, "9092", "9192")?;
     trial.pass(trial.time)?;
@@ -231,11 +246,11 @@ fn write_until(over: &AtomicBool, node: usize, written: &AtomicUsize) {
 /// Stops one node, then powers off another, and kills its processes if they outlast the power.
 fn power_off(trial: &mut Trial<'_, '_>) -> Result<()> {
     let [victim, down] = trial.victims();
-    trial.is_off = true;
-    ensure!(trial.until(STOP_LIMIT, |trial| trial.nodes.stop(down))?, "{} did not stop", NAMES[down]);
+    trial.is_final = true;
+    trial.stop(down)?;
     machines::set_powering_off(true)?;
     let begun = Instant::now();
-    let stopped = trial.until(trial.time, |trial| trial.nodes.stop(victim))?;
+    let stopped = trial.until(trial.time, |trial| trial.nodes.stop(victim, None))?;
     let end = if stopped { format!("off after {}", seconds(begun.elapsed())) } else { "power cut".to_owned() };
     if !stopped {
         trial.note_why(victim)?;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 #[derive(Debug, Clone, PartialEq)]
 pub struct Row {
     pub situation: String,
-    /// The longest write gap of a partition in seconds. `None` if the situation ends with a cluster that is off.
+    /// The longest write gap of a partition in seconds. `None` if the situation ends without a recovery.
     pub gap: Option<f64>,
     pub failed: u64,
     pub restarts: u64,

@@ -12,9 +12,10 @@ use super::nodes::{Jvm, Layout, Nodes};
 use super::situations::Situation;
 use super::table::Row;
 use crate::bench::stock::FIRST_CONTROLLER;
-use crate::cluster::HEALTHY_LIMIT;
 use crate::cluster::wire::quorum::Quorum;
 use crate::cluster::wire::{self, Metadata, requests};
+use crate::cluster::{HEALTHY_LIMIT, STOP_LIMIT};
+use crate::fetch::Fetched;
 use crate::load::records::longest;
 use crate::load::{Load, PARTITIONS, TOPIC, Tools};
 use crate::task::{now, sleep, wait_until};
@@ -30,6 +31,7 @@ const QUOTED: usize = 240;
 /// A situation while it is measured. Nodes are given by their index.
 pub struct Trial<'a, 'n> {
     pub nodes: &'a mut Nodes<'n>,
+    pub clients: &'a Fetched,
     /// How long the situation lasts.
     pub time: Duration,
     /// The node whose metadata is read: that of the active controller, unless the situation chooses another.
@@ -39,8 +41,10 @@ pub struct Trial<'a, 'n> {
     /// How often a broker has disappeared from the metadata.
     pub dropped: usize,
     pub notes: Vec<String>,
-    /// The situation has ended with machines that are off.
-    pub is_off: bool,
+    /// The situation is not undone, so the cluster is not expected to recover.
+    pub is_final: bool,
+    /// The situation itself stops nodes, so lost sessions and exits are no harm.
+    pub stops_nodes: bool,
     load: Load,
     metadata: Metadata,
     leader_changes: u64,
@@ -58,12 +62,14 @@ pub fn measure(bench: Bench<'_>, nodes: &mut Nodes<'_>, situation: &Situation) -
     let mut trial = Trial {
         jvms: nodes.jvms().into_iter().collect(),
         nodes,
+        clients: bench.clients,
         time: situation.time(bench.options.short),
         witness,
         own_connections: 0,
         dropped: 0,
         notes: Vec::new(),
-        is_off: false,
+        is_final: false,
+        stops_nodes: false,
         load,
         metadata,
         leader_changes: 0,
@@ -71,15 +77,18 @@ pub fn measure(bench: Bench<'_>, nodes: &mut Nodes<'_>, situation: &Situation) -
     };
     let before = trial.jvms.clone();
     (situation.act)(&mut trial)?;
-    let healthy = !trial.is_off && trial.recover()?;
+    let healthy = !trial.is_final && trial.recover()?;
     trial.jvms.extend(trial.nodes.jvms());
-    if !trial.is_off {
-        trial.note_harm(&before, healthy)?;
+    if !trial.stops_nodes {
+        trial.note_harm(&before)?;
+    }
+    if !trial.is_final && !healthy {
+        trial.notes.push(format!("not healthy {} s later", RECOVERY_LIMIT.as_secs()));
     }
     let gap = longest(&trial.load.gaps().0, |partition| partition.is_some());
     let row = Row {
         situation: situation.name.to_owned(),
-        gap: (!trial.is_off).then(|| gap.seconds()),
+        gap: (!trial.is_final).then(|| gap.seconds()),
         failed: u64::try_from(trial.load.written().failed.len())?,
         restarts: u64::try_from(trial.jvms.len() - before.len())?,
         leader_changes: trial.leader_changes,
@@ -97,7 +106,7 @@ fn prepare(nodes: &mut Nodes<'_>) -> Result<(usize, Metadata)> {
     let controller = match nodes.layout {
         Layout::Kraft => usize::try_from(Quorum::at(ADDRESSES[0])?.leader)?.checked_sub(FIRST_CONTROLLER),
         Layout::Combined => usize::try_from(Quorum::at(ADDRESSES[0])?.leader)?.checked_sub(1),
-        Layout::ZooKeeper | Layout::External => usize::try_from(any.controller)?.checked_sub(1),
+        Layout::ZooKeeper | Layout::External | Layout::Tls => usize::try_from(any.controller)?.checked_sub(1),
     };
     let controller = controller.filter(|n| *n < NAMES.len()).context("there is no active controller")?;
     let seen = wire::metadata(ADDRESSES[controller], Some(TOPIC)).context("the controller's node does not respond")?;
@@ -148,6 +157,14 @@ impl Trial<'_, '_> {
         Ok(true)
     }
 
+    /// Stops a healthy node, and observes the cluster meanwhile.
+    pub fn stop(&mut self, n: usize) -> Result<()> {
+        self.stops_nodes = true;
+        let stopped = self.until(STOP_LIMIT, |trial| trial.nodes.stop(n, None))?;
+        ensure!(stopped, "{} did not stop\n{}", NAMES[n], self.nodes.diagnostics());
+        Ok(())
+    }
+
     fn observe(&mut self) -> Result<()> {
         self.nodes.tend()?;
         self.load.read()?;
@@ -188,7 +205,7 @@ impl Trial<'_, '_> {
         self.notes.extend((down > 0).then(|| format!("JVMs down at the end: {down}")));
     }
 
-    fn note_harm(&mut self, before: &BTreeSet<Jvm>, healthy: bool) -> Result<()> {
+    fn note_harm(&mut self, before: &BTreeSet<Jvm>) -> Result<()> {
         self.notes.extend((self.dropped > 0).then(|| format!("broker sessions lost: {}", self.dropped)));
         if let Some(gone) = before.iter().find(|jvm| !jvm.id.alive()) {
             let member = if self.nodes.layout == Layout::Kraft { "controller" } else { "zookeeper" };
@@ -197,7 +214,6 @@ impl Trial<'_, '_> {
             let cause = status.service(service)["last_exit"]["detail"].as_str().map(|cause| self.quote(cause));
             self.notes.extend(cause.map(|cause| format!("{service} exited: {cause}")));
         }
-        self.notes.extend((!healthy).then(|| format!("not healthy {} s later", RECOVERY_LIMIT.as_secs())));
         Ok(())
     }
 
