@@ -10,7 +10,7 @@ use kafka_node::client::kafka::settings::Resource;
 use kafka_node::membership::moves::{
     Effect, Key, Meter, Mode, Moving, Observed, PartitionId, Round, Stalls, Transfer, Values, decide,
 };
-use kafka_node::membership::placement::{Broker, Directory, Goal, Partition};
+use kafka_node::membership::placement::{Broker, Directory, Goal, Partition, Space};
 use kafka_node::model::{BrokerId, Moment, MoveProgress};
 
 const MIB: u64 = 1024 * 1024;
@@ -489,6 +489,37 @@ fn the_progress_of_a_copy_that_is_taken_up_includes_the_later_moves() {
     world.cluster.future_logs.insert((("t".to_owned(), 0), BrokerId(1)), ("/b".to_owned(), 1000));
     world.stuck(Mode::Run);
     assert_eq!(world.moving.progress.map(|it| (it.partitions_left, it.bytes_left)), Some((3, 3 * MIB - 1000)));
+}
+
+/// An empty copy of `t-0` runs to `/b`, which is too full for it. `/c` has room.
+fn copy_to_a_full_directory(partitions: &[usize]) -> World {
+    let mut world = World::new(9, 400 * MIB).with_removed_directory();
+    world.goal.drain.clear();
+    let directories = &mut world.broker(1).directories;
+    directories[0].partitions = partitions.to_vec();
+    (directories[1].space, directories[1].arriving) =
+        (Some(Space { total: 1000 * MIB, free: 160 * MIB }), vec![(0, 0)]);
+    directories.push(Directory { path: "/c".to_owned(), ..Directory::default() });
+    world.cluster.future_logs.insert((("t".to_owned(), 0), BrokerId(1)), ("/b".to_owned(), 0));
+    world
+}
+
+#[test]
+fn a_copy_without_room_hides_no_later_move_from_the_progress() {
+    let mut world = copy_to_a_full_directory(&[0, 3, 6]);
+    world.stuck(Mode::Run);
+    assert_eq!(world.moving.progress.map(|it| (it.partitions_left, it.bytes_left)), Some((3, 1200 * MIB)));
+}
+
+#[test]
+fn a_stalled_copy_starts_again_in_a_directory_that_has_room() {
+    let mut world = copy_to_a_full_directory(&[0]);
+    world.cluster.stalled.insert(BrokerId(1));
+    assert_eq!([world.round(Mode::Run), world.round(Mode::Run)], [Round::Continues, Round::Continues]);
+    assert!(!world.cluster.is_reassigning(), "the stalled copy is cancelled");
+    world.broker(1).directories[1].arriving.clear();
+    world.start();
+    assert_eq!(Vec::from_iter(world.cluster.future_logs.values().map(|it| it.0.as_str())), ["/c"]);
 }
 
 #[test]

@@ -115,6 +115,13 @@ impl Transfer {
         }
     }
 
+    /// Whether this is a copy to a directory that is too full for it.
+    pub(super) fn lacks_room(&self, observed: &Observed) -> bool {
+        let Transfer::Directory { broker, to, .. } = self else { return false };
+        let mut directories = observed.layout.brokers.get(broker).into_iter().flat_map(|it| &it.directories);
+        directories.any(|it| it.path == *to && it.room() < self.bytes_left(observed))
+    }
+
     /// The bytes that a copy between directories has written so far.
     pub(super) fn bytes_copied(&self, observed: &Observed) -> u64 {
         let Transfer::Directory { of, broker, .. } = self else { return 0 };

@@ -128,9 +128,11 @@ impl Decider<'_> {
         let batch =
             if is_begun { strays } else { choose(&placement.moves, observed, throttle, |it| self.is_possible(it)) };
         let bytes: u64 = batch.iter().map(|transfer| transfer.bytes_left(observed)).sum();
-        let copied: u64 = batch.iter().map(|transfer| transfer.bytes_copied(observed)).sum();
-        self.next.later =
-            (placement.moves.len().saturating_sub(batch.len()), placement.bytes.saturating_sub(bytes + copied));
+        // The plan lacks a copy that was taken up although its target is too full.
+        let all = placement.moves.iter().filter_map(|it| Transfer::of(it, observed));
+        let planned = Vec::from_iter(all.filter(|it| batch.contains(it)));
+        let whole: u64 = planned.iter().map(|it| it.bytes_left(observed) + it.bytes_copied(observed)).sum();
+        self.next.later = (placement.moves.len() - planned.len(), placement.bytes.saturating_sub(whole));
         self.report(batch.len(), bytes);
         (self.next.batch, self.next.is_begun, self.next.restarts) = (batch, is_begun, 0);
         if self.next.has_batch() {
@@ -202,7 +204,7 @@ impl Decider<'_> {
         let (running, unknown) = (in_phase(Phase::Running), in_phase(Phase::Unknown));
         let may_start = self.mode == Mode::Run && self.obstacle(&running).is_none();
         let mut pending = in_phase(Phase::Pending);
-        pending.retain(|transfer| may_start && self.is_possible(transfer));
+        pending.retain(|transfer| may_start && self.is_possible(transfer) && !transfer.lacks_room(observed));
 
         let copying = || running.iter().chain(&pending);
         self.report(copying().count(), copying().map(|transfer| transfer.bytes_left(observed)).sum());

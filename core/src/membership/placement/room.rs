@@ -32,6 +32,13 @@ struct Place<'a> {
     disk: usize,
 }
 
+impl Directory {
+    /// The bytes that moves may write here. Unknown space counts as room.
+    pub(crate) fn room(&self) -> u64 {
+        self.space.map_or(u64::MAX, |it| it.free.saturating_sub(it.total / 100 * KEEP_FREE))
+    }
+}
+
 impl<'a> Room<'a> {
     pub fn new(layout: &Layout, broker: &'a Broker, is_removed: impl Fn(&str) -> bool) -> Self {
         let all = &broker.directories;
@@ -48,11 +55,11 @@ impl<'a> Room<'a> {
             })
         };
         let mut room = Room { places: Vec::new(), left: Vec::new(), arriving: BTreeMap::new() };
-        for (at, Directory { path, space, partitions, arriving }) in all.iter().enumerate() {
+        for (at, Directory { path, partitions, arriving, .. }) in all.iter().enumerate() {
             let disk = (0..at).find(|&other| is_shared(at, other)).map_or(at, |other| room.places[other].disk);
             let (is_removed, is_cordoned) = (is_removed(path), broker.cordoned.contains(path));
             room.places.push(Place { path, is_removed, is_cordoned, partitions: partitions.len(), disk });
-            room.left.push(space.map_or(u64::MAX, |it| it.free.saturating_sub(it.total / 100 * KEEP_FREE)));
+            room.left.push(all[at].room());
             for &(partition, arrived) in arriving.iter().filter(|_| !is_removed) {
                 let rest = layout.partitions[partition].bytes.saturating_sub(arrived);
                 room.arriving.insert(partition, (path, rest <= room.left[disk]));
