@@ -102,3 +102,15 @@ fn a_deletion_is_mentioned_if_it_waits_for_a_broker_that_will_not_return() {
     [2, 4].into_iter().for_each(|id| world.set_up(id, false));
     assert_eq!([notes(&world, &[1, 4]), notes(&world, &[1, 2])], [(0, 1), (0, 0)]);
 }
+
+#[test]
+fn a_cordon_refuses_no_copy_that_runs_already() {
+    let mut world = World::new(1, MIB).with_removed_directory();
+    world.goal.drain.clear();
+    world.cluster.can_cordon = true;
+    world.broker(1).cordoned = vec!["/b".to_owned()];
+    assert_eq!(count(&world, &facts(&world), "cordoned.log.dirs"), (1, 0));
+    world.broker(1).directories[1].arriving = vec![(0, 1000)];
+    world.cluster.future_logs.insert((("t".to_owned(), 0), BrokerId(1)), ("/b".to_owned(), 1000));
+    assert_eq!(count(&world, &facts(&world), ""), (0, 0));
+}

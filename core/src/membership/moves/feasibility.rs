@@ -7,6 +7,7 @@ use crate::membership::placement::{Goal, Partition, plan};
 use crate::model::BrokerId;
 use crate::model::settings::{Alteration, Resource};
 
+use super::batch::Phase;
 use super::hindrance::Cause;
 use super::settings::{claim, throttles};
 use super::{Key, Moving, Observed, Transfer, Values};
@@ -71,7 +72,8 @@ pub fn judge(facts: &Facts, goal: &Goal, throttle: u64, last: &Moving) -> Feasib
     }));
 
     let mut hindered = BTreeMap::new();
-    for it in transfers.iter().filter_map(|it| it.cannot_start(&observed, goal)) {
+    let unstarted = transfers.iter().filter(|it| it.phase(&observed) != Phase::Running);
+    for it in unstarted.filter_map(|it| it.cannot_start(&observed, goal)) {
         hindered.entry((it.broker, it.cause.clone())).or_insert((it, 0)).1 += 1;
     }
     // The other partitions of a dead broker need their replicas back, and no node may restart for a disk before that.
