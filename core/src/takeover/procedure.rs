@@ -149,6 +149,9 @@ impl Takeover {
                 // A lock that stays is only a remark: the takeover has not begun either way.
                 let _ = run(&[Effect::WithdrawLock], site);
             }
+            (Effect::LockWhenSafe | Effect::TryLock | Effect::WriteRecord(_), _) => site.progress(
+                "this node keeps the maintenance lock if it has it, until it is healthy under kafka-node, or a takeover in either direction is complete; to check: kafka-node lock show",
+            ),
             (_, Failure::UnitFailed) => run(&self.way_back, site)?,
             // The operator chooses the direction.
             (_, Failure::Interrupted(_) | Failure::Unsafe | Failure::Error(_)) => {}

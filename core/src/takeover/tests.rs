@@ -148,6 +148,7 @@ struct Command {
     alternatives: Vec<Vec<Fate>>,
     has_stepped: bool,
     has_acquired: bool,
+    has_named_lock: bool,
     problems: Vec<Problem>,
 }
 
@@ -236,7 +237,9 @@ impl Site for Command {
         }
     }
 
-    fn progress(&mut self, _: &str) {}
+    fn progress(&mut self, text: &str) {
+        self.has_named_lock |= text.contains("keeps the maintenance lock");
+    }
 
     fn problem(&mut self, problem: &Problem) {
         self.problems.push(problem.clone());
@@ -291,6 +294,7 @@ fn outcomes(world: World, takeover: &Takeover, side: usize, refuses: bool) -> Ve
             alternatives: Vec::new(),
             has_stepped: false,
             has_acquired: false,
+            has_named_lock: false,
             problems: Vec::new(),
         };
         let result = takeover.carry_out(&mut command).map_err(|problem| *problem);
@@ -320,6 +324,7 @@ fn check_result(before: World, side: usize, command: &Command, result: Result<()
     }
     if !command.has_stepped && before.lock {
         assert!(world.lock, "a node that may not be in sync loses its lock: {}", story());
+        assert!(command.has_named_lock, "the lock is not mentioned: {}", story());
     } else if !command.has_stepped {
         assert!(!world.lock || !withdrawals.is_empty(), "the lock is leaked: {}", story());
     }

@@ -121,6 +121,13 @@ fn a_node_that_was_started_by_hand_is_taken_over_and_returns_with_its_records() 
     machine.write_and_read(&mut written, "before");
     machine.run("takeover --back --yes", 1, &["this machine has no record of a takeover"]);
 
+    // The record is written after the lock is acquired, and before the first step.
+    let in_the_way = bed.node_dir(1).join("state/.takeover.json.new");
+    fs::create_dir_all(&in_the_way).expect("created");
+    machine.run("takeover --yes", 1, &["cannot write", "takeover.json"]);
+    machine.assert_side(false);
+    fs::remove_dir(in_the_way).expect("removed");
+
     let refuses = bed.node_dir(1).join("refuses");
     fs::write(&refuses, "").expect("written");
     machine.run("takeover --yes", 1, &["kafka-node failed to start", RETURNED]);
