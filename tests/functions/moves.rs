@@ -523,6 +523,19 @@ fn a_stalled_copy_starts_again_in_a_directory_that_has_room() {
 }
 
 #[test]
+fn stalled_copies_share_the_room_of_their_directory() {
+    let mut world = copy_to_a_full_directory(&[0, 3]);
+    world.broker(1).directories[1].space = Some(Space { total: 1000 * MIB, free: 660 * MIB });
+    world.cluster.future_logs.insert((("t".to_owned(), 3), BrokerId(1)), ("/b".to_owned(), 0));
+    world.cluster.stalled.insert(BrokerId(1));
+    assert_eq!([world.round(Mode::Run), world.round(Mode::Run)], [Round::Continues, Round::Continues]);
+    world.cluster.stalled.clear();
+    world.start();
+    world.round(Mode::Run);
+    assert_eq!(world.cluster.future_logs.len(), 1, "{:?}", world.cluster.future_logs);
+}
+
+#[test]
 fn a_copy_between_the_directories_of_a_broker_that_leaves_holds_up_no_move() {
     let mut world = World::new(1, MIB);
     world.cluster.future_logs.insert((("t".to_owned(), 0), BrokerId(4)), ("/b".to_owned(), 0));

@@ -127,9 +127,12 @@ pub(super) async fn read(
             Err(error) => return Err(text(error)),
         }
     }
-    let mut directories = observed.layout.brokers.values().flat_map(|broker| &broker.directories);
-    if topics.is_none() && directories.any(|directory| directory.space.is_none()) {
-        add_space(config, store, &mut observed, deadline).await?;
+    // A batch needs the space only to start a copy between directories. An abort must work without it.
+    let brokers = observed.layout.brokers.values().filter(|it| topics.is_none() || it.directories.len() > 1);
+    if brokers.flat_map(|it| &it.directories).any(|directory| directory.space.is_none()) {
+        let limit = if topics.is_some() { deadline.left() / 2 } else { deadline.left() };
+        let added = add_space(config, store, &mut observed, Deadline::after(limit)).await;
+        topics.map_or(added, |_| Ok(()))?;
     }
     Ok((cluster, observed))
 }

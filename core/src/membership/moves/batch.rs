@@ -115,13 +115,6 @@ impl Transfer {
         }
     }
 
-    /// Whether this is a copy to a directory that is too full for it.
-    pub(super) fn lacks_room(&self, observed: &Observed) -> bool {
-        let Transfer::Directory { broker, to, .. } = self else { return false };
-        let mut directories = observed.layout.brokers.get(broker).into_iter().flat_map(|it| &it.directories);
-        directories.any(|it| it.path == *to && it.room() < self.bytes_left(observed))
-    }
-
     /// The bytes that a copy between directories has written so far.
     pub(super) fn bytes_copied(&self, observed: &Observed) -> u64 {
         let Transfer::Directory { of, broker, .. } = self else { return 0 };
@@ -168,6 +161,20 @@ pub(super) fn choose(
         batch.push(transfer);
     }
     batch
+}
+
+/// Removes the copies from `pending` whose directory is too full, after the `running` ones and those before them.
+pub(super) fn keep_room<'a>(pending: &mut Vec<&'a Transfer>, running: &[&'a Transfer], observed: &Observed) {
+    let mut taken = BTreeMap::new();
+    let mut fits = |transfer: &&'a Transfer| {
+        let Transfer::Directory { broker, to, .. } = *transfer else { return true };
+        let taken: &mut u64 = taken.entry((broker, to)).or_default();
+        *taken += transfer.bytes_left(observed);
+        let mut directories = observed.layout.brokers.get(broker).into_iter().flat_map(|it| &it.directories);
+        directories.find(|it| it.path == *to).is_none_or(|it| it.room() >= *taken)
+    };
+    running.iter().for_each(|it| _ = fits(it));
+    pending.retain(fits);
 }
 
 /// The moves that Kafka carries out now, whichever program started them. `from` of a reassignment has its old and its

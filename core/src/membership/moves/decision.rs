@@ -11,7 +11,7 @@ use crate::model::settings::{Alteration, Resource};
 use crate::model::{BrokerId, MoveProgress};
 use crate::workflow::Round;
 
-use super::batch::{Phase, choose, set, strays};
+use super::batch::{Phase, choose, keep_room, set, strays};
 use super::hindrance::Cause;
 use super::settings::{Wanted, alterations, claim, cordons, is_cordoned, throttles};
 use super::{Key, Moving, Observed, PartitionId, Transfer, Values};
@@ -204,7 +204,8 @@ impl Decider<'_> {
         let (running, unknown) = (in_phase(Phase::Running), in_phase(Phase::Unknown));
         let may_start = self.mode == Mode::Run && self.obstacle(&running).is_none();
         let mut pending = in_phase(Phase::Pending);
-        pending.retain(|transfer| may_start && self.is_possible(transfer) && !transfer.lacks_room(observed));
+        pending.retain(|transfer| may_start && self.is_possible(transfer));
+        keep_room(&mut pending, &running, observed);
 
         let copying = || running.iter().chain(&pending);
         self.report(copying().count(), copying().map(|transfer| transfer.bytes_left(observed)).sum());
