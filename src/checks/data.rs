@@ -13,7 +13,7 @@ use crate::plan::{Plan, metadata_dir, separate_metadata_dir};
 use super::Weight::{Advise, Refuse, Wait, Warn};
 use super::guard::ignore;
 use super::identity::{clusters, identity};
-use super::voters::MOVED_CONTROLLER;
+use super::voters::{MOVED_CONTROLLER, metadata_elsewhere};
 use super::{
     ClosedPath, Defect, DirectoryFacts, DirectoryState, DiskFacts, Finding, Findings, Guard, ServiceFacts, Survey,
     TOO_MANY_VOTERS, service_user,
@@ -340,6 +340,7 @@ fn defect(plan: &Plan, role: Role, defect: Defect, files: &[PathBuf], facts: &Di
                  status on their nodes), allow an empty start: rm {names}; then this controller copies the metadata from them"
             ),
         ),
+        Defect::MetadataElsewhere => return Some(metadata_elsewhere(role, files.first()?, &facts.path)),
         Defect::ChangedJvms => (
             Guard::ControllerMoved,
             format!("{MOVED_CONTROLLER} (see {first})"),

@@ -97,6 +97,8 @@ pub enum Defect {
     /// The directory of a controller is empty, but contained data before. The file is the one in `state_dir` that shows
     /// this.
     LostMetadata,
+    /// The directory of a controller has no metadata log, but this other directory has it.
+    MetadataElsewhere,
     /// The configuration changes too many voters of the quorum in one step. The file is the one that records the voters
     /// of the last start.
     ChangedVoters,

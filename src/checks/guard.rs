@@ -109,6 +109,9 @@ guards! {
     ControllerDataGone: "controller-data-gone", Refuse,
         LosesData("the controller would vote without the metadata that it has acknowledged"),
         By("remove the file that the message names");
+    MetadataElsewhere: "metadata-log-moved", Refuse,
+        LosesData("without its log the controller could begin an empty cluster, and Kafka exits if another log directory has it"),
+        By("[move the log](kraft.md#move-the-metadata-log), or give it up while the others have a leader");
     ControllerMoved: "controller-moved", Refuse,
         LosesData("the controller would get another id, and form a second quorum"),
         By("move away what the message names, which gives up this node's metadata");

@@ -19,11 +19,11 @@ use nix::errno::Errno;
 use nix::sys::statvfs::statvfs;
 use nix::unistd::{AccessFlags, access};
 
-use crate::config::{Config, QuorumKind};
+use crate::config::{Config, METADATA_DIR, QuorumKind};
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{HostRoot, uptime};
-use crate::machine::{Fact, metadata_log, mounts, sockets};
+use crate::machine::{Fact, last_start, metadata_log, mounts, sockets};
 use crate::model::{Role, Roles};
 use crate::plan::{Plan, properties};
 
@@ -121,6 +121,33 @@ pub(crate) fn is_member_empty(config: &Config, role: Role) -> bool {
     }
     let logs = data_log_dir(config).map_or(config.zookeeper.data_dir.clone(), |(_, path)| path);
     lacks(config.zookeeper.data_dir.join("version-2"), "snapshot.") && lacks(logs.join("version-2"), "log.")
+}
+
+/// The directory with the metadata log of this node's controller, if the configured one has none: a log directory of
+/// its JVM, or the directory of its last start. A disk that does not respond counts as one without the log.
+pub(crate) fn metadata_log_elsewhere(config: &Config) -> Option<PathBuf> {
+    if !is_member_empty(config, Role::Controller) {
+        return None;
+    }
+    let (node, deadline) = (config.this_node(), Deadline::after(LIMIT / 2));
+    let last = last_start::read(&config.paths.state_dir, node.jvm_with(Role::Controller).name()).unwrap_or_default().1;
+    let value = |key: &str| last.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.trim());
+    let former = value(METADATA_DIR).or_else(|| value("log.dirs")?.split(',').next());
+    let former = former.filter(|_| value("process.roles").is_some_and(|roles| roles.contains("controller")));
+    let log_dirs = config.kafka.log_dirs.iter().filter(|_| node.is_combined()).cloned();
+    let mut looks = Vec::new();
+    for path in log_dirs.chain(former.map(PathBuf::from)) {
+        let cluster = config.cluster_id().map(str::to_owned);
+        looks.push(spawn(move || has_log_of(&path, cluster.as_deref()).then_some(path)));
+    }
+    looks.iter().find_map(|look| look.wait(deadline)?)
+}
+
+/// Whether `directory` has a metadata log, and does not belong to another cluster.
+fn has_log_of(directory: &Path, cluster: Option<&str>) -> bool {
+    let meta = content(&directory.join(identity_file(Role::Controller))).ok().flatten().unwrap_or_default();
+    let is_foreign = properties::parse(&meta).iter().any(|(key, id)| key == "cluster.id" && Some(id.trim()) != cluster);
+    !is_foreign && entries(&directory.join(METADATA_LOG)).is_ok_and(|files| !files.is_empty())
 }
 
 /// The partitions in the former log directory `removed` that none of the configured ones has, by topic and index.
@@ -355,8 +382,19 @@ fn kraft_defects(
     };
     // In a dynamic quorum a new directory has no vote.
     let lost = (is_lost && !is_dynamic && changed.is_none() && copy.exists()).then_some(copy);
+    // Kafka exits at a log in another log directory. `cluster::watch::empty_member` decides about one in another place,
+    // unless the controller is held back anyway: then the advice must not be to start without it.
+    let elsewhere = identity.filter(|_| changed.is_none()).and_then(|_| metadata_log_elsewhere(config));
+    let elsewhere =
+        elsewhere.filter(|found| lost.is_some() || (role == Role::Kafka && config.kafka.log_dirs.contains(found)));
+    let lost = lost.filter(|_| elsewhere.is_none());
     let fixed = voters.filter(|_| is_dynamic && !has_become_dynamic(path)).map(|(file, _)| file);
-    let all = [(Defect::ChangedJvms, changed), (Defect::LostMetadata, lost), (Defect::StaticQuorum, fixed)];
+    let all = [
+        (Defect::ChangedJvms, changed),
+        (Defect::MetadataElsewhere, elsewhere),
+        (Defect::LostMetadata, lost),
+        (Defect::StaticQuorum, fixed),
+    ];
     all.into_iter().filter_map(|(defect, file)| Some((defect, vec![file?]))).collect()
 }
 

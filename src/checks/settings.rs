@@ -217,6 +217,10 @@ pub fn misplaced_metadata(plan: &Plan, path: &Path) -> Option<Finding> {
     let default = config.kafka.log_dirs.first().filter(|_| !config.this_node().passes("metadata.log.dir"));
     let next =
         metadata_dir(config).or(default.map(Path::new)).filter(|next| config.uses_controllers() && *next != path)?;
+    if config.this_node().is_combined() {
+        // The checks before a start find it too. With the same words it is shown once.
+        return Some(Finding { hold: None, ..super::metadata_elsewhere(Role::Kafka, path, next) });
+    }
     let (path, next) = (path.display(), next.display());
     let text = format!("the metadata log is in {path}, but Kafka would look for it in {next}, and refuse to start");
     let remedy =
@@ -250,10 +254,11 @@ pub fn moved_quorum_data(by_name: &[Role], on_disk: Option<&[Role]>) -> Vec<Find
 /// The finding if the running quorum member in the JVM of `role` would get another directory. An empty one or an older
 /// copy looks like a good one, and after a power cut all members would start with theirs.
 fn moved(role: Role) -> Finding {
+    const LOG: &str = "__cluster_metadata-0 and meta.properties";
     let (code, what, data) = match role {
         Role::ZooKeeper => ("zookeeper-data-moved", "[zookeeper] data_dir or dataLogDir", "version-2"),
-        Role::Controller => ("metadata-log-moved", "[controller] data_dir", "the directory"),
-        Role::Kafka => ("metadata-log-moved", "the directory of the metadata log", "the directory"),
+        Role::Controller => ("metadata-log-moved", "[controller] data_dir", LOG),
+        Role::Kafka => ("metadata-log-moved", "the directory of the metadata log", LOG),
     };
     let text = format!("the edit changes {what}, but the running JVM has the cluster's metadata in the old place");
     let remedy = format!("undo the edit; or, one node at a time, stop the node, move {data}, and start the node");

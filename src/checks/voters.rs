@@ -5,6 +5,7 @@
 //! that missed the last changes (`cluster::watch::empty_member` asks).
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use crate::config::Config;
 use crate::model::{NodeName, Role, WaitReason};
@@ -140,6 +141,20 @@ pub fn unformatted(error: String) -> Finding {
     Finding { weight: Weight::Wait, ..finding }
 }
 
+/// The finding for a controller whose metadata log is in `found`, and not in the `configured` directory. A voter of a
+/// dynamic quorum is bound to the id in `meta.properties`, which no two directories may have. The node must be stopped
+/// for the move: its supervisor would start the JVM on half a copy.
+pub fn metadata_elsewhere(role: Role, found: &Path, configured: &Path) -> Finding {
+    let (found, configured) = (found.display(), configured.display());
+    let text = format!("the metadata log is in {found}, but the controller would look for it in {configured}");
+    let remedy = format!(
+        "undo the change of the directories; or stop the node, then: mv {found}/__cluster_metadata-0 {configured}/ && \
+         mv {found}/meta.properties {configured}/; to give up this log, only while the other controllers have a leader, \
+         move it out of the data directories"
+    );
+    Guard::MetadataElsewhere.holds(role, text, remedy)
+}
+
 /// The finding for a member that has to wait. `names` belong to `voters`.
 pub fn empty_member(config: &Config, role: Role, names: &[NodeName], voters: &[Voter]) -> Finding {
     let others = |is_silent: bool| -> Vec<NodeName> {
@@ -164,7 +179,7 @@ pub fn empty_member(config: &Config, role: Role, names: &[NodeName], voters: &[V
     if is_dynamic && is_old && !voters.contains(&Voter::Running) {
         let text = "no controller has the cluster's metadata, although this cluster has run before".to_owned();
         let remedy = format!(
-            "check whether the disks are mounted; to start a new, empty cluster, run on each controller's node: {touch}"
+            "check whether the disks are mounted, and whether another directory has __cluster_metadata-0; to give up all topics and start a new, empty cluster, run on each controller's node: {touch}"
         );
         return Guard::MemberEmpty.holds(role, text, remedy);
     }

@@ -101,8 +101,9 @@ fn voter_findings(plan: &Plan) -> Vec<Finding> {
 
 /// The findings about a start that could lose metadata or records.
 fn data_loss_findings(plan: &Plan) -> Vec<Finding> {
+    let kept = removed_directories::with_kept(plan, &started::last_log_dirs(&plan.config));
     let members = plan.services.iter().flat_map(|service| service.roles.iter());
-    let members = members.filter_map(|role| empty_member::finding(plan, role));
+    let members = members.filter_map(|role| empty_member::finding(kept.as_ref().unwrap_or(plan), role));
     members
         .chain(removed_directories::finding(&plan.config, started::last_log_dirs(&plan.config), ask_directly))
         .collect()

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 
 use crate::config::{Config, Running, StartedWith, pairs};
 use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::last_start;
 use crate::machine::processes::{command_line, strings};
 use crate::model::{Role, RunId};
 use crate::plan::properties::parse;
@@ -62,22 +63,17 @@ fn is_recorded(key: &str) -> bool {
     RECORDED.contains(&key) || is_server || key.ends_with("sasl.enabled.mechanisms")
 }
 
-fn record_file(state_dir: &Path, role: Role) -> PathBuf {
-    state_dir.join(format!("{role}.started"))
-}
-
 /// Records the addresses, listeners and directories among the `properties` of `run`. After a power cut only this record
 /// has [`last_log_dirs`]. Blocks.
 pub fn record(state_dir: &Path, role: Role, run: RunId, mut properties: Properties) -> io::Result<()> {
     properties.retain(|(key, _)| is_recorded(key));
     let text = serde_json::to_vec(&(run.0, properties))?;
-    write_whole(&record_file(state_dir, role), &text, PLAIN_MODE, Durability::PowerCut)
+    write_whole(&last_start::file(state_dir, role), &text, PLAIN_MODE, Durability::PowerCut)
 }
 
 /// The recorded properties of `record`, and the configured ones that are never recorded.
 fn recorded(config: &Config, record: &RunRecord) -> Option<Properties> {
-    let text = fs::read(record_file(&config.paths.state_dir, record.role)).ok()?;
-    let (run, recorded): (u64, Properties) = serde_json::from_slice(&text).ok()?;
+    let (run, recorded) = last_start::read(&config.paths.state_dir, record.role)?;
     let of_role = config.other_member().filter(|other| other.quorum() == record.role).unwrap_or(config).this_node();
     let mut properties =
         pairs(if record.role == Role::Kafka { &of_role.properties } else { &of_role.member_properties });
@@ -97,10 +93,7 @@ pub fn running(config: &Config) -> Running {
 /// The log directories of the broker's last start, whether it still runs or not. An offline one has its prefix. Blocks.
 pub fn last_log_dirs(config: &Config) -> Vec<PathBuf> {
     let rendered = fs::read(config.paths.runtime_dir.join("server.properties")).ok().map(|text| parse(&text));
-    let recorded = || {
-        let text = fs::read(record_file(&config.paths.state_dir, Role::Kafka)).ok()?;
-        serde_json::from_slice::<(u64, Properties)>(&text).ok().map(|(_, properties)| properties)
-    };
+    let recorded = || last_start::read(&config.paths.state_dir, Role::Kafka).map(|(_, properties)| properties);
     let properties = rendered.or_else(recorded).unwrap_or_default();
     let list = properties.iter().rfind(|(key, _)| key == "log.dirs").into_iter().flat_map(|(_, list)| list.split(','));
     list.map(PathBuf::from).collect()

@@ -15,6 +15,7 @@ pub mod host;
 pub(crate) mod installed;
 pub mod java;
 pub mod jvm_options;
+pub(crate) mod last_start;
 pub(crate) mod metadata_log;
 pub mod mounts;
 pub mod node_config;

@@ -20,10 +20,10 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use crate::checks::preflight::{first, has_partitions, is_member_empty, resolve};
+use crate::checks::preflight::{first, has_partitions, is_member_empty, metadata_log_elsewhere, resolve};
 use crate::checks::{
     EmptyStart, Finding, START_EMPTY, VOTERS, Voter, empty_dynamic_start, empty_member, empty_start, may_have_quorum,
-    outnumbered, static_quorum, unformatted, unseen_quorum,
+    metadata_elsewhere, outnumbered, static_quorum, unformatted, unseen_quorum,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial;
@@ -70,6 +70,19 @@ impl EmptyMember {
     }
 
     fn decide(&mut self, plan: &Plan, role: Role, format: &Format) -> Result<Option<Finding>, String> {
+        if let Some(finding) = left_log(plan, role) {
+            // The others must not count on this member for a new cluster.
+            self.0 = None;
+            let config = plan.config_of(role);
+            if !others_have_quorum(config, role) {
+                return Ok(Some(finding));
+            }
+            if config.is_dynamic(role) {
+                (format.directory)(plan)?;
+            }
+            let _ = fs::remove_file(config.paths.runtime_dir.join(START_EMPTY));
+            return Ok(None);
+        }
         let (config, Some(mut own)) = (plan.config_of(role), own_state(plan, role)) else { return Ok(None) };
         let consent = config.paths.runtime_dir.join(START_EMPTY);
         let directory = config.is_dynamic(role).then(|| (format.directory)(plan)).transpose()?;
@@ -118,21 +131,43 @@ type Member = (Voter, Option<DirectoryId>);
 
 /// The finding of `kafka-node check` if the member `role` would wait. Blocks.
 pub(crate) fn finding(plan: &Plan, role: Role) -> Option<Finding> {
+    if let Some(finding) = left_log(plan, role) {
+        return (!others_have_quorum(plan.config_of(role), role)).then_some(finding);
+    }
     let Survey { start, finding, .. } = survey(plan.config_of(role), role, (own_state(plan, role)?, None));
     (start == EmptyStart::Wait).then_some(finding)
 }
 
-/// The state of this node's member; `None` if its start cannot lose anything.
-fn own_state(plan: &Plan, role: Role) -> Option<Voter> {
-    let (config, phase) = (plan.config_of(role), plan.config.phase());
-    let keeps_metadata = match role {
+/// The finding if a controller without data has its log in another directory. Unless the others have a quorum, that log
+/// may be the only one, so not even [`START_EMPTY`] lets the controller start.
+fn left_log(plan: &Plan, role: Role) -> Option<Finding> {
+    let config = plan.config_of(role);
+    let found = (role == Role::Controller && keeps_metadata(plan, role)).then(|| metadata_log_elsewhere(config))??;
+    Some(metadata_elsewhere(config.this_node().jvm_with(role).name(), &found, &config.controller.data_dir))
+}
+
+/// Whether a member without data can copy it from a quorum of the others.
+fn others_have_quorum(config: &Config, role: Role) -> bool {
+    let Survey { start, members, .. } = survey(config, role, (Voter::Emptied, None));
+    start == EmptyStart::Join && members.iter().any(|(state, _)| *state == Voter::InQuorum)
+}
+
+/// Whether the quorum of `role` has the cluster's metadata.
+fn keeps_metadata(plan: &Plan, role: Role) -> bool {
+    let phase = plan.config.phase();
+    match role {
         Role::ZooKeeper => phase < Some(MigrationPhase::Finalized),
         // A migration starts the new controllers one after the other, while ZooKeeper has the metadata.
         Role::Controller => phase.is_none_or(|phase| phase >= MigrationPhase::Brokers),
         Role::Kafka => false,
-    };
+    }
+}
+
+/// The state of this node's member; `None` if its start cannot lose anything.
+fn own_state(plan: &Plan, role: Role) -> Option<Voter> {
+    let config = plan.config_of(role);
     let is_alone = voters(config, role).count() < 2 && !config.is_dynamic(role);
-    if !keeps_metadata || !config.this_node().votes || is_alone || !is_member_empty(config, role) {
+    if !keeps_metadata(plan, role) || !config.this_node().votes || is_alone || !is_member_empty(config, role) {
         return None;
     }
     let has_run = config.paths.state_dir.join(role.as_str()).join(VOTERS).exists();
@@ -337,5 +372,60 @@ impl Drop for Listener {
     fn drop(&mut self) {
         self.is_closed.store(true, Ordering::Relaxed);
         let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checks::Guard;
+    use crate::machine::host::{HostRoot, facts_with};
+    use crate::plan::{Java, KafkaInstall, make};
+
+    const FORMAT: Format = Format { directory: |_| Ok(DirectoryId([1; 16])), first_voters: |_, _| Ok(()) };
+
+    #[test]
+    fn the_only_controller_begins_no_empty_cluster_while_its_log_is_in_the_directory_of_its_last_start() {
+        let combined = "controller.combined = true\nkafka.log_dirs = ['@/new']";
+        let edits = [
+            (combined, "kafka", r#"["log.dirs","@/new"],["metadata.log.dir","@/old"]"#),
+            (combined, "kafka", r#"["log.dirs","@/old,@/new"]"#),
+            ("controller.data_dir = '@/new'", "controller", r#"["log.dirs","@/old"]"#),
+        ];
+        for (quorum, (lines, jvm, last)) in
+            ["static", "dynamic"].into_iter().flat_map(|it| edits.map(|edit| (it, edit)))
+        {
+            let root = tempfile::tempdir().expect("a directory");
+            let placed = |text: &str| text.replace('@', &root.path().display().to_string());
+            let write = |path: &str, text: &str| {
+                let path = root.path().join(path);
+                fs::create_dir_all(path.parent().expect("a directory")).expect("made");
+                fs::write(path, placed(text)).expect("written");
+            };
+            write("old/__cluster_metadata-0/00000000000000000000.log", "");
+            write("old/meta.properties", "cluster.id=orders\n");
+            write("new/meta.properties", "cluster.id=orders\n");
+            write(&format!("state/{jvm}.started"), &format!(r#"[1,[["process.roles","controller"],{last}]]"#));
+            write("run/start-empty", "");
+            let text = placed(&format!(
+                "cluster.id = 'orders'\npaths.state_dir = '@/state'\npaths.runtime_dir = '@/run'\n\
+                 controller.quorum = '{quorum}'\n{lines}\n[[node]]\nname = 'n1'\nid = 1\naddress = '127.0.34.187'\n"
+            ));
+            let config = crate::config::read(&[("f".to_owned(), &text)], Some("n1"), &[]).expect("valid");
+            let java = Java { home: "/".into(), version: "17".into(), major: 17, found: String::new() };
+            let plan = make(config, facts_with(&HostRoot::machine(), java, KafkaInstall::default()).expect("facts"));
+
+            let held = EmptyMember::default().obstacle(&plan, Role::Controller, &FORMAT);
+            for found in [held, finding(&plan, Role::Controller)] {
+                let found = found.unwrap_or_else(|| panic!("it starts: {quorum}, {last}"));
+                assert_eq!(found.guard(), Some(Guard::MetadataElsewhere), "{quorum}, {last}");
+                assert!(found.remedy.contains(&placed("mv @/old/meta.properties @/new/")), "{found}");
+            }
+            write("old/meta.properties", "cluster.id=another\n");
+            assert!(left_log(&plan, Role::Controller).is_none(), "the log of another cluster");
+            write("old/meta.properties", "cluster.id=orders\n");
+            write("new/__cluster_metadata-0/00000000000000000000.log", "");
+            assert!(EmptyMember::default().obstacle(&plan, Role::Controller, &FORMAT).is_none(), "it was copied");
+        }
     }
 }

@@ -169,6 +169,42 @@ fn start(more: &str, files: &[(&str, impl AsRef<[u8]>)]) -> (Vec<&'static str>, 
 }
 
 #[test]
+fn a_metadata_log_in_another_directory_is_named_and_not_called_lost() {
+    let root = tempfile::tempdir().expect("a directory");
+    let placed = |text: &str| text.replace('@', &root.path().display().to_string());
+    for directory in ["@/old/__cluster_metadata-0", "@/new", "@/state/controller"] {
+        fs::create_dir_all(placed(directory)).expect("made");
+    }
+    let meta = "version=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\nnode.id=0\n";
+    for (path, text) in [
+        ("@/old/__cluster_metadata-0/00000000000000000000.log", ""),
+        ("@/old/meta.properties", meta),
+        ("@/state/controller/meta.properties", meta),
+        ("@/state/kafka.started", r#"[1,[["process.roles","broker,controller"],["metadata.log.dir","@/old"]]]"#),
+    ] {
+        fs::write(placed(path), placed(text)).expect("written");
+    }
+    let guards = |lines: &str| {
+        let plan = plan("a", &placed(&format!("{lines}\npaths.state_dir = '@/state'\npaths.allow_temporary = true")));
+        let limit = std::time::Duration::from_secs(60);
+        let mut facts = preflight::examine_below(&HostRoot::machine(), &plan.config, Role::Kafka, limit);
+        facts.own_addresses.clear();
+        facts.listeners.clear();
+        let found = judge(&plan, Role::Kafka, &facts).into_iter().filter(|finding| finding.guard().is_some());
+        found.map(|finding| format!("{}: {}", finding.code, finding.text)).collect::<Vec<_>>()
+    };
+    let held =
+        [placed("metadata-log-moved: the metadata log is in @/old, but the controller would look for it in @/new")];
+    for quorum in ["", DYNAMIC] {
+        for edit in ["['@/new', '@/old']", "['@/old']\nkafka.properties.'metadata.log.dir' = '@/new'"] {
+            assert_eq!(guards(&format!("{quorum}kafka.log_dirs = {edit}")), held, "{quorum}{edit}");
+        }
+        assert_eq!(guards(&format!("{quorum}kafka.log_dirs = ['@/old', '@/new']")), [""; 0]);
+    }
+    assert_eq!(guards("kafka.log_dirs = ['@/new']"), held, "the directory of the last start");
+}
+
+#[test]
 fn the_data_decides_whether_a_configuration_may_start() {
     const STATE: &str = "data/__cluster_metadata-0/quorum-state";
     const COPY: &str = "state/controller/meta.properties";
