@@ -392,3 +392,14 @@ fn no_bytes_make_it_panic() {
     }
     assert_eq!(watch.evidence().last_lines.len(), LAST_LINES);
 }
+
+#[test]
+fn no_advice_about_the_metadata_log_costs_the_cluster_or_a_vote() {
+    let table = include_str!("../../src/logs/signatures.toml");
+    let remedy = |code: &str| {
+        let mut lines = table.lines().skip_while(|line| *line != format!("code = \"{code}\""));
+        lines.find_map(|line| line.strip_prefix("remedy = \"")).expect("a remedy")
+    };
+    assert!(remedy("metadata-log-damaged").starts_with("on the only controller, restore"));
+    assert!(remedy("metadata-log-misplaced").contains("meta.properties"));
+}
