@@ -59,7 +59,7 @@ pub enum WaitReason {
     SeparateQuorums { leaders: Vec<NodeName> },
     /// `logged` has the name of each node whose address differs, and its address in the log.
     #[error(
-        "the controllers look for each other at the addresses in the metadata log, which are not the configured ones: {}; go back to them and change one node at a time, or forward them to the new ones until there is a quorum",
+        "the controllers look for each other at the addresses in the metadata log, which are not the configured ones: {}; go back to them and change one node at a time, or forward them to the new ones until the log has those (docs/kraft.md, \"New addresses\")",
         List(.logged, ", ")
     )]
     VoterAddresses { logged: Vec<String> },
