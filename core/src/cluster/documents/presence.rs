@@ -36,18 +36,22 @@ pub struct OnlineNode {
 
 /// Far more than a write takes, and less than the 5 minutes at which Kerberos fails.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
+/// Facts are stored again every 5 minutes. If two are more milliseconds apart, the store's clock has jumped in between,
+/// and they cannot be compared.
+const STORE_JUMPED: u64 = 10 * 60_000;
 
 /// A sentence for each node whose clock differs from the middle one. Each clock is first compared with that of the
 /// store, so the reader's own does not matter.
 pub fn differing_clocks<'a>(nodes: impl Iterator<Item = &'a OnlineNode>) -> Vec<String> {
-    let ahead = |it: &'a OnlineNode| Some((it.facts.sent_at?.saturating_sub(it.stored_at?), &it.node));
-    let mut clocks: Vec<(i64, &NodeName)> = nodes.filter_map(ahead).collect();
+    let ahead = |it: &'a OnlineNode| Some((it.facts.sent_at?.saturating_sub(it.stored_at?), &it.node, it.stored_at?));
+    let mut clocks: Vec<(i64, &NodeName, i64)> = nodes.filter_map(ahead).collect();
     clocks.sort();
-    let Some((middle, reference)) = clocks.get(clocks.len().saturating_sub(1) / 2) else { return Vec::new() };
-    let sentence = |(ahead, node): &(i64, &NodeName)| {
+    let Some((middle, reference, then)) = clocks.get(clocks.len().saturating_sub(1) / 2) else { return Vec::new() };
+    let sentence = |(ahead, node, stored_at): &(i64, &NodeName, i64)| {
         let seconds = ahead.abs_diff(*middle).saturating_add(5000) / 10_000 * 10;
         let (by, side) = (Duration::from_secs(seconds), if ahead > middle { "ahead of" } else { "behind" });
-        (by >= CLOCK_TOLERANCE).then(|| format!("the clock of {node} is {} {side} that of {reference}", Span(by)))
+        (by >= CLOCK_TOLERANCE && stored_at.abs_diff(*then) < STORE_JUMPED)
+            .then(|| format!("the clock of {node} is {} {side} that of {reference}", Span(by)))
     };
     clocks.iter().filter_map(sentence).collect()
 }
@@ -111,7 +115,7 @@ mod tests {
     /// Each node's facts were stored at another time. `None` is a node of kafka-node 0.3.0.
     fn clocks(ahead: &[Option<i64>]) -> Vec<String> {
         let node = |(number, ahead): (i64, &Option<i64>)| {
-            let stored_at = DAYS_30 * 600 + number * 200_000;
+            let stored_at = DAYS_30 * 600 + number * 100_000;
             let facts = ahead.map_or(String::new(), |ahead| format!(r#","facts":{{"sent_at":{}}}"#, stored_at + ahead));
             let text =
                 format!(r#"{{"v":1,"machine":"","boot":"","well":true,"words":"","version":"","config":""{facts}}}"#);
@@ -130,6 +134,18 @@ mod tests {
         for same in [&[Some(-20_000), Some(0), Some(0)][..], &[Some(DAYS_30), None], &[]] {
             assert_eq!(clocks(same), [""; 0]);
         }
+    }
+
+    #[test]
+    fn a_jump_of_the_stores_clock_blames_no_other_node() {
+        let text = r#"{"v":1,"machine":"","boot":"","well":true,"words":"","version":"","config":""}"#;
+        let node = |(name, sent_at, stored_at)| {
+            let node = parse(NodeName::new(name), text.as_bytes(), Duration::ZERO).expect("valid");
+            OnlineNode { facts: NodeFacts { sent_at: Some(sent_at), ..node.facts }, stored_at: Some(stored_at), ..node }
+        };
+        // n3 has the store. n1 has not written since the jump.
+        let nodes = [("n1", 0, 0), ("n2", 9, DAYS_30 + 9), ("n3", DAYS_30, DAYS_30)].map(node);
+        assert_eq!(differing_clocks(nodes.iter()), [""; 0]);
     }
 
     #[test]
