@@ -37,7 +37,9 @@ impl Endpoint {
     /// Whether the host means another machine on each node.
     fn is_local(&self) -> bool {
         let address = self.host.trim_matches(['[', ']']).parse::<IpAddr>();
-        address.is_ok_and(|address| address.is_loopback()) || self.host.to_ascii_lowercase().starts_with("localhost")
+        let label = self.host.split('.').next().unwrap_or_default().to_ascii_lowercase();
+        address.is_ok_and(|address| address.to_canonical().is_loopback())
+            || ["localhost", "localhost4", "localhost6", "ip6-localhost", "ip6-loopback"].contains(&label.as_str())
     }
 
     /// Parses `host:port`. Accepts the characters that Kafka accepts.
@@ -67,6 +69,13 @@ pub struct Listener {
     pub for_kafka_node: bool,
     /// kafka-node has added this listener for itself. Other nodes cannot reach it.
     pub is_loopback: bool,
+}
+
+impl Listener {
+    /// Whether only clients on the broker's own machine reach it.
+    pub(super) fn is_local(&self) -> bool {
+        self.bind.is_local() || self.advertised.is_local()
+    }
 }
 
 impl Node {
@@ -172,20 +181,30 @@ pub(super) fn listeners(
     let mechanism = value("sasl.mechanism.inter.broker.protocol").unwrap_or("GSSAPI").trim().to_ascii_uppercase();
     let loopback = loopback.filter(|added| listeners.iter().all(|listener| listener.name != added.name));
     // Nodes that share a machine have only loopback addresses.
-    let is_local = |listener: &Listener| listener.bind.is_local() || listener.advertised.is_local();
-    let has_one_machine = is_alone || listeners.iter().any(|listener| listener.between_brokers && is_local(listener));
-    let is_reachable = |listener: &Listener| has_one_machine || is_advertised(listener) && !is_local(listener);
-    let chosen = for_kafka_node(&listeners, client, &mechanism, &is_reachable).or_else(|what| match loopback {
-        Some(_) => Err(what),
+    let has_one_machine = is_alone || listeners.iter().any(|listener| listener.between_brokers && listener.is_local());
+    let is_reachable = |listener: &Listener| has_one_machine || is_advertised(listener) && !listener.is_local();
+    let chosen = match for_kafka_node(&listeners, client, &mechanism, &is_reachable) {
+        Ok(index) if client.properties_file.is_some() || !lacks_trust(&listeners[index], properties) => Ok(index),
+        Err(what) if loopback.is_some() => Err(what),
         // A listener at which kafka-node reaches only its own broker is better than none.
-        None => for_kafka_node(&listeners, client, &mechanism, &|_| true),
-    });
+        Ok(_) | Err(_) => for_kafka_node(&listeners, client, &mechanism, &|_| true),
+    };
     match chosen {
         Ok(index) => listeners[index].for_kafka_node = true,
         Err(("sasl.mechanism.inter.broker.protocol", _)) if loopback.is_some() => listeners.extend(loopback),
         Err(what) => return Err(invalid.into_iter().next().unwrap_or(what)),
     }
     Ok((listeners, invalid))
+}
+
+/// Whether `listener` has TLS with Java's default trust store, which kafka-node does not use.
+fn lacks_trust(listener: &Listener, properties: &[Property]) -> bool {
+    let prefix = format!("listener.name.{}.", listener.name.to_ascii_lowercase());
+    let is_store = |property: &Property| {
+        let key = property.key.strip_prefix(&prefix).unwrap_or(&property.key);
+        ["ssl.truststore.location", "ssl.truststore.certificates"].contains(&key) && !property.value.is_empty()
+    };
+    listener.protocol.ends_with("SSL") && !properties.iter().any(is_store)
 }
 
 /// The name of the listener between brokers, as Kafka finds it in its properties.

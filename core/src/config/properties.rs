@@ -195,6 +195,20 @@ fn broker_listeners(
         let paths: [&[&str]; 2] = [&["node", &index, "properties", key], &["kafka", "properties", key]];
         warnings.push(files.warning(&paths, format!("Kafka does not start with these listeners: {what}")));
     }
+    let is_spread = config.nodes.len() > 1 && listeners.iter().any(|it| it.between_brokers && !it.is_local());
+    if let Some(local) = listeners.iter().find(|it| is_spread && it.for_kafka_node && !it.is_loopback && it.is_local())
+    {
+        let text = format!(
+            "kafka-node connects to the listener {}, at which it cannot reach the brokers of other machines: name another one in [kafka] client.listener, with its trust store and login in client.properties_file",
+            local.name
+        );
+        let paths: [&[&str]; 3] = [
+            &["kafka", "client", "listener"],
+            &["node", &index, "properties", "listeners"],
+            &["kafka", "properties", "listeners"],
+        ];
+        warnings.push(files.warning(&paths, text));
+    }
     let is_described_by_keys = |listener: &&Listener| {
         if first_release_accepted { listener.name == "PLAINTEXT" } else { listener.between_brokers }
     };

@@ -66,7 +66,8 @@ fn kafka_node_prefers_a_plain_listener_only_if_other_nodes_reach_it() {
         let text = format!(
             "{cluster}\n{nodes}[kafka.properties]\nlisteners = 'SASL_SSL://:9094,PLAINTEXT://{binds}:9092'\n\
              'advertised.listeners' = 'SASL_SSL://{{name}}:9094{advertises}'\n\
-             'security.inter.broker.protocol' = 'SASL_SSL'\n'sasl.mechanism.inter.broker.protocol' = '{mechanism}'\n"
+             'security.inter.broker.protocol' = 'SASL_SSL'\n'sasl.mechanism.inter.broker.protocol' = '{mechanism}'\n\
+             'ssl.truststore.location' = '/etc/kafka/trust.p12'\n"
         );
         read("k1", &text).this_node().client_listener().expect("a listener").name.clone()
     };
@@ -74,8 +75,29 @@ fn kafka_node_prefers_a_plain_listener_only_if_other_nodes_reach_it() {
     for (binds, advertises) in [("localhost", local), ("", local), ("127.0.0.1", named), ("[::1]", named), ("", "")] {
         assert_eq!(chosen(3, kraft, "PLAIN", binds, advertises), "SASL_SSL", "{binds} {advertises}");
     }
+    assert_eq!(chosen(3, kraft, "PLAIN", "ip6-localhost", named), "SASL_SSL");
     assert_eq!(chosen(3, kraft, "PLAIN", "", named), "PLAINTEXT");
     assert_eq!(chosen(1, kraft, "PLAIN", "localhost", local), "PLAINTEXT");
     assert_eq!(chosen(3, "", "GSSAPI", "localhost", ""), "KAFKANODE");
     assert_eq!(chosen(3, kraft, "GSSAPI", "localhost", local), "PLAINTEXT", "the configuration stays valid");
+}
+
+#[test]
+fn a_plain_listener_on_localhost_is_kept_with_a_warning_if_the_other_has_no_trust_store() {
+    for (more, expected) in [
+        ("", "PLAINTEXT"),
+        ("'listener.name.other.ssl.truststore.location' = '/a.p12'", "PLAINTEXT"),
+        ("'listener.name.ssl.ssl.truststore.location' = '/a.p12'", "SSL"),
+        ("[kafka.client]\nproperties_file = '/a.properties'", "SSL"),
+    ] {
+        let nodes: String = (1..=3).map(|n| format!("[[node]]\nname = 'k{n}'\nid = {n}\n")).collect();
+        let text = format!(
+            "{nodes}[kafka.properties]\nlisteners = 'SSL://:9094,PLAINTEXT://localhost:9092'\n\
+             'security.inter.broker.protocol' = 'SSL'\n{more}\n"
+        );
+        let config = read("k1", &text);
+        assert_eq!(config.this_node().client_listener().expect("a listener").name, expected, "{more}");
+        let warns = config.warnings.iter().any(|warning| warning.text.contains("[kafka] client.listener"));
+        assert_eq!(warns, expected == "PLAINTEXT", "{more}");
+    }
 }
