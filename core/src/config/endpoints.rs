@@ -136,22 +136,17 @@ pub(super) fn listeners(
     };
     let advertised_endpoints = endpoints("advertised.listeners").unwrap_or_default();
     let binds = endpoints("listeners").unwrap_or_else(|| vec![("PLAINTEXT".to_owned(), default.clone())]);
-    let protocol = |map: &str, name: &str| {
-        let mut pairs = map.split(',').filter_map(|pair| pair.split_once(':'));
-        let found = pairs.find(|(listener, _)| listener.trim().eq_ignore_ascii_case(name));
-        found.map(|(_, protocol)| protocol.trim().to_ascii_uppercase())
-    };
     let inter_broker = inter_broker_listener(value);
     let mut listeners = Vec::new();
     for (name, bind) in binds {
-        let mapped = protocol(value("listener.security.protocol.map").unwrap_or(DEFAULT_PROTOCOLS), &name);
+        let mapped = protocol_in(value("listener.security.protocol.map").unwrap_or(DEFAULT_PROTOCOLS), &name);
         if mapped.is_none() {
             let what = format!(
                 "the listener {name} has no security protocol: add an entry such as \"{name}:PLAINTEXT\" to \"listener.security.protocol.map\""
             );
             invalid.push(("listeners", what));
         }
-        let protocol = mapped.or_else(|| protocol(DEFAULT_PROTOCOLS, &name)).unwrap_or_default();
+        let protocol = mapped.or_else(|| protocol_in(DEFAULT_PROTOCOLS, &name)).unwrap_or_default();
         let for_clients =
             advertised_endpoints.iter().find(|(listener, _)| *listener == name).map(|(_, endpoint)| endpoint.clone());
         let mut for_clients = for_clients.unwrap_or_else(|| Endpoint { host: ANY.to_owned(), port: bind.port });
@@ -195,6 +190,13 @@ pub(super) fn listeners(
         Err(what) => return Err(invalid.into_iter().next().unwrap_or(what)),
     }
     Ok((listeners, invalid))
+}
+
+/// The protocol of the listener `name` in a `listener.security.protocol.map`, in capitals.
+pub(crate) fn protocol_in(map: &str, name: &str) -> Option<String> {
+    let mut pairs = map.split(',').filter_map(|pair| pair.split_once(':'));
+    let found = pairs.find(|(listener, _)| listener.trim().eq_ignore_ascii_case(name));
+    found.map(|(_, protocol)| protocol.trim().to_ascii_uppercase())
 }
 
 /// Whether `listener` has TLS with Java's default trust store, which kafka-node does not use.

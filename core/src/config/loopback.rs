@@ -84,10 +84,10 @@ pub(super) fn add_properties(node: &mut Node) {
 pub(crate) fn without_loopback<'a>(key: &str, value: &'a str) -> &'a str {
     let added = match key {
         "listeners" | "advertised.listeners" | "listener.security.protocol.map" => format!(",{NAME}:"),
-        "super.users" => format!(";User:{PLANNED_USER}"),
+        "super.users" => format!("User:{PLANNED_USER}"),
         _ => return value,
     };
-    value.rsplit_once(&added).map_or(value, |(before, _)| before)
+    value.rsplit_once(&added).map_or(value, |(before, _)| before.trim_end_matches(';'))
 }
 
 impl Config {

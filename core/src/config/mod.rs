@@ -40,7 +40,7 @@ pub use combined::{METADATA_DIR, has_both_roles};
 pub use controller_listeners::{CONTROLLER_MECHANISM, ControllerListener};
 pub use controller_properties::{changes_controllers, is_shared};
 pub use defaults::{DEFAULT_FILE, Key, keys, reference};
-pub(crate) use endpoints::{DEFAULT_PROTOCOLS, inter_broker_listener};
+pub(crate) use endpoints::{DEFAULT_PROTOCOLS, inter_broker_listener, protocol_in};
 pub use endpoints::{Endpoint, Ensemble, Listener, MECHANISMS, Server};
 pub use file::{ConfigError, LARGEST_FILE};
 pub use kind::{ClusterKind, Migrating};

@@ -22,6 +22,7 @@ fn brokers_with_kerberos_or_oauth_keep_their_listeners() {
         "sasl.kerberos.service.name=kafka\nlistener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT",
         // The name of the service is in the JAAS file.
         "authorizer.class.name=kafka.security.authorizer.AclAuthorizer\nsuper.users=User:kafka;User:admin;",
+        "authorizer.class.name=kafka.security.authorizer.AclAuthorizer\nsuper.users=",
     ] {
         let lines = format!("listeners=SASL_PLAINTEXT://:9092\nsecurity.inter.broker.protocol=SASL_PLAINTEXT\n{more}");
         let ended = imported(&with_listeners(1, &lines));
@@ -30,6 +31,13 @@ fn brokers_with_kerberos_or_oauth_keep_their_listeners() {
         let listeners = property(&planned(&ended, "kafkanode1", Role::Kafka), "listeners");
         assert_eq!(listeners.as_deref(), Some("SASL_PLAINTEXT://:9092,KAFKANODE://127.0.0.1:9646"));
     }
+}
+
+#[test]
+fn kerberos_is_found_by_the_protocol_of_a_listener_and_not_by_its_name() {
+    let lines = "listeners=PLAINTEXT://:9093\nlistener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT";
+    let ended = imported(&with_listeners(1, lines));
+    assert!(to_check(&ended).contains("adds the listener KAFKANODE"), "{}", ended.shown());
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use crate::config::{ControllerListener, DEFAULT_PROTOCOLS, inter_broker_listener};
+use crate::config::{DEFAULT_PROTOCOLS, inter_broker_listener, protocol_in};
 use crate::model::Role;
 
 use super::draft::DraftNode;
@@ -179,8 +179,7 @@ impl Import<'_> {
         let keys = ["listener.security.protocol.map", "inter.broker.listener.name", "security.inter.broker.protocol"];
         // Without the mechanism, a draft whose only listener has SASL would be invalid. Kafka's default is GSSAPI.
         let map = property("listener.security.protocol.map").unwrap_or(DEFAULT_PROTOCOLS);
-        let has_sasl =
-            ControllerListener::in_map(map, &inter_broker_listener(property)).is_some_and(|it| it.has_sasl());
+        let has_sasl = protocol_in(map, &inter_broker_listener(property)).is_some_and(|it| it.starts_with("SASL_"));
         let key = "sasl.mechanism.inter.broker.protocol";
         let mechanism = property(key).or(has_sasl.then_some("GSSAPI")).map(|mechanism| (key, mechanism));
         let security_properties = keys.into_iter().filter_map(|key| Some((key, property(key)?))).chain(mechanism);
