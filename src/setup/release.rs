@@ -18,12 +18,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::checks::used_paths::{UsedPath, used_paths};
+use crate::cluster::watch::logins::keytabs;
+use crate::config::Config;
 use crate::machine::host::{is_of_packages, release_directory, release_in};
 use crate::machine::kafka_jar;
 use crate::machine::node_release::{chosen_file, offsets_file, read_release};
 use crate::machine::programs::Programs;
 use crate::model::{MigrationPhase, Release, Version};
 use crate::plan::features::{may_change, suits_config};
+use crate::security::providers::provided;
 
 use super::Machine;
 use super::step::{Action, Outcome, SetupStep, State};
@@ -292,7 +295,9 @@ fn safe_link_step(machine: &Machine<'_>, current_target: Option<&Path>, target: 
         // An entry of the class path may end with a wildcard.
         let rest = rest.parent().filter(|_| rest.ends_with("*")).unwrap_or(rest);
         let [now, then] = [home.as_path(), target].map(|top| fs::canonicalize(machine.root.at(top).join(rest)).ok());
-        now.is_some() && if used.written { now != then } else { then.is_none() }
+        // Logs and dumps may continue in another directory.
+        let is_data = used.written && !used.key.ends_with("jvm_options") && used.key != "[paths] log_dir";
+        now.is_some() && if is_data { now != then } else { then.is_none() }
     };
     let Some((used, _)) = paths_in_home(machine).into_iter().find(is_lost).filter(|_| step.state == State::Change)
     else {
@@ -307,11 +312,24 @@ fn safe_link_step(machine: &Machine<'_>, current_target: Option<&Path>, target: 
 
 /// The paths of the configuration that lead through `[kafka] home`, each with its part below it.
 fn paths_in_home(machine: &Machine<'_>) -> Vec<(UsedPath, PathBuf)> {
-    let each = used_paths(machine.config).into_iter().filter_map(|used| {
+    let each = used_paths(machine.config).into_iter().chain(other_files(machine.config)).filter_map(|used| {
         let rest = below_home(machine, &used.path)?;
         (used.written || !rest.as_os_str().is_empty()).then_some((used, rest))
     });
     each.collect()
+}
+
+/// The files that [`used_paths`] leaves out: those that a secret value or another file names, and kafka-node's own.
+fn other_files(config: &Config) -> Vec<UsedPath> {
+    let files: [(&str, Vec<PathBuf>); 5] = [
+        ("a Kerberos login", keytabs(config).into_iter().map(|keytab| keytab.path).collect()),
+        ("a config provider", provided(config).files.into_iter().map(|(path, _)| path).collect()),
+        ("a secret property", config.secrets.files.iter().map(|file| file.path.clone()).collect()),
+        ("[kafka] client.properties_file", config.kafka.client.properties_file.iter().cloned().collect()),
+        ("kafka-node", config.origin.paths().map(PathBuf::from).filter(|path| path.is_absolute()).collect()),
+    ];
+    let each = files.into_iter().flat_map(|(key, paths)| paths.into_iter().map(move |path| (key, path)));
+    each.map(|(key, path)| UsedPath { key: key.to_owned(), path, written: false, required: true }).collect()
 }
 
 /// Follows the links in `path` as the kernel does, until it reaches `[kafka] home`, and returns the rest.

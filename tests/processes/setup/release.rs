@@ -288,6 +288,15 @@ fn the_link_stays_while_the_configuration_needs_a_path_below_it() {
         ("log_dirs = ['/opt/kafka/data']", false),
         ("log_dirs = ['/linked/data']", false),
         ("class_path = ['/opt/kafka/data/*']", false),
+        ("client.properties_file = '/opt/kafka/data/secret'", false),
+        (
+            "[kafka.properties]\nlisteners = 'PLAINTEXT://:9092,SASL_PLAINTEXT://:9094'\n\
+             'listener.name.sasl_plaintext.gssapi.sasl.jaas.config' = 'com.sun.security.auth.module.Krb5LoginModule \
+             required useKeyTab=true keyTab=\"/opt/kafka/data/secret\";'",
+            false,
+        ),
+        ("jvm_options = ['-XX:HeapDumpPath=/opt/kafka/data']", false),
+        ("jvm_options = ['-XX:HeapDumpPath=/opt/kafka/config']", true),
         ("log4j = '/opt/kafka/config/server.properties'", true),
         ("log_dirs = ['/opt/kafka/shared']", true),
         ("log_dirs = ['/opt/kafka-2.6.0/data']", true),
@@ -298,6 +307,7 @@ fn the_link_stays_while_the_configuration_needs_a_path_below_it() {
             symlink("../../run", root.at(format!("opt/kafka-{version}/shared"))).expect("a link");
         }
         fs::create_dir(root.at("opt/kafka-2.6.0/data")).expect("made");
+        fs::write(root.at("opt/kafka-2.6.0/data/secret"), "").expect("written");
         symlink("kafka-2.6.0", root.at("opt/kafka")).expect("a link");
         symlink("opt/kafka", root.at("linked")).expect("a link");
         let using = Request { release: Some("2.6.1".to_owned()), ..Request::default() };
