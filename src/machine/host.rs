@@ -85,17 +85,21 @@ pub enum HostError {
 
 /// All machine facts that a plan of `config` needs.
 pub fn facts(config: &Config, root: &HostRoot) -> Result<HostFacts, HostError> {
-    facts_of_release(config, root, chosen_release(config).map(|chosen| or_later_package(config, chosen)))
+    facts_of_release(config, root, chosen_release(config).map(|chosen| or_replaced(config, chosen)))
 }
 
-/// A package manager replaces a release in place, so the one that an upgrade has chosen may no longer exist.
-fn or_later_package(config: &Config, chosen: Release) -> Release {
-    let home = home_of(config, &chosen.kafka);
-    let in_package = is_of_packages(&home).then(|| release_in(&home)).flatten();
-    match in_package.filter(|release| Version::of(release) > Version::of(&chosen.kafka)) {
-        Some(kafka) => Release { kafka, ..chosen },
-        None => chosen,
+/// A vendor's release is replaced in place, by the package manager or by a change of the link, so the one that an upgrade
+/// has chosen may no longer exist. Any patch of its line can read the data, and so can a later line.
+fn or_replaced(config: &Config, mut chosen: Release) -> Release {
+    let bridge = chosen.migration.as_mut().and_then(|migration| migration.bridge.as_mut());
+    for kafka in bridge.into_iter().chain([&mut chosen.kafka]) {
+        let home = home_of(config, kafka);
+        let present = home.join(PACKAGE_JARS).is_dir().then(|| release_in(&home)).flatten();
+        if let Some(present) = present.filter(|it| Version::of(it).line() >= Version::of(kafka).line()) {
+            *kafka = present;
+        }
     }
+    chosen
 }
 
 /// As [`facts`], as if an upgrade had chosen `release` for this node; `None` stands for the release in `[kafka] home`.
@@ -192,8 +196,14 @@ pub(crate) fn release_in(home: &Path) -> Option<String> {
 /// itself if there is no such directory.
 fn home_of(config: &Config, kafka: &str) -> PathBuf {
     let home = &config.kafka.home;
-    let places = [release_directory(home, kafka), home.with_file_name(format!("kafka-{kafka}"))];
-    places.into_iter().find(|path| path.is_dir()).unwrap_or_else(|| home.clone())
+    places_of(home, kafka).into_iter().find(|path| path.is_dir()).unwrap_or_else(|| home.clone())
+}
+
+/// Where a release may have been unpacked. kafka-node 0.3.0 put it beside `/usr` too.
+fn places_of(home: &Path, kafka: &str) -> Vec<PathBuf> {
+    let mut places = vec![release_directory(home, kafka), home.with_file_name(format!("kafka-{kafka}"))];
+    places.dedup();
+    places
 }
 
 /// The bridge release, which this node can run on the way from ZooKeeper to KRaft: the present one, or the newest
@@ -208,8 +218,9 @@ pub fn bridge_version(config: &Config) -> Option<String> {
 
 /// The releases that `kafka-node setup` has unpacked.
 pub fn releases(config: &Config) -> Vec<String> {
-    let entries = release_directory(&config.kafka.home, "").parent().and_then(|parent| fs::read_dir(parent).ok());
-    let names = entries.into_iter().flatten().flatten().filter_map(|entry| entry.file_name().into_string().ok());
+    let places = places_of(&config.kafka.home, "");
+    let entries = places.iter().filter_map(|place| fs::read_dir(place.parent()?).ok());
+    let names = entries.flatten().flatten().filter_map(|entry| entry.file_name().into_string().ok());
     let versions = names.filter_map(|name| name.strip_prefix("kafka-").map(str::to_owned));
     versions.filter(|version| starts_with_digit(version)).collect()
 }

@@ -91,5 +91,22 @@ fn a_node_runs_the_release_of_its_last_upgrade_or_a_package_that_replaced_it() {
     };
     assert_eq!(runs("3.9.1").as_deref(), Some("3.9.1"));
     assert_eq!(runs("7.5.1-ccs").as_deref(), Some("7.5.3-ccs"));
+    assert_eq!(runs("7.5.4-ccs").as_deref(), Some("7.5.3-ccs"), "a patch was taken back");
     assert_eq!([runs("7.6.0-ccs"), runs("3.8.1")], [None, None], "an earlier release may not read the data");
+}
+
+#[test]
+fn a_link_to_a_later_archive_of_confluent_replaces_the_chosen_release() {
+    let jars = ["kafka_2.13-7.6.1-ccs.jar", "zookeeper-3.8.4.jar"].map(|jar| format!("opt/7.6/share/java/kafka/{jar}"));
+    let (_directory, root, mut config) = machine(&jars.each_ref().map(String::as_str));
+    config.kafka.home = root.at("opt/confluent");
+    std::os::unix::fs::symlink("7.6", &config.kafka.home).expect("a link");
+    fs::write(root.at("state/release"), "kafka=7.5.3-ccs\n").expect("written");
+    assert_eq!(host::facts(&config, &root).expect("it can start").kafka.kafka.as_deref(), Some("7.6.1-ccs"));
+}
+
+#[test]
+fn a_release_that_was_unpacked_beside_usr_is_still_found() {
+    let (_directory, _root, config) = machine(&["opt/kafka-4.1.0/x", "kafka-3.9.1/x"]);
+    assert_eq!(host::releases(&config), ["4.1.0", "3.9.1"]);
 }
