@@ -95,6 +95,18 @@ pub fn changed_jvms(config: &Config) -> Option<PathBuf> {
     (node.roles == Roles::COMBINED && was_combined != node.is_combined()).then_some(copy)
 }
 
+/// The broker's metadata log, if the broker has voted with it: its JVM was a controller too. That shows a change of
+/// `[controller] combined` on a node without a record in `state_dir`.
+fn log_of_combined(config: &Config) -> Option<PathBuf> {
+    let node = config.this_node();
+    let (id, has_broker) = (i64::from(node.broker.0), node.roles.kafka);
+    let mut directories = data_directories(config, Role::Kafka).into_iter().map(|(_, path)| path);
+    let has_voted = move |path: &PathBuf| static_voters(path).is_some_and(|(_, ids)| ids.contains(&id));
+    // A disk of the broker may hang, and must not hold back the controller.
+    let found = has_broker.then(|| spawn(move || directories.find(has_voted)))?.wait(Deadline::after(LIMIT / 2))??;
+    Some(found.join(METADATA_LOG))
+}
+
 /// The copy of the controller's `meta.properties` in `state_dir`.
 fn controller_copy(config: &Config) -> PathBuf {
     config.paths.state_dir.join(Role::Controller.as_str()).join(identity_file(Role::Controller))
@@ -322,7 +334,10 @@ fn directory(root: &HostRoot, config: &Config, role: Role, key: &'static str, pa
     let has_controller = config.this_node().jvm_with(role).controller && path == config.controller.data_dir;
     // Without data, this is a new node or a new cluster.
     if matches!(identity, Ok(Some(_))) {
-        let member = if has_controller { Role::Controller } else { role };
+        // The new controllers may form an empty quorum with the same cluster id, and a broker that follows it gives up
+        // its partitions. An empty ZooKeeper ensemble has another cluster id, which the broker refuses.
+        let follows_controllers = role == Role::Kafka && config.quorum() == Role::Controller;
+        let member = if has_controller || follows_controllers { Role::Controller } else { role };
         facts.defects.push((Defect::ChangedVoters, changed_voters(config, member).into_iter().collect()));
     }
     if config.uses_controllers() && role != Role::ZooKeeper {
@@ -374,7 +389,8 @@ fn kraft_defects(
     let is_dynamic = config.controller.quorum == QuorumKind::Dynamic;
     let is_other_jvm = |ids: &[i64]| role == Role::Kafka && ids.contains(&node.broker.0.into()) != node.is_combined();
     let log = voters.as_ref().filter(|(_, ids)| is_other_jvm(ids)).map(|_| path.join(METADATA_LOG));
-    let changed = changed_jvms(config).or(log);
+    let is_empty = role == Role::Controller && !path.join(METADATA_LOG).exists();
+    let changed = changed_jvms(config).or(log).or_else(|| is_empty.then(|| log_of_combined(config)).flatten());
     let is_lost = match identity {
         Some(Ok(Some(bytes))) => is_blank(bytes) && !path.join(METADATA_LOG).exists(),
         Some(Ok(None)) => true,

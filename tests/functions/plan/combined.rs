@@ -151,8 +151,19 @@ fn kafka_node_connects_to_the_combined_jvm_that_runs() {
 /// The codes of the findings before a start of node a's broker, and the properties with which it would start. `files`
 /// are written below the directory that has its `data` and its `state`.
 fn start(more: &str, files: &[(&str, impl AsRef<[u8]>)]) -> (Vec<&'static str>, BTreeMap<String, String>) {
+    start_of(Role::Kafka, more, files)
+}
+
+/// As [`start`], for any service. A separate controller has the directory `votes`.
+fn start_of(
+    role: Role,
+    more: &str,
+    files: &[(&str, impl AsRef<[u8]>)],
+) -> (Vec<&'static str>, BTreeMap<String, String>) {
     let root = tempfile::tempdir().expect("a directory");
-    fs::create_dir(root.path().join("data")).expect("made");
+    fs::create_dir(root.path().join("data")).and_then(|()| fs::create_dir(root.path().join("votes"))).expect("made");
+    let own = format!("\ncontroller.data_dir = {:?}", root.path().join("votes"));
+    let more = format!("{more}{}", if role == Role::Controller { own.as_str() } else { "" });
     for (path, text) in files {
         let path = root.path().join(path);
         fs::create_dir_all(path.parent().expect("a directory")).and_then(|()| fs::write(&path, text)).expect("written");
@@ -160,11 +171,11 @@ fn start(more: &str, files: &[(&str, impl AsRef<[u8]>)]) -> (Vec<&'static str>, 
     let (data, state) = (root.path().join("data"), root.path().join("state"));
     let plan = plan("a", &format!("{more}\nkafka.log_dirs = [{data:?}]\npaths.state_dir = {state:?}"));
     let mut facts =
-        preflight::examine_below(&HostRoot::machine(), &plan.config, Role::Kafka, std::time::Duration::from_secs(60));
+        preflight::examine_below(&HostRoot::machine(), &plan.config, role, std::time::Duration::from_secs(60));
     facts.own_addresses.clear();
-    let codes = judge(&plan, Role::Kafka, &facts).into_iter().map(|finding| finding.code);
+    let codes = judge(&plan, role, &facts).into_iter().map(|finding| finding.code);
     let codes = codes.filter(|code| code.starts_with("controller-") || code.starts_with("quorum-")).collect();
-    let spec = plan.service(Role::Kafka).expect("a broker").clone();
+    let spec = plan.service(role).expect("a service").clone();
     (codes, properties(&spec_for_start(&plan, spec, &facts.directories)))
 }
 
@@ -202,6 +213,26 @@ fn a_metadata_log_in_another_directory_is_named_and_not_called_lost() {
         assert_eq!(guards(&format!("{quorum}kafka.log_dirs = ['@/old', '@/new']")), [""; 0]);
     }
     assert_eq!(guards("kafka.log_dirs = ['@/new']"), held, "the directory of the last start");
+}
+
+#[test]
+fn a_broker_does_not_follow_controllers_that_may_have_formed_a_second_quorum() {
+    let meta = ("data/meta.properties", "version=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\nnode.id=0\n");
+    let codes = |files: &[(&str, &str)]| start("controller.combined = false", files).0;
+    assert_eq!(codes(&[meta, ("state/controller/voters", "0\n")]), ["quorum-changed"]);
+    assert_eq!(codes(&[meta, ("state/controller/voters", "0\n2\n3\n")]), [""; 0]);
+    assert_eq!(codes(&[("state/controller/voters", "0\n")]), [""; 0], "it has nothing to lose");
+}
+
+#[test]
+fn no_empty_controller_starts_beside_a_broker_that_has_voted() {
+    let codes = |voter: u32| {
+        let state = format!(r#"{{"currentVoters":[{{"voterId":{voter}}}]}}"#);
+        start_of(Role::Controller, "controller.combined = false", &[("data/__cluster_metadata-0/quorum-state", state)])
+            .0
+    };
+    assert_eq!(codes(0), ["controller-moved"]);
+    assert_eq!(codes(1000), [""; 0]);
 }
 
 #[test]
