@@ -51,6 +51,9 @@ macro_rules! guards {
 guards! {
     PathColon: "path-colon", Refuse,
         CannotStart("Java reads a colon as the end of a path"), Ignore;
+    SecretUnreadable: "secret-unreadable", Wait,
+        CannotStart("a property of the service has no value without its file"),
+        By("remove the property or write its value into the configuration, and reload");
     AddressNotUp: "address-not-up", Wait,
         CannotStart("the kernel refuses to bind the address"), Ignore;
     AddressUnresolved: "address-unresolved", Wait,

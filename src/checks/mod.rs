@@ -53,7 +53,7 @@ pub use plugins::missing_classes;
 pub(crate) use release::protocol_unknown;
 pub use release::{CLUSTER_DEFAULTS, judge_cluster_defaults, judge_features, judge_release};
 pub use sandbox::{UnitFacts, forbidden_paths, to_resolve};
-pub use start::spec_for_start;
+pub use start::{spec_for_start, unread_secret};
 pub(crate) use unit::service_user;
 pub use used_paths::UsedPath;
 pub(crate) use voters::{

@@ -3,11 +3,11 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::config::QuorumKind;
+use crate::config::{QuorumKind, why_unread};
 use crate::model::Role;
-use crate::plan::{Plan, RenderedFile, ServiceSpec, make, without_directories};
+use crate::plan::{Plan, RenderedFile, ServiceSpec, make, properties, without_directories};
 
-use super::{Defect, DirectoryFacts, DirectoryState, MOUNTS, VOTERS, failed_directories, voters};
+use super::{Defect, DirectoryFacts, DirectoryState, Finding, Guard, MOUNTS, VOTERS, failed_directories, voters};
 
 /// Returns `spec` of `plan` without Kafka's unusable log directories, and with files that record the mount points and
 /// the voters of the quorum. A later start uses them to detect that a mount is missing, or that too many voters have
@@ -47,4 +47,17 @@ fn with_static_quorum(plan: &Plan, directories: &[DirectoryFacts]) -> Option<Pla
     let mut config = plan.config.clone();
     config.controller.quorum = QuorumKind::Static;
     Some(make(config, plan.facts.clone()))
+}
+
+/// The finding if the JVM of `role` would get a property whose file could not be read. The rendered properties decide,
+/// because a controller inherits some from the broker. `kafka-node check` reports such files by itself, since its user
+/// may lack the permission.
+pub fn unread_secret(plan: &Plan, role: Role) -> Option<Finding> {
+    let rendered = properties::parse(plan.service(role)?.files.first()?.text.as_bytes());
+    let (key, why) = rendered.iter().find_map(|(key, value)| Some((key, why_unread(value)?)))?;
+    let remedy = format!(
+        "create the file, readable by {}, and the service starts; or remove the property, and reload",
+        plan.facts.user
+    );
+    Some(Guard::SecretUnreadable.holds(role, format!("cannot read the value of {key} from {why}"), remedy))
 }

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, option_findings, preflight};
+use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, option_findings, preflight, unread_secret};
 use crate::config::{Config, Origin};
 use crate::jvm::former::Record;
 use crate::jvm::next_settings::Occasion;
@@ -56,7 +56,7 @@ fn fail_to_start(error: &StartError) -> Exit {
 /// Returns the lock of this node and a plan that can work.
 fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     let mut config = load(source)?;
-    config.require_secrets().map_err(|error| fail(Exit::BadConfig, &error))?;
+    config.require_credentials().map_err(|error| fail(Exit::BadConfig, &error))?;
     let lock = NodeLock::create(&config).map_err(|error| fail_to_start(&error))?;
     // JVMs that still run need a supervisor that stops them.
     if left::stays_down(&config).map_err(|error| fail(Exit::BadConfig, &error))? && !has_running_jvm(&config) {
@@ -86,6 +86,7 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     let facts = host::facts(&config, &host::HostRoot::machine());
     let facts = facts.map_err(|error| fail(Exit::BadConfig, &error.to_string()))?;
     let mut plan = plan::make(config, facts);
+    require_secrets_of_running(&plan).map_err(|error| fail(Exit::BadConfig, &error))?;
     for service in &mut plan.services {
         service.environment.push((NODE_TAG.to_owned(), source.tag()));
     }
@@ -131,8 +132,19 @@ fn restart_program() -> Exit {
 
 /// Whether a JVM that an earlier supervisor recorded still runs.
 fn has_running_jvm(config: &Config) -> bool {
+    !running_jvms(config).is_empty()
+}
+
+fn running_jvms(config: &Config) -> Vec<Role> {
     let state_dir = &config.paths.state_dir;
-    RunFile::read(state_dir).is_ok_and(|records| records.runs.iter().any(|record| alive(state_dir, record)))
+    let runs = RunFile::read(state_dir).unwrap_or_default().runs;
+    runs.iter().filter(|record| alive(state_dir, record)).map(|record| record.role).collect()
+}
+
+/// A service that is down waits for its secret. That of a running JVM must be known, to hide it in the JVM's log.
+fn require_secrets_of_running(plan: &Plan) -> Result<(), String> {
+    let unread = running_jvms(&plan.config).into_iter().find_map(|role| unread_secret(plan, role));
+    unread.map_or(Ok(()), |finding| Err(finding.text))
 }
 
 /// Checks whether a reload would succeed: the installed program runs, its configuration is valid, and the JVMs would
@@ -186,11 +198,17 @@ impl LastJudged {
 }
 
 fn check_files(config: Config, before: Before, state_dirs: &[PathBuf]) -> Result<(), String> {
-    config.require_secrets()?;
+    // One service must not wait for the secret of another one. An edit is refused without its secret.
+    let is_unedited = before == Before::Reload && waits_with(&config);
+    if is_unedited || before == Before::HandOver {
+        config.require_credentials()?;
+    } else {
+        config.require_secrets()?;
+    }
     let facts = host::facts(&config, &host::HostRoot::machine());
     let occasion = match before {
         Before::HandOver => None,
-        Before::Reload => Some(Occasion::Reload).filter(|_| !waits_with(&config)),
+        Before::Reload => Some(Occasion::Reload).filter(|_| !is_unedited),
         Before::Stop => check_restart(&config, facts.as_ref().ok(), ask_in_child).map(|()| Some(Occasion::Restart))?,
         Before::RollStep(RollVerb::Reload) => check_credentials(&config).map(|()| Some(Occasion::Reload))?,
         Before::RollStep(RollVerb::Restart | RollVerb::Reboot) => {
@@ -203,8 +221,9 @@ fn check_files(config: Config, before: Before, state_dirs: &[PathBuf]) -> Result
     check_jvms(&config)?;
     let facts = facts.map_err(|error| error.to_string())?;
     check_state_dir(&config, state_dirs)?;
-    let warnings = occasion
-        .map_or(Ok(Vec::new()), |occasion| check_settings(&plan::make(config, facts), occasion, ask_in_child))?;
+    let plan = plan::make(config, facts);
+    require_secrets_of_running(&plan)?;
+    let warnings = occasion.map_or(Ok(Vec::new()), |occasion| check_settings(&plan, occasion, ask_in_child))?;
     warnings.iter().for_each(|warning| print_remark(Priority::Warning, warning));
     Ok(())
 }

@@ -19,6 +19,7 @@ mod orphans;
 mod probes;
 mod reporter;
 mod saver;
+mod secrets;
 mod share;
 mod signal;
 pub mod systemd;

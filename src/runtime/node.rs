@@ -43,6 +43,7 @@ use super::facts::{Facts, own_directories};
 use super::former::FormerSettings;
 use super::probes::Probes;
 use super::reporter::Reporter;
+use super::secrets;
 use super::signal::SignalRequest;
 use super::voters::VoterFaults;
 use super::watchdog::WatchdogState;
@@ -190,6 +191,7 @@ impl Node {
             first_run.to_string(),
         );
         probes.follow(adopted.plan);
+        tokio::spawn(secrets::reload_on_arrival(Arc::clone(&plan)));
         Ok(Node {
             supervisor,
             children,

@@ -263,8 +263,10 @@ impl Probes {
                 let kept = removed_directories::with_kept(&plan, &last);
                 checks::outcome(&of_machine(kept.as_ref().unwrap_or(&plan), role, port)) == PreflightOutcome::Passed
             };
+            // A late secret says nothing about the settings.
+            let is_late = checks::unread_secret(&plan, role).is_some();
             // A slow disk or name server may have answered by the second look.
-            if former.is_some_and(passes) && !passes(Arc::clone(&plan)) {
+            if !is_late && former.is_some_and(passes) && !passes(Arc::clone(&plan)) {
                 return Event::BlockedBySettings { role, reasons };
             }
             reasons.extend(
@@ -387,6 +389,7 @@ fn of_machine(plan: &Plan, role: Role, own_port: Option<u16>) -> Vec<Finding> {
     let mut facts = preflight::examine(plan, role);
     facts.listeners.retain(|listener| Some(listener.port) != own_port);
     let mut findings = checks::judge(plan, role, &facts);
+    findings.extend(checks::unread_secret(plan, role));
     checks::name_overrides(&plan.config.paths.runtime_dir, &mut findings);
     findings
 }

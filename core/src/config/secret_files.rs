@@ -3,7 +3,7 @@
 //!
 //! A file that cannot be read is no error of the configuration: `status` must work for users who may not read secrets,
 //! and `setup` runs before the files exist. Such a property gets a marker as its value ([`unread`]), and no service
-//! starts with it ([`Config::require_secrets`]).
+//! starts with it (`checks::unread_secret`).
 //!
 //! Absent on purpose: reading the files (`loader`), and Kafka's config providers (`security::providers`).
 
@@ -138,8 +138,21 @@ fn text(content: Vec<u8>) -> Result<String, String> {
 impl Config {
     /// Fails if a property of this node could not be read from its file.
     pub fn require_secrets(&self) -> Result<(), String> {
+        self.unread_secrets().find_map(|file| file.problem.clone()).map_or(Ok(()), Err)
+    }
+
+    /// The same for credentials only. A file may still arrive, but systemd passes credentials only at a unit's start.
+    pub fn require_credentials(&self) -> Result<(), String> {
+        self.unread_secrets()
+            .filter(|file| file.is_credential)
+            .find_map(|file| file.problem.clone())
+            .map_or(Ok(()), Err)
+    }
+
+    /// The files and credentials of this node that could not be read.
+    pub fn unread_secrets(&self) -> impl Iterator<Item = &SecretFile> {
         let configs = std::iter::once(self).chain(self.other_member());
-        configs.flat_map(|config| &config.secrets.files).find_map(|file| file.problem.clone()).map_or(Ok(()), Err)
+        configs.flat_map(|config| &config.secrets.files).filter(|file| file.problem.is_some())
     }
 }
 

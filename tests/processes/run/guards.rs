@@ -70,3 +70,43 @@ fn a_refused_option_is_an_invalid_configuration_only_until_the_node_was_ready() 
     waits_for(&node, "backoff");
     stop(&mut node);
 }
+
+#[test]
+fn a_service_starts_when_its_secret_arrives() {
+    let mut node = Node::new(123, "");
+    configure(&node, "zookeeper.properties.'x.password' = { credential = 'absent' }");
+    node.run();
+    assert_eq!(node.end(), 78, "systemd passes no credential later");
+    configure(&node, "zookeeper.properties.'x.password' = { file = 'ROOT/password' }");
+    node.run();
+    waits_for(&node, "cannot read the value of x.password");
+    assert!(!node.path("run/zookeeper.properties").exists());
+    fs::write(node.path("new"), "from-a-file")
+        .and_then(|()| fs::rename(node.path("new"), node.path("password")))
+        .expect("written");
+    node.status_with("ready", is_ready);
+    assert!(
+        fs::read_to_string(node.path("run/zookeeper.properties")).expect("read").contains("x.password=from-a-file")
+    );
+    stop(&mut node);
+}
+
+#[test]
+fn zookeeper_is_supervised_while_the_broker_waits_for_a_secret() {
+    let mut node = Node::new(124, "");
+    let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
+    fs::write(node.path("kafka-node.toml"), text.replace("[\"zookeeper\"]", "[\"zookeeper\", \"kafka\"]"))
+        .expect("written");
+    fs::create_dir(node.path("logs")).expect("made");
+    let broker = "[kafka]\nheap = '256m'\nbind = 'address'\nadvertised = 'address'\nlog_dirs = ['ROOT/logs']\n";
+    configure(&node, &format!("{broker}properties.'x.password' = {{ file = 'ROOT/password' }}"));
+    let mut pids = Vec::new();
+    for is_last in [false, true] {
+        node.run();
+        let status = node.status_with("ZooKeeper ready", |status| status["services"]["zookeeper"]["state"] == "ready");
+        pids.push(node.jvm(&status));
+        assert!(waits_for(&node, "cannot read the value of x.password")["services"]["kafka"]["pid"].is_null());
+        if is_last { stop(&mut node) } else { node.crash() }
+    }
+    assert_eq!(pids[0], pids[1]);
+}
