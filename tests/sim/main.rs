@@ -42,6 +42,7 @@
 //! - Operators, in maintenance schedules: stops, reboots, reloads, rolling restarts, cluster stops, reassignments,
 //!   deleted documents.
 //! - Edits of the settings, with some of which no JVM starts: `settings.rs` runs schedules with them.
+//! - Obstacles that never end, and that plain Kafka would not notice: `obstacles.rs` runs schedules with them.
 //!
 //! # Invariants
 //! Each invariant is a function in `invariants/` whose name is the sentence. The invariants use records that are
@@ -79,6 +80,7 @@ mod invariants;
 mod jvm;
 mod mutants;
 mod observer;
+mod obstacles;
 mod operator;
 mod probes;
 mod processes;

@@ -374,7 +374,7 @@ impl Observer {
             }
             Event::QuorumMember { ref outcome, .. } => {
                 let answered = matches!(outcome, QuorumAnswer::Serving(_) | QuorumAnswer::NotServing);
-                if matches!(outcome, QuorumAnswer::Invalid(_)) {
+                if matches!(outcome, QuorumAnswer::Invalid(_) | QuorumAnswer::NoAccess(_)) {
                     self.blind_at = Some(now);
                 }
                 if answered {
@@ -396,7 +396,11 @@ impl Observer {
             }
             Event::Ensemble { ref view } => {
                 self.peers_serve = view.peers.iter().any(|peer| matches!(peer.answer, QuorumAnswer::Serving(_)));
-                if view.peers.iter().any(|peer| matches!(peer.answer, QuorumAnswer::Invalid(_))) {
+                if view
+                    .peers
+                    .iter()
+                    .any(|peer| matches!(peer.answer, QuorumAnswer::Invalid(_) | QuorumAnswer::NoAccess(_)))
+                {
                     self.blind_at = Some(now);
                 }
                 if self.peers_serve {

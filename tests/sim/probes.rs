@@ -157,7 +157,8 @@ impl World {
     }
 
     /// Sends a reply, which may be lost, delayed or duplicated.
-    pub fn answer(&mut self, node: usize, delay: Time, event: Event) {
+    pub fn answer(&mut self, node: usize, delay: Time, mut event: Event) {
+        self.obstruct(node, &mut event);
         let reply_faults = self.reply_faults;
         let roll = |world: &mut World, percent: u64| percent > 0 && world.rng.chance(percent);
         if roll(self, reply_faults.lost) {

@@ -277,6 +277,7 @@ impl World {
         let now = self.now;
         match self.stage {
             Stage::Faults | Stage::Done => return Ok(()),
+            Stage::Healing { since } if self.obstacle.is_some() => self.await_brokers(since)?,
             Stage::Healing { since } if self.is_maintenance() => {
                 self.repair();
                 if now - since > FINISHED_WITHIN {

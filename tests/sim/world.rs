@@ -20,6 +20,7 @@ use crate::history::History;
 use crate::invariants::{self, Broken, Serves, Truth, hold};
 use crate::jvm::{Jvm, Phase, Stuck};
 use crate::observer::{Observer, world_time};
+use crate::obstacles::Obstacle;
 use crate::operator::Machine;
 use crate::record::Record;
 use crate::requests::{Fence, Restarting, TokenZnode};
@@ -232,6 +233,8 @@ pub struct World {
     pub flaw: Option<Flaw>,
     /// Decides the edits of the settings; `None` in a schedule without edits.
     pub edits: Option<Rng>,
+    /// Lasts for the whole schedule.
+    pub obstacle: Option<Obstacle>,
     pub reply_faults: ReplyFaults,
     pub request_faults: RequestFaults,
     pub request_faults_since: Time,
@@ -267,6 +270,7 @@ impl World {
             now: 0,
             flaw,
             edits: None,
+            obstacle: None,
             rng,
             reply_faults: schedule.reply_faults,
             request_faults: RequestFaults::default(),

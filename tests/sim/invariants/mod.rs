@@ -18,7 +18,7 @@ pub use self::cluster::*;
 pub use self::combined::*;
 pub use self::voters::*;
 use crate::clock::{SEC, Time, to_time};
-use crate::ensemble::Owner;
+use crate::ensemble::{Mask, Owner};
 use crate::health::{HANG_AFTER, JvmHealth, SLOW_AFTER};
 use crate::jvm::Hang;
 use crate::observer::{Backoff, ObservedRun, Observer};
@@ -549,6 +549,11 @@ pub fn stopping_is_sent_once_at_the_first_request(observer: &Observer) -> Verdic
 
 pub fn every_node_becomes_ready_after_the_last_fault(since: Time, now: Time, limit: Time, view: &str) -> Verdict {
     require(now - since <= limit, || format!("{} after the last fault:\n{view}", s(now - since)))
+}
+
+/// `missing` are the brokers that do not serve, long after they would have without kafka-node.
+pub fn if_plain_kafka_would_serve_the_broker_serves_in_the_end(missing: Mask, view: &str) -> Verdict {
+    require(missing == 0, || format!("the brokers {missing:#b} do not serve:\n{view}"))
 }
 
 /// Far more events than the longest correct schedule has.
