@@ -95,11 +95,11 @@ guards! {
     IdentityMyid: "identity-myid", Refuse,
         LosesData("the server would vote as another one"), By("write this node's `id` into `myid`");
     IdentityBroker: "identity-broker", Refuse,
-        CannotStart("Kafka exits at another id"), By("empty the directory");
+        CannotStart("Kafka exits at another id"), By("configure another directory, and reload");
     IdentityCluster: "identity-cluster", Refuse,
-        CannotStart("Kafka exits at another cluster id"), By("empty the directory");
+        CannotStart("Kafka exits at another cluster id"), By("configure another directory, and reload");
     IdentityKraft: "identity-kraft", Refuse,
-        CannotStart("Kafka exits at a directory of the other mode"), By("empty the directory");
+        CannotStart("Kafka exits at a directory of the other mode"), By("configure another directory, and reload");
     LogEmpty: "zookeeper-log-empty", Refuse,
         CannotStart("ZooKeeper exits at a transaction log without a header"), Ignore;
     EpochDamaged: "zookeeper-epoch-damaged", Refuse,
