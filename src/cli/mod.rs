@@ -101,7 +101,7 @@ Exit codes:
   0   both services shut down cleanly
   1   a service did not shut down cleanly, or kafka-node failed
   3   stopped by kafka-node stop, cleanly or not; systemd does not restart it
-  75  another kafka-node already runs this node
+  75  another kafka-node already runs this node, or a mount with Java or Kafka is missing
   78  the configuration is invalid, or this machine cannot run the node, and no JVM is running")]
     Run,
     /// Check whether this node can start

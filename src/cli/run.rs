@@ -15,7 +15,7 @@ use crate::jvm::{RunFile, alive};
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
 use crate::machine::reboot::wall;
-use crate::machine::{NodeLock, StartError, host, installed, jvm_options, node_config};
+use crate::machine::{NodeLock, StartError, host, installed, jvm_options, mounts, node_config};
 use crate::membership::left;
 use crate::model::{Priority, Role, RollVerb};
 use crate::plan::{self, Plan};
@@ -112,11 +112,18 @@ fn was_ready(config: &Config) -> bool {
 /// succeed.
 fn keep_jvms(source: &SourceArgs, obstacle: Obstacle) -> Exit {
     match runtime::keep_orphans_running(&source.tag(), obstacle, &successor_check(source, None)) {
-        OrphansEnd::NoOrphans => Exit::BadConfig,
+        OrphansEnd::NoOrphans => await_mount(source).unwrap_or(Exit::BadConfig),
         OrphansEnd::ConfigValid => restart_program(),
         OrphansEnd::Stopped(true) => Exit::Yes,
         OrphansEnd::Stopped(false) => Exit::No,
     }
+}
+
+/// A disk that is late is no invalid configuration. systemd starts the unit again after this exit code.
+fn await_mount(source: &SourceArgs) -> Option<Exit> {
+    let config = node_config::load_in_phase(&source.resolve()).ok()?;
+    let point = mounts::awaited(&host::HostRoot::machine(), &config)?;
+    Some(fail(Exit::TryLater, &format!("{point} is in /etc/fstab but not mounted; the node starts when it is")))
 }
 
 /// Replaces this process by the program that is installed now.

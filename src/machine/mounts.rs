@@ -8,6 +8,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::config::{Config, JavaHome, Paths};
+
 use super::Fact;
 use super::host::HostRoot;
 
@@ -70,6 +72,17 @@ fn above(not_mounted: &[PathBuf], path: &Path) -> Option<String> {
 /// The mount point of `/etc/fstab`, at `path` or above it, that is not mounted.
 pub fn unmounted(root: &HostRoot, path: &Path) -> Option<String> {
     above(&not_mounted(root), path)
+}
+
+/// The mount point of `/etc/fstab` that is not mounted, and has Kafka, Java or one of kafka-node's own directories.
+pub(crate) fn awaited(root: &HostRoot, config: &Config) -> Option<String> {
+    let java = match &config.java {
+        JavaHome::Path(home) => Some(home),
+        JavaHome::Auto => None,
+    };
+    let (points, Paths { state_dir, cache_dir, log_dir, .. }) = (not_mounted(root), &config.paths);
+    let mut needed = [&config.kafka.home, state_dir, cache_dir, log_dir].into_iter().chain(java);
+    needed.find_map(|path| above(&points, path).or_else(|| above(&points, &resolved(path))))
 }
 
 fn mount_info(bytes: &[u8]) -> Vec<Mount> {
@@ -146,6 +159,30 @@ mod tests {
         let text = b"# a comment\nUUID=1 / xfs defaults 0 0\n/dev/sdb1\t/data  xfs defaults,nofail 0 0\n/dev/sdc /mnt\\040x ext4 noauto 0 0\n\
                      /dev/sdd /my\\040disk ext4\n/dev/sde none swap sw 0 0\nbroken\n";
         assert_eq!(fstab(text), [PathBuf::from("/data"), PathBuf::from("/my disk")]);
+    }
+
+    #[test]
+    fn a_start_awaits_only_the_mounts_of_its_programs_and_its_own_directories() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for (file, text) in [
+            ("etc/fstab", "/dev/sdb /late xfs nofail\n/dev/sdc /there xfs defaults\n"),
+            ("proc/self/mountinfo", "1 0 8:32 / /there rw - xfs /dev/sdc rw\n"),
+        ] {
+            fs::create_dir_all(dir.path().join(file).parent().expect("a directory")).expect("created");
+            fs::write(dir.path().join(file), text).expect("written");
+        }
+        std::os::unix::fs::symlink("/late/kafka_2.13-3.9.1", dir.path().join("link")).expect("linked");
+        let root = HostRoot { root: dir.path().to_owned(), environment: Vec::new() };
+        let awaits = |line: &str| {
+            let text = format!("{line}\n[[node]]\nname = 'a'\nid = 1\n");
+            awaited(&root, &crate::config::read(&[("f".to_owned(), &text)], Some("a"), &[]).expect("valid"))
+        };
+        let link = format!("kafka.home = '{}/link'", dir.path().display());
+        for line in ["kafka.home = '/late/kafka'", "java.home = '/late/jdk'", "paths.state_dir = '/late/state'", &link]
+        {
+            assert_eq!(awaits(line).as_deref(), Some("/late"), "{line}");
+        }
+        assert_eq!([awaits("kafka.home = '/there/kafka'"), awaits("kafka.log_dirs = ['/late/logs']")], [None, None]);
     }
 
     #[test]
