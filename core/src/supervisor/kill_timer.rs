@@ -92,7 +92,8 @@ impl KillTimer {
         {
             self.moved = now;
         }
-        let flushes = progress.state == ProcessState::Uninterruptible && progress.disk_waits != before.disk_waits;
+        // The end of a wait is a wake-up too.
+        let flushes = progress.disk_waits != before.disk_waits;
         let may_work = self.moved == now || flushes || progress.state == ProcessState::Unknown;
         self.dataless = if may_work { Duration::ZERO } else { self.dataless + covered };
     }
@@ -222,6 +223,12 @@ mod tests {
         assert_eq!(killed(short, u64::MAX, |second| Some(waiting(second / 50))).map(|(at, _)| at / 60), Some(60));
         let file_by_file = |second: u64| Some(Progress { storage_bytes: (second / 3000) << 20, ..waiting(second) });
         assert_eq!(killed(short, u64::MAX, file_by_file), None);
+    }
+
+    #[test]
+    fn the_end_of_a_long_wait_for_a_disk_is_no_spinning() {
+        let goes_on = |second| Some(if second < 40 { waiting(7) } else { spinning(second) });
+        assert_eq!(killed(Duration::from_secs(5), u64::MAX, goes_on), Some((55, SignalReason::StopSpins)));
     }
 
     #[test]
