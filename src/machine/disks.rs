@@ -32,7 +32,7 @@ use nix::fcntl::OFlag;
 use nix::sys::stat::{major, minor};
 use serde::{Deserialize, Serialize};
 
-use crate::model::ProcessState;
+use crate::model::{DeviceActivity, ProcessState};
 
 use super::deadline::Deadline;
 use super::process_counters::{self, ProcessCounters};
@@ -50,6 +50,9 @@ const LONGEST_REST: Duration = Duration::from_secs(60);
 
 /// The hidden command of the child.
 const COMMAND: &str = "probe-disks";
+
+/// A directory whose write is pending, the time since the last sign of life of its disk, and what its device does.
+pub type Pending = (PathBuf, Duration, DeviceActivity);
 
 /// The writes in progress. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -96,9 +99,8 @@ struct Machine {
 
 impl Disks {
     /// Begins a write in each directory that has none pending, and waits up to `limit` for them. `used` has the pid of
-    /// each directory's JVM. Returns the directories whose write is still pending, each with the time since the last
-    /// sign of life of its disk. Blocks.
-    pub fn probe(&self, used: &BTreeMap<PathBuf, i32>, limit: Duration) -> Vec<(PathBuf, Duration)> {
+    /// each directory's JVM. Blocks.
+    pub fn probe(&self, used: &BTreeMap<PathBuf, i32>, limit: Duration) -> Vec<Pending> {
         let process = |pid| process_counters::read(Path::new("/proc"), pid).ok();
         self.probe_on(Machine { start: start_child, completed_writes, process }, used, limit)
     }
@@ -118,18 +120,25 @@ impl Disks {
         drop(self.wait(limit, |state| state.writer.is_some()));
     }
 
-    fn probe_on(&self, machine: Machine, used: &BTreeMap<PathBuf, i32>, limit: Duration) -> Vec<(PathBuf, Duration)> {
+    fn probe_on(&self, machine: Machine, used: &BTreeMap<PathBuf, i32>, limit: Duration) -> Vec<Pending> {
         self.request(machine, used.keys());
         let is_pending = |state: &State, path| state.directories.get(path).is_some_and(|it| it.requested.is_some());
         let mut state = self.wait(limit, |state| used.keys().any(|path| is_pending(state, path)));
         let pending = state.directories.iter_mut().filter(|(_, it)| it.has_begun).filter_map(|(path, directory)| {
             let pid = *used.get(path)?;
             let of_jvm = || (machine.process)(pid).filter(|it| it.state == ProcessState::Uninterruptible);
-            let signs = directory.device.and_then(machine.completed_writes).or_else(|| Some(of_jvm()?.storage_bytes));
-            if directory.quiet.map(|(_, before)| before) != signs {
+            let completed = directory.device.and_then(machine.completed_writes);
+            let signs = completed.or_else(|| Some(of_jvm()?.storage_bytes));
+            let before = directory.quiet.map(|(_, before)| before);
+            if before != signs {
                 directory.quiet = signs.map(|signs| (Instant::now(), signs));
             }
-            Some((path.clone(), directory.quiet.map_or(Duration::ZERO, |(since, _)| since.elapsed())))
+            let device = match completed {
+                None => DeviceActivity::Unknown,
+                Some(_) if before.is_some() && before != signs => DeviceActivity::Busy,
+                Some(_) => DeviceActivity::Quiet,
+            };
+            Some((path.clone(), directory.quiet.map_or(Duration::ZERO, |(since, _)| since.elapsed()), device))
         });
         pending.collect()
     }
@@ -355,6 +364,23 @@ mod tests {
     fn even_the_first_write_counts_only_while_the_device_completes_nothing() {
         assert!(stalls(Machine { completed_writes: Some, ..WORKING })[4] >= SHORT * 4);
         assert_eq!(stalls(Machine { completed_writes: |_| Some(growing()), ..WORKING }), [Duration::ZERO; 5]);
+    }
+
+    #[test]
+    fn a_pending_write_comes_with_what_its_device_does() {
+        let device = |completed_writes: fn(u64) -> Option<u64>| {
+            let machine = Machine { start: |it| writer(it, blocks), completed_writes, ..WORKING };
+            let (disks, deadline) = (Disks::default(), Deadline::after(AMPLE));
+            while disks.lock().directories.values().all(|it| it.device.is_none()) {
+                assert!(!deadline.is_over());
+                disks.probe_on(machine, &data(), SHORT);
+            }
+            disks.probe_on(machine, &data(), SHORT);
+            disks.probe_on(machine, &data(), SHORT)[0].2
+        };
+        assert_eq!(device(|_| Some(growing())), DeviceActivity::Busy);
+        assert_eq!(device(Some), DeviceActivity::Quiet);
+        assert_eq!(device(|_| None), DeviceActivity::Unknown);
     }
 
     #[test]

@@ -29,8 +29,8 @@ pub(super) fn pending(
     let used: Vec<((Role, i32), PathBuf)> = used.filter(|(_, path)| !offline.contains(path)).collect();
     let pending = disks.probe(&used.iter().map(|((_, pid), path)| (path.clone(), *pid)).collect(), WRITE_LIMIT);
     let stalled = used.into_iter().filter_map(|((role, _), path)| {
-        let (_, since) = pending.iter().find(|(pending, _)| *pending == path)?;
-        Some(StalledDirectory { role, path: path.display().to_string(), since: *since })
+        let (_, since, device) = pending.iter().find(|(pending, ..)| *pending == path)?;
+        Some(StalledDirectory { role, path: path.display().to_string(), since: *since, device: *device })
     });
     stalled.collect()
 }

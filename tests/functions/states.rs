@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use kafka_node::config::Gate;
 use kafka_node::model::{
-    BrokerId, BrokerOutcome, Counted, Denial, EnsembleView, Evidence, ExitCause, ExitStatus, FailoverOutcome,
-    FenceOutcome, HangKind, InSyncOutcome, LockSeen, Moment, NodeName, Partitions, PeerView, PreflightOutcome,
-    Presence, Progress, QuorumAnswer, QuorumRole, ReadinessLevel, RegistrationOutcome, Remedy, Rng, Role, Roles,
-    RollTask, RunId, ServiceState, SessionId, SharedOutcome, SharedState, SpawnFailure, StalledDirectory, StopCause,
-    TokenOutcome, WaitReason, Witness,
+    BrokerId, BrokerOutcome, Counted, Denial, DeviceActivity, EnsembleView, Evidence, ExitCause, ExitStatus,
+    FailoverOutcome, FenceOutcome, HangKind, InSyncOutcome, LockSeen, Moment, NodeName, Partitions, PeerView,
+    PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole, ReadinessLevel, RegistrationOutcome, Remedy, Rng,
+    Role, Roles, RollTask, RunId, ServiceState, SessionId, SharedOutcome, SharedState, SpawnFailure, StalledDirectory,
+    StopCause, TokenOutcome, WaitReason, Witness,
 };
 use kafka_node::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, Policy, Probe, RunFact, Supervisor};
 
@@ -615,7 +615,12 @@ fn a_broker_on_a_stalled_disk_is_kept_fenced_until_the_disk_works_and_is_never_s
     let report = |driver: &mut Driver, seconds: Option<u64>| {
         driver.done.clear();
         driver.pass(Duration::from_secs(3));
-        let stalled = |since| StalledDirectory { role: Role::Kafka, path: "/data".to_owned(), since };
+        let stalled = |since| StalledDirectory {
+            role: Role::Kafka,
+            path: "/data".to_owned(),
+            since,
+            device: DeviceActivity::Quiet,
+        };
         driver.tell(Event::Disks { pending: seconds.map(Duration::from_secs).map(stalled).into_iter().collect() });
     };
     let asked = |driver: &Driver| {
@@ -744,8 +749,12 @@ fn a_broker_has_time_to_register_again_after_a_stall_of_its_disk() {
     let mut hangs_within = |seconds, is_stalled: bool| {
         for _ in 0..seconds {
             driver.pass(Duration::from_secs(1));
-            let stalled =
-                StalledDirectory { role: Role::Kafka, path: "/data".to_owned(), since: Duration::from_secs(9) };
+            let stalled = StalledDirectory {
+                role: Role::Kafka,
+                path: "/data".to_owned(),
+                since: Duration::from_secs(9),
+                device: DeviceActivity::Quiet,
+            };
             driver.tell(Event::Disks { pending: is_stalled.then_some(stalled).into_iter().collect() });
             driver.answers();
             driver.tell(Event::Registration { ask: driver.ask, outcome: RegistrationOutcome::Absent });

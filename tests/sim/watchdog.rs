@@ -2,7 +2,7 @@
 //! partitions without another in-sync replica. Each fencing and each restart of a running JVM is checked against them.
 
 use kafka_node_core::model::{
-    Denial, FailoverOutcome, HangKind, Intervention, OffScope, Role, StalledDirectory, WatchdogOff,
+    Denial, DeviceActivity, FailoverOutcome, HangKind, Intervention, OffScope, Role, StalledDirectory, WatchdogOff,
 };
 use kafka_node_core::supervisor::{Action, Event, Probe};
 
@@ -102,7 +102,8 @@ impl World {
         };
         let pending = self.roles().into_iter().filter_map(|role| {
             let hanging = self.jvm(node, role)?.hanging.filter(|it| it.hang == Hang::Stalled && self.now < it.until)?;
-            Some(StalledDirectory { role, path: format!("/{role}"), since: to_duration(self.now - hanging.since) })
+            let since = to_duration(self.now - hanging.since);
+            Some(StalledDirectory { role, path: format!("/{role}"), since, device: DeviceActivity::Quiet })
         });
         self.schedule.faults.iter().any(stalls).then(|| pending.collect())
     }

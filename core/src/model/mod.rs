@@ -71,6 +71,7 @@ pub use time::{Moment, Rng, Span, date_and_time, since_1970, systemd_span};
 pub use upgrade::{Migration, MigrationPhase, Release, UpgradeSeen, WorkKind, WorkTask};
 pub use version::Version;
 pub use watchdog::{
-    FailoverOutcome, Intervention, OffScope, Remedy, Restraint, StalledDirectory, VoteOutcome, WatchdogOff,
+    DeviceActivity, FailoverOutcome, Intervention, OffScope, Remedy, Restraint, StalledDirectory, VoteOutcome,
+    WatchdogOff,
 };
 pub use wording::{reason_line, service_label, with_state};

@@ -146,4 +146,15 @@ pub struct StalledDirectory {
     pub path: String,
     /// How long the write has waited while its device has completed no other write either.
     pub since: Duration,
+    pub device: DeviceActivity,
+}
+
+/// What the block device of a directory has done since the last look, while a write is pending.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeviceActivity {
+    /// It has completed other writes.
+    Busy,
+    Quiet,
+    /// There is no single device, as with ZFS, btrfs and NFS. A long flush then looks like a stall.
+    Unknown,
 }

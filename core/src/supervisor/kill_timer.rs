@@ -3,7 +3,7 @@
 //! # Invariants
 //! - A JVM that moves data is never killed, unless the machine is known to go down.
 //! - Every other stop ends. CPU use, and a thread that sleeps in the kernel, count for [`DATALESS_GRACES`] grace periods.
-//!   A flush counts for [`FLUSH_LIMIT`], unless the disk is stalled for a grace period.
+//!   A flush counts for [`FLUSH_LIMIT`], unless a block device is stalled for a grace period.
 //! - Only recent polls prove that a JVM makes no progress. Time without polls counts only towards [`FLUSH_LIMIT`].
 
 use std::time::Duration;
@@ -41,8 +41,16 @@ pub struct KillTimer {
     moved: Moment,
     /// The time that polls have covered since the JVM last moved data or flushed.
     dataless: Duration,
-    /// For how long a disk of the JVM has been stalled.
-    stalled: Duration,
+    disks: DiskState,
+}
+
+/// What the probes show of the block devices of a JVM.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct DiskState {
+    /// The longest stall; zero if there is none.
+    pub(super) stalled: Duration,
+    /// A device completes writes, but has so many that the probe waits too.
+    pub(super) is_busy: bool,
 }
 
 /// What to do with a stopping JVM now.
@@ -70,7 +78,7 @@ impl KillTimer {
             idle: Duration::ZERO,
             moved: now,
             dataless: Duration::ZERO,
-            stalled: Duration::ZERO,
+            disks: DiskState::default(),
         }
     }
 
@@ -92,15 +100,15 @@ impl KillTimer {
         {
             self.moved = now;
         }
-        // The end of a wait is a wake-up too.
-        let flushes = progress.disk_waits != before.disk_waits;
+        // The end of a wait is a wake-up too. A thread that waits for the journal of a file system sleeps throughout.
+        let flushes = progress.disk_waits != before.disk_waits
+            || (progress.state == ProcessState::Uninterruptible && self.disks.is_busy);
         let may_work = self.moved == now || flushes || progress.state == ProcessState::Unknown;
         self.dataless = if may_work { Duration::ZERO } else { self.dataless + covered };
     }
 
-    /// Sets for how long a disk of the JVM has been stalled; zero if none is.
-    pub fn set_stalled(&mut self, stalled: Duration) {
-        self.stalled = stalled;
+    pub(super) fn set_disks(&mut self, disks: DiskState) {
+        self.disks = disks;
     }
 
     /// Sets since when the machine is known to go down; `None` if it is not. The JVM then has two grace periods, and a
@@ -126,7 +134,7 @@ impl KillTimer {
         let is_dataless = is_polled && self.dataless >= patience;
         let unmoved = now.since(self.moved);
         let is_blocked = (is_dataless && waits)
-            || unmoved.min(self.stalled) >= self.grace.max(DISK_PATIENCE)
+            || unmoved.min(self.disks.stalled) >= self.grace.max(DISK_PATIENCE)
             || unmoved >= patience.max(FLUSH_LIMIT);
         let is_late = self.grace.is_zero() || self.limit.is_some_and(|limit| limit <= now);
         let reasons = [

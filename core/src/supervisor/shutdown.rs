@@ -33,7 +33,7 @@ impl Supervisor {
             self.out.probe(Probe::System { ask });
         }
         for service in self.jvms.iter_mut() {
-            service.limit_stop(self.shutdown.since, self.disks.stalled_for(service.role()));
+            service.limit_stop(self.shutdown.since, self.disks.state(service.role()));
         }
     }
 

@@ -20,7 +20,7 @@ use crate::model::{
 
 use super::down_request::{DownRequest, Phase, Purpose};
 use super::event::{Action, Probe, RunFact};
-use super::kill_timer::{KillTimer, KillVerdict};
+use super::kill_timer::{DiskState, KillTimer, KillVerdict};
 use super::leaving::Leaving;
 use super::node::Supervisor;
 use super::policy::{DEFER_PATIENCE, FENCE_AT_STOP, KILL_AGAIN, PROGRESS_INTERVAL, QUORUMLESS, STOP_QUORUMLESS};
@@ -386,11 +386,11 @@ impl Service {
         self.kill(now, SignalReason::Health(kind), out);
     }
 
-    /// Tells a stopping run since when the machine is known to go down, and for how long its disk has been stalled.
-    pub(super) fn limit_stop(&mut self, shutdown: Option<Moment>, stalled: Duration) {
+    /// Tells a stopping run since when the machine is known to go down, and what its disks do.
+    pub(super) fn limit_stop(&mut self, shutdown: Option<Moment>, disks: DiskState) {
         if let State::Stopping(stopping) = &mut self.state {
             stopping.timer.set_shutdown(shutdown);
-            stopping.timer.set_stalled(stalled);
+            stopping.timer.set_disks(disks);
         }
     }
 

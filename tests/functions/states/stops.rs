@@ -279,14 +279,26 @@ impl Driver {
     /// Lets these seconds pass, in which ZooKeeper is serving, and a thread of the broker waits for a disk and wakes
     /// up. `stalled`: since then the disk has completed no write.
     fn waits_for_disk(&mut self, seconds: u64, stalled: Option<Moment>) {
+        self.waits_for_device(seconds, in_state_d, DeviceActivity::Quiet, stalled);
+    }
+
+    /// `probed`: since then the write of the probe is pending.
+    fn waits_for_device(
+        &mut self,
+        seconds: u64,
+        counters: fn(u64) -> Progress,
+        device: DeviceActivity,
+        probed: Option<Moment>,
+    ) {
         for _ in 0..seconds {
             let outcome = QuorumAnswer::Serving(QuorumRole::Follower);
             self.tell(Event::QuorumMember { run: self.zookeeper, outcome });
-            self.polls(1, in_state_d);
-            let pending = stalled.map(|since| StalledDirectory {
+            self.polls(1, counters);
+            let pending = probed.map(|since| StalledDirectory {
                 role: Role::Kafka,
                 path: "/data".into(),
-                since: self.now.since(since),
+                since: if device == DeviceActivity::Busy { Duration::ZERO } else { self.now.since(since) },
+                device,
             });
             self.tell(Event::Disks { pending: pending.into_iter().collect() });
         }
@@ -314,6 +326,28 @@ fn a_flush_goes_on_until_its_disk_is_stalled_and_the_stop_then_ends_without_the_
     assert!(driver.done.contains(&Action::Finish { clean: false }), "{:?}", driver.done.last());
     assert!(!driver.done.iter().any(|action| matches!(action, Action::ForgetRun { role: Role::Kafka, .. })));
     assert_eq!(driver.supervisor.view(driver.now).status, "stopped, but not cleanly");
+}
+
+/// Asserts that a broker which writes nothing in its stop is killed after an hour, and not before.
+fn flushes_for_an_hour(counters: fn(u64) -> Progress, device: DeviceActivity) {
+    let mut driver = Driver::new(Roles::BOTH);
+    serve(&mut driver);
+    driver.stop();
+    let probed = Some(driver.now);
+    driver.waits_for_device(3590, counters, device, probed);
+    assert!(!driver.kills());
+    driver.waits_for_device(45, counters, device, probed);
+    assert!(driver.kills());
+}
+
+#[test]
+fn a_flush_without_a_block_device_goes_on_although_the_probe_waits_behind_it() {
+    flushes_for_an_hour(in_state_d, DeviceActivity::Unknown);
+}
+
+#[test]
+fn a_flush_whose_thread_never_wakes_up_goes_on_while_its_device_completes_writes() {
+    flushes_for_an_hour(|_| in_state_d(7), DeviceActivity::Busy);
 }
 
 #[test]

@@ -5,10 +5,9 @@
 //! - A directory is stalled only by two reports in a row, so that a pause of the whole machine is not taken for one.
 //! - A report that was lost proves nothing.
 
-use std::time::Duration;
-
-use crate::model::{Moment, Notice, Role, StalledDirectory, WaitReason};
+use crate::model::{DeviceActivity, Moment, Notice, Role, StalledDirectory, WaitReason};
 use crate::supervisor::event::Probe;
+use crate::supervisor::kill_timer::DiskState;
 use crate::supervisor::policy::DISK_AGAIN;
 use crate::supervisor::poll_timer::{Poll, PollTimer, next_aligned};
 use crate::supervisor::service::Context;
@@ -54,7 +53,7 @@ impl Disks {
         let has = |list: &[StalledDirectory], it: &StalledDirectory| list.iter().any(|other| other.path == it.path);
         let is_stalled = |it: &&StalledDirectory| it.since >= out.policy.stalled_after && has(&self.pending, it);
         let stalled: Vec<StalledDirectory> = pending.iter().filter(is_stalled).cloned().collect();
-        for StalledDirectory { role, path, since } in stalled.iter().filter(|it| !has(&self.stalled, it)).cloned() {
+        for StalledDirectory { role, path, since, .. } in stalled.iter().filter(|it| !has(&self.stalled, it)).cloned() {
             out.say(Notice::DiskStalled { role, path, since });
         }
         for StalledDirectory { role, path, .. } in self.stalled.iter().filter(|it| !has(&stalled, it)).cloned() {
@@ -68,9 +67,13 @@ impl Disks {
         self.stalled.iter().find(|it| it.role == role).map(|it| it.path.as_str())
     }
 
-    /// The longest stall among the directories of this service; zero if none is stalled.
-    pub(in crate::supervisor) fn stalled_for(&self, role: Role) -> Duration {
-        self.stalled.iter().filter(|it| it.role == role).map(|it| it.since).max().unwrap_or_default()
+    /// What the block devices of this service prove about its stop.
+    pub(in crate::supervisor) fn state(&self, role: Role) -> DiskState {
+        let stalled = self.stalled.iter().filter(|it| it.role == role && it.device == DeviceActivity::Quiet);
+        DiskState {
+            stalled: stalled.map(|it| it.since).max().unwrap_or_default(),
+            is_busy: self.pending.iter().any(|it| it.role == role && it.device == DeviceActivity::Busy),
+        }
     }
 
     pub(in crate::supervisor) fn any_stalled(&self) -> bool {
