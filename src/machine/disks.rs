@@ -33,6 +33,7 @@ use nix::sys::stat::{major, minor};
 use serde::{Deserialize, Serialize};
 
 use crate::model::{DeviceActivity, ProcessState};
+use crate::supervisor::policy::PROGRESS_BYTES;
 
 use super::deadline::Deadline;
 use super::process_counters::{self, ProcessCounters};
@@ -47,6 +48,10 @@ const CONTENT: &[u8] = b"kafka-node overwrites this file to notice a stalled dis
 /// completes those of others. So the probes take no noticeable share from the JVM.
 const REST_FACTOR: u32 = 20;
 const LONGEST_REST: Duration = Duration::from_secs(60);
+
+/// After this long without any traffic of the JVM, a few pages are no sign of life. It also writes its counters and its
+/// log of collections, usually to another disk.
+const LONG_QUIET: Duration = Duration::from_secs(5);
 
 /// The hidden command of the child.
 const COMMAND: &str = "probe-disks";
@@ -130,9 +135,8 @@ impl Disks {
             let completed = directory.device.and_then(machine.completed_writes);
             let signs = completed.or_else(|| Some(of_jvm()?.storage_bytes));
             let before = directory.quiet.map(|(_, before)| before);
-            if before != signs {
-                directory.quiet = signs.map(|signs| (Instant::now(), signs));
-            }
+            let noise = if completed.is_some() { 0 } else { PROGRESS_BYTES };
+            directory.quiet = signs.map(|signs| (quiet_since(directory.quiet, signs, noise, Instant::now()), signs));
             let device = match completed {
                 None => DeviceActivity::Unknown,
                 Some(_) if before.is_some() && before != signs => DeviceActivity::Busy,
@@ -209,6 +213,14 @@ impl Disks {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Since when a disk shows no sign of life, given the last look and the counter of `signs` at `now`. A growth of up to
+/// `noise` does not end a long quiet.
+fn quiet_since(last: Option<(Instant, u64)>, signs: u64, noise: u64, now: Instant) -> Instant {
+    let Some((since, before)) = last else { return now };
+    let ignored = if now.duration_since(since) >= LONG_QUIET { noise } else { 0 };
+    if signs.abs_diff(before) <= ignored { since } else { now }
 }
 
 fn start_child(connection: UnixStream) -> io::Result<Option<Child>> {
@@ -381,6 +393,16 @@ mod tests {
         assert_eq!(device(|_| Some(growing())), DeviceActivity::Busy);
         assert_eq!(device(Some), DeviceActivity::Quiet);
         assert_eq!(device(|_| None), DeviceActivity::Unknown);
+    }
+
+    #[test]
+    fn a_few_pages_of_the_jvm_prevent_a_stall_but_do_not_end_one() {
+        let began = Instant::now();
+        let lasts = |after, signs, noise| quiet_since(Some((began, 0)), signs, noise, began + after) == began;
+        assert!(lasts(LONG_QUIET * 6, 32 * 1024, PROGRESS_BYTES));
+        assert!(!lasts(LONG_QUIET / 2, 4096, PROGRESS_BYTES), "a broker with little traffic");
+        assert!(!lasts(LONG_QUIET * 6, 1 << 20, PROGRESS_BYTES));
+        assert!(!lasts(LONG_QUIET * 6, 1, 0), "each write of a device counts");
     }
 
     #[test]
