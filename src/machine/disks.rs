@@ -110,10 +110,10 @@ impl Disks {
         self.probe_on(Machine { start: start_child, completed_writes, process }, used, limit)
     }
 
-    /// Waits up to `limit` for all writes. The error is a directory whose write is still pending. Blocks.
+    /// Waits up to `limit` for all writes. The error is a directory whose write has begun and not ended. Blocks.
     pub fn finish(&self, limit: Duration) -> Result<(), PathBuf> {
         let state = self.wait(limit, |state| state.directories.values().any(|it| it.requested.is_some()));
-        state.directories.iter().find(|(_, it)| it.requested.is_some()).map_or(Ok(()), |(path, _)| Err(path.clone()))
+        state.directories.iter().find(|(_, it)| it.has_begun).map_or(Ok(()), |(path, _)| Err(path.clone()))
     }
 
     /// Ends the child, and waits up to `limit` for its exit. Blocks.
@@ -349,6 +349,18 @@ mod tests {
     fn a_child_that_does_not_start_proves_nothing() {
         let machine = Machine { start: |_| Err(io::Error::other("no memory")), completed_writes: Some, ..WORKING };
         assert_eq!(Disks::default().probe_on(machine, &data(), AMPLE), []);
+    }
+
+    #[test]
+    fn a_child_that_does_not_run_prevents_no_reload() {
+        static SUSPENDED: Mutex<Option<UnixStream>> = Mutex::new(None);
+        fn suspended(connection: UnixStream) -> io::Result<Option<Child>> {
+            *SUSPENDED.lock().unwrap() = Some(connection);
+            Ok(None)
+        }
+        let disks = Disks::default();
+        assert_eq!(disks.probe_on(Machine { start: suspended, ..WORKING }, &data(), SHORT), []);
+        assert_eq!(disks.finish(SHORT), Ok(()));
     }
 
     #[test]
