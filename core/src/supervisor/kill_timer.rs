@@ -235,8 +235,8 @@ mod tests {
 
     #[test]
     fn the_end_of_a_long_wait_for_a_disk_is_no_spinning() {
-        let goes_on = |second| Some(if second < 40 { waiting(7) } else { spinning(second) });
-        assert_eq!(killed(Duration::from_secs(5), u64::MAX, goes_on), Some((55, SignalReason::StopSpins)));
+        let goes_on = |second| Some(if second < 34 { waiting(7) } else { spinning(second) });
+        assert_eq!(killed(Duration::from_secs(5), u64::MAX, goes_on), Some((49, SignalReason::StopSpins)));
     }
 
     #[test]
