@@ -97,14 +97,15 @@ pub fn may_have_quorum(voters: &[Voter]) -> bool {
 
 /// The finding for a member without data if kafka-node cannot see whether the others have a quorum, because of `error`.
 /// Only a leader proves that the empty vote decides nothing, so the operator must look for one first.
-pub fn unseen_quorum(config: &Config, role: Role, error: &str) -> Finding {
+pub fn unseen_quorum(config: &Config, role: Role, voters: &[Voter], error: &str) -> Finding {
     let text = format!("{role} has no data, and kafka-node cannot tell whether the others have a quorum: {error}");
     let proof = match role {
         Role::Controller => "kafka-metadata-quorum.sh describe --status names a leader",
         Role::ZooKeeper | Role::Kafka => "srvr shows a leader",
     };
     let touch = config.paths.runtime_dir.join(START_EMPTY);
-    let remedy = match config.is_dynamic(role) {
+    // The first voters of a new dynamic quorum could not be written after such a start.
+    let remedy = match config.is_dynamic(role) && !may_have_quorum(voters) {
         true => "correct that".to_owned(),
         false => format!(
             "correct that; or, only if {proof}: touch {} (without a leader, that can lose metadata)",

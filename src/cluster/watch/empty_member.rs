@@ -51,12 +51,16 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
 
 /// What a supervisor keeps while its quorum member waits without data.
 #[derive(Default)]
-pub(crate) struct EmptyMember(Option<Listener>);
+pub(crate) struct EmptyMember {
+    listener: Option<Listener>,
+    /// The controller's directory was formatted during this wait, so no quorum knows its id.
+    is_new_directory: bool,
+}
 
 impl EmptyMember {
     /// The port on which this supervisor listens in the place of its member.
     pub(crate) fn port(&self) -> Option<u16> {
-        self.0.as_ref().map(|listener| listener.port)
+        self.listener.as_ref().map(|listener| listener.port)
     }
 
     /// The reason why the member `role`, which nothing else blocks, must not start yet. Without a reason, its port is
@@ -64,7 +68,7 @@ impl EmptyMember {
     pub(crate) fn obstacle(&mut self, plan: &Plan, role: Role, format: &Format) -> Option<Finding> {
         let obstacle = self.decide(plan, role, format).unwrap_or_else(|error| Some(unformatted(error)));
         if obstacle.is_none() {
-            self.0 = None;
+            *self = EmptyMember::default();
         }
         obstacle
     }
@@ -72,7 +76,7 @@ impl EmptyMember {
     fn decide(&mut self, plan: &Plan, role: Role, format: &Format) -> Result<Option<Finding>, String> {
         if let Some(finding) = left_log(plan, role) {
             // The others must not count on this member for a new cluster.
-            self.0 = None;
+            self.listener = None;
             let config = plan.config_of(role);
             if !others_have_quorum(config, role) {
                 return Ok(Some(finding));
@@ -85,20 +89,21 @@ impl EmptyMember {
         }
         let (config, Some(mut own)) = (plan.config_of(role), own_state(plan, role)) else { return Ok(None) };
         let consent = config.paths.runtime_dir.join(START_EMPTY);
+        self.is_new_directory |= is_unformatted(config);
         let directory = config.is_dynamic(role).then(|| (format.directory)(plan)).transpose()?;
         match directory {
-            // Its vote would not count, so all that an operator can allow is a new cluster.
+            // An operator can allow a new cluster, or the start in a quorum that kafka-node cannot see.
             Some(_) if consent.exists() => own = Voter::New,
             None if fs::remove_file(&consent).is_ok() => return Ok(None),
             Some(_) | None => {}
         }
         let own = (own, directory);
-        if self.0.as_ref().is_none_or(|listener| listener.own != own) {
-            self.0 = None;
+        if self.listener.as_ref().is_none_or(|listener| listener.own != own) {
+            self.listener = None;
             // Without a listener the others take this member for silent, which only makes them wait.
-            self.0 = Listener::open(config, role, own).ok();
+            self.listener = Listener::open(config, role, own).ok();
         }
-        let Survey { start, finding, members } = survey(config, role, own);
+        let Survey { start, finding, members } = survey(config, role, own, self.is_new_directory || consent.exists());
         if start == EmptyStart::Form {
             if directory.is_some() {
                 let all: Option<Vec<_>> = members.iter().map(|(_, directory)| *directory).collect();
@@ -109,7 +114,7 @@ impl EmptyMember {
             }
             announce_new_cluster(config, role, &members);
         }
-        let is_formed = self.0.as_ref().is_some_and(|listener| listener.is_formed.load(Ordering::Relaxed));
+        let is_formed = self.listener.as_ref().is_some_and(|listener| listener.is_formed.load(Ordering::Relaxed));
         if start == EmptyStart::Wait && !is_formed {
             return Ok(Some(finding));
         }
@@ -134,8 +139,14 @@ pub(crate) fn finding(plan: &Plan, role: Role) -> Option<Finding> {
     if let Some(finding) = left_log(plan, role) {
         return (!others_have_quorum(plan.config_of(role), role)).then_some(finding);
     }
-    let Survey { start, finding, .. } = survey(plan.config_of(role), role, (own_state(plan, role)?, None));
+    let (config, own) = (plan.config_of(role), own_state(plan, role)?);
+    let Survey { start, finding, .. } = survey(config, role, (own, None), is_unformatted(config));
     (start == EmptyStart::Wait).then_some(finding)
+}
+
+/// Whether the controller's directory has no id. One that has lost only its log keeps its id, and with that its vote.
+fn is_unformatted(config: &Config) -> bool {
+    matches!(config.controller.data_dir.join("meta.properties").try_exists(), Ok(false))
 }
 
 /// The finding if a controller without data has its log in another directory. Unless the others have a quorum, that log
@@ -148,7 +159,7 @@ fn left_log(plan: &Plan, role: Role) -> Option<Finding> {
 
 /// Whether a member without data can copy it from a quorum of the others.
 fn others_have_quorum(config: &Config, role: Role) -> bool {
-    let Survey { start, members, .. } = survey(config, role, (Voter::Emptied, None));
+    let Survey { start, members, .. } = survey(config, role, (Voter::Emptied, None), false);
     start == EmptyStart::Join && members.iter().any(|(state, _)| *state == Voter::InQuorum)
 }
 
@@ -196,8 +207,8 @@ struct Survey {
     members: Vec<Member>,
 }
 
-/// Queries all other voters, and decides.
-fn survey(config: &Config, role: Role, own: Member) -> Survey {
+/// Queries all other voters, and decides. With `needs_no_leader`, a controller joins a dynamic quorum that it cannot see.
+fn survey(config: &Config, role: Role, own: Member, needs_no_leader: bool) -> Survey {
     let names: Vec<NodeName> = voters(config, role).map(|node| node.name.clone()).collect();
     let index = names.iter().position(|name| *name == config.this_node().name).unwrap_or_default();
     let moved = config.clone();
@@ -227,8 +238,9 @@ fn survey(config: &Config, role: Role, own: Member) -> Survey {
         return Survey { start, finding: empty_member(config, role, &names, &states), members };
     };
     // A dynamic quorum does not count the vote of a new directory (`KafkaRaftClient.isValidVoterKey`).
-    let start = if config.is_dynamic(role) && may_have_quorum(&states) { EmptyStart::Join } else { start };
-    Survey { start, finding: unseen_quorum(config, role, &error), members }
+    let joins = config.is_dynamic(role) && needs_no_leader && may_have_quorum(&states);
+    let finding = unseen_quorum(config, role, &states, &error);
+    Survey { start: if joins { EmptyStart::Join } else { start }, finding, members }
 }
 
 fn address(config: &Config, role: Role, node: &Node) -> String {

@@ -69,6 +69,26 @@ fn an_empty_controller_joins_a_dynamic_quorum_that_rejects_kafka_node() {
 }
 
 #[test]
+fn a_controller_that_has_lost_only_its_log_still_has_a_vote_and_waits_for_a_leader() {
+    let mut node = kraft_node(190, "['controller']", "quorum = 'dynamic'");
+    node.run();
+    let meta = || fs::read_to_string(node.path("data/meta.properties")).ok();
+    until("formatted", || meta().filter(|text| text.contains("directory.id")), || node.log());
+    node.terminate();
+    node.end();
+    // The next supervisor finds an id, and cannot know whether that is a voter's.
+    [191, 192].into_iter().for_each(|number| serve(number, 9093, DENIED));
+    node.run();
+    let status = node.status_with("decided", |status| {
+        runs(status, "controller") || status["waiting_for"].to_string().contains("can lose metadata")
+    });
+    assert!(!runs(&status, "controller"), "{status:#}");
+    fs::write(node.path("run/start-empty"), "").expect("written");
+    node.status_with("started", |status| runs(status, "controller"));
+    stop(node);
+}
+
+#[test]
 fn an_empty_controller_of_a_static_quorum_names_the_missing_access_and_the_risk() {
     let mut node = kraft_node(151, "['controller']", "");
     [152, 153].into_iter().for_each(|number| serve(number, 9093, DENIED));
