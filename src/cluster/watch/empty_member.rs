@@ -284,12 +284,13 @@ async fn others_states(config: &Config, role: Role, addresses: &[String]) -> (Ve
         }
     });
     let mut states: Vec<Voter> = states.collect();
-    for ((state, answer), address) in states.iter_mut().zip(&answers).zip(addresses) {
-        // Only a server that a majority has elected listens on that port (`Leader`), which shows without a handshake.
-        if role == Role::ZooKeeper
-            && matches!(answer, QuorumAnswer::NoAccess(_))
-            && matches!(timeout(LIMIT, dial::connect(address)).await, Ok(Ok(_)))
-        {
+    let leaders = answers.iter().zip(addresses).map(|(answer, address)| {
+        let (is_hidden, address) =
+            (role == Role::ZooKeeper && matches!(answer, QuorumAnswer::NoAccess(_)), address.clone());
+        async move { is_hidden && awaits_followers(&address).await }
+    });
+    for (state, leads) in states.iter_mut().zip(in_parallel(leaders).await) {
+        if leads == Some(true) {
             *state = Voter::InQuorum;
         }
     }
@@ -316,6 +317,13 @@ async fn others_states(config: &Config, role: Role, addresses: &[String]) -> (Ve
     });
     let unseen = unknown.filter(|_| may_run.count() * 2 > members.len() + 1);
     (members, unseen)
+}
+
+/// Whether a ZooKeeper server that a majority has elected listens at `address`. It waits for the first packet of a
+/// follower (`LearnerHandler.run`), while a waiting supervisor, or a forwarded port without a server, closes the connection.
+async fn awaits_followers(address: &str) -> bool {
+    let Ok(Ok(mut stream)) = timeout(LIMIT, dial::connect(address)).await else { return false };
+    timeout(LIMIT, stream.read_u8()).await.is_err()
 }
 
 /// Sends `message`, and returns the whole reply.

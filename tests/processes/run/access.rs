@@ -116,8 +116,13 @@ fn an_empty_server_joins_an_elected_leader_without_a_handshake() {
     let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
     fs::write(node.path("kafka-node.toml"), text + &others(154, "zookeeper") + &tls).expect("written");
     [155, 156].into_iter().for_each(|number| serve(number, 2182, DENIED));
+    // A forwarded port accepts connections although no server is behind it.
+    let forwarded = TcpListener::bind("127.0.34.155:2888").expect("a port");
+    thread::spawn(move || forwarded.incoming().for_each(drop));
     node.run();
-    let status = node.status_with("waiting", |status| status["waiting_for"].to_string().contains("cannot tell"));
+    let status = node.status_with("decided", |status| {
+        runs(status, "zookeeper") || status["waiting_for"].to_string().contains("cannot tell")
+    });
     assert!(!runs(&status, "zookeeper"), "{status:#}");
     serve(156, 2888, DENIED);
     node.status_with("started", |status| runs(status, "zookeeper"));
