@@ -29,6 +29,9 @@ pub(super) type Algorithms = &'static [&'static dyn SignatureVerificationAlgorit
 /// The most issuers that one search tries. Certificates that name each other allow very many paths.
 const MOST_ISSUERS: u32 = 64;
 
+/// Microsoft's and Netscape's extended key usages that Java accepts in the place of `serverAuth`.
+const SERVER_GATED: [&str; 2] = ["1.3.6.1.4.1.311.10.3.3", "2.16.840.1.113730.4.1"];
+
 /// For which side of a connection a certificate is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
@@ -345,6 +348,11 @@ pub(super) fn verify_purpose(leaf: &X509Certificate<'_>, side: Side) -> Result<(
     }
     let usage = leaf.extended_key_usage().map_err(|_| unsupported("this form of the extended key usage"))?;
     match (usage.map(|it| it.value).filter(|usage| !usage.any), side) {
+        (Some(usage), Side::Server)
+            if usage.other.iter().any(|it| SERVER_GATED.contains(&it.to_id_string().as_str())) =>
+        {
+            Ok(())
+        }
         (Some(usage), Side::Server) if !usage.server_auth => Err(invalid("its extended key usage lacks serverAuth")),
         (Some(usage), Side::Client) if !usage.client_auth => {
             Err(invalid("its extended key usage lacks clientAuth, which ssl.client.auth requires of the nodes"))

@@ -80,6 +80,12 @@ impl Clone for Identity {
 }
 
 impl Identity {
+    /// Whether the certificate itself is `trusted`. Java then checks neither its dates nor its purposes
+    /// (`Validator.validate`).
+    pub(crate) fn is_pinned(&self, trusted: &[CertificateDer<'static>]) -> bool {
+        self.chain.first().is_some_and(|leaf| trusted.contains(leaf))
+    }
+
     pub(super) fn leaf(&self) -> Result<X509Certificate<'_>, AccessError> {
         chain::parse(self.chain.first().ok_or_else(|| chain::invalid("the private key has no certificate"))?)
     }

@@ -88,7 +88,10 @@ impl ListenerStores<'_> {
             of_stores.note(problem, of_trust.harm);
         }
         // Java may choose another key as a client than as a server.
-        let as_client = |it: &Identity| chain::verify_purpose(&it.leaf()?, Side::Client);
+        let as_client = |it: &Identity| match it.is_pinned(trusted.as_deref().unwrap_or_default()) {
+            true => Ok(()),
+            false => chain::verify_purpose(&it.leaf()?, Side::Client),
+        };
         let as_client = identities.iter().map(as_client).reduce(Result::or).unwrap_or(Ok(()));
         let is_served = |it: &Identity| served.is_some_and(|served| it.chain.first() == Some(served));
         if identities.iter().any(is_served) {
@@ -115,7 +118,7 @@ impl ListenerStores<'_> {
         let between_nodes = self.harm_between_nodes();
         // Clients have trust stores of their own, and may turn the check of names off.
         let for_own_clients = if self.listener.for_kafka_node { Harm::Connections } else { Harm::Unproven };
-        let is_pinned = identity.chain.first().is_some_and(|leaf| trusted.unwrap_or_default().contains(leaf));
+        let is_pinned = identity.is_pinned(trusted.unwrap_or_default());
         let host = self.listener.advertised.host.trim_matches(['[', ']']);
         let host = Some(host).filter(|_| self.settings.checks_names() == Ok(true));
         let trusted = trusted.filter(|trusted| !trusted.is_empty() || self.is_between_nodes());
@@ -132,7 +135,7 @@ impl ListenerStores<'_> {
             verdict.note(problem, harm);
         }
         // Only the cipher suites without forward secrecy need no signature.
-        let must_sign = !self.get("ssl.cipher.suites").is_some_and(|suites| suites.contains("TLS_RSA_"));
+        let must_sign = !is_pinned && !self.get("ssl.cipher.suites").is_some_and(|suites| suites.contains("TLS_RSA_"));
         if let Some(problem) =
             identity.leaf().ok().and_then(|leaf| chain::verify_signing(&leaf).err()).filter(|_| must_sign)
         {

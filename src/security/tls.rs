@@ -169,12 +169,13 @@ pub(super) fn problems(
         Err(problem) => return vec![problem],
     };
     let name = host.and_then(|host| ServerName::try_from(host).ok());
+    let is_pinned = trusted.is_some_and(|trusted| identity.is_pinned(trusted.certificates));
     let results = [
         chain::verify_dates(&leaf, now),
         chain::verify_key(&leaf, provider().signature_verification_algorithms.all),
         certified(identity).map(drop),
         trusted.map_or(Ok(()), |trusted| verify_issuer(identity, trusted, now)),
-        chain::verify_purpose(&leaf, Side::Server),
+        if is_pinned { Ok(()) } else { chain::verify_purpose(&leaf, Side::Server) },
         name.map_or(Ok(()), |name| verify_name(&leaf, &name)),
         // `HostnameChecker.matchDNS`. Other clients, and kafka-node itself, accept such a name.
         host.filter(|host| host.contains('_')).map_or(Ok(()), |host| Err(AccessError::Underscore(host.to_owned()))),

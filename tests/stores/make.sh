@@ -11,3 +11,8 @@ p12 no-mac -nomac -certpbe NONE
 p12 legacy -legacy -nomac -certpbe PBE-SHA1-RC2-40
 p12 costly -iter 1000000
 keytool -importkeystore -srckeystore aes.p12 -srcstorepass changeit -destkeystore own.jks -deststoretype JKS -deststorepass changeit
+
+# For src/cluster/watch/next_start.rs.
+purposes() { name=$1; shift; openssl req -x509 -key own.pem -subj /CN=test -days 36500 "$@" -out "$name.crt"; }
+purposes mail -addext nsCertType=email -addext extendedKeyUsage=emailProtection -addext keyUsage=keyEncipherment
+purposes gated -addext extendedKeyUsage=msSGC

@@ -33,3 +33,30 @@ pub(crate) fn controller_store_problem(config: &Config) -> Option<AccessError> {
         tls_listeners(config).into_iter().find(|(_, it)| it.name == config.controller.listener.name)?;
     judge_stores(config, role, &listener).problem
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn purposes_that_java_accepts_block_no_restart() {
+        let key = include_str!("../../../tests/stores/own.pem").split_once("-----END CERTIFICATE-----").expect("PEM").1;
+        let check = |certificate: &str, more: &str| {
+            let text = format!(
+                "[[node]]\nname = 'a'\nid = 1\n[kafka.properties]\nlisteners = 'SSL://127.0.0.1:9092'\n\
+                 security.inter.broker.protocol = 'SSL'\nssl.endpoint.identification.algorithm = ''\n\
+                 ssl.keystore.type = 'PEM'\nssl.keystore.key = {key:?}\n\
+                 ssl.keystore.certificate.chain = {certificate:?}\n{more}"
+            );
+            let config = crate::config::read(&[("test".to_owned(), text)], Some("a"), &[]);
+            check_key_stores(&config.unwrap_or_else(|error| panic!("{error}")))
+        };
+        let mail = include_str!("../../../tests/stores/mail.crt");
+        let pinned = format!(
+            "ssl.client.auth = 'required'\nssl.truststore.type = 'PEM'\nssl.truststore.certificates = {mail:?}\n"
+        );
+        let gated = include_str!("../../../tests/stores/gated.crt");
+        assert_eq!([check(mail, &pinned), check(gated, "")], [Ok(()), Ok(())]);
+        assert!(check(mail, "").is_err_and(|why| why.contains("nsCertType")));
+    }
+}
