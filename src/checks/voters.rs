@@ -149,9 +149,9 @@ pub fn metadata_elsewhere(role: Role, found: &Path, configured: &Path) -> Findin
     let (found, configured) = (found.display(), configured.display());
     let text = format!("the metadata log is in {found}, but the controller would look for it in {configured}");
     let remedy = format!(
-        "undo the change of the directories; or stop the node, then: mv {found}/__cluster_metadata-0 {configured}/ && \
-         mv {found}/meta.properties {configured}/; to give up this log, only while the other controllers have a leader, \
-         move it out of the data directories"
+        "undo the change of the directories; or stop the node, then: kafka-node setup && \
+         mv -t {configured} {found}/__cluster_metadata-0 && mv -t {configured} {found}/meta.properties; to give up this \
+         log, only while the other controllers have a leader, move it out of the data directories"
     );
     Guard::MetadataElsewhere.holds(role, text, remedy)
 }

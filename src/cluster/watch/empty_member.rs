@@ -405,6 +405,20 @@ mod tests {
     const FORMAT: Format = Format { directory: |_| Ok(DirectoryId([1; 16])), first_voters: |_, _| Ok(()) };
 
     #[test]
+    fn the_advised_move_fails_without_its_target_and_does_not_rename_the_log() {
+        let root = tempfile::tempdir().expect("a directory");
+        let [old, new] = ["old", "new"].map(|name| root.path().join(name));
+        fs::create_dir_all(old.join("__cluster_metadata-0")).expect("made");
+        fs::write(old.join("meta.properties"), "").expect("written");
+        let remedy = metadata_elsewhere(Role::Controller, &old, &new).remedy;
+        let commands = &remedy[remedy.find("mv ").expect("a command")..remedy.rfind(';').expect("its end")];
+        let moves = || std::process::Command::new("sh").args(["-c", commands]).output().expect("sh").status.success();
+        assert!(!moves() && !new.exists());
+        fs::create_dir(&new).expect("made");
+        assert!(moves() && new.join("__cluster_metadata-0").is_dir() && new.join("meta.properties").is_file());
+    }
+
+    #[test]
     fn the_only_controller_begins_no_empty_cluster_while_its_log_is_in_the_directory_of_its_last_start() {
         let combined = "controller.combined = true\nkafka.log_dirs = ['@/new']";
         let edits = [
@@ -439,7 +453,7 @@ mod tests {
             for found in [held, finding(&plan, Role::Controller)] {
                 let found = found.unwrap_or_else(|| panic!("it starts: {quorum}, {last}"));
                 assert_eq!(found.guard(), Some(Guard::MetadataElsewhere), "{quorum}, {last}");
-                assert!(found.remedy.contains(&placed("mv @/old/meta.properties @/new/")), "{found}");
+                assert!(found.remedy.contains(&placed("mv -t @/new @/old/meta.properties")), "{found}");
             }
             write("old/meta.properties", "cluster.id=another\n");
             assert!(left_log(&plan, Role::Controller).is_none(), "the log of another cluster");
