@@ -22,8 +22,8 @@ use tokio::time::timeout;
 
 use crate::checks::preflight::{first, has_partitions, is_member_empty, metadata_log_elsewhere, resolve};
 use crate::checks::{
-    EmptyStart, Finding, START_EMPTY, VOTERS, Voter, empty_dynamic_start, empty_member, empty_start, may_have_quorum,
-    metadata_elsewhere, outnumbered, static_quorum, unformatted, unseen_quorum,
+    EmptyStart, Finding, Guard, START_EMPTY, VOTERS, Voter, empty_dynamic_start, empty_member, empty_start,
+    may_have_quorum, metadata_elsewhere, outnumbered, static_quorum, unformatted, unseen_quorum,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial;
@@ -78,7 +78,7 @@ impl EmptyMember {
             // The others must not count on this member for a new cluster.
             self.listener = None;
             let config = plan.config_of(role);
-            if !others_have_quorum(config, role) {
+            if let Some(finding) = without_quorum(config, role, finding) {
                 return Ok(Some(finding));
             }
             if config.is_dynamic(role) {
@@ -103,7 +103,8 @@ impl EmptyMember {
             // Without a listener the others take this member for silent, which only makes them wait.
             self.listener = Listener::open(config, role, own).ok();
         }
-        let Survey { start, finding, members } = survey(config, role, own, self.is_new_directory || consent.exists());
+        let Survey { start, finding, members, .. } =
+            survey(config, role, own, self.is_new_directory || consent.exists());
         if start == EmptyStart::Form {
             if directory.is_some() {
                 let all: Option<Vec<_>> = members.iter().map(|(_, directory)| *directory).collect();
@@ -137,7 +138,7 @@ type Member = (Voter, Option<DirectoryId>);
 /// The finding of `kafka-node check` if the member `role` would wait. Blocks.
 pub(crate) fn finding(plan: &Plan, role: Role) -> Option<Finding> {
     if let Some(finding) = left_log(plan, role) {
-        return (!others_have_quorum(plan.config_of(role), role)).then_some(finding);
+        return without_quorum(plan.config_of(role), role, finding);
     }
     let (config, own) = (plan.config_of(role), own_state(plan, role)?);
     let Survey { start, finding, .. } = survey(config, role, (own, None), is_unformatted(config));
@@ -157,10 +158,15 @@ fn left_log(plan: &Plan, role: Role) -> Option<Finding> {
     Some(metadata_elsewhere(config.this_node().jvm_with(role).name(), &found, &config.controller.data_dir))
 }
 
-/// Whether a member without data can copy it from a quorum of the others.
-fn others_have_quorum(config: &Config, role: Role) -> bool {
-    let Survey { start, members, .. } = survey(config, role, (Voter::Emptied, None), false);
-    start == EmptyStart::Join && members.iter().any(|(state, _)| *state == Voter::InQuorum)
+/// The finding of [`left_log`], unless the member can copy the data from a quorum of the others.
+fn without_quorum(config: &Config, role: Role, left: Finding) -> Option<Finding> {
+    let Survey { start, members, unseen, .. } = survey(config, role, (Voter::Emptied, None), false);
+    if start == EmptyStart::Join && members.iter().any(|(state, _)| *state == Voter::InQuorum) {
+        return None;
+    }
+    let Some(error) = unseen else { return Some(left) };
+    let text = format!("{}; kafka-node cannot tell whether the others have a quorum: {error}", left.text);
+    Some(Guard::MetadataElsewhere.holds(config.this_node().jvm_with(role).name(), text, left.remedy))
 }
 
 /// Whether the quorum of `role` has the cluster's metadata.
@@ -205,6 +211,8 @@ struct Survey {
     finding: Finding,
     /// In the order of the configuration.
     members: Vec<Member>,
+    /// Why the member waits although the others may have a quorum.
+    unseen: Option<String>,
 }
 
 /// Queries all other voters, and decides. With `needs_no_leader`, a controller joins a dynamic quorum that it cannot see.
@@ -224,23 +232,23 @@ fn survey(config: &Config, role: Role, own: Member, needs_no_leader: bool) -> Su
     };
     let Some((members, is_static, unseen)) = block_on(Deadline::after(LIMIT * 6), ask) else {
         let finding = empty_member(config, role, &names, &vec![Voter::Silent; names.len()]);
-        return Survey { start: EmptyStart::Wait, finding, members: Vec::new() };
+        return Survey { start: EmptyStart::Wait, finding, members: Vec::new(), unseen: None };
     };
     if is_static {
-        return Survey { start: EmptyStart::Wait, finding: static_quorum(), members };
+        return Survey { start: EmptyStart::Wait, finding: static_quorum(), members, unseen: None };
     }
     let states: Vec<Voter> = members.iter().map(|(state, _)| *state).collect();
     if let Some(finding) = outnumbered(&states).filter(|_| role == Role::ZooKeeper) {
-        return Survey { start: EmptyStart::Wait, finding, members };
+        return Survey { start: EmptyStart::Wait, finding, members, unseen: None };
     }
     let start = if config.is_dynamic(role) { empty_dynamic_start(&states, index) } else { empty_start(&states, index) };
     let Some(error) = unseen.filter(|_| start == EmptyStart::Wait) else {
-        return Survey { start, finding: empty_member(config, role, &names, &states), members };
+        return Survey { start, finding: empty_member(config, role, &names, &states), members, unseen: None };
     };
     // A dynamic quorum does not count the vote of a new directory (`KafkaRaftClient.isValidVoterKey`).
     let joins = config.is_dynamic(role) && needs_no_leader && may_have_quorum(&states);
     let finding = unseen_quorum(config, role, &states, &error);
-    Survey { start: if joins { EmptyStart::Join } else { start }, finding, members }
+    Survey { start: if joins { EmptyStart::Join } else { start }, finding, members, unseen: Some(error) }
 }
 
 fn address(config: &Config, role: Role, node: &Node) -> String {
@@ -398,7 +406,6 @@ impl Drop for Listener {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checks::Guard;
     use crate::machine::host::{HostRoot, facts_with};
     use crate::plan::{Java, KafkaInstall, make};
 

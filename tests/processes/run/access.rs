@@ -89,6 +89,22 @@ fn a_controller_that_has_lost_only_its_log_still_has_a_vote_and_waits_for_a_lead
 }
 
 #[test]
+fn a_controller_whose_log_is_elsewhere_names_the_missing_access_too() {
+    let mut node = kraft_node(210, "['controller']", "quorum = 'dynamic'");
+    fs::create_dir_all(node.path("old/__cluster_metadata-0")).expect("made");
+    fs::write(node.path("old/__cluster_metadata-0/00000000000000000000.log"), "").expect("written");
+    let last = serde_json::json!([1, [["process.roles", "controller"], ["log.dirs", node.path("old")]]]);
+    fs::create_dir_all(node.path("state")).expect("made");
+    fs::write(node.path("state/controller.started"), last.to_string()).expect("written");
+    [211, 212].into_iter().for_each(|number| serve(number, 9093, DENIED));
+    node.run();
+    let status =
+        node.status_with("held", |status| status["waiting_for"].to_string().contains("the metadata log is in"));
+    assert!(status["waiting_for"].to_string().contains("cannot tell whether the others have a quorum"), "{status:#}");
+    stop(node);
+}
+
+#[test]
 fn an_empty_controller_of_a_static_quorum_names_the_missing_access_and_the_risk() {
     let mut node = kraft_node(151, "['controller']", "");
     [152, 153].into_iter().for_each(|number| serve(number, 9093, DENIED));
