@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use crate::config::{Config, JavaHome, Paths};
 
 use super::Fact;
-use super::host::HostRoot;
+use super::host::{HostRoot, release_directory};
+use super::node_release::chosen_release;
 
 /// All mounts, in the kernel's order: if two have the same mount point, the later one hides the earlier one.
 pub(crate) fn mounts(root: &HostRoot) -> Fact<Vec<Mount>> {
@@ -77,11 +78,13 @@ pub fn unmounted(root: &HostRoot, path: &Path) -> Option<String> {
 /// The mount point of `/etc/fstab` that is not mounted, and has Kafka, Java or one of kafka-node's own directories.
 pub(crate) fn awaited(root: &HostRoot, config: &Config) -> Option<String> {
     let java = match &config.java {
-        JavaHome::Path(home) => Some(home),
-        JavaHome::Auto => None,
+        JavaHome::Path(home) => Some(home.clone()),
+        JavaHome::Auto => root.variable("JAVA_HOME").map(PathBuf::from),
     };
+    let upgraded = chosen_release(config).map(|it| release_directory(&config.kafka.home, &it.kafka));
     let (points, Paths { state_dir, cache_dir, log_dir, .. }) = (not_mounted(root), &config.paths);
-    let mut needed = [&config.kafka.home, state_dir, cache_dir, log_dir].into_iter().chain(java);
+    let always = [&config.kafka.home, state_dir, cache_dir, log_dir];
+    let mut needed = always.into_iter().chain(&java).chain(&upgraded).chain(&config.zookeeper.home);
     needed.find_map(|path| above(&points, path).or_else(|| above(&points, &resolved(path))))
 }
 
@@ -173,16 +176,22 @@ mod tests {
         }
         std::os::unix::fs::symlink("/late/kafka_2.13-3.9.1", dir.path().join("link")).expect("linked");
         let root = HostRoot { root: dir.path().to_owned(), environment: Vec::new() };
-        let awaits = |line: &str| {
+        let awaits = |root: &HostRoot, line: &str| {
             let text = format!("{line}\n[[node]]\nname = 'a'\nid = 1\n");
-            awaited(&root, &crate::config::read(&[("f".to_owned(), &text)], Some("a"), &[]).expect("valid"))
+            awaited(root, &crate::config::read(&[("f".to_owned(), &text)], Some("a"), &[]).expect("valid"))
         };
         let link = format!("kafka.home = '{}/link'", dir.path().display());
         for line in ["kafka.home = '/late/kafka'", "java.home = '/late/jdk'", "paths.state_dir = '/late/state'", &link]
         {
-            assert_eq!(awaits(line).as_deref(), Some("/late"), "{line}");
+            assert_eq!(awaits(&root, line).as_deref(), Some("/late"), "{line}");
         }
-        assert_eq!([awaits("kafka.home = '/there/kafka'"), awaits("kafka.log_dirs = ['/late/logs']")], [None, None]);
+        assert_eq!(
+            [awaits(&root, "kafka.home = '/there/kafka'"), awaits(&root, "kafka.log_dirs = ['/late/logs']")],
+            [None, None]
+        );
+        assert_eq!(awaits(&root, "zookeeper.home = '/late/zookeeper'").as_deref(), Some("/late"));
+        let root = HostRoot { environment: vec![("JAVA_HOME".to_owned(), "/late/jdk".to_owned())], ..root };
+        assert_eq!(awaits(&root, "").as_deref(), Some("/late"));
     }
 
     #[test]
