@@ -168,7 +168,7 @@ mod tests {
     fn a_start_awaits_only_the_mounts_of_its_programs_and_its_own_directories() {
         let dir = tempfile::tempdir().expect("a directory");
         for (file, text) in [
-            ("etc/fstab", "/dev/sdb /late xfs nofail\n/dev/sdc /there xfs defaults\n"),
+            ("etc/fstab", "/dev/sdb /late xfs nofail\n/dev/sdc /there xfs defaults\n/dev/sdd /opt xfs nofail\n"),
             ("proc/self/mountinfo", "1 0 8:32 / /there rw - xfs /dev/sdc rw\n"),
         ] {
             fs::create_dir_all(dir.path().join(file).parent().expect("a directory")).expect("created");
@@ -181,17 +181,27 @@ mod tests {
             awaited(root, &crate::config::read(&[("f".to_owned(), &text)], Some("a"), &[]).expect("valid"))
         };
         let link = format!("kafka.home = '{}/link'", dir.path().display());
-        for line in ["kafka.home = '/late/kafka'", "java.home = '/late/jdk'", "paths.state_dir = '/late/state'", &link]
-        {
+        for line in [
+            "kafka.home = '/late/kafka'",
+            "kafka.home = '/k'\njava.home = '/late/jdk'",
+            "kafka.home = '/k'\npaths.state_dir = '/late/state'",
+            &link,
+        ] {
             assert_eq!(awaits(&root, line).as_deref(), Some("/late"), "{line}");
         }
         assert_eq!(
-            [awaits(&root, "kafka.home = '/there/kafka'"), awaits(&root, "kafka.log_dirs = ['/late/logs']")],
+            [
+                awaits(&root, "kafka.home = '/there/kafka'"),
+                awaits(&root, "kafka.home = '/k'\nkafka.log_dirs = ['/late/logs']")
+            ],
             [None, None]
         );
-        assert_eq!(awaits(&root, "zookeeper.home = '/late/zookeeper'").as_deref(), Some("/late"));
+        assert_eq!(awaits(&root, "kafka.home = '/k'\nzookeeper.home = '/late/zookeeper'").as_deref(), Some("/late"));
+        fs::write(dir.path().join("release"), "kafka=3.9.1\n").expect("written");
+        let upgraded = format!("kafka.home = '/usr'\npaths.state_dir = '{}'", dir.path().display());
+        assert_eq!([awaits(&root, "kafka.home = '/usr'"), awaits(&root, &upgraded)], [None, Some("/opt".to_owned())]);
         let root = HostRoot { environment: vec![("JAVA_HOME".to_owned(), "/late/jdk".to_owned())], ..root };
-        assert_eq!(awaits(&root, "").as_deref(), Some("/late"));
+        assert_eq!(awaits(&root, "kafka.home = '/k'").as_deref(), Some("/late"));
     }
 
     #[test]
