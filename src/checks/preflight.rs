@@ -12,6 +12,7 @@
 use std::fs;
 use std::io::{ErrorKind, Read};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -153,6 +154,12 @@ pub(crate) fn metadata_log_elsewhere(config: &Config) -> Option<PathBuf> {
         looks.push(spawn(move || has_log_of(&path, cluster.as_deref()).then_some(path)));
     }
     looks.iter().find_map(|look| look.wait(deadline)?)
+}
+
+/// Whether `directory` has a metadata log that is not the one in `beside` under another name, as by a link or a mount.
+pub(crate) fn has_other_log(directory: &Path, beside: &Path) -> bool {
+    let id = |path: &Path| fs::metadata(path.join(METADATA_LOG)).ok().map(|it| (it.dev(), it.ino()));
+    id(directory) != id(beside) && entries(&directory.join(METADATA_LOG)).is_ok_and(|files| !files.is_empty())
 }
 
 /// Whether `directory` has a metadata log, and does not belong to another cluster.

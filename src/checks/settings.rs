@@ -212,16 +212,17 @@ fn shared_address(plan: &Plan) -> Option<Finding> {
 
 /// The finding if the log directory `path` has a metadata log. Kafka refuses one in any other directory than its
 /// `metadata.log.dir`, which is the first log directory by default (`KafkaRaftServer.initializeLogDirs`).
-pub fn misplaced_metadata(plan: &Plan, path: &Path, has_log: impl Fn(&Path) -> bool) -> Option<Finding> {
+pub fn misplaced_metadata(plan: &Plan, path: &Path, has_other_log: fn(&Path, &Path) -> bool) -> Option<Finding> {
     let config = &plan.config;
     let default = config.kafka.log_dirs.first().filter(|_| !config.this_node().passes("metadata.log.dir"));
     let next =
         metadata_dir(config).or(default.map(Path::new)).filter(|next| config.uses_controllers() && *next != path)?;
-    if has_log(next) {
+    if has_other_log(next, path) {
         let (path, next) = (path.display(), next.display());
         let text =
-            format!("both {path} and {next} have a metadata log; Kafka uses that in {next}, and refuses the other");
-        let remedy = "stop the node, and move the older __cluster_metadata-0 out of the data directories";
+            format!("both {path} and {next} have a metadata log; Kafka would look in {next}, and refuse the other");
+        let remedy = "stop the node, keep the __cluster_metadata-0 that its last start used, and move the other one out of \
+                      the data directories; if you have changed the directories since, undo that";
         return Some(of(Role::Kafka, Finding::new(Refuse, "metadata-log-moved", text, remedy)));
     }
     if config.this_node().is_combined() {

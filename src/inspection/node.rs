@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use crate::checks::survey::{self, HostAccess};
 use crate::checks::{
-    CLUSTER_DEFAULTS, Finding, LOOPBACK_CODE, ListedTopic, Survey, Weight, judge_cluster_defaults, judge_features,
-    judge_release, judge_survey, missing_classes, native_libraries, service_user, sorted,
+    CLUSTER_DEFAULTS, Finding, Guard, LOOPBACK_CODE, ListedTopic, Survey, Weight, judge_cluster_defaults,
+    judge_features, judge_release, judge_survey, missing_classes, native_libraries, service_user, sorted,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::inter_broker::ask_others;
@@ -68,7 +68,11 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     // A proof replaces the warning about the same address.
     findings.retain(|it| it.code != LOOPBACK_CODE || judged.iter().all(|proof| proof.code != LOOPBACK_CODE));
     findings.splice(..0, judged);
-    findings.extend(losses.and_then(|losses| losses.wait(Deadline::after(LIMIT * 2))).unwrap_or_default());
+    let mut losses = losses.and_then(|losses| losses.wait(Deadline::after(LIMIT * 2))).unwrap_or_default();
+    // A moved log that the checks before a start have found holds the controller back, whatever the other ones do.
+    let is_moved = |it: &Finding| it.code == Guard::MetadataElsewhere.code();
+    losses.retain(|it| !is_moved(it) || !findings.iter().any(is_moved));
+    findings.extend(losses);
     let deadline = Deadline::after(LIMIT);
     findings.extend([voters, clocks].into_iter().filter_map(|found| found?.wait(deadline)).flatten());
     sorted(findings)

@@ -201,10 +201,8 @@ impl Change<'_> {
         }
         let own = plan.clone();
         let facts = spawn(move || {
-            let has_log =
-                |path: &std::path::Path| std::fs::read_dir(path.join(METADATA_LOG)).is_ok_and(|it| it.count() > 0);
             let with_log = own.config.kafka.log_dirs.iter().filter(|path| path.join(METADATA_LOG).exists());
-            let moved = with_log.filter_map(|path| settings::misplaced_metadata(&own, path, has_log));
+            let moved = with_log.filter_map(|path| settings::misplaced_metadata(&own, path, preflight::has_other_log));
             let moved = moved.map(|it| (it, &["log.dir"][..]));
             moved.chain(preflight::on_loopback(&own.config).map(|it| (it, &["listeners"][..]))).collect()
         });

@@ -105,6 +105,34 @@ fn a_controller_whose_log_is_elsewhere_names_the_missing_access_too() {
 }
 
 #[test]
+fn check_names_a_moved_log_once_and_takes_no_link_for_a_second_one() {
+    let node = kraft_node(213, "['kafka', 'controller']", "quorum = 'dynamic'\ncombined = true");
+    [214, 215].into_iter().for_each(|number| serve(number, 9093, DENIED));
+    let add_log = |directory: &str| {
+        fs::create_dir_all(node.path(directory).join("__cluster_metadata-0")).expect("made");
+        fs::write(node.path(directory).join("__cluster_metadata-0/00000000000000000000.log"), "").expect("written");
+    };
+    let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
+    let text = Vec::from_iter(text.lines().filter(|line| !line.starts_with("data_dir"))).join("\n");
+    let check = |name: &str| {
+        let moved = format!("\n[kafka.properties]\n'metadata.log.dir' = {:?}\n", node.path(name));
+        fs::write(node.path("kafka-node.toml"), text.clone() + &moved).expect("written");
+        let (out, err, _) = node.cli(&["check"]);
+        out + &err
+    };
+    add_log("logs");
+    fs::create_dir(node.path("new")).expect("made");
+    let said = check("new");
+    assert_eq!(said.matches("the metadata log is in").count(), 1, "{said}");
+    add_log("new");
+    let said = check("new");
+    assert!(said.contains("have a metadata log"), "{said}");
+    std::os::unix::fs::symlink(node.path("logs"), node.path("link")).expect("linked");
+    let said = check("link");
+    assert!(!said.contains("have a metadata log"), "{said}");
+}
+
+#[test]
 fn an_empty_controller_of_a_static_quorum_names_the_missing_access_and_the_risk() {
     let mut node = kraft_node(151, "['controller']", "");
     [152, 153].into_iter().for_each(|number| serve(number, 9093, DENIED));
