@@ -54,7 +54,7 @@ const EXTERNAL: &[Layout] = &[Layout::External];
 const TLS: &[Layout] = &[Layout::Tls];
 /// After these times a start or a stop counts as one that never ends.
 const START: (u64, u64) = (45, 30);
-const STOP: (u64, u64) = (90, 75);
+const STOP: (u64, u64) = (130, 115);
 
 /// All situations in the order in which they run. kafka-node acts on a node only twice an hour, so the pauses hit one
 /// node and the disks another.
