@@ -124,6 +124,8 @@ pub struct Observer {
     pub peers_serve_since: Option<Time>,
     /// When a probe of a quorum member last failed on the supervisor's side.
     pub blind_at: Option<Time>,
+    /// The last check before the start of this node's member held it back.
+    pub member_held: bool,
     pub registration: ObservedRegistration,
     /// The supervisor announced that it started the broker without reading the registration.
     pub started_unread: bool,
@@ -252,6 +254,7 @@ impl Observer {
             peers_serve: false,
             peers_serve_since: None,
             blind_at: None,
+            member_held: false,
             registration: ObservedRegistration { ask: 0, read: false, read_at: now, held: false },
             started_unread: false,
             awaited: [None; KINDS],
@@ -370,6 +373,9 @@ impl Observer {
                 self.note_exit(now, role);
             }
             Event::Preflight { role, ref outcome } => {
+                if role != Role::Kafka {
+                    self.member_held = *outcome != PreflightOutcome::Passed;
+                }
                 self.service_mut(role).clear = (*outcome == PreflightOutcome::Passed).then_some(now)
             }
             Event::QuorumMember { ref outcome, .. } => {

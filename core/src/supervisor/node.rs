@@ -469,13 +469,14 @@ impl Supervisor {
 
     /// Whether there is a quorum that a broker can start on. One of these is enough:
     /// - This node's own server is serving.
-    /// - Another member is serving, and this node has no server in a JVM of its own, or that has not joined the others
-    ///   for [`LOCAL_QUORUM_PATIENCE`]. That time begins when the others start serving: before that, there was no
-    ///   quorum to join.
+    /// - Another member is serving, and this node has no server in a JVM of its own, or a guard holds that back, or it
+    ///   has not joined the others for [`LOCAL_QUORUM_PATIENCE`]. That time begins when the others start serving:
+    ///   before that, there was no quorum to join.
     /// - This node has no server, and its broker is ready.
     pub(super) fn quorum(&self, now: Moment) -> bool {
         let fresh = self.ensemble_view_is_fresh(now);
-        let patience = if self.out.policy.roles.member() && !self.out.policy.combined {
+        let is_held = matches!(&self.jvms.member().state, State::Waiting(wait) if !wait.blockers.is_empty());
+        let patience = if self.out.policy.roles.member() && !self.out.policy.combined && !is_held {
             LOCAL_QUORUM_PATIENCE
         } else {
             Duration::ZERO

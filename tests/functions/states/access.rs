@@ -105,6 +105,17 @@ fn a_broker_waits_for_its_own_server_only_while_that_can_tell() {
 }
 
 #[test]
+fn a_broker_does_not_wait_for_a_member_that_is_held_back_while_the_others_serve() {
+    for (other, starts) in [(QuorumAnswer::Serving(QuorumRole::Leader), true), (QuorumAnswer::NotServing, false)] {
+        let mut driver = of_three(Roles { controller: true, ..BROKER }, Role::Controller, false);
+        let reason = WaitReason::Finding { text: "its disk is missing".to_owned() };
+        driver.tell(Event::Preflight { role: Role::Controller, outcome: PreflightOutcome::Blocked(vec![reason]) });
+        driver.observes(3, None, &[other.clone(), other], Role::Controller);
+        assert_eq!(driver.has_started_broker(), starts);
+    }
+}
+
+#[test]
 fn a_broker_starts_if_the_leader_of_a_dynamic_quorum_may_be_missing_in_the_configuration() {
     use QuorumAnswer::{NotServing, Refused};
     for (dynamic, seconds, second, starts) in [

@@ -84,7 +84,7 @@ pub fn kafka_never_starts_before_quorum_ready(observer: &Observer, woke: Time, n
     let own = matches!(observer.zookeeper, Some(QuorumAnswer::Serving(_)))
         && now - observer.zookeeper_served.max(woke) <= READY_FOR;
     let patience = to_time(policy::LOCAL_QUORUM_PATIENCE);
-    let theirs = match observer.roles.member() {
+    let theirs = match observer.roles.member() && !observer.member_held {
         false => observer.peers_serve,
         true => observer.peers_serve && observer.peers_serve_since.is_some_and(|since| now - since + SEC >= patience),
     };
