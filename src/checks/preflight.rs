@@ -30,6 +30,7 @@ use crate::plan::{Plan, properties};
 
 use super::data_files::{ZooKeeperFiles, damaged_epochs, entries, file_defects, is_partition, name, not_partitions};
 use super::directory_check::DirectoryCheck;
+use super::settings::LogBeside;
 use super::{
     DATA_LOG_DIR, Defect, DirectoryFacts, DirectoryState, Finding, Guard, LOOPBACK_CODE, METADATA_LOG_DIR, MOUNTS,
     OwnAddress, ServiceFacts, Space, VOTERS, Weight, binds, data_directories, data_log_dir, identity_file, is_blank,
@@ -156,10 +157,14 @@ pub(crate) fn metadata_log_elsewhere(config: &Config) -> Option<PathBuf> {
     looks.iter().find_map(|look| look.wait(deadline)?)
 }
 
-/// Whether `directory` has a metadata log that is not the one in `beside` under another name, as by a link or a mount.
-pub(crate) fn has_other_log(directory: &Path, beside: &Path) -> bool {
+/// Which metadata log `directory` has, compared with the one in `beside`.
+pub(crate) fn log_beside(directory: &Path, beside: &Path) -> LogBeside {
     let id = |path: &Path| fs::metadata(path.join(METADATA_LOG)).ok().map(|it| (it.dev(), it.ino()));
-    id(directory) != id(beside) && entries(&directory.join(METADATA_LOG)).is_ok_and(|files| !files.is_empty())
+    match entries(&directory.join(METADATA_LOG)) {
+        Ok(_) if id(directory).is_some() && id(directory) == id(beside) => LogBeside::Same,
+        Ok(files) if !files.is_empty() => LogBeside::Other,
+        Ok(_) | Err(_) => LogBeside::None,
+    }
 }
 
 /// Whether `directory` has a metadata log, and does not belong to another cluster.

@@ -210,14 +210,30 @@ fn shared_address(plan: &Plan) -> Option<Finding> {
     Some(Finding { weight: Refuse, ..Finding::from(warning) })
 }
 
+/// The metadata log of a directory, compared with that of another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogBeside {
+    None,
+    /// One directory has both names, by a link or a mount.
+    Same,
+    Other,
+}
+
 /// The finding if the log directory `path` has a metadata log. Kafka refuses one in any other directory than its
 /// `metadata.log.dir`, which is the first log directory by default (`KafkaRaftServer.initializeLogDirs`).
-pub fn misplaced_metadata(plan: &Plan, path: &Path, has_other_log: fn(&Path, &Path) -> bool) -> Option<Finding> {
+pub fn misplaced_metadata(plan: &Plan, path: &Path, log_beside: fn(&Path, &Path) -> LogBeside) -> Option<Finding> {
     let config = &plan.config;
     let default = config.kafka.log_dirs.first().filter(|_| !config.this_node().passes("metadata.log.dir"));
     let next =
         metadata_dir(config).or(default.map(Path::new)).filter(|next| config.uses_controllers() && *next != path)?;
-    if has_other_log(next, path) {
+    let there = log_beside(next, path);
+    if there == LogBeside::Same {
+        let (path, next) = (path.display(), next.display());
+        let text = format!("{next} is another name of {path}, but Kafka would take them for two directories");
+        let remedy = format!("set \"metadata.log.dir\" to {path}, and move nothing");
+        return Some(of(Role::Kafka, Finding::new(Refuse, "metadata-log-moved", text, remedy)));
+    }
+    if there == LogBeside::Other {
         let (path, next) = (path.display(), next.display());
         let text =
             format!("both {path} and {next} have a metadata log; Kafka would look in {next}, and refuse the other");

@@ -70,7 +70,7 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     findings.splice(..0, judged);
     let mut losses = losses.and_then(|losses| losses.wait(Deadline::after(LIMIT * 2))).unwrap_or_default();
     // A moved log that the checks before a start have found holds the controller back, whatever the other ones do.
-    let is_moved = |it: &Finding| it.code == Guard::MetadataElsewhere.code();
+    let is_moved = |it: &Finding| it.guard() == Some(Guard::MetadataElsewhere);
     losses.retain(|it| !is_moved(it) || !findings.iter().any(is_moved));
     findings.extend(losses);
     let deadline = Deadline::after(LIMIT);

@@ -202,7 +202,7 @@ impl Change<'_> {
         let own = plan.clone();
         let facts = spawn(move || {
             let with_log = own.config.kafka.log_dirs.iter().filter(|path| path.join(METADATA_LOG).exists());
-            let moved = with_log.filter_map(|path| settings::misplaced_metadata(&own, path, preflight::has_other_log));
+            let moved = with_log.filter_map(|path| settings::misplaced_metadata(&own, path, preflight::log_beside));
             let moved = moved.map(|it| (it, &["log.dir"][..]));
             moved.chain(preflight::on_loopback(&own.config).map(|it| (it, &["listeners"][..]))).collect()
         });

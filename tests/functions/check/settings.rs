@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use kafka_node::checks::settings::{
-    forbids, misplaced_metadata, refused_setting, several_directories, unknown_properties, unworkable,
+    LogBeside, forbids, misplaced_metadata, refused_setting, several_directories, unknown_properties, unworkable,
 };
 use kafka_node::checks::{Finding, Guard, Weight};
 use kafka_node::jvm::rehearsal::{Verdict, documented};
@@ -184,7 +184,7 @@ fn slow_disks_do_not_lift_the_refusal_of_a_moved_quorum_directory() {
 
 #[test]
 fn the_metadata_log_stays_where_it_is() {
-    let moves = |lines: &str| misplaced_metadata(&plan(lines), Path::new("/a"), |_, _| false).is_some();
+    let moves = |lines: &str| misplaced_metadata(&plan(lines), Path::new("/a"), |_, _| LogBeside::None).is_some();
     let (prepended, chosen) = ("kafka.log_dirs = ['/b', '/a']\n", "kafka.properties.'metadata.log.dir'");
     assert!(moves(&format!("{KRAFT}{prepended}")));
     assert!(moves(&format!("{KRAFT}{prepended}controller.combined = true")));
@@ -195,7 +195,7 @@ fn the_metadata_log_stays_where_it_is() {
     assert!(!moves(prepended), "with ZooKeeper");
 
     let combined = plan(&format!("{KRAFT}{prepended}controller.combined = true"));
-    let second = misplaced_metadata(&combined, Path::new("/a"), |_, _| true).expect("a finding");
+    let second = misplaced_metadata(&combined, Path::new("/a"), |_, _| LogBeside::Other).expect("a finding");
     assert!(
         second.text.starts_with("both /a and /b have") && second.remedy.contains("its last start used"),
         "{second}"

@@ -129,7 +129,7 @@ fn check_names_a_moved_log_once_and_takes_no_link_for_a_second_one() {
     assert!(said.contains("have a metadata log"), "{said}");
     std::os::unix::fs::symlink(node.path("logs"), node.path("link")).expect("linked");
     let said = check("link");
-    assert!(!said.contains("have a metadata log"), "{said}");
+    assert!(said.contains("is another name of") && !said.contains("mv "), "{said}");
 }
 
 #[test]
