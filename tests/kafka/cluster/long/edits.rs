@@ -118,6 +118,9 @@ fn finish_drain(bed: &Bed, before: &[u64]) {
             || !fs::read_to_string(bed.node_dir(n).join("run/server.properties")).expect("read").contains("kafka-a");
         bed.until(n, "ready without the directory", START, |status| ready(status) && uses_one());
     }
+    // The change ends a moment after the last restart. With the same files, this waits for that.
+    let (ended, said) = say(bed, 1, &["apply", "--yes"]);
+    assert!(ended, "{said}");
     assert_eq!(sizes(bed, &["kafka-b"]), before);
 }
 
