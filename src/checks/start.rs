@@ -50,7 +50,7 @@ fn with_static_quorum(plan: &Plan, directories: &[DirectoryFacts]) -> Option<Pla
 }
 
 /// The finding if the JVM of `role` would get a property whose file could not be read. The rendered properties decide,
-/// because a controller inherits some from the broker. `kafka-node check` reports such files by itself, since its user
+/// because a controller inherits some from the broker. `kafka-node check` reports such files separately, since its user
 /// may lack the permission.
 pub fn unread_secret(plan: &Plan, role: Role) -> Option<Finding> {
     let rendered = properties::parse(plan.service(role)?.files.first()?.text.as_bytes());
