@@ -162,7 +162,7 @@ impl Supervisor {
     /// Goes back where that is wanted and allowed, and notes with which settings each JVM has become ready.
     pub(super) fn choose_settings(&mut self, now: Moment) {
         for service in self.jvms.iter_mut() {
-            let (role, is_ready) = (service.role(), service.ready().is_some());
+            let (role, is_ready, is_held) = (service.role(), service.ready().is_some(), service.is_held());
             let has_started = is_ready && std::mem::take(&mut service.is_on_trial);
             match &mut service.fallback {
                 Fallback::Back { helped, .. } => *helped |= is_ready,
@@ -172,8 +172,7 @@ impl Supervisor {
                 Fallback::Impossible | Fallback::Possible { .. } => {}
                 Fallback::Wanted { cause } => {
                     let cause = cause.clone();
-                    let is_down = matches!(&service.state, State::Waiting(wait) if !wait.blockers.is_empty())
-                        || matches!(service.state, State::Backoff { .. });
+                    let is_down = is_held || matches!(service.state, State::Backoff { .. });
                     if let Some(why) = self.watchdog.restraint(now, Intervention::GoBack(role), &self.out.policy) {
                         self.watchdog.withhold(&Remedy::GoBack { role, cause }, why, &mut self.out);
                     } else if is_down && self.leaving.stop().is_none() {

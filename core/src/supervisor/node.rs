@@ -475,8 +475,7 @@ impl Supervisor {
     /// - This node has no server, and its broker is ready.
     pub(super) fn quorum(&self, now: Moment) -> bool {
         let fresh = self.ensemble_view_is_fresh(now);
-        let is_held = matches!(&self.jvms.member().state, State::Waiting(wait) if !wait.blockers.is_empty());
-        let patience = if self.out.policy.roles.member() && !self.out.policy.combined && !is_held {
+        let patience = if self.out.policy.roles.member() && !self.out.policy.combined && !self.jvms.member().is_held() {
             LOCAL_QUORUM_PATIENCE
         } else {
             Duration::ZERO

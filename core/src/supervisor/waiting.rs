@@ -110,6 +110,11 @@ impl Wait {
 }
 
 impl Service {
+    /// Whether a guard holds back the start.
+    pub(super) fn is_held(&self) -> bool {
+        matches!(&self.state, State::Waiting(wait) if !wait.blockers.is_empty())
+    }
+
     /// Handles the result of a preflight check.
     pub(super) fn handle_preflight(&mut self, now: Moment, outcome: PreflightOutcome, out: &mut Context) {
         let role = self.role();
