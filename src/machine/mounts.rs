@@ -39,7 +39,7 @@ pub(crate) fn missing(root: &HostRoot, path: &Path, record: &Path, empty: bool) 
         let before = before.lines().map(PathBuf::from).filter(|point| point.is_absolute());
         points.extend(before.filter(|point| !mounts.iter().any(|mount| mount.point == *point)));
     }
-    above(&points, path).or_else(|| above(&points, &resolved(path)))
+    above_or_behind_link(&points, path)
 }
 
 /// The mount point of the file system that contains `path`.
@@ -65,6 +65,11 @@ fn resolved(path: &Path) -> PathBuf {
     }
 }
 
+/// As [`above`], also for the place to which the links in `path` lead.
+fn above_or_behind_link(not_mounted: &[PathBuf], path: &Path) -> Option<String> {
+    above(not_mounted, path).or_else(|| above(not_mounted, &resolved(path)))
+}
+
 /// The first of the mount points `not_mounted` that is `path` or a directory above it.
 fn above(not_mounted: &[PathBuf], path: &Path) -> Option<String> {
     not_mounted.iter().find(|point| path.starts_with(point)).map(|point| point.display().to_string())
@@ -85,7 +90,7 @@ pub(crate) fn awaited(root: &HostRoot, config: &Config) -> Option<String> {
     let (points, Paths { state_dir, cache_dir, log_dir, .. }) = (not_mounted(root), &config.paths);
     let always = [&config.kafka.home, state_dir, cache_dir, log_dir];
     let mut needed = always.into_iter().chain(&java).chain(&upgraded).chain(&config.zookeeper.home);
-    needed.find_map(|path| above(&points, path).or_else(|| above(&points, &resolved(path))))
+    needed.find_map(|path| above_or_behind_link(&points, path))
 }
 
 fn mount_info(bytes: &[u8]) -> Vec<Mount> {
