@@ -3,7 +3,7 @@
 use kafka_node::model::Role;
 
 use super::kraft::{imported, joined, planned, property, to_check};
-use super::tree::{SERVER, Tree};
+use super::tree::{SERVER, Tree, ZOOKEEPER};
 use crate::builder::read;
 
 /// A stock node whose broker has these lines, and no other listeners.
@@ -11,6 +11,19 @@ fn with_listeners(node: u32, lines: &str) -> Tree {
     let tree = Tree::stock(node);
     tree.replace(SERVER, "advertised.listeners=", "#");
     tree.replace(SERVER, "listeners=PLAINTEXT://0.0.0.0:9092", lines);
+    tree
+}
+
+/// The machine `b{node}`, whose broker has these lines and a ZooKeeper elsewhere.
+fn broker_alone(node: u32, lines: &str) -> Tree {
+    let tree = Tree::empty();
+    tree.write("etc/hostname", format!("b{node}\n"));
+    tree.write(
+        "etc/b.properties",
+        format!("broker.id={node}\nzookeeper.connect=zk:2181\nlog.dirs=/data/kafka\n{lines}"),
+    );
+    let unit = "[Service]\nExecStart=/opt/kafka/bin/kafka-server-start.sh /etc/b.properties\n";
+    tree.write("etc/systemd/system/kafka.service", unit);
     tree
 }
 
@@ -48,22 +61,42 @@ fn the_address_of_a_broker_is_that_of_the_listener_between_brokers() {
         ("SSL", "security.inter.broker.protocol=SSL"),
     ] {
         let brokers = [1, 2].map(|n| {
-            let tree = Tree::empty();
-            let properties = format!(
-                "broker.id={n}\nzookeeper.connect=zk:2181\nlog.dirs=/data/kafka\n{choice}\n\
+            let lines = format!(
+                "{choice}\n\
                  listeners=EXTERNAL://:9094,{name}://:9092\n\
                  advertised.listeners=EXTERNAL://kafka.example.com:1909{n},{name}://10.0.1.{n}:9092\n\
                  listener.security.protocol.map=EXTERNAL:SSL,INTERNAL:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL\n"
             );
-            tree.write("etc/hostname", format!("b{n}\n"));
-            tree.write("etc/b.properties", properties);
-            let unit = "[Service]\nExecStart=/opt/kafka/bin/kafka-server-start.sh /etc/b.properties\n";
-            tree.write("etc/systemd/system/kafka.service", unit);
-            tree
+            broker_alone(n, &lines)
         });
         let config = read("b1", &joined(&brokers).out);
         let addresses: Vec<&str> = config.nodes.iter().map(|node| node.address.as_str()).collect();
         assert_eq!(addresses, ["10.0.1.1", "10.0.1.2"], "{name}");
+    }
+}
+
+#[test]
+fn a_load_balancer_between_the_brokers_stays_in_the_listeners_and_is_the_address_of_no_node() {
+    for host in ["kafka.example.com", "192.0.2.7", "[2001:db8::7]"] {
+        let advertised = |n| format!("PLAINTEXT://{host}:1909{n}");
+        let lines = |n| format!("listeners=PLAINTEXT://:9092\nadvertised.listeners={}\n", advertised(n));
+        // The files of such a node have no other address for its ZooKeeper server.
+        let with_server = |n| {
+            let tree = with_listeners(n, &lines(n));
+            tree.append(SERVER, "\nzookeeper.connect=localhost:2181\n");
+            tree.replace(ZOOKEEPER, &format!("=kafkanode{n}:"), "=0.0.0.0:");
+            tree
+        };
+        let alone = [1, 2, 3].map(|n| broker_alone(n, &lines(n)));
+        for (trees, prefix) in [(alone, "b"), ([1, 2, 3].map(with_server), "kafkanode")] {
+            let ended = joined(&trees);
+            assert!(to_check(&ended).contains("as behind a load balancer"), "{}", ended.shown());
+            for n in 1..=3 {
+                let name = format!("{prefix}{n}");
+                assert_eq!(read(&name, &ended.out).this_node().address, name);
+                assert_eq!(property(&planned(&ended, &name, Role::Kafka), "advertised.listeners"), Some(advertised(n)));
+            }
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::config;
 use crate::model::Role;
 
-use super::broker::replaced;
+use super::broker::{LOOPBACK, replaced};
 use super::controller::NOW_EFFECTIVE;
 use super::draft::{Draft, DraftNode, UNKNOWN_ID, shown_value, whose};
 use super::{FileContent, Imported, Note, NoteKind, shown};
@@ -101,7 +101,7 @@ pub fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
     }
     let mut sources: Vec<NodeFile> = sources.into_iter().flatten().collect();
     sources.sort_by_key(|source| (source.node.member().is_none(), source.node.id));
-    let mut notes = Vec::new();
+    let mut notes = own_addresses(&mut sources);
     let mut add_note = |kind, what: String, why: String| notes.push(Note { kind, key: String::new(), what, why });
     let mut joined = Draft {
         node: sources.iter().map(|source| DraftNode { properties: BTreeMap::new(), ..source.node.clone() }).collect(),
@@ -226,6 +226,40 @@ pub fn join(files: &[FileContent]) -> Result<Imported, Vec<String>> {
         });
     }
     Ok(Imported::new(&joined, &source_nodes, notes))
+}
+
+/// An address that several brokers advertise is that of a load balancer, which one file alone does not show. It stays in
+/// their listeners. A quorum member gets the name and address that the other files have for it, and any other node is
+/// reached by its name.
+fn own_addresses(sources: &mut [NodeFile]) -> Vec<Note> {
+    let own_node = |NodeFile { node, .. }: &NodeFile| {
+        let is_shared = sources.iter().filter(|other| other.node.address() == node.address()).count() > 1;
+        let others = sources.iter().filter(|other| other.node.member() != node.member());
+        let own = match node.member() {
+            Some(_) => others.flat_map(|other| &other.listed).find(|it| it.member() == node.member())?.clone(),
+            None => DraftNode { address: None, ..node.clone() },
+        };
+        Some(own).filter(|own| is_shared && !LOOPBACK.contains(&node.address()) && own.address() != node.address())
+    };
+    let own_nodes: Vec<Option<DraftNode>> = sources.iter().map(own_node).collect();
+    let mut notes = Vec::new();
+    for (NodeFile { node, settings, .. }, own) in sources.iter_mut().zip(own_nodes) {
+        let Some(own) = own else { continue };
+        let shared = node.address().to_owned();
+        let host = if shared.contains(':') { format!("[{shared}]") } else { shared.clone() };
+        let name = if own.name == node.name { "{name}" } else { &node.name };
+        for (_, value) in settings.iter_mut().filter(|([.., line], _)| line.ends_with("listeners")) {
+            *value = json!(value.as_str().unwrap_or_default().replace("{address}", &host).replace("{name}", name));
+        }
+        let what = format!("{} advertises {shared} like another broker, as behind a load balancer", own.name);
+        let why = format!(
+            "the listeners stay as they are, but the nodes reach this machine at {}: if they cannot, set address in its [[node]]",
+            own.address()
+        );
+        notes.push(Note { kind: NoteKind::Dangerous, key: String::new(), what, why });
+        (node.name, node.address) = (own.name, own.address);
+    }
+    notes
 }
 
 /// Two quorum members of which the first does not list the second. A list with unknown ids has only bootstrap servers,
