@@ -27,14 +27,33 @@ fn value<'a>(properties: &'a [Property], key: &str) -> Option<&'a str> {
 
 /// The listener that the broker of `node` gets if kafka-node cannot log in to any other listener.
 pub(super) fn offered(config: &Config, node: &Node) -> Option<Listener> {
+    with_a_broker_everywhere(config, node).filter(|_| config.nodes.iter().all(|node| node.roles.kafka))
+}
+
+/// Why `node` is not [`offered`] the listener, if the only reason is a node without a broker.
+pub(super) fn obstacle(config: &Config, node: &Node) -> Option<String> {
+    with_a_broker_everywhere(config, node)?;
+    let name = &config.nodes.iter().find(|node| !node.roles.kafka)?.name;
+    let remedy = match config.nodes.iter().any(|node| node.roles.kafka && node.roles.member()) {
+        true => "give it one",
+        false => {
+            "leave the ZooKeeper servers out of this configuration, and name them in [zookeeper] connect \
+             (with import --join: join only the files of the brokers)"
+        }
+    };
+    Some(format!(
+        "It would add a listener for itself instead if every node had a broker, but {name} has none: {remedy}"
+    ))
+}
+
+fn with_a_broker_everywhere(config: &Config, node: &Node) -> Option<Listener> {
     let has = |key| value(&node.properties, key);
     // GSSAPI is also Kafka's default. Without any sign of Kerberos, the operator has probably forgotten the mechanism.
     let mechanism =
         has("sasl.mechanism.inter.broker.protocol").or(has("sasl.kerberos.service.name").map(|_| "GSSAPI"))?;
     let is_possible = ["GSSAPI", "OAUTHBEARER"].contains(&mechanism)
         && config.uses_zookeeper()
-        && config.kafka.client.listener.is_none()
-        && config.nodes.iter().all(|node| node.roles.kafka);
+        && config.kafka.client.listener.is_none();
     // Several nodes on one machine differ by their loopback addresses.
     let host = node.address.parse().ok().filter(Ipv4Addr::is_loopback).unwrap_or(Ipv4Addr::LOCALHOST);
     let port = config.kafka.client.loopback_port;

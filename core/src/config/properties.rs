@@ -186,7 +186,10 @@ fn broker_listeners(
         loopback::offered(config, node),
         config.nodes.len() == 1,
     );
-    let (listeners, wrong) = listeners.map_err(|(key, what)| refuse(key, &what))?;
+    let (listeners, wrong) = listeners.map_err(|(key, what)| match loopback::obstacle(config, node) {
+        Some(more) if key == "sasl.mechanism.inter.broker.protocol" => refuse(key, &format!("{what}. {more}")),
+        Some(_) | None => refuse(key, &what),
+    })?;
     let mut warnings = Vec::new();
     for (key, what) in wrong {
         if !first_release_accepted {

@@ -18,7 +18,11 @@ fn the_listener_is_added_only_if_kafka_node_has_no_other() {
 fn a_cluster_that_cannot_work_with_the_listener_is_refused() {
     for (more, expected) in [
         ("[cluster]\nid = \"MkU3OEVBNTcwNTJENDM2Qg\"", "cannot log in"),
-        ("[[node]]\nname = \"b\"\nid = 2\nroles = [\"zookeeper\"]", "cannot log in"),
+        ("[[node]]\nname = \"b\"\nid = 2\nroles = [\"zookeeper\"]", "had a broker, but b has none: give it one"),
+        (
+            "roles = [\"kafka\"]\n[[node]]\nname = \"b\"\nid = 2\nroles = [\"zookeeper\"]",
+            "b has none: leave the ZooKeeper servers out",
+        ),
         ("[kafka.client]\nloopback_port = 9092", "client.loopback_port both use port 9092"),
     ] {
         let error = read_text(&format!("{KERBEROS}{more}")).expect_err(more).to_string();

@@ -101,6 +101,13 @@ fn a_load_balancer_between_the_brokers_stays_in_the_listeners_and_is_the_address
 }
 
 #[test]
+fn an_empty_list_of_advertised_listeners_is_refused_as_by_kafka() {
+    let ended = broker_alone(1, "listeners=PLAINTEXT://b1:9092\nadvertised.listeners= \n").import(&[]);
+    let shown = ended.shown();
+    assert!(ended.code == 1 && shown.contains("the broker cannot start: remove this line"), "{shown}");
+}
+
+#[test]
 fn kafka_node_prefers_a_plain_listener_only_if_other_nodes_reach_it() {
     let chosen = |nodes: u32, cluster: &str, mechanism: &str, binds: &str, advertises: &str| {
         let nodes: String = (1..=nodes).map(|n| format!("[[node]]\nname = 'k{n}'\nid = {n}\n")).collect();

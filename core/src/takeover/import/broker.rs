@@ -143,6 +143,11 @@ impl Import<'_> {
     /// advertised with the node's name.
     fn listeners(&mut self, file: &Effective, me: &DraftNode) {
         let property = |key: &str| file.get(key).map(String::as_str);
+        // Kafka uses `listeners` instead only if the property is not set at all (`KafkaConfig`).
+        if let (Some(""), Some(broker)) = (property("advertised.listeners"), self.found.service(Role::Kafka)) {
+            let why = "Kafka reads an empty value as no listener at all, so the broker cannot start: remove this line to advertise the listeners as they are, and import again";
+            return self.refuse(broker.text.line("advertised.listeners"), why);
+        }
         // Kafka 0.8 had separate properties for host and port.
         let (old_host, old_port) = (property("host.name").unwrap_or(""), property("port").unwrap_or("9092"));
         let text = property("listeners").map_or_else(|| format!("PLAINTEXT://{old_host}:{old_port}"), str::to_owned);
