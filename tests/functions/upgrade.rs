@@ -226,6 +226,7 @@ fn the_metadata_version_decides_between_releases_with_kraft() {
         assert!(planned(to, 19, "3.6.2", true).is_err_and(|it| it.contains("levels were raised")), "from {to}");
     }
     assert_eq!(planned("3.9.0", 21, "3.9.1", false), Ok(vec![restart("3.9.1")]));
+    assert_eq!(planned("7.9.5-ccs", 14, "3.9.1", false), Ok(vec![restart("3.9.1"), raise("3.9.1")]), "no downgrade");
     assert!(planned("3.9.1", 11, "3.5.2", false).is_err_and(|it| it.contains("cannot read the KRaft metadata")));
     // This cluster began with Kafka 3.2.
     assert!(planned("3.6.2", 1, "4.4.0", false).is_err_and(|it| it.contains("first: kafka-node upgrade --to 3.6.2")));

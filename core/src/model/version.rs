@@ -8,8 +8,22 @@ pub struct Version(Vec<u32>);
 
 impl Version {
     /// Reads all numbers of `3.9.1`, `1.8.0_412` or `3.10.0-1160.el7`. A release of Confluent Platform counts as the
-    /// Kafka that it contains: `7.6.1-ccs` is 3.6.1. The third number stays Confluent's, and only orders its patches.
+    /// Kafka that it contains: `7.6.0-ccs` is 3.6.0. Confluent numbers its patches itself, so they come before Kafka's
+    /// first one: `7.6.5-ccs` is 3.6.0.5.
     pub fn of(text: &str) -> Version {
+        let Version(mut numbers) = Version::by_fixes(text);
+        if Version::is_confluent(text) {
+            numbers.truncate(3);
+            if numbers.get(2).is_some_and(|patch| *patch > 0) {
+                numbers.insert(2, 0);
+            }
+        }
+        Version(numbers)
+    }
+
+    /// As [`Version::of`], to ask whether a release has a fix. Confluent's patches take up those of Kafka, so
+    /// `7.6.1-ccs` is assumed to have the fixes of 3.6.1.
+    pub fn by_fixes(text: &str) -> Version {
         let mut numbers: Vec<u32> =
             text.split(|c: char| !c.is_ascii_digit()).filter_map(|part| part.parse().ok()).collect();
         if let (true, [major, minor, ..]) = (Version::is_confluent(text), numbers.as_mut_slice()) {
@@ -71,6 +85,9 @@ mod tests {
         let releases = ["2.1.1-cp1", "5.5.1-ccs", "6.0.0-ccs", "6.2.15-ce", "7.0.1-ccs", "7.9.2-ccs", "8.1.0-12-ccs"];
         let lines = [(2, 1), (2, 5), (2, 6), (2, 8), (3, 0), (3, 9), (4, 1)];
         assert_eq!(releases.map(|release| Version::of(release).line()), lines.map(Some));
+        let rising = ["3.8.1", "7.9.0-12-ccs", "7.9.1-ccs", "7.9.5-ccs", "3.9.1", "8.0.0-ccs"];
+        assert!(rising.map(Version::of).is_sorted_by(|one, next| one < next));
+        assert_eq!(Version::of("7.9.0-ccs"), Version::of("3.9.0"));
         assert_eq!(Version::of("6.1.0-centos").line(), Some((6, 1)));
     }
 }

@@ -202,7 +202,7 @@ fn avoid_2_6(protocol: &InterBroker) -> InterBroker {
 /// already knows. This concerns 2.6.0 to 3.4.0 (fixed in 3.4.1 and 3.5.0). With protocol 2.6 or later, a broker that
 /// shuts down receives such requests, and acks=all writes to its partitions can wait for `replica.lag.time.max.ms`.
 pub fn has_standstill(release: &str) -> bool {
-    (Version::new(&[2, 6])..Version::new(&[3, 4, 1])).contains(&Version::of(release))
+    (Version::new(&[2, 6])..Version::new(&[3, 4, 1])).contains(&Version::by_fixes(release))
 }
 
 /// Whether kafka-node chooses the protocol of this node's broker, because `config` does not set it.

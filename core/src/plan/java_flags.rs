@@ -244,7 +244,7 @@ const OLDEST_OF_4: u32 = 17;
 /// Whether this Kafka's SASL client calls `Subject.getSubject`. Since 3.9.1 it does not (`CompositeStrategy` in
 /// `clients`).
 fn asks_for_subject(kafka: &str) -> bool {
-    Version::of(kafka) < Version::new(&[3, 9, 1])
+    Version::by_fixes(kafka) < Version::new(&[3, 9, 1])
 }
 
 /// Judges Java `major` for this release of Kafka; `None` if the release is unknown.

@@ -461,6 +461,17 @@ fn a_change_that_the_quorum_cannot_make_is_refused() {
 }
 
 #[test]
+fn a_release_of_confluent_is_judged_as_its_kafka() {
+    let runs = |case: Case, release: &str| case.all(|report| report.kafka = release.to_owned());
+    let to_dynamic = || Case::new(DYNAMIC, &[BOTH; 3], 3).with_static_quorum();
+    runs(to_dynamic(), "7.9.5-ccs").is_refused("but n1 runs 7.9.5-ccs");
+    assert_eq!(runs(to_dynamic(), "8.1.0-ccs").planned().stages[0].0, Stage::DynamicQuorum);
+    let leaving = || Case::new(DYNAMIC, &[BOTH, BOTH, BOTH, BOTH_LEAVE], 4);
+    assert!(runs(leaving(), "8.1.0-ccs").planned().notes.iter().any(|note| note.contains("stays registered")));
+    assert_eq!(runs(leaving(), "7.9.5-ccs").stages(), runs(leaving(), "3.9.1").stages());
+}
+
+#[test]
 fn moves_that_cannot_begin_are_refused() {
     let unread = |known: &mut Known| known.layout = Err("no broker responds".to_owned());
     leaving_broker().with(unread).is_refused("cannot plan the moves of replicas: no broker responds");
