@@ -412,7 +412,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
             with_running(&line.source, |config| cluster_status::show(config, &line.source, args))
         }
         Command::Status(args) => with_paths(&line.source, |node| status::status(&node, args)),
-        Command::Why { json } => with_paths(&line.source, |node| status::why(&node.runtime_dir, json)),
+        Command::Why { json } => with_paths(&line.source, |node| status::why(&node, json)),
         Command::History(args) => with_paths(&line.source, |node| history::history(&node.state_dir, &args)),
         Command::Timeline(args) => with_paths(&line.source, |node| {
             timeline::timeline(&node.name, &node.state_dir, node.config.as_ref(), &args)

@@ -1,7 +1,7 @@
 //! `kafka-node status` and `why`: print the supervisor's report as text or JSON. Times are printed as ages, and in UTC
 //! like `journalctl --utc`.
 //!
-//! Effects: queries the supervisor; reads the clock.
+//! Effects: queries the supervisor, and for `why` the cluster; reads the clock.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -11,6 +11,7 @@ use clap::Args;
 use serde_json::json;
 
 use crate::inspection::Obstacle;
+use crate::inspection::node::{CLOCK_CODE, clocks};
 use crate::machine::clock::from_rfc3339;
 use crate::model::ChangeSeen;
 use crate::model::{BrokerReadiness, Role, Span, systemd_span};
@@ -22,12 +23,14 @@ use crate::report::status::{EventReport, KafkaReport, StatusReport, WaitingRepor
 use super::common::{Row, table};
 use super::display::colour::Colours;
 use super::display::repeat::{Reading, wait, watch};
-use super::{Exit, NodePaths, plan};
+use super::{Exit, NodePaths, as_running, plan};
 
 /// Events in `status`; `--json` has more.
 const SHOWN_EVENTS: usize = 10;
 /// Entries of the history in `status`; `kafka-node history` has all.
 const SHOWN_PAST: usize = 3;
+/// How long `why` waits for the clocks of the other nodes.
+const CLOCKS_LIMIT: Duration = Duration::from_secs(1);
 
 /// Arguments of `kafka-node status`.
 #[derive(Clone, Copy, Debug, Args)]
@@ -70,15 +73,24 @@ pub(super) fn status(node: &NodePaths, args: StatusArgs) -> Exit {
     reading.print()
 }
 
-pub(super) fn why(runtime_dir: &Path, json: bool) -> Exit {
+pub(super) fn why(node: &NodePaths, json: bool) -> Exit {
     let render = |report: &StatusReport| match json {
         true => format!(
             "{:#}",
             json!({"node": report.node, "waiting_for": report.waiting_for, "troubles": report.troubles})
         ),
-        false => as_reasons(report, SystemTime::now(), Colours::of_stdout()),
+        false => {
+            let ask =
+                || node.config.as_ref().map(|config| clocks(as_running(config), CLOCKS_LIMIT)).unwrap_or_default();
+            as_reasons(report, SystemTime::now(), Colours::of_stdout()) + &clock_lines(report, ask)
+        }
     };
-    read(runtime_dir, &render).print()
+    read(&node.runtime_dir, &render).print()
+}
+
+/// Only a ready node asks for the clocks: otherwise its cluster would probably only delay the answer.
+fn clock_lines(report: &StatusReport, ask: impl FnOnce() -> Vec<String>) -> String {
+    report.node.ready.then(ask).iter().flatten().map(|clock| coded(CLOCK_CODE, clock) + "\n").collect()
 }
 
 fn read(runtime_dir: &Path, render: &dyn Fn(&StatusReport) -> String) -> Reading {
@@ -329,6 +341,17 @@ mod tests {
         assert_eq!(texts(report("in-sync", "quorum-separate"))[0], "quorum-separate: why");
         let why = as_reasons(&report("in-sync", "lock-held"), SystemTime::UNIX_EPOCH, Colours::Off);
         assert_eq!(why, "kafka:  lock-held: why\nn1 (id 0) is ready\n");
+    }
+
+    #[test]
+    fn only_a_ready_node_asks_the_cluster_for_its_clocks() {
+        let report = |ready| -> StatusReport {
+            let node = NodeReport { ready, ..NodeReport::default() };
+            let report = json!({"node": node, "services": {}, "waiting_for": [], "events": []});
+            serde_json::from_value(report).expect("a report")
+        };
+        assert_eq!(clock_lines(&report(true), || vec!["n3 is ahead".to_owned()]), "clock-differs: n3 is ahead\n");
+        assert_eq!(clock_lines(&report(false), || panic!("the cluster was asked")), "");
     }
 
     #[test]

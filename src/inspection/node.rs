@@ -80,6 +80,13 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
 
 /// The warnings about nodes whose clocks differ.
 fn clock_findings(config: Config) -> Vec<Finding> {
+    let remedy =
+        "correct it, and check the time service there: a broker whose clock is ahead deletes records too early";
+    clocks(config, LIMIT).into_iter().map(|text| Finding::new(Weight::Warn, CLOCK_CODE, text, remedy)).collect()
+}
+
+/// A sentence for each node whose clock differs; none if the cluster does not respond within `limit`. Blocks.
+pub(crate) fn clocks(config: Config, limit: Duration) -> Vec<String> {
     if config.nodes.len() < 2 {
         return Vec::new();
     }
@@ -89,10 +96,7 @@ fn clock_findings(config: Config) -> Vec<Finding> {
         store.close().await;
         differing_clocks(online.iter().flatten())
     };
-    let remedy =
-        "correct it, and check the time service there: a broker whose clock is ahead deletes records too early";
-    let clocks = block_on(Deadline::after(LIMIT), read).unwrap_or_default();
-    clocks.into_iter().map(|text| Finding::new(Weight::Warn, CLOCK_CODE, text, remedy)).collect()
+    block_on(Deadline::after(limit), read).unwrap_or_default()
 }
 
 /// The warnings about a KRaft quorum: there are several, or this node's voters may form none.
