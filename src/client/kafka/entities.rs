@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kafka_protocol::messages::{self as api, ApiKey};
-use serde::Deserialize;
+
+use crate::client::zookeeper::config_znode::ConfigZnode;
 
 use super::broker::{Api, BrokerClient, KafkaError};
 
@@ -25,13 +26,6 @@ const MECHANISMS: [&str; 3] = ["unknown mechanism", "SCRAM-SHA-256", "SCRAM-SHA-
 
 /// Settings by name, such as `producer_byte_rate of user ada, client-id app`.
 pub type Entities = BTreeMap<String, String>;
-
-/// The content of a znode below `/config`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct ConfigZnode {
-    pub(crate) config: BTreeMap<String, String>,
-}
 
 /// The entities in the znodes below `/config`.
 pub fn of_zookeeper(znodes: &BTreeMap<String, String>) -> Entities {

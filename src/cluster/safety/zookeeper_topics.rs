@@ -18,6 +18,8 @@ use zookeeper_client::{Client, CreateMode};
 
 use crate::client::kafka::bootstrap::connect_to_any;
 use crate::client::kafka::requests::{ClusterMetadata, Topic};
+use crate::client::kafka::settings::Resource;
+use crate::client::zookeeper::config_znode::ConfigZnode;
 use crate::client::zookeeper::session::{ZooKeeperError, ZooKeeperSession};
 use crate::client::zookeeper::znode::{DELETIONS, TOPICS, created, read, read_all};
 use crate::config::Config;
@@ -53,12 +55,6 @@ struct State {
 #[derive(Deserialize)]
 struct Controller {
     brokerid: i32,
-}
-
-/// `/config/topics/NAME` and `/config/brokers/ID`.
-#[derive(Deserialize)]
-struct Stored {
-    config: BTreeMap<String, String>,
 }
 
 /// Adds the topics and the controller to `snapshot`.
@@ -100,11 +96,10 @@ async fn stored_min_insync(
     config: &Config,
     seen: &ClusterMetadata,
 ) -> Result<BTreeMap<String, Result<u32, String>>, ZooKeeperError> {
-    let topics = seen.topics.keys().map(|name| format!("/config/topics/{name}"));
+    let topics = seen.topics.keys().map(|name| Resource::Topic(name.clone()));
     let of_topics = stored_values(&client, topics.collect()).await?;
-    let brokers = config.nodes_with(Role::Kafka).map(|node| format!("/config/brokers/{}", node.broker));
-    let mut of_brokers =
-        stored_values(&client, brokers.chain(["/config/brokers/<default>".to_owned()]).collect()).await?;
+    let brokers = config.nodes_with(Role::Kafka).map(|node| Resource::Broker(node.broker));
+    let mut of_brokers = stored_values(&client, brokers.chain([Resource::Cluster]).collect()).await?;
     let of_cluster = of_brokers.pop().flatten();
     let number = |text: &str| text.trim().parse::<u32>().map_err(|_| "its value is not a number".to_owned());
     let highest = config.nodes_with(Role::Kafka).zip(&of_brokers).try_fold(1, |highest: u32, (node, stored)| {
@@ -116,15 +111,11 @@ async fn stored_min_insync(
     Ok(seen.topics.keys().cloned().zip(numbers).collect())
 }
 
-/// The value of `min.insync.replicas` in each of these znodes, which need not exist.
-async fn stored_values(client: &Client, paths: Vec<String>) -> Result<Vec<Option<String>>, ZooKeeperError> {
-    let znodes = read_all(client, &paths).await?.into_iter().zip(paths);
-    let values = znodes.map(|(znode, path)| match serde_json::from_slice::<Stored>(&znode.data) {
-        Ok(mut stored) => Ok(stored.config.remove(MIN_INSYNC)),
-        Err(_) if znode.data.is_empty() => Ok(None),
-        Err(_) => Err(ZooKeeperError::Failed(format!("{path} is invalid"))),
-    });
-    values.collect()
+/// The stored `min.insync.replicas` of each resource, whose znode need not exist.
+async fn stored_values(client: &Client, resources: Vec<Resource>) -> Result<Vec<Option<String>>, ZooKeeperError> {
+    let paths: Vec<String> = resources.iter().map(ConfigZnode::path).collect();
+    let znodes = read_all(client, &paths).await?.into_iter().zip(&paths);
+    znodes.map(|(znode, path)| Ok(ConfigZnode::parse(path, &znode.data)?.config.remove(MIN_INSYNC))).collect()
 }
 
 /// As `election::elect_preferred`.

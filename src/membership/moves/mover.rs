@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::requests::Reason;
 use crate::client::kafka::settings::{Alteration, Resource};
+use crate::client::zookeeper::config_znode::ConfigZnode;
 use crate::client::zookeeper::session::ZooKeeperError;
 use crate::client::zookeeper::znode;
 use crate::cluster::safety::election::elect;
@@ -20,7 +21,7 @@ use crate::machine::deadline::Deadline;
 use crate::membership::placement::Goal;
 use crate::model::{BrokerId, Moment};
 
-use super::observe::{Cluster, ConfigZnode, active_controller, read};
+use super::observe::{Cluster, active_controller, read};
 use super::{Decision, Effect, Key, Meter, Mode, Moving, Stalls, decide};
 
 /// The time limit for reading all topics. ZooKeeper has a znode for each partition.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::bootstrap::connect;
@@ -18,6 +18,7 @@ use crate::client::kafka::quorum::{self, Controller};
 use crate::client::kafka::replicas::LogDir;
 use crate::client::kafka::requests::{ClusterMetadata, Reason};
 use crate::client::kafka::settings::{Resource, Settings};
+use crate::client::zookeeper::config_znode::ConfigZnode;
 use crate::client::zookeeper::session::ZooKeeperError;
 use crate::client::zookeeper::znode::{DELETIONS, read_all};
 use crate::cluster::safety::snapshot::{ask_controller, correct_isrs, hidden_topics};
@@ -223,28 +224,6 @@ async fn add_space(config: &Config, store: &Store, observed: &mut Observed, dead
         }
     }
     Ok(())
-}
-
-/// The znode with the dynamic settings of a topic or broker.
-#[derive(Default, Serialize, Deserialize)]
-pub(super) struct ConfigZnode {
-    version: i32,
-    pub config: Settings,
-}
-
-impl ConfigZnode {
-    pub fn path(of: &Resource) -> String {
-        match of {
-            Resource::Topic(name) => format!("/config/topics/{name}"),
-            Resource::Broker(id) => format!("/config/brokers/{}", id.0),
-            Resource::Cluster => "/config/brokers/<default>".to_owned(),
-        }
-    }
-
-    pub fn parse(path: &str, data: &[u8]) -> Result<ConfigZnode, ZooKeeperError> {
-        let parsed = if data.is_empty() { Ok(ConfigZnode::default()) } else { serde_json::from_slice(data) };
-        parsed.map_err(|_| ZooKeeperError::Failed(format!("{path} is invalid")))
-    }
 }
 
 impl Cluster {

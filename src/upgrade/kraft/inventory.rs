@@ -11,9 +11,10 @@ use zookeeper_client::{Client, Error};
 
 use crate::client::kafka::bootstrap::connect_to_any;
 use crate::client::kafka::broker::{BrokerClient, KafkaErrorKind};
-use crate::client::kafka::entities::{self, ConfigZnode};
+use crate::client::kafka::entities;
 use crate::client::kafka::quorum::{self, Controller};
 use crate::client::kafka::settings::Settings;
+use crate::client::zookeeper::config_znode::ConfigZnode;
 use crate::client::zookeeper::session::{ZooKeeperError, ZooKeeperSession};
 use crate::client::zookeeper::znode::{AT_ONCE, DELETIONS, TOPICS, read_all};
 use crate::config::Config;
