@@ -58,7 +58,7 @@ pub fn examine_below(root: &HostRoot, config: &Config, role: Role, limit: Durati
 
 /// Examines only the data directories of `role` that `wanted` selects.
 pub fn directories(config: &Config, role: Role, wanted: impl Fn(&Path) -> bool) -> Vec<DirectoryFacts> {
-    begin_directories(&HostRoot::machine(), config, role, wanted)(Deadline::after(LIMIT))
+    begin_directories(&HostRoot::machine(), config, role, ignored(config), wanted)(Deadline::after(LIMIT))
 }
 
 /// The file that records the voters at the last start of `role`, if the configuration changes too many of them in one
@@ -187,7 +187,8 @@ pub(crate) fn left_behind(config: &Config, removed: &Path) -> Vec<(String, i32)>
 
 /// Starts all queries at once. The returned function waits for their results until a deadline.
 pub(crate) fn begin(root: &HostRoot, config: &Config, role: Role) -> impl FnOnce(Deadline) -> ServiceFacts {
-    let directories = begin_directories(root, config, role, |_| true);
+    let ignored = ignored(config);
+    let directories = begin_directories(root, config, role, ignored.clone(), |_| true);
     let binds = binds(config, role);
     let mut hosts: Vec<String> = binds.iter().map(|(_, at)| at.host.clone()).collect();
     hosts.sort_unstable();
@@ -224,7 +225,7 @@ pub(crate) fn begin(root: &HostRoot, config: &Config, role: Role) -> impl FnOnce
             unresolved: unresolved.map(|(name, _)| name).collect(),
             listeners,
             uptime: uptime(),
-            ignored: ignored(config),
+            ignored,
         }
     }
 }
@@ -248,11 +249,11 @@ fn begin_directories(
     root: &HostRoot,
     config: &Config,
     role: Role,
+    ignored: Vec<Guard>,
     wanted: impl Fn(&Path) -> bool,
 ) -> impl FnOnce(Deadline) -> Vec<DirectoryFacts> {
     // A relative path, or a secret that is not read yet, names no known place.
     let is_separate = |path: &Path| role == Role::ZooKeeper && path.is_absolute() && path != config.zookeeper.data_dir;
-    let ignored = ignored(config);
     let directories: Vec<_> = data_directories(config, role)
         .into_iter()
         .chain(data_log_dir(config).filter(|(_, path)| is_separate(path)))

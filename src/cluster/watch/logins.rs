@@ -11,7 +11,7 @@ use crate::config::{Config, PLANNED_LOGIN, pairs};
 use crate::model::Role;
 use crate::security::access::Settings;
 use crate::security::file::{is_missing, read_file};
-use crate::security::jaas::{self, JaasFile, Module};
+use crate::security::jaas::{self, JaasFile, Module, Sections};
 use crate::security::providers::resolved;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,12 +98,12 @@ fn of_jvm(config: &Config, role: Role, Found { problems, keytabs }: &mut Found) 
     // ZooKeeper's server and client read the file even if it has no section for them.
     let is_read = !needed.is_empty() || role == Role::ZooKeeper || role == Role::Kafka && config.uses_zookeeper();
     let Some(file) = JaasFile::of(config, role) else { return };
-    problems.extend(of_file(&file, &needed).map(|(why, is_certain)| {
+    let sections = read_file(&file.path).ok().map(|text| file.sections(&String::from_utf8_lossy(&text)));
+    problems.extend(of_file(&file.path, sections.as_ref(), &needed).map(|(why, is_certain)| {
         let text = format!("{role}: Java refuses the JAAS file {}: {why}", file.path.display());
         LoginProblem { text, stops_start: is_read && is_certain }
     }));
-    let text = read_file(&file.path).unwrap_or_default();
-    let sections = file.sections(&String::from_utf8_lossy(&text)).unwrap_or_default();
+    let Some(Ok(sections)) = sections else { return };
     for modules in needed.iter().filter_map(|names| names.iter().find_map(|name| sections.get(name))) {
         // An earlier module may be sufficient.
         keytabs.extend(modules.iter().enumerate().filter_map(|(index, module)| keytab(module, index == 0)));
@@ -130,14 +130,12 @@ fn is_same_in_unit(path: &Path) -> bool {
 }
 
 /// What is wrong with the file, and whether that holds for the JVM too. The file must have one section of each pair in
-/// `needed`.
-fn of_file(file: &JaasFile, needed: &[[String; 2]]) -> Option<(String, bool)> {
-    if is_missing(&file.path) {
-        return Some(("the file does not exist".to_owned(), is_same_in_unit(&file.path)));
-    }
-    let sections = match file.sections(&String::from_utf8_lossy(&read_file(&file.path).ok()?)) {
-        Ok(sections) => sections,
-        Err(why) => return Some((why, true)),
+/// `needed`. `sections` is `None` if it cannot be read.
+fn of_file(path: &Path, sections: Option<&Result<Sections, String>>, needed: &[[String; 2]]) -> Option<(String, bool)> {
+    let sections = match sections {
+        None => return is_missing(path).then(|| ("the file does not exist".to_owned(), is_same_in_unit(path))),
+        Some(Err(why)) => return Some((why.clone(), true)),
+        Some(Ok(sections)) => sections,
     };
     let [own, general] = needed.iter().find(|names| !names.iter().any(|name| sections.contains_key(name)))?;
     Some((format!("it has neither a section {general} nor {own} with a login module"), true))
