@@ -14,6 +14,7 @@ mod probes;
 mod process;
 #[path = "../support/terminal.rs"]
 mod pseudo_terminal;
+mod quorums;
 #[path = "../support/release.rs"]
 mod release;
 mod run;
