@@ -23,13 +23,15 @@ pub struct ProcessCounters {
     pub state: ProcessState,
     /// See [`Progress::disk_waits`].
     pub disk_waits: u64,
+    /// See [`Progress::only_collects`].
+    pub only_collects: bool,
 }
 
 impl ProcessCounters {
     /// `reported` with these counters.
     pub fn added_to(self, reported: Progress) -> Progress {
-        let ProcessCounters { cpu, storage_bytes, state, disk_waits } = self;
-        Progress { cpu, storage_bytes, state, disk_waits, ..reported }
+        let ProcessCounters { cpu, storage_bytes, state, disk_waits, only_collects } = self;
+        Progress { cpu, storage_bytes, state, disk_waits, only_collects, ..reported }
     }
 }
 
@@ -38,12 +40,14 @@ impl ProcessCounters {
 const TICKS: u64 = 100;
 /// Maximum file size in bytes, larger than all kernel files that are read here; `/proc/vmstat` has 5 KB.
 const FILE_CAP: u64 = 64 * 1024;
+/// How the names of the threads begin that collect garbage in a pause. Java 8 may name no thread.
+const COLLECTORS: [&str; 5] = ["VM Thread", "GC ", "G1 ", "ParGC ", "Gang worker"];
 
 /// Reads the counters of `pid` in `proc_root` (`/proc`). Fails with `NotFound` after the process is gone.
 pub fn read(proc_root: &Path, pid: i32) -> io::Result<ProcessCounters> {
     let directory = proc_root.join(pid.to_string());
     let stat = Stat::read(&directory)?;
-    let (busiest, disk_waits) = state_of_threads(&directory);
+    let (busiest, disk_waits, only_collects) = state_of_threads(&directory);
     let state = match stat.state {
         'T' => ProcessState::Stopped,
         't' => ProcessState::Traced,
@@ -52,14 +56,14 @@ pub fn read(proc_root: &Path, pid: i32) -> io::Result<ProcessCounters> {
         _ => busiest,
     };
     let storage_bytes = bounded(&directory.join("io")).ok().as_deref().and_then(storage_bytes).unwrap_or(0);
-    Ok(ProcessCounters { cpu: stat.cpu, storage_bytes, state, disk_waits })
+    Ok(ProcessCounters { cpu: stat.cpu, storage_bytes, state, disk_waits, only_collects })
 }
 
-/// The state of the busiest thread, and [`Progress::disk_waits`]. The main thread of a JVM always sleeps, and so says
-/// nothing.
-fn state_of_threads(process: &Path) -> (ProcessState, u64) {
-    let Ok(threads) = fs::read_dir(process.join("task")) else { return (ProcessState::Unknown, 0) };
-    let (mut state, mut disk_waits) = (ProcessState::Normal, 0_u64);
+/// The state of the busiest thread, [`Progress::disk_waits`] and [`Progress::only_collects`]. The main thread of a JVM
+/// always sleeps, and so says nothing.
+fn state_of_threads(process: &Path) -> (ProcessState, u64, bool) {
+    let Ok(threads) = fs::read_dir(process.join("task")) else { return (ProcessState::Unknown, 0, false) };
+    let (mut state, mut disk_waits, mut application_runs) = (ProcessState::Normal, 0_u64, false);
     for thread in threads.flatten().map(|thread| thread.path()) {
         // A thread may exit meanwhile.
         match Stat::read(&thread).map(|stat| stat.state) {
@@ -67,11 +71,18 @@ fn state_of_threads(process: &Path) -> (ProcessState, u64) {
                 state = ProcessState::Uninterruptible;
                 disk_waits = disk_waits.wrapping_add(status(&thread, "voluntary_ctxt_switches:", 10).unwrap_or(0));
             }
-            Ok('R') if state == ProcessState::Normal => state = ProcessState::Running,
+            Ok('R') if state != ProcessState::Uninterruptible => {
+                state = ProcessState::Running;
+                application_runs = application_runs || !is_collector(&thread);
+            }
             _ => {}
         }
     }
-    (state, disk_waits)
+    (state, disk_waits, state == ProcessState::Running && !application_runs)
+}
+
+fn is_collector(thread: &Path) -> bool {
+    bounded(&thread.join("comm")).is_ok_and(|name| COLLECTORS.iter().any(|it| name.starts_with(it.as_bytes())))
 }
 
 /// Whether `pid` has got SIGKILL, and only waits for the kernel to end it.
@@ -272,5 +283,23 @@ mod tests {
             Stat::parse(&bytes);
             storage_bytes(&bytes);
         }
+    }
+
+    #[test]
+    fn a_jvm_only_collects_if_no_other_thread_runs() {
+        let only_collects = |threads: &[(&str, char)]| {
+            let process = tempfile::tempdir().unwrap();
+            for (number, (name, state)) in threads.iter().enumerate() {
+                let thread = process.path().join(format!("task/{number}"));
+                fs::create_dir_all(&thread).unwrap();
+                fs::write(thread.join("stat"), format!("{number} ({name}) {state}{}", " 1".repeat(20))).unwrap();
+                fs::write(thread.join("comm"), format!("{name}\n")).unwrap();
+            }
+            state_of_threads(process.path()).2
+        };
+        assert!(only_collects(&[("java", 'S'), ("GC Thread#0", 'R'), ("VM Thread", 'R')]));
+        assert!(!only_collects(&[("data-plane-kafk", 'R'), ("G1 Conc#0", 'R')]));
+        assert!(!only_collects(&[("java", 'S'), ("GC Thread#0", 'S')]));
+        assert!(!only_collects(&[("GC Thread#0", 'R'), ("VM Thread", 'D')]), "it may write a heap dump");
     }
 }

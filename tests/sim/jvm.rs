@@ -355,6 +355,7 @@ impl Jvm {
             cpu: to_duration(self.counters.cpu),
             storage_bytes: self.counters.bytes,
             disk_waits: if stuck == Some(Stuck::Flushes) { now / MS } else { 0 },
+            only_collects: false,
             recovery_steps: self.counters.steps / SEC,
             recovering: self.phase == Phase::Recovers,
             closed: false,

@@ -346,7 +346,7 @@ pub enum HangKind {
     #[error("the JVM has not responded for {}, and uses neither CPU nor disk", Span(*.silent))]
     Deadlocked { silent: Duration },
     /// Measured as jvmquake does: GC pauses fill a bucket, and running for five times as long empties it again.
-    #[error("the heap is too small: the JVM spends most of its time on garbage collection (at least {} of GC pauses with a full heap); increase heap in the configuration", Span(*.deficit))]
+    #[error("the heap is too small: the JVM spends most of its time on garbage collection (at least {} of GC pauses); increase heap in the configuration", Span(*.deficit))]
     Collecting { deficit: Duration },
     /// Clients and other brokers do not send requests to a broker that is not registered.
     #[error("the broker is running, but has not been registered in the cluster for {}, although there is a quorum", Span(*.since))]

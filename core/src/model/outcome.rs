@@ -214,6 +214,8 @@ pub struct Progress {
     /// How often those of its threads that now wait for a disk have gone to sleep so far. A flush moves no
     /// `storage_bytes`, which count when a page is changed, but it wakes its thread after each write.
     pub disk_waits: u64,
+    /// Some of its threads run, and by their names all of those belong to the garbage collector.
+    pub only_collects: bool,
     /// Number of lines in the log of this run that report a step of log loading or recovery.
     pub recovery_steps: u64,
     /// According to its output, it is recovering its logs after an unclean shutdown.

@@ -264,6 +264,8 @@ pub const RETURN_LIMIT: Duration = Duration::from_secs(1800);
 
 /// Storage traffic that counts as progress of a start or stop, in bytes since the last poll that was evaluated.
 pub const PROGRESS_BYTES: u64 = 64 * 1024;
+/// Without its counters nothing shows whether a JVM's heap is full, so a silent one may collect garbage for this long.
+pub const BLIND_COLLECTING_LIMIT: Duration = Duration::from_secs(300);
 /// CPU use that counts as progress, in percent of one core since the last poll: reconnecting to a lost quorum takes
 /// about 1 %.
 pub const PROGRESS_CPU_PERCENT: u32 = 5;

@@ -6,6 +6,7 @@
 //! ```text
 //! Healthy --(silent for hang_after)--> Slow, Starved, Traced, Unaccepted or Hung --(a response, or unknown)--> Healthy
 //! Healthy --(pauses above the limit, heap full)--> Hung
+//! Slow --(no counters, and only the collector's threads run for minutes)--> Hung
 //! ```
 //! # Invariants
 //! - A run that was never ready is never judged: a service that is starting or recovering is left alone.
@@ -19,8 +20,8 @@ use std::time::Duration;
 
 use crate::model::{HangKind, JvmCounters, Moment, ProcessState, Progress, WaitReason};
 use crate::supervisor::policy::{
-    COLLECTING_LIMIT, COLLECTING_WEIGHT, HEAP_FULL_PERCENT, IDLE_PROOF, LATE_TOLERANCE, LOOK_FRESH, PAUSE_PROOF,
-    PAUSED_PERCENT, PROGRESS_BYTES, PROGRESS_CPU_PERCENT, Policy,
+    BLIND_COLLECTING_LIMIT, COLLECTING_LIMIT, COLLECTING_WEIGHT, HEAP_FULL_PERCENT, IDLE_PROOF, LATE_TOLERANCE,
+    LOOK_FRESH, PAUSE_PROOF, PAUSED_PERCENT, PROGRESS_BYTES, PROGRESS_CPU_PERCENT, Policy,
 };
 
 /// What one probe says about the JVM.
@@ -212,6 +213,10 @@ impl Health {
         if since < policy.hang_after {
             return Verdict::Healthy;
         }
+        let collected = self.watch.collected.min(since);
+        if collected >= BLIND_COLLECTING_LIMIT && self.has_failed() && self.watched(now).is_some() {
+            return Verdict::Hung(HangKind::Collecting { deficit: collected });
+        }
         // A JVM in a long pause for garbage collection is not idle: the pause ends, or counts towards the deficit.
         let is_idle = self.inert(now, late) >= IDLE_PROOF;
         let sleeps = is_idle && !self.watch.is_paused;
@@ -293,12 +298,15 @@ pub(in crate::supervisor) struct ProgressWatch {
     worked: Moment,
     /// The application's threads were paused for most of the time between the last two polls.
     is_paused: bool,
+    /// For a JVM without counters: the time in which only its collector ran, less all other time, since it last moved
+    /// data.
+    collected: Duration,
 }
 
 impl ProgressWatch {
     /// Starts the watch; the start itself counts as progress.
     pub(in crate::supervisor) fn begin(now: Moment) -> ProgressWatch {
-        ProgressWatch { last_poll: None, last: now, worked: now, is_paused: false }
+        ProgressWatch { last_poll: None, last: now, worked: now, is_paused: false, collected: Duration::ZERO }
     }
 
     /// Compares the counters with those of the last poll.
@@ -324,6 +332,11 @@ impl ProgressWatch {
         self.is_paused =
             counters.is_some_and(|(old, new)| is_share(new.stopped.saturating_sub(old.stopped), PAUSED_PERCENT));
         let collects_in_vain = self.is_paused && counters.is_some_and(|(old, new)| is_full(old) && is_full(new));
+        self.collected = match progress.jvm {
+            None if !moved && progress.only_collects => self.collected + span.min(LOOK_FRESH),
+            None if !moved => self.collected.saturating_sub(span),
+            None | Some(_) => Duration::ZERO,
+        };
         if uses_disk || (busy && !collects_in_vain) {
             self.last = now;
             self.worked = if self.is_paused { self.worked } else { now };
@@ -444,6 +457,22 @@ mod tests {
             endless(ProcessState::Traced).judge(at(140), Duration::ZERO, &policy()),
             Verdict::Traced { since: secs(40) }
         );
+    }
+
+    #[test]
+    fn without_counters_a_collection_is_work_for_five_minutes() {
+        let judge = |now, collects: fn(u32) -> bool, bytes: u64| {
+            verdict(Probed::Unaccepted, now, |second| Progress {
+                only_collects: collects(second),
+                storage_bytes: bytes * u64::from(second),
+                ..using(900, ProcessState::Running)(second)
+            })
+        };
+        assert_eq!(judge(400, |_| true, 0), Verdict::Slow { since: secs(300) });
+        assert_eq!(judge(401, |_| true, 0), Verdict::Hung(HangKind::Collecting { deficit: secs(300) }));
+        assert!(matches!(judge(500, |second| second % 10 != 0, 0), Verdict::Hung(_)), "short breaks");
+        assert_eq!(judge(3700, |second| second % 2 == 0, 0), Verdict::Slow { since: secs(3600) }, "it works too");
+        assert_eq!(judge(3700, |_| true, 1 << 20), Verdict::Slow { since: secs(3600) }, "a heap dump");
     }
 
     #[test]
