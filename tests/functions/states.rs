@@ -20,6 +20,7 @@ use kafka_node::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, Polic
 mod access;
 mod election;
 mod stops;
+mod watchdog;
 
 /// A supervisor controlled by the test, with the runs and requests that it started.
 struct Driver {

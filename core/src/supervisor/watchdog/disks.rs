@@ -5,6 +5,8 @@
 //! - A directory is stalled only by two reports in a row, so that a pause of the whole machine is not taken for one.
 //! - A report that was lost proves nothing.
 
+use std::time::Duration;
+
 use crate::model::{DeviceActivity, Moment, Notice, Role, StalledDirectory, WaitReason};
 use crate::supervisor::event::Probe;
 use crate::supervisor::kill_timer::DiskState;
@@ -65,6 +67,11 @@ impl Disks {
     /// A stalled directory of this service.
     pub(in crate::supervisor) fn stalled(&self, role: Role) -> Option<&str> {
         self.stalled.iter().find(|it| it.role == role).map(|it| it.path.as_str())
+    }
+
+    /// Whether a directory of this service is stalled: by the counters of its device, or else for `patience`.
+    pub(in crate::supervisor) fn is_proven_stalled(&self, role: Role, patience: Duration) -> bool {
+        self.stalled.iter().any(|it| it.role == role && (it.device != DeviceActivity::Unknown || it.since >= patience))
     }
 
     /// What the block devices of this service prove about its stop.

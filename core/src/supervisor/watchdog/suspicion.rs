@@ -12,6 +12,8 @@
 //! - A broker that is merely slow is never fenced: the other brokers would meet the same load.
 //! - One silence costs one session. A stalled broker is fenced again only if it is back in an ISR.
 
+use std::time::Duration;
+
 use crate::model::{FencedBroker, Moment, Remedy, Role, RunId};
 use crate::supervisor::event::Action;
 use crate::supervisor::node::Supervisor;
@@ -31,7 +33,7 @@ pub(in crate::supervisor) struct Suspicion {
 impl Supervisor {
     /// Fences the running broker once there is proof and permission.
     pub(in crate::supervisor) fn suspect(&mut self, now: Moment) {
-        let (late, is_stalled) = (self.out.late, self.disks.stalled(Role::Kafka).is_some());
+        let (late, is_stalled) = (self.out.late, self.suffers_from_stall(now));
         let live = self.jvms.broker().live().filter(|live| live.served());
         let live = live.filter(|live| is_stalled || live.health.silent(now, late) >= self.out.policy.fence_after);
         let suspect = live.map(|live| (live.run.id, live.health.serves_nothing(now, late)));
@@ -62,6 +64,18 @@ impl Supervisor {
             self.fencing.add(now, whose, session);
             self.suspicion = Some(Suspicion { run, fenced: Some(now), renew_at: now });
         }
+    }
+
+    /// Without a block device one slow sync looks like a stall, and clients need not notice it: by default Kafka syncs
+    /// nothing when it appends. So the broker must be silent or behind too, or the stall must last.
+    fn suffers_from_stall(&self, now: Moment) -> bool {
+        let policy = &self.out.policy;
+        let is_fenced = self.suspicion.as_ref().is_some_and(|it| it.fenced.is_some());
+        let shows_it = self.jvms.broker().live().is_some_and(|live| {
+            live.health.silent(now, self.out.late) >= policy.fence_after || live.behind().is_some_and(|it| it > 0)
+        });
+        self.disks
+            .is_proven_stalled(Role::Kafka, if is_fenced || shows_it { Duration::ZERO } else { policy.slow_after })
     }
 
     /// A KRaft broker unfences itself with its next heartbeat. Leaders then expect it back in the ISR, and delay all
