@@ -183,7 +183,7 @@ impl World {
         } else if let (Some(hanging), Some(bound)) = (hanging, bound) {
             hold!(a_hung_broker_is_restarted_in_bounded_time(hanging.hang, self.now - since(hanging.since), bound));
         } else if let (None, Some(lost)) = (hanging, jvm.unregistered) {
-            let bound = SLOW_AFTER + judging + HANG_AFTER;
+            let bound = SLOW_AFTER + to_time(policy::HEALTH_INTERVAL) + judging + HANG_AFTER;
             // Before that, the broker could not register; and during an election, no supervisor can read that its
             // registration is missing.
             let lost = lost.max(jvm.hanging.map_or(0, |hanging| hanging.until)).max(self.ensemble.led_since());

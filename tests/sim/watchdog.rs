@@ -128,8 +128,9 @@ impl World {
             Action::Terminate { role, run } | Action::Kill { role, run } => {
                 let first = alive.observer.run_with_id(role, run).filter(|it| it.terminated.or(it.killed).is_none());
                 let Some(kind) = first.and_then(|it| it.health) else { return Ok(()) };
-                let leads =
-                    role == Role::Kafka && !matches!(kind, HangKind::Unregistered { .. } | HangKind::ShutdownAnnounced);
+                let is_long_gone =
+                    matches!(kind, HangKind::Unregistered { since } if since >= to_duration(5 * SLOW_AFTER));
+                let leads = role == Role::Kafka && !is_long_gone && kind != HangKind::ShutdownAnnounced;
                 (Intervention::Restart(role), role, run.0 as i64, leads)
             }
             _ => return Ok(()),

@@ -264,6 +264,11 @@ pub const RETURN_LIMIT: Duration = Duration::from_secs(1800);
 
 /// Storage traffic that counts as progress of a start or stop, in bytes since the last poll that was evaluated.
 pub const PROGRESS_BYTES: u64 = 64 * 1024;
+/// From this CPU use on, in percent of one core, a JVM does more than its routine.
+pub const LABOUR_CPU_PERCENT: u32 = 25;
+/// An unregistered broker that works, or that no other can replace, has this multiple of `slow_after`. It serves no
+/// client meanwhile, and one that never registers again may still copy records.
+pub const UNREGISTERED_PATIENCE: u32 = 5;
 /// Without its counters nothing shows whether a JVM's heap is full, so a silent one may collect garbage for this long.
 pub const BLIND_COLLECTING_LIMIT: Duration = Duration::from_secs(300);
 /// CPU use that counts as progress, in percent of one core since the last poll: reconnecting to a lost quorum takes

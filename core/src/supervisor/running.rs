@@ -16,7 +16,7 @@ use super::combined::SharedController;
 use super::event::{Action, Probe, RunFact};
 use super::policy::{
     EAGER_INTERVAL, HEALTH_INTERVAL, IN_SYNC_INTERVAL, LISTED_WITHIN, LOOK_AFTER, PATIENT_INTERVAL, PROGRESS_INTERVAL,
-    SESSION_PROOF,
+    SESSION_PROOF, UNREGISTERED_PATIENCE,
 };
 use super::poll_timer::{Poll, PollTimer, next_aligned};
 use super::service::{Context, Level, Run, Service, State};
@@ -426,7 +426,10 @@ impl Service {
         let verdict = if live.served() { live.health.judge(now, out.late, &out.policy) } else { Verdict::Healthy };
         // Measured up to the last response, not up to now: lost responses prove nothing.
         let since = live.unregistered.map_or(Duration::ZERO, |(first, last)| last.since(first));
-        if verdict == Verdict::Healthy && live.answers && since >= out.policy.slow_after {
+        // A broker that works may be catching up on the metadata, and a new JVM would begin again.
+        let labours = live.watch.laboured.is_some_and(|at| now.since(at) < out.policy.slow_after);
+        let limit = out.policy.slow_after * if labours { UNREGISTERED_PATIENCE } else { 1 };
+        if verdict == Verdict::Healthy && live.answers && since >= limit {
             return Verdict::Hung(HangKind::Unregistered { since });
         }
         if verdict == Verdict::Healthy && live.answers && live.run.shutdown_announced {

@@ -49,3 +49,53 @@ fn without_a_device_a_broker_that_serves_well_is_fenced_only_for_a_long_stall() 
         assert!(after.is_some_and(|it| expected.contains(&it)), "{device:?} {responds} {behind}: {after:?}");
     }
 }
+
+/// A KRaft broker whose metadata lacks itself, and after how many seconds the watchdog wants to restart it.
+fn unregistered(counters: fn(u64) -> Progress) -> (Driver, Option<u64>) {
+    let mut driver = without_zookeeper();
+    let after = driver.wants_token_after(|driver, second| {
+        stays_unregistered(driver);
+        driver.tell(Event::Progress { role: Role::Kafka, run: driver.kafka, progress: counters(second) });
+    });
+    (driver, after)
+}
+
+fn stays_unregistered(driver: &mut Driver) {
+    let outcome = BrokerOutcome::Responds { lists_itself: false, controller: None };
+    driver.tell(Event::Broker { run: driver.kafka, outcome });
+}
+
+#[test]
+fn an_unregistered_broker_that_works_gets_more_time() {
+    fn counters(cpu_millis: u64, storage_bytes: u64) -> Progress {
+        Progress { cpu: Duration::from_millis(cpu_millis), storage_bytes, ..Progress::default() }
+    }
+    assert_eq!(unregistered(|second| counters(80 * second, 20_000 * second)).1, Some(61), "its routine");
+    assert_eq!(unregistered(|second| counters(900 * second.min(100), 0)).1, Some(160));
+    assert_eq!(unregistered(|second| counters(0, second << 20)).1, Some(301));
+}
+
+#[test]
+fn an_unregistered_broker_that_is_needed_gets_more_time() {
+    let (mut driver, _) = unregistered(|_| Progress::default());
+    let dumped_after = (62..1000).find(|_| {
+        if let Some(ask) = driver.token_request() {
+            driver.tell(Event::Token { ask, outcome: TokenOutcome::Held });
+        }
+        for action in std::mem::take(&mut driver.done) {
+            match action {
+                Action::Probe(Probe::Failover { ask }) => {
+                    let denial = Denial::UnderMinIsr { partitions: Counted::default() };
+                    driver.tell(Event::Failover { ask, outcome: FailoverOutcome::Unsafe(vec![denial.message()]) });
+                }
+                Action::Dump { .. } => return true,
+                _ => {}
+            }
+        }
+        driver.pass(Duration::from_secs(1));
+        driver.tell(Event::QuorumMember { run: driver.zookeeper, outcome: QuorumAnswer::Serving(QuorumRole::Leader) });
+        stays_unregistered(&mut driver);
+        false
+    });
+    assert!(dumped_after.is_some_and(|second: u64| (301..305).contains(&second)), "{dumped_after:?}");
+}

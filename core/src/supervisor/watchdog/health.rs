@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use crate::model::{HangKind, JvmCounters, Moment, ProcessState, Progress, WaitReason};
 use crate::supervisor::policy::{
-    BLIND_COLLECTING_LIMIT, COLLECTING_LIMIT, COLLECTING_WEIGHT, HEAP_FULL_PERCENT, IDLE_PROOF, LATE_TOLERANCE,
-    LOOK_FRESH, PAUSE_PROOF, PAUSED_PERCENT, PROGRESS_BYTES, PROGRESS_CPU_PERCENT, Policy,
+    BLIND_COLLECTING_LIMIT, COLLECTING_LIMIT, COLLECTING_WEIGHT, HEAP_FULL_PERCENT, IDLE_PROOF, LABOUR_CPU_PERCENT,
+    LATE_TOLERANCE, LOOK_FRESH, PAUSE_PROOF, PAUSED_PERCENT, PROGRESS_BYTES, PROGRESS_CPU_PERCENT, Policy,
 };
 
 /// What one probe says about the JVM.
@@ -296,6 +296,8 @@ pub(in crate::supervisor) struct ProgressWatch {
     pub(in crate::supervisor) last: Moment,
     /// As `last`, without progress during which the application's threads were paused.
     worked: Moment,
+    /// As `last`, without the routine of a JVM that responds, such as its checkpoints; `None` before the first time.
+    pub(in crate::supervisor) laboured: Option<Moment>,
     /// The application's threads were paused for most of the time between the last two polls.
     is_paused: bool,
     /// For a JVM without counters: the time in which only its collector ran, less all other time, since it last moved
@@ -306,7 +308,14 @@ pub(in crate::supervisor) struct ProgressWatch {
 impl ProgressWatch {
     /// Starts the watch; the start itself counts as progress.
     pub(in crate::supervisor) fn begin(now: Moment) -> ProgressWatch {
-        ProgressWatch { last_poll: None, last: now, worked: now, is_paused: false, collected: Duration::ZERO }
+        ProgressWatch {
+            last_poll: None,
+            last: now,
+            worked: now,
+            laboured: None,
+            is_paused: false,
+            collected: Duration::ZERO,
+        }
     }
 
     /// Compares the counters with those of the last poll.
@@ -324,7 +333,12 @@ impl ProgressWatch {
         // A thread that wants a CPU at two polls in a row works, even if it gets hardly any.
         let wants_cpu = progress.state == ProcessState::Running && before.state == ProcessState::Running;
         let busy = is_share(cpu, PROGRESS_CPU_PERCENT) || wants_cpu;
-        let moved = progress.storage_bytes.saturating_sub(before.storage_bytes) >= PROGRESS_BYTES;
+        let bytes = progress.storage_bytes.saturating_sub(before.storage_bytes);
+        let moved = bytes >= PROGRESS_BYTES;
+        let waits = [before.state, progress.state] == [ProcessState::Uninterruptible; 2];
+        if is_share(cpu, LABOUR_CPU_PERCENT) || wants_cpu || waits || bytes / span.as_secs().max(1) >= PROGRESS_BYTES {
+            self.laboured = Some(now);
+        }
         let stepped = progress.recovery_steps > before.recovery_steps;
         let uses_disk =
             moved || stepped || matches!(progress.state, ProcessState::Uninterruptible | ProcessState::Unknown);

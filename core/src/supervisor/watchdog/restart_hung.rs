@@ -10,8 +10,8 @@
 //! # Invariants
 //! - A hung broker is never stopped while there is no quorum. A combined JVM follows the rules of a quorum member too,
 //!   with their exception.
-//! - A broker is restarted only if other brokers can take over, or if it serves no partition anyway: it is not
-//!   registered, or has been silent without any progress for `slow_after`, longer than Kafka and its clients wait.
+//! - A broker is restarted only if other brokers can take over, or if it serves no partition anyway: it has been
+//!   unregistered for minutes, or silent without any progress for `slow_after`, longer than Kafka and its clients wait.
 //! - A quorum member that still serves is restarted only if the others are a majority without it.
 //! - A hung JVM is never stopped without the token, with one exception: a quorum member that has been silent without
 //!   any progress for `slow_after` while no other member is serving. Then no quorum can grant a token.
@@ -20,7 +20,7 @@
 use crate::model::{HangKind, Moment, Notice, Remedy, Role, SignalReason, WaitReason};
 use crate::supervisor::event::Action;
 use crate::supervisor::node::Supervisor;
-use crate::supervisor::policy::DUMP_TIME;
+use crate::supervisor::policy::{DUMP_TIME, UNREGISTERED_PATIENCE};
 use crate::supervisor::service::{Context, Service, State};
 
 use super::health::{Hang, Verdict};
@@ -60,7 +60,10 @@ impl Supervisor {
         let service = &self.jvms[role];
         let is_useless = service.live()?.health.inert(now, self.out.late) >= self.out.policy.slow_after;
         if role == Role::Kafka {
-            let leads_nothing = matches!(kind, HangKind::Unregistered { .. } | HangKind::ShutdownAnnounced);
+            // A KRaft broker's own metadata may be outdated, and the cluster may still count on it.
+            let patience = self.out.policy.slow_after * UNREGISTERED_PATIENCE;
+            let leads_nothing = kind == HangKind::ShutdownAnnounced
+                || matches!(kind, HangKind::Unregistered { since } if since >= patience);
             let needs = if is_useless || leads_nothing { Needs::Token } else { Needs::Failover };
             return match (service.is_combined(), service.is_in_quorum()) {
                 (false, _) => self.quorum(now).then_some(needs),
