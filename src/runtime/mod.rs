@@ -4,6 +4,7 @@
 //! Entry point: [`run`]. Not here: decisions (`supervisor`).
 
 mod adoption;
+mod applied;
 mod begin;
 mod certificates;
 pub(crate) mod child;

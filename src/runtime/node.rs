@@ -37,6 +37,7 @@ use crate::report::status::StatusReport;
 use crate::supervisor::{Action, Event, NodeView, Probe, SAFETY_LIMIT, Supervisor};
 
 use super::adoption::{adopt, controller_is_of_earlier_phase};
+use super::applied::AppliedFile;
 use super::begin;
 use super::damaged::DamagedDocuments;
 use super::facts::{Facts, own_directories};
@@ -96,6 +97,7 @@ pub(super) struct Node {
     children: Children,
     settings: FormerSettings,
     probes: Probes,
+    applied: AppliedFile,
     damaged: DamagedDocuments,
     voters: VoterFaults,
     watchdog: WatchdogState,
@@ -174,9 +176,11 @@ impl Node {
             );
         }
         let mut watchdog = WatchdogState::load(&plan.config, &mut reporter).await;
+        let applied = AppliedFile::load(&state_dir, reporter.journal.clone()).await;
         let policy = adopted.policy(first_run);
         let mut supervisor = Supervisor::new(policy, &found, reporter.clock.now(), rng);
         adopted.mark_removed(&mut supervisor);
+        supervisor.recall_applied(applied.is_applied);
         for event in watchdog.poll().into_iter().chain([watchdog.recall()]).chain(settings.events()) {
             supervisor.handle_event(reporter.clock.now(), event);
         }
@@ -202,6 +206,7 @@ impl Node {
             events,
             check,
             reload: None,
+            applied,
             damaged: DamagedDocuments::default(),
             voters: VoterFaults::default(),
             watchdog,
@@ -278,6 +283,7 @@ impl Node {
             // The supervisor must know the switch before it acts on the other documents.
             self.watchdog.follow(*ask, shared);
             self.follow_switches();
+            self.applied.follow(shared.is_applied);
             for (severity, text) in self.damaged.update(&shared.damaged) {
                 self.reporter.log(severity, None, text);
             }

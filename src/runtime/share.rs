@@ -376,6 +376,7 @@ mod tests {
             upgrade: None,
             change: None,
             damaged: Vec::new(),
+            is_applied: false,
             watchdog_off: None,
         };
         let reply = r#"{"Seen":{"lock":"Free","roll":"Rest","power_down":null,"witnesses":[]}}"#;

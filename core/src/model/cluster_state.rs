@@ -163,6 +163,9 @@ pub struct SharedState {
     /// The question or the change of `kafka-node apply` that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<Box<ChangeSeen>>,
+    /// The last change of `kafka-node apply` has completed all its stages.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_applied: bool,
     /// The documents that cannot be parsed, each as a sentence with the command that repairs it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub damaged: Vec<String>,

@@ -532,6 +532,7 @@ fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen
     let damaged = damaged.collect();
     let cluster_stop = cluster_stop.unwrap_or_default();
     let ordered = cluster_stop.is_some();
+    let is_applied = apply.as_ref().is_ok_and(A::is_complete);
     let change = apply.ok().zip(roll.as_ref().ok()).and_then(|(doc, roll)| doc.seen_by(&me.node, roll.as_ref()));
     SharedState {
         // Any node may hold a damaged lock.
@@ -539,6 +540,7 @@ fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen
         // The next task of an upgrade depends on its rolling restart.
         upgrade: upgrade.ok().zip(roll.as_ref().ok()).and_then(|(doc, roll)| doc.seen_by(&me.node, roll.as_ref())),
         change: change.map(Box::new),
+        is_applied,
         roll: roll.unwrap_or_default().map_or(RollTask::Rest, |roll| roll.task_of(&me.node, &me.boot, &me.life)),
         cluster_stop,
         witnesses: documents.others.into_iter().map(|(node, line)| witness(node, &line, ordered)).collect(),

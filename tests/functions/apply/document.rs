@@ -209,3 +209,13 @@ fn an_aborted_move_between_disks_asks_for_a_restart() {
     let aborted = |stage| doc(change(&[stage])).ordered(Order::Abort, None, None, "root").expect("an order");
     assert_eq!([aborted(disks.clone()), aborted(drain()), doc(change(&[disks]))].map(asks), [true, false, false]);
 }
+
+#[test]
+fn only_a_change_that_has_done_all_its_stages_is_complete() {
+    let mut last = change(&[restart()]);
+    assert!(!ApplyDoc::default().is_complete() && !doc(last.clone()).is_complete());
+    let mut aborted = last.clone();
+    aborted.flow.state = Order::Abort.state("root");
+    last.flow.advance("2026-12-01T10:05:00Z");
+    assert!(doc(last).is_complete() && !doc(aborted).is_complete());
+}

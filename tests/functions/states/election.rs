@@ -84,18 +84,33 @@ fn a_server_that_writes_a_snapshot_gets_more_time_but_not_for_ever() {
     }
 }
 
-#[test]
-fn an_election_after_the_end_of_the_change_gets_minutes() {
+/// A server that has served, and whose supervisor has read that no change is in progress.
+fn after_change(was_applied: bool, is_applied: bool) -> Driver {
     let mut driver = changing(Some(TURN));
+    driver.supervisor.recall_applied(was_applied);
     driver.elects(1, &QuorumAnswer::Serving(QuorumRole::Follower), &ELECTING);
     let asked =
         |action: &Action| if let Action::Probe(Probe::SharedState { ask, .. }) = action { Some(*ask) } else { None };
     let ask = driver.done.iter().rev().find_map(asked).expect("a read of the documents");
     let shared =
         serde_json::from_str(r#"{"lock":"Free","roll":"Rest","power_down":null,"witnesses":[]}"#).expect("no change");
-    driver.tell(Event::SharedState { ask, outcome: SharedOutcome::Seen(shared) });
+    driver.tell(Event::SharedState { ask, outcome: SharedOutcome::Seen(SharedState { is_applied, ..shared }) });
+    driver
+}
+
+#[test]
+fn an_election_after_an_aborted_change_gets_minutes() {
+    let mut driver = after_change(true, false);
     assert!(!driver.stops_server_within(300, &ELECTING));
     assert!(driver.stops_server_within(TURN + 2, &ELECTING));
+}
+
+#[test]
+fn an_election_after_a_complete_change_is_left_alone_also_after_a_restart() {
+    assert!(!after_change(false, true).stops_server_within(1000, &ELECTING));
+    let mut restarted = changing(Some(TURN));
+    restarted.supervisor.recall_applied(true);
+    assert!(!restarted.stops_server_within(1000, &ELECTING));
 }
 
 #[test]

@@ -96,6 +96,7 @@ impl Driver {
             upgrade: None,
             change: None,
             damaged: Vec::new(),
+            is_applied: false,
             watchdog_off: None,
         };
         self.tell(Event::SharedState { ask: self.council().0, outcome: SharedOutcome::Seen(shared) });

@@ -298,6 +298,7 @@ impl World {
             upgrade: None,
             change: None,
             damaged: Vec::new(),
+            is_applied: false,
             watchdog_off: None,
         }
     }

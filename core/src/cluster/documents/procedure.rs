@@ -16,6 +16,10 @@ pub trait Procedure: Clone + Default + PartialEq + 'static {
     fn render(&self) -> String;
     /// What `node` has to do and to show; `None` if nothing. `roll` is the last rolling restart.
     fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<Self::Seen>;
+    /// Whether the last procedure has completed all its stages.
+    fn is_complete(&self) -> bool {
+        false
+    }
     /// The id of the rolling restart of the present step, if aborting that restart may end the procedure.
     fn abortable_roll(&self) -> Option<String>;
 }

@@ -137,6 +137,10 @@ impl Procedure for ApplyDoc {
         })
     }
 
+    fn is_complete(&self) -> bool {
+        self.change.as_ref().is_some_and(|change| change.flow.state == RollState::Done)
+    }
+
     /// A stage whose rolling restart was reset begins again, which does no harm.
     fn abortable_roll(&self) -> Option<String> {
         None

@@ -8,6 +8,7 @@
 //! # Invariants
 //! - A server stays down at most once until there is a quorum again, and only if the others are a majority without it.
 //! - Nothing is stopped while any server serves, or while nothing is known about the others.
+//! - Nothing is stopped once the change is complete: all servers then have the same list.
 //! - A slow election is left alone: the time counts from the server's last use of its disk, because a leader and then its
 //!   followers write a snapshot before they serve (`Leader.lead`, `Learner.syncWithLeader`).
 
@@ -26,6 +27,8 @@ pub(in crate::supervisor) struct Election {
     /// Since when enough servers run for a quorum, and none serves.
     since: Option<Moment>,
     has_had_turn: bool,
+    /// An earlier supervisor has seen the last change complete.
+    was_applied: bool,
     /// The server's storage traffic at the last poll.
     storage_bytes: Option<u64>,
     /// For how long after `since` the server has used its disk.
@@ -44,11 +47,18 @@ impl Election {
 }
 
 impl Supervisor {
+    /// Tells what an earlier supervisor last read of `SharedState::is_applied`, which cannot be read without a quorum.
+    pub fn recall_applied(&mut self, is_applied: bool) {
+        self.election.was_applied = is_applied;
+    }
+
     /// Stops this node's server for a while if the election has lasted until its turn.
     pub(in crate::supervisor) fn unblock_election(&mut self, now: Moment) {
         let Some(turn) = self.out.policy.election_turn else { return };
-        if self.jvms.member().is_in_quorum() || self.others_serve(now) {
-            self.election = Election { storage_bytes: self.election.storage_bytes, ..Election::default() };
+        let Election { storage_bytes, was_applied, .. } = self.election;
+        let is_applied = self.cluster.shared.as_ref().map_or(was_applied, |shared| shared.is_applied);
+        if is_applied || self.jvms.member().is_in_quorum() || self.others_serve(now) {
+            self.election = Election { storage_bytes, was_applied, ..Election::default() };
             return;
         }
         let elects = self.jvms.member().word() == ServiceState::Up && self.no_other_serves(now) && self.may_elect();
