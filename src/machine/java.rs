@@ -44,6 +44,14 @@ pub fn find(config: &Config, root: &HostRoot, kafka: Option<&str>) -> Result<Jav
     }
 }
 
+/// The homes among which [`find`] selects. Runs none of them.
+pub(crate) fn possible_homes(java: &JavaHome, root: &HostRoot) -> Vec<PathBuf> {
+    match java {
+        JavaHome::Path(home) => vec![home.clone()],
+        JavaHome::Auto => candidates(root).into_iter().map(|candidate| candidate.real).collect(),
+    }
+}
+
 fn named(home: &Path, sasl_fails: Option<u32>, kafka: Option<&str>) -> Result<Java, String> {
     let refuse = |reason: String| format!("[java] home {}: {reason}", home.display());
     let remedy = "set [java] home to a directory that contains bin/java, or to \"auto\"";

@@ -18,11 +18,9 @@ use x509_parser::oid_registry::{OID_PKCS1_MD5WITHRSAENC, OID_PKCS1_RSAENCRYPTION
 use x509_parser::prelude::FromDer;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name, X509Version};
 
-use crate::config::Config;
-use crate::model::Role;
-
 use super::access::AccessError;
 use super::der;
+use super::issuer_rule::ANY_ISSUER;
 
 pub(super) type Algorithms = &'static [&'static dyn SignatureVerificationAlgorithm];
 
@@ -43,20 +41,8 @@ pub(crate) enum Side {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Issuers {
     Authorities,
-    /// A JVM of this node has the option [`ANY_ISSUER`].
+    /// A JVM of this node has the property [`ANY_ISSUER`].
     Any,
-}
-
-const ANY_ISSUER: &str = "-Djdk.security.allowNonCaAnchor";
-
-impl Issuers {
-    pub(crate) fn of(config: &Config) -> Issuers {
-        let allows = |role| {
-            let value = config.jvm(role).1.iter().rev().find_map(|option| option.text.strip_prefix(ANY_ISSUER));
-            value.is_some_and(|value| ["", "=", "=true"].iter().any(|it| it.eq_ignore_ascii_case(value)))
-        };
-        if Role::ALL.into_iter().any(allows) { Issuers::Any } else { Issuers::Authorities }
-    }
 }
 
 /// The certificates of a trust store.
@@ -244,7 +230,7 @@ fn verify_anchor(anchor: &X509Certificate<'_>, issuers: Issuers) -> Result<(), A
         return Ok(());
     };
     Err(invalid(&format!(
-        "its trusted issuer {} {lacks}, which Java accepts only with {ANY_ISSUER}=true",
+        "its trusted issuer {} {lacks}, which Java accepts only with -D{ANY_ISSUER}=true",
         anchor.subject()
     )))
 }

@@ -5,6 +5,7 @@ pub(crate) mod access;
 pub(crate) mod chain;
 mod der;
 pub(crate) mod file;
+pub(crate) mod issuer_rule;
 pub mod jaas;
 pub(crate) mod keystore;
 pub(crate) mod keystore_cache;

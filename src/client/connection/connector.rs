@@ -30,6 +30,7 @@ use crate::plan::properties;
 use crate::security::access::{Access, AccessError, LoginSettings, Settings, StoreSettings, TlsSettings};
 use crate::security::chain::{Issuers, Trust};
 use crate::security::file::read_file;
+use crate::security::issuer_rule::IssuerRule;
 use crate::security::jaas::JaasFile;
 use crate::security::keystore::Certificates;
 use crate::security::keystore_cache;
@@ -59,7 +60,7 @@ struct Secured {
     source: Result<String, PathBuf>,
     properties: Vec<(String, String)>,
     jaas_file: Option<JaasFile>,
-    issuers: Issuers,
+    issuers: IssuerRule,
     /// The broker asks for a client certificate, whose subject is then the name of the user.
     asks_for_identity: bool,
     /// kafka-node's own listener, and the rendered properties of the broker, which contain the login for it.
@@ -159,7 +160,7 @@ impl Connector {
             properties: pairs(&node.properties),
             asks_for_identity: asks_for_identity(&node.properties, &listener.name),
             jaas_file: JaasFile::of(config, Role::Kafka),
-            issuers: Issuers::of(config),
+            issuers: IssuerRule::of(config),
             loopback: listener
                 .is_loopback
                 .then(|| (listener.clone(), config.paths.runtime_dir.join("server.properties"))),
@@ -169,7 +170,7 @@ impl Connector {
     }
 
     /// For a server with this security protocol, and the stores in these properties.
-    pub(crate) fn with_properties(protocol: &str, properties: Vec<(String, String)>, issuers: Issuers) -> Connector {
+    pub(crate) fn with_properties(protocol: &str, properties: Vec<(String, String)>, issuers: IssuerRule) -> Connector {
         let (protocol, source, loaded) = (protocol.to_owned(), Ok(String::new()), Mutex::default());
         let secured = Secured {
             protocol,
@@ -205,7 +206,7 @@ impl Connector {
             properties,
             asks_for_identity: asks_for_identity(of_service, &listener.name),
             jaas_file: JaasFile::of(config, role),
-            issuers: Issuers::of(config),
+            issuers: IssuerRule::of(config),
             loopback: None,
             loaded: Mutex::default(),
         })))
@@ -345,7 +346,11 @@ impl Secured {
             read_file(file)
         };
         let access = self.access(&mut read)?;
-        let tls = access.tls.as_ref().map(|settings| TlsClients::new(settings, self.issuers, &mut read)).transpose()?;
+        let tls = access
+            .tls
+            .as_ref()
+            .map(|settings| TlsClients::new(settings, self.issuers.read(), &mut read))
+            .transpose()?;
         let loaded = Arc::new(Loaded { files, tls, login: access.login });
         *last = Some(Arc::clone(&loaded));
         Ok(loaded)

@@ -17,7 +17,7 @@ use crate::client::connection::wire::{Failure, exchange, request, text};
 use crate::config::{Config, Node};
 use crate::model::{BrokerId, Fields, NodeName, Role};
 use crate::plan::inter_broker::{BrokerProtocol, InterBroker, KEY};
-use crate::security::chain::Issuers;
+use crate::security::issuer_rule::IssuerRule;
 
 use super::prober::{API_VERSIONS, versions};
 
@@ -52,7 +52,7 @@ async fn ask(
         let (listener, connector, target) = match node.network_listener() {
             Some(network) if !network.for_kafka_node && name != config.this_node().name => (
                 Some(network),
-                Connector::with_properties(&network.protocol, Vec::new(), Issuers::Authorities),
+                Connector::with_properties(&network.protocol, Vec::new(), IssuerRule::default()),
                 Target::OwnWithoutLogin,
             ),
             Some(_) | None => (node.client_listener(), connector.clone(), Target::Any),

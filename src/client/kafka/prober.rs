@@ -543,9 +543,12 @@ mod tests {
             ("plain.sasl.jaas.config", "a.B required username=a password=b;"),
         ];
         let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        let mut prober =
-            Connector::with_properties("SASL_PLAINTEXT", properties, crate::security::chain::Issuers::Authorities)
-                .prober(address, BrokerId(1));
+        let mut prober = Connector::with_properties(
+            "SASL_PLAINTEXT",
+            properties,
+            crate::security::issuer_rule::IssuerRule::default(),
+        )
+        .prober(address, BrokerId(1));
         for _ in 0..2 {
             let outcome = prober.probe(Duration::from_secs(20)).await;
             assert_eq!(outcome, BrokerOutcome::Responds { lists_itself: true, controller: None });

@@ -26,7 +26,7 @@ use crate::config::Config;
 use crate::machine::sockets::is_own_connection;
 use crate::model::Role;
 use crate::security::access::AccessError;
-use crate::security::chain::Issuers;
+use crate::security::issuer_rule::IssuerRule;
 
 /// After this time the client has turned to another server anyway.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
@@ -45,7 +45,7 @@ impl Connector {
                 it.key.strip_prefix("zookeeper.").or(it.key.starts_with("config.providers").then_some(&it.key))?;
             Some((key.to_owned(), it.value.clone()))
         });
-        Connector::with_properties("SSL", properties.collect(), Issuers::of(config))
+        Connector::with_properties("SSL", properties.collect(), IssuerRule::of(config))
     }
 
     /// Connects to the ZooKeeper server at `address` (`host:port`).

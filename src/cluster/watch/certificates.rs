@@ -29,8 +29,8 @@ use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostRoot};
 use crate::model::{BrokerId, Fields, Role};
 use crate::security::access::{AccessError, Settings, StoreContent, StoreSettings};
-use crate::security::chain::Issuers;
 use crate::security::file::read_file;
+use crate::security::issuer_rule::IssuerRule;
 use crate::security::keystore::Identity;
 use crate::security::listener_stores::{Harm, ListenerStores, Verdict};
 use crate::security::providers::resolved;
@@ -293,7 +293,7 @@ impl ListenerSettings {
         let properties = resolved(&self.properties, &mut read_file);
         let settings = &Settings { properties: &properties, listener: Some(&listener.name), jaas_file: None };
         let java = &|| host::facts(&self.config, &HostRoot::machine()).ok().map(|facts| facts.java.major);
-        let issuers = Issuers::of(&self.config);
+        let issuers = IssuerRule::of(&self.config).read();
         let stores = ListenerStores { role, listener, settings, read: &read_file, java, issuers, now: UnixTime::now() };
         (stores.judge(served), settings.store("keystore").ok().flatten())
     }
