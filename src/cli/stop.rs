@@ -262,6 +262,9 @@ pub(super) fn sweep(config: &Config, now: bool) -> Exit {
         return Exit::Yes;
     }
     block_on(async {
+        if let Err(warning) = jvm::orphan_leaders::move_leaders(config).await {
+            print_or_log(Priority::Info, &warning);
+        }
         let swept = jvm::sweep(state_dir, config.stop.grace).await;
         let report = swept.to_string();
         let priority = if swept.is_clean() { Priority::Info } else { Priority::Error };

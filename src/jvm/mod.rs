@@ -14,6 +14,7 @@ pub mod hsperf;
 mod inputs;
 mod inter_broker;
 pub mod next_settings;
+pub(crate) mod orphan_leaders;
 pub(crate) mod pending;
 mod pipes;
 mod reader;

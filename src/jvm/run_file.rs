@@ -420,6 +420,14 @@ pub(super) fn unwritten(error: &io::Error) -> String {
     )
 }
 
+/// Records [`RunFact::ShutdownAnnounced`] for a broker, without registering this process as its supervisor.
+pub(super) fn record_shutdown(state_dir: &Path, run: RunId) -> io::Result<()> {
+    let mut file = RunFile::read(state_dir).map_err(io::Error::other)?;
+    let records = file.runs.iter_mut().filter(|record| record.is(Role::Kafka, run));
+    records.for_each(|record| record.add(RunFact::ShutdownAnnounced));
+    file.write(state_dir)
+}
+
 /// Removes stopped runs from the file, without registering this process as the supervisor of the others. A run with a
 /// ZooKeeper session stays, marked as exited, so that the next supervisor can remove its registration.
 pub(super) fn remove_stopped(state_dir: &Path, stopped: &[(Role, RunId)]) -> io::Result<()> {

@@ -196,28 +196,39 @@ impl Controllers {
         journal: Journal,
         stop: impl FnOnce(),
     ) {
-        let limit = (self.grace / 2).min(ANNOUNCE_LIMIT);
-        let announce = || quorum::announce_shutdown(&self.all, self.broker, epoch.0, ELECTION, limit);
         if returns_to_zookeeper(&plan).await {
             stop();
             let _ = timeout(ELECTION, stops_reading_metadata(&plan)).await;
-            let _ = announce().await; // otherwise the leaders move when the broker has exited
+            let _ = self.announce(epoch).await; // otherwise the leaders move when the broker has exited
             return;
         }
-        if moves_its_own_leaders(&plan).await {
-            return stop();
-        }
-        let announced = match recorded.await {
-            true => announce().await,
-            false => Err("kafka-node cannot record the shutdown in [paths] state_dir".to_owned()),
-        };
-        if let Err(error) = announced {
-            journal.say(
-                Priority::Info,
-                format!("stopping the broker before other brokers have taken over its partitions: {error}"),
-            );
+        if let Err(warning) = self.move_leaders(&plan.config, epoch, recorded).await {
+            journal.say(Priority::Info, warning);
         }
         stop();
+    }
+
+    /// The first half of [`Controllers::stop_broker`]. The error is a sentence for the log.
+    pub(crate) async fn move_leaders(
+        &self,
+        config: &Config,
+        epoch: SessionId,
+        recorded: impl Future<Output = bool>,
+    ) -> Result<(), String> {
+        if moves_its_own_leaders(config).await {
+            return Ok(());
+        }
+        let announced = match recorded.await {
+            true => self.announce(epoch).await,
+            false => Err("kafka-node cannot record the shutdown in [paths] state_dir".to_owned()),
+        };
+        announced.map_err(|error| {
+            format!("stopping the broker before other brokers have taken over its partitions: {error}")
+        })
+    }
+
+    async fn announce(&self, epoch: SessionId) -> Result<(), String> {
+        quorum::announce_shutdown(&self.all, self.broker, epoch.0, ELECTION, (self.grace / 2).min(ANNOUNCE_LIMIT)).await
     }
 
     /// This node's controller has exited. If it was the leader, reports that to the other controllers, as it would have
@@ -240,8 +251,8 @@ pub(crate) fn led_epoch(config: &Config) -> Option<i32> {
 }
 
 /// Whether kafka-node has left Kafka's own controlled shutdown on for the running broker.
-async fn moves_its_own_leaders(plan: &Plan) -> bool {
-    let rendered = plan.config.paths.runtime_dir.join("server.properties");
+async fn moves_its_own_leaders(config: &Config) -> bool {
+    let rendered = config.paths.runtime_dir.join("server.properties");
     let read = timeout(OTHERS_LIMIT, spawn_blocking(move || std::fs::read(rendered))).await;
     matches!(read, Ok(Ok(Ok(text))) if is_left_to_kafka(&text))
 }

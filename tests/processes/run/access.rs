@@ -3,11 +3,12 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpListener;
+use std::sync::mpsc;
 use std::thread;
 
 use serde_json::Value;
 
-use crate::node::{Node, until};
+use crate::node::{Node, is_running, until};
 
 const NOT_LEADER: u8 = 6;
 const DENIED: u8 = 31;
@@ -201,4 +202,45 @@ fn a_broker_keeps_its_own_controlled_shutdown_unless_kafka_node_has_access() {
         assert_eq!(log.contains("own controlled shutdown stays on"), stays_on, "{log}");
         assert!(!differences.contains("controlled.shutdown"), "{differences}");
     }
+}
+
+#[test]
+fn the_sweep_moves_the_leaders_before_it_stops_a_broker() {
+    const EPOCH: i64 = 0x1a;
+    let mut node = kraft_node(244, "['kafka', 'controller']", "combined = true");
+    fs::write(node.path("run/start-empty"), "").expect("written");
+    node.run();
+    let status = node.status_with("started", |status| runs(status, "kafka"));
+    let pid = status["services"]["kafka"]["pid"].as_i64().and_then(|pid| i32::try_from(pid).ok()).expect("a pid");
+    let file = node.path("state/runs");
+    until(
+        "the record",
+        || fs::read_to_string(&file).ok().filter(|it| it.contains(&format!("pid={pid}"))),
+        || node.log(),
+    );
+    node.crash();
+    let record = fs::read_to_string(&file).expect("the record");
+    fs::write(&file, record.replace("role=kafka", &format!("role=kafka session={EPOCH:#x}"))).expect("written");
+
+    let (listener, (sender, heartbeats)) = (TcpListener::bind("127.0.34.245:9093").expect("a port"), mpsc::channel());
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let mut request = [0; 4096];
+            let length = stream.read(&mut request).unwrap_or_default();
+            let body = if request[5] == 63 {
+                let is_recorded = fs::read_to_string(&file).is_ok_and(|it| it.contains("retired=1"));
+                let _ = sender.send((request[..length].to_vec(), is_recorded, is_running(pid)));
+                vec![0, 0, 0, 0, 0, 0, 1, 1, 1, 0] // the broker may shut down
+            } else {
+                [&[0, 0, 2, 1, 2][..], &[0; 22], &[1, 1, 0, 0, 0]].concat() // this controller leads
+            };
+            let head = [0, 0, 0, u8::try_from(body.len() + 5).expect("short"), 0, 0, 0, 1, 0];
+            let _ = stream.write_all(&[&head[..], &body].concat());
+        }
+    });
+    let (said, errors, code) = node.cli(&["sweep", "--now"]);
+    assert!(code == 0 && !is_running(pid) && !said.contains("before other brokers"), "{said}{errors}");
+    let (request, is_recorded, ran) = heartbeats.try_recv().expect("a heartbeat");
+    let wants_shutdown = [&EPOCH.to_be_bytes()[..], &[0; 8], &[0, 1, 0]].concat();
+    assert!(request.ends_with(&wants_shutdown) && is_recorded && ran, "{request:?} {is_recorded} {ran}");
 }
