@@ -5,6 +5,7 @@ mod faults;
 mod logs;
 mod placement;
 pub mod roll;
+mod scale;
 mod startup;
 pub mod stock;
 mod stress;
@@ -67,6 +68,8 @@ pub enum Figure {
     Logs(logs::Options),
     /// The plan for a new or leaving broker: its time, and the bytes copied compared with kafka-reassign-partitions
     Placement(placement::Options),
+    /// Thousands of partitions and thirty nodes: the cost at rest, and the time of commands, a rolling restart and moves
+    Scale(scale::Options),
     /// The size of the release binary
     Size,
     /// Simulated events per second
@@ -84,6 +87,7 @@ pub fn run(task: &Task, figure: &Figure) -> Result<()> {
         Figure::Roll(options) => roll::run(task, options),
         Figure::Logs(options) => logs::run(task, options),
         Figure::Placement(options) => placement::run(task, options),
+        Figure::Scale(options) => scale::run(task, options),
         Figure::Size => {
             task.print(format!("size: {}", cargo::size(&cargo::kafka_node(task, "release")?)?));
             Ok(())

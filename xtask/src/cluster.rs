@@ -54,7 +54,8 @@ pub struct ClusterSpec<'a> {
 pub struct Cluster {
     pub nodes: Vec<Node>,
     pub config: PathBuf,
-    binary: PathBuf,
+    /// The program of the commands, and of each supervisor at its next start.
+    pub binary: PathBuf,
 }
 
 #[derive(Debug)]
@@ -115,22 +116,41 @@ impl Cluster {
         let config = dir.join("kafka-node.toml");
         files::write(&config, configuration(dir, fetched, spec))?;
         let mut cluster = Self { nodes: Vec::new(), config, binary: binary.to_owned() };
-        for (&address, id) in spec.addresses.iter().zip(1..) {
-            let name = format!("kafkanode{id}");
-            for below in ["zookeeper", "controller", "kafka", "run", "state", "cache"] {
-                files::make_dir(dir.join(&name).join(below))?;
-            }
-            let log = dir.join(format!("{name}.log"));
-            let child = cluster.run(&name, &log)?;
-            cluster.nodes.push(Node { name, id, address, log, seen: None, child });
-        }
+        spec.addresses.iter().try_for_each(|address| cluster.start_next(dir, *address))?;
         Ok(cluster)
+    }
+
+    /// Adds a node with only a broker to the configuration, and starts it. The other supervisors learn of it at their
+    /// next start.
+    pub fn add_broker(&mut self, dir: &Path, address: Ipv4Addr) -> Result<()> {
+        check_ports(&[address])?;
+        let entry = entry(address, self.nodes.len() + 1);
+        files::write(&self.config, format!("{}{entry}roles = [\"kafka\"]\n", files::read(&self.config)?))?;
+        self.start_next(dir, address)
+    }
+
+    fn start_next(&mut self, dir: &Path, address: Ipv4Addr) -> Result<()> {
+        let id = i32::try_from(self.nodes.len() + 1)?;
+        let name = format!("kafkanode{id}");
+        for below in ["zookeeper", "controller", "kafka", "run", "state", "cache"] {
+            files::make_dir(dir.join(&name).join(below))?;
+        }
+        let log = dir.join(format!("{name}.log"));
+        let child = self.run(&name, &log)?;
+        self.nodes.push(Node { name, id, address, log, seen: None, child });
+        Ok(())
+    }
+
+    /// A kafka-node command for the node of this name.
+    pub fn command(&self, name: &str, words: &[&str]) -> Command {
+        let mut command = Command::new(&self.binary);
+        command.arg("--config").arg(&self.config).args(["--node", name]).args(words);
+        command
     }
 
     /// Starts a supervisor in its own process group, so that Ctrl-C and the end of the terminal do not reach it.
     fn run(&self, name: &str, log: &Path) -> Result<Child> {
-        let mut command = Command::new(&self.binary);
-        command.arg("--config").arg(&self.config).args(["--node", name, "run"]);
+        let mut command = self.command(name, &["run"]);
         for variable in SYSTEMD_VARIABLES {
             command.env_remove(variable);
         }
@@ -351,11 +371,13 @@ fn check_ports(addresses: &[Ipv4Addr]) -> Result<()> {
     })
 }
 
+fn entry(address: Ipv4Addr, id: usize) -> String {
+    format!("\n[[node]]\nname = \"kafkanode{id}\"\naddress = \"{address}\"\nid = {id}\n")
+}
+
 fn configuration(dir: &Path, fetched: &Fetched, spec: &ClusterSpec<'_>) -> String {
     let mut text = String::from("[cluster]\nname = \"demo\"\n");
-    for (address, id) in spec.addresses.iter().zip(1..) {
-        text.push_str(&format!("\n[[node]]\nname = \"kafkanode{id}\"\naddress = \"{address}\"\nid = {id}\n"));
-    }
+    text.extend(spec.addresses.iter().zip(1..).map(|(address, id)| entry(*address, id)));
     text.push_str(&format!(
         r#"
 [java]

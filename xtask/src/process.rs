@@ -209,6 +209,13 @@ pub fn cpu_time(pid: u32) -> Duration {
     own + stat(pid).map_or(Duration::ZERO, |stat| stat.reaped)
 }
 
+/// A size in `/proc/PID/status`, such as `VmRSS`, in MB.
+pub fn memory(pid: u32, field: &str) -> Option<f64> {
+    let status = files::read(format!("/proc/{pid}/status")).ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
+    line.split_whitespace().next()?.parse::<f64>().ok().map(|kb| kb / 1000.0)
+}
+
 /// A process and all its descendants.
 pub fn tree(root: u32) -> Vec<u32> {
     [vec![root], descendants(root, &[]).iter().map(|stat| stat.id.pid).collect()].concat()

@@ -117,7 +117,7 @@ fn by_hand(task: &Task, options: &Options, cluster: &mut Cluster, tools: &Tools)
 
 /// Starts `kafka-node roll restart` on one node. Like systemd, the benchmark restarts an exited supervisor after a
 /// second.
-fn by_verb(task: &Task, cluster: &mut Cluster) -> Result<()> {
+pub(super) fn by_verb(task: &Task, cluster: &mut Cluster) -> Result<()> {
     let order = cluster.run_command(0, 30, &["roll", "restart", "--because", "cargo xtask bench roll", "--detach"])?;
     ensure!(order.status.success(), "`kafka-node roll restart` exited ({}): {}", order.status, order.summary());
     let (mut roll, mut asked) = (Roll::default(), Instant::now());

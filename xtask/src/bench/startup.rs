@@ -134,17 +134,10 @@ fn measure(begun: Instant, addresses: &[Ipv4Addr], pids: &[u32]) -> Result<Start
     Ok([
         served.as_secs_f64(),
         cpu,
-        sum(&memory),
+        sum(&|pid| process::memory(pid, "VmRSS")),
         sum(&|pid| counter(pid, "java.cls.loadedClasses")),
         sum(&|pid| counter(pid, "java.cls.sharedLoadedClasses")),
     ])
-}
-
-/// The resident memory of a process in MB.
-fn memory(pid: u32) -> Option<f64> {
-    let status = files::read(format!("/proc/{pid}/status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.split_whitespace().next()?.parse::<f64>().ok().map(|kb| kb / 1000.0)
 }
 
 /// A counter from the file that `jstat` reads. An entry has a header of 20 bytes, whose last word is the offset of the

@@ -50,6 +50,7 @@ pub struct Metadata {
 /// A partition in the broker's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Partition {
+    pub topic: String,
     pub id: usize,
     /// The id of the leader, or -1 if there is none.
     pub leader: i32,
@@ -84,6 +85,11 @@ pub fn metadata(address: Ipv4Addr, topic: Option<&str>) -> Option<Metadata> {
 /// A request for the metadata of all topics. Unlike a request that names a topic, it never creates one.
 pub fn all_topics() -> Vec<u8> {
     [METADATA, &(-1_i32).to_be_bytes()].concat()
+}
+
+/// Requests the metadata of all topics from the broker at this address.
+pub fn all_metadata(address: Ipv4Addr) -> io::Result<Metadata> {
+    read(&mut send_request(address, &all_topics())?)
 }
 
 /// Creates a topic with one partition. The controller must acknowledge this change of metadata.
@@ -137,13 +143,14 @@ pub fn read(answer: &mut impl Read) -> io::Result<Metadata> {
     metadata.controller = number(answer)?;
     for _ in 0..number(answer)? {
         bytes::<2>(answer)?; // error
-        skip_string(answer)?; // topic name
+        let topic = text(answer)?;
         bytes::<1>(answer)?; // internal?
         for _ in 0..number(answer)? {
             bytes::<2>(answer)?; // error
             let id = usize::try_from(number(answer)?).map_err(io::Error::other)?;
             let leader = number(answer)?;
-            metadata.partitions.push(Partition { id, leader, replicas: numbers(answer)?, isr: numbers(answer)? });
+            let (replicas, isr) = (numbers(answer)?, numbers(answer)?);
+            metadata.partitions.push(Partition { topic: topic.clone(), id, leader, replicas, isr });
         }
     }
     metadata.brokers.sort_unstable();
@@ -164,10 +171,14 @@ fn numbers(answer: &mut impl Read) -> io::Result<Vec<i32>> {
     (0..number(answer)?).map(|_| number(answer)).collect()
 }
 
-/// Skips a string with a length of two bytes; -1 means null.
+/// Reads a string with a length of two bytes. Null, with the length -1, reads as empty.
+fn text(answer: &mut impl Read) -> io::Result<String> {
+    let mut text = vec![0; usize::try_from(i16::from_be_bytes(bytes(answer)?)).unwrap_or(0)];
+    answer.read_exact(&mut text).map(|()| String::from_utf8_lossy(&text).into_owned())
+}
+
 fn skip_string(answer: &mut impl Read) -> io::Result<()> {
-    let length = i16::from_be_bytes(bytes(answer)?);
-    (0..length).try_for_each(|_| bytes::<1>(answer).map(|_| ()))
+    text(answer).map(|_| ())
 }
 
 #[cfg(test)]
@@ -182,7 +193,7 @@ mod tests {
         }
         bytes.extend([0, 0, 0, 2, 0, 0, 0, 1, 0, 0, 0, 1, b't', 0, 0, 0, 0, 1]);
         bytes.extend([0, 0, 0, 0, 0, 4, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 1, 0, 0, 0, 1]);
-        let partition = Partition { id: 4, leader: 1, replicas: vec![1, 2], isr: vec![1] };
+        let partition = Partition { topic: "t".into(), id: 4, leader: 1, replicas: vec![1, 2], isr: vec![1] };
         let expected = Metadata { brokers: vec![1, 2], controller: 2, partitions: vec![partition] };
         assert!(!expected.all_in_sync() && expected.led_by(1) == [4]);
         assert_eq!(read(&mut &bytes[..]).ok(), Some(expected));

@@ -1,16 +1,22 @@
 //! Requests for which Kafka's own tools would start a JVM each. Every request has the oldest version that Kafka 4
 //! accepts. With ZooKeeper, changes of metadata must be sent to the controller.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
+use std::time::Duration;
 
-use super::{CREATE_TOPICS, bytes, number, send_request, skip_string, string};
+use super::{CREATE_TOPICS, bytes, connect, number, send_request, skip_string, string};
 use crate::task::now;
 
 /// The headers of the requests: key, version, correlation id and the client's name.
 const PRODUCE: &[u8] = b"\0\0\0\x03\0\0\0\x07\0\x05bench";
 const DELETE_TOPICS: &[u8] = b"\0\x14\0\x01\0\0\0\x07\0\x05bench";
 const ELECT_LEADERS: &[u8] = b"\0\x2b\0\0\0\0\0\x07\0\x05bench";
+/// This header ends with the number of its tagged fields.
+const REASSIGN: &[u8] = b"\0\x2d\0\0\0\0\0\x07\0\x05bench\0";
+/// The milliseconds that a controller may take to accept thousands of moves.
+const REASSIGN_WAIT: u32 = 120_000;
 /// The length of an array with one element.
 const ONE: [u8; 4] = 1_i32.to_be_bytes();
 /// The milliseconds that a broker may wait for a change: less than the time limit of the connection.
@@ -36,6 +42,47 @@ pub fn delete_topic(address: Ipv4Addr, name: &str) -> io::Result<()> {
 /// Asks for the election of the preferred leaders of all partitions. The metadata shows the result.
 pub fn elect_preferred(address: Ipv4Addr) -> io::Result<()> {
     send_request(address, &[ELECT_LEADERS, &[0xff; 4], &WAIT].concat()).map(|_| ())
+}
+
+/// The replicas of partitions, by topic and index.
+pub type Layout = BTreeMap<(String, usize), Vec<i32>>;
+
+/// Asks for these replicas in one request, as `kafka-reassign-partitions --execute` does. Returns the error code of the
+/// whole request. The metadata shows the result.
+pub fn reassign(address: Ipv4Addr, layout: &Layout) -> io::Result<i16> {
+    let (request, mut stream) = (reassignment(layout), connect(address, 9092)?);
+    stream.set_read_timeout(Some(Duration::from_millis(REASSIGN_WAIT.into())))?;
+    stream.write_all(&[&length(&request)[..], &request].concat())?;
+    bytes::<13>(&mut stream)?; // length, correlation id, tagged fields, throttle time
+    bytes(&mut stream).map(i16::from_be_bytes)
+}
+
+fn reassignment(layout: &Layout) -> Vec<u8> {
+    let mut topics: BTreeMap<&str, Vec<Vec<u8>>> = BTreeMap::new();
+    // Each structure ends with the number of its tagged fields.
+    for ((topic, index), replicas) in layout {
+        let mut partition = i32::try_from(*index).unwrap_or(i32::MAX).to_be_bytes().to_vec();
+        partition.extend(compact(replicas.len()));
+        partition.extend(replicas.iter().flat_map(|id| id.to_be_bytes()).chain([0]));
+        topics.entry(topic).or_default().push(partition);
+    }
+    let mut request = [REASSIGN, &REASSIGN_WAIT.to_be_bytes(), &compact(topics.len())].concat();
+    for (topic, partitions) in topics {
+        request.extend([&compact(topic.len())[..], topic.as_bytes(), &compact(partitions.len())].concat());
+        request.extend(partitions.into_iter().flatten().chain([0]));
+    }
+    request.push(0);
+    request
+}
+
+/// The length of a compact string or array: one more, as an unsigned varint.
+fn compact(length: usize) -> Vec<u8> {
+    let (mut rest, mut encoded) = (length + 1, Vec::new());
+    while rest > 0 {
+        encoded.push(rest.to_le_bytes()[0] & 0x7f | if rest > 0x7f { 0x80 } else { 0 });
+        rest >>= 7;
+    }
+    encoded
 }
 
 /// Writes a record of 1 kB to partition 0 with acks=1. Returns `true` if the broker acknowledged it.
@@ -78,6 +125,13 @@ fn length<T>(items: &[T]) -> [u8; 4] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_reassignment_has_compact_lengths() {
+        assert_eq!([0, 126, 127, 299].map(compact), [vec![1], vec![0x7f], vec![0x80, 1], vec![0xac, 2]]);
+        let request = reassignment(&Layout::from([(("t".into(), 5), vec![4])]));
+        assert_eq!(request[REASSIGN.len() + 4..], [2, 2, b't', 2, 0, 0, 0, 5, 2, 0, 0, 0, 4, 0, 0, 0]);
+    }
 
     #[test]
     fn a_batch_has_the_checksum_and_the_size_of_its_format() {
