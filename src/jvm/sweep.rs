@@ -6,7 +6,8 @@
 //! with a ZooKeeper session stays in the run file, so that the next supervisor can remove its registration. The pipes
 //! stay too; the next start removes them.
 //!
-//! Effects: sends signals to processes, and waits for their exit; reads their counters; asks systemd about a shutdown.
+//! Effects: sends signals to processes, and waits for their exit; reads their counters and those of their
+//! disks; asks systemd about a shutdown.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -22,8 +23,9 @@ use thiserror::Error;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::machine::process_counters;
+use crate::machine::disks::Devices;
 use crate::machine::reboot::ask_going_down;
+use crate::machine::{last_start, process_counters};
 use crate::model::{Moment, Progress, Role, RunId, SystemOutcome};
 use crate::supervisor::policy::{PROGRESS_INTERVAL, SHUTDOWN_INTERVAL};
 use crate::supervisor::{KillTimer, KillVerdict};
@@ -118,13 +120,15 @@ pub async fn end(state_dir: &Path, record: &mut RunRecord, grace: Duration) -> S
         Err(error) => SweepResult::Unclear(error.to_string()),
         Ok(Some(found)) => {
             record.process = Some(found);
-            stop(RunProcess::new(found, record.tag(state_dir), None, [None, None]), grace).await
+            let started = last_start::read(state_dir, record.role).unwrap_or_default().1;
+            let devices = Devices::of(last_start::directories(&started), PROGRESS_INTERVAL);
+            stop(RunProcess::new(found, record.tag(state_dir), None, [None, None]), devices, grace).await
         }
     }
 }
 
 /// Detects the exit in `/proc`, even if the process is a child of this process.
-async fn stop(mut process: RunProcess, grace: Duration) -> SweepResult {
+async fn stop(mut process: RunProcess, devices: Devices, grace: Duration) -> SweepResult {
     let begun = Instant::now();
     if let Err(errno @ Errno::EPERM) = kill(Pid::from_raw(process.id.pid), None) {
         return SweepResult::NotAllowed(errno.desc().to_owned());
@@ -132,7 +136,7 @@ async fn stop(mut process: RunProcess, grace: Duration) -> SweepResult {
     // A process that its supervisor has abandoned gets no second grace period.
     if !process_counters::is_killed(Path::new("/proc"), process.id.pid) {
         process.terminate();
-        if exits_in_time(&mut process, grace).await {
+        if exits_in_time(&mut process, devices, grace).await {
             return SweepResult::Terminated(begun.elapsed());
         }
     }
@@ -144,12 +148,13 @@ async fn stop(mut process: RunProcess, grace: Duration) -> SweepResult {
 }
 
 /// Waits for the exit of a process that got SIGTERM. Returns `false` when it is time for SIGKILL.
-async fn exits_in_time(process: &mut RunProcess, grace: Duration) -> bool {
+async fn exits_in_time(process: &mut RunProcess, mut devices: Devices, grace: Duration) -> bool {
     let begun = Instant::now();
     let mut timer = KillTimer::begin(Moment::ZERO, grace);
     let (mut asked, mut shutdown) = (Moment::ZERO, None);
     loop {
         let now = Moment::from_origin(begun.elapsed());
+        timer.set_busy(devices.are_busy());
         if let Ok(read) = process_counters::read(Path::new("/proc"), process.id.pid) {
             timer.look(now, read.added_to(Progress::default()));
         }

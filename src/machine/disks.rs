@@ -35,6 +35,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::{DeviceActivity, ProcessState};
 use crate::supervisor::policy::PROGRESS_BYTES;
 
+use super::background::spawn;
 use super::deadline::Deadline;
 use super::process_counters::{self, ProcessCounters};
 use super::processes::set_own_name;
@@ -215,6 +216,29 @@ impl Disks {
     }
 }
 
+/// Watches the block devices of some directories, and writes nothing: a probe file of root would block the supervisor's.
+pub struct Devices {
+    devices: Vec<u64>,
+    completed_writes: fn(u64) -> Option<u64>,
+    last: Option<u64>,
+}
+
+impl Devices {
+    /// A directory that does not respond within `limit` is left out. Blocks.
+    pub fn of(directories: Vec<PathBuf>, limit: Duration) -> Devices {
+        let deadline = Deadline::after(limit);
+        let looks = Vec::from_iter(directories.into_iter().map(|path| spawn(move || fs::metadata(path).ok())));
+        let devices = looks.iter().filter_map(|look| Some(look.wait(deadline)??.dev())).collect();
+        Devices { devices, completed_writes, last: None }
+    }
+
+    /// Whether one of them has completed a write since the last call.
+    pub fn are_busy(&mut self) -> bool {
+        let completed = self.devices.iter().copied().filter_map(self.completed_writes).sum();
+        self.last.replace(completed).is_some_and(|before| before != completed)
+    }
+}
+
 /// Since when a disk shows no sign of life, given the last look and the counter of `signs` at `now`. A growth of up to
 /// `noise` does not end a long quiet.
 fn quiet_since(last: Option<(Instant, u64)>, signs: u64, noise: u64, now: Instant) -> Instant {
@@ -343,6 +367,18 @@ mod tests {
         assert_eq!(disks.probe_on(WORKING, &used, AMPLE), []);
         assert_eq!(fs::read(dir.path().join(PROBE_FILE)).unwrap(), CONTENT);
         assert_eq!(disks.finish(SHORT), Ok(()));
+    }
+
+    #[test]
+    fn devices_are_busy_only_while_they_complete_writes() {
+        let dir = tempfile::tempdir().unwrap();
+        let busy = |name: &str, completed_writes: fn(u64) -> Option<u64>| {
+            let mut devices = Devices { completed_writes, ..Devices::of(vec![dir.path().join(name)], AMPLE) };
+            [devices.are_busy(), devices.are_busy()]
+        };
+        assert_eq!(busy("", |_| Some(growing())), [false, true]);
+        assert_eq!([busy("", Some), busy("", |_| None), busy("missing", |_| Some(growing()))], [[false; 2]; 3]);
+        assert!(!dir.path().join(PROBE_FILE).exists());
     }
 
     #[test]

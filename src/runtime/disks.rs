@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use crate::checks::data_directories;
 use crate::machine::disks::Disks;
+use crate::machine::last_start;
 use crate::model::{Role, StalledDirectory};
 use crate::plan::{Plan, properties};
 
@@ -38,33 +39,7 @@ pub(super) fn pending(
 fn directories(plan: &Plan, role: Role) -> Vec<PathBuf> {
     // The file is written at each start of the JVM.
     match plan.service(role).and_then(|service| fs::read(service.properties_path()?).ok()) {
-        Some(rendered) => named_in(&rendered),
+        Some(rendered) => last_start::directories(&properties::parse(&rendered)),
         None => data_directories(plan.config_of(role), role).into_iter().map(|(_, path)| path).collect(),
-    }
-}
-
-fn named_in(rendered: &[u8]) -> Vec<PathBuf> {
-    let mut paths = Vec::new();
-    for (key, value) in properties::parse(rendered) {
-        match key.as_str() {
-            "log.dirs" => paths.extend(value.split(',').map(|path| PathBuf::from(path.trim()))),
-            "metadata.log.dir" | "dataDir" | "dataLogDir" => paths.push(PathBuf::from(value.trim())),
-            _ => {} // no other property names a data directory
-        }
-    }
-    paths.sort();
-    paths.dedup();
-    paths.retain(|path| path.is_absolute());
-    paths
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_data_directory_is_named_once() {
-        let named = named_in(b"log.dirs=/b, /a\nmetadata.log.dir=/a\nlog.dir=/unused\ndataLogDir=/c,d\n");
-        assert_eq!(named, ["/a", "/b", "/c,d"].map(PathBuf::from));
     }
 }

@@ -111,6 +111,11 @@ impl KillTimer {
         self.disks = disks;
     }
 
+    /// For a caller without probes: whether a block device of the JVM has completed writes since the last poll.
+    pub fn set_busy(&mut self, is_busy: bool) {
+        self.disks.is_busy = is_busy;
+    }
+
     /// Sets since when the machine is known to go down; `None` if it is not. The JVM then has two grace periods, and a
     /// broker no more than systemd leaves it. A quorum member stops after the broker and has a short grace period.
     pub fn set_shutdown(&mut self, shutdown: Option<Moment>) {
