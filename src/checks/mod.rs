@@ -58,8 +58,8 @@ pub(crate) use unit::service_user;
 pub use used_paths::UsedPath;
 pub(crate) use voters::{
     EmptyStart, MOVED_CONTROLLER, START_EMPTY, TOO_MANY_VOTERS, VOTERS, Voter, empty_dynamic_start, empty_member,
-    empty_start, is_safe_change, may_have_quorum, metadata_elsewhere, outnumbered, static_quorum, unformatted,
-    unseen_quorum, voters,
+    empty_start, is_safe_change, may_have_quorum, metadata_elsewhere, metadata_unmounted, outnumbered, static_quorum,
+    unformatted, unseen_quorum, voters,
 };
 
 use unit::UnitSettings;

@@ -144,17 +144,27 @@ pub(crate) fn metadata_log_elsewhere(config: &Config) -> Option<PathBuf> {
         return None;
     }
     let (node, deadline) = (config.this_node(), Deadline::after(LIMIT / 2));
-    let last = last_start::read(&config.paths.state_dir, node.jvm_with(Role::Controller).name()).unwrap_or_default().1;
-    let value = |key: &str| last.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.trim());
-    let former = value(METADATA_DIR).or_else(|| value("log.dirs")?.split(',').next());
-    let former = former.filter(|_| value("process.roles").is_some_and(|roles| roles.contains("controller")));
     let log_dirs = config.kafka.log_dirs.iter().filter(|_| node.is_combined()).cloned();
     let mut looks = Vec::new();
-    for path in log_dirs.chain(former.map(PathBuf::from)) {
+    for path in log_dirs.chain(former_metadata_dir(config)) {
         let cluster = config.cluster_id().map(str::to_owned);
         looks.push(spawn(move || has_log_of(&path, cluster.as_deref()).then_some(path)));
     }
     looks.iter().find_map(|look| look.wait(deadline)?)
+}
+
+/// The other directory in which a controller without data last started, and its mount point if that is not mounted.
+pub(crate) fn unmounted_log(root: &HostRoot, config: &Config) -> Option<(PathBuf, String)> {
+    let former = former_metadata_dir(config).filter(|former| *former != config.controller.data_dir)?;
+    let point = unmounted(root, &former).filter(|_| is_member_empty(config, Role::Controller))?;
+    Some((former, point))
+}
+
+fn former_metadata_dir(config: &Config) -> Option<PathBuf> {
+    let (_, last) = last_start::read(&config.paths.state_dir, config.this_node().jvm_with(Role::Controller).name())?;
+    let value = |key: &str| last.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.trim());
+    let former = value(METADATA_DIR).or_else(|| value("log.dirs")?.split(',').next())?;
+    value("process.roles")?.contains("controller").then(|| PathBuf::from(former))
 }
 
 /// Which metadata log `directory` has, compared with the one in `beside`.

@@ -156,6 +156,13 @@ pub fn metadata_elsewhere(role: Role, found: &Path, configured: &Path) -> Findin
     Guard::MetadataElsewhere.holds(role, text, remedy)
 }
 
+/// The same if the directory of the last start, `former`, is below the mount `point` that is not mounted.
+pub fn metadata_unmounted(role: Role, former: &Path, point: &str) -> Finding {
+    let text = format!("the metadata log was last in {}, and {point} is not mounted", former.display());
+    let remedy = format!("mount {point}; to give up this log, remove {point} from /etc/fstab");
+    Guard::MetadataElsewhere.holds(role, text, remedy)
+}
+
 /// The finding for a member that has to wait. `names` belong to `voters`.
 pub fn empty_member(config: &Config, role: Role, names: &[NodeName], voters: &[Voter]) -> Finding {
     let others = |is_silent: bool| -> Vec<NodeName> {

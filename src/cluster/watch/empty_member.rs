@@ -20,10 +20,12 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use crate::checks::preflight::{first, has_partitions, is_member_empty, metadata_log_elsewhere, resolve};
+use crate::checks::preflight::{
+    first, has_partitions, is_member_empty, metadata_log_elsewhere, resolve, unmounted_log,
+};
 use crate::checks::{
     EmptyStart, Finding, Guard, START_EMPTY, VOTERS, Voter, empty_dynamic_start, empty_member, empty_start,
-    may_have_quorum, metadata_elsewhere, outnumbered, static_quorum, unformatted, unseen_quorum,
+    may_have_quorum, metadata_elsewhere, metadata_unmounted, outnumbered, static_quorum, unformatted, unseen_quorum,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial;
@@ -33,6 +35,8 @@ use crate::client::zookeeper::srvr;
 use crate::config::{Config, Node};
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
+use crate::machine::host::HostRoot;
+use crate::machine::last_start;
 use crate::machine::node_release::has_data;
 use crate::model::{DirectoryId, MigrationPhase, NodeName, QuorumAnswer, Role};
 use crate::plan::Plan;
@@ -74,7 +78,7 @@ impl EmptyMember {
     }
 
     fn decide(&mut self, plan: &Plan, role: Role, format: &Format) -> Result<Option<Finding>, String> {
-        if let Some(finding) = left_log(plan, role) {
+        if let Some(finding) = left_log(&HostRoot::machine(), plan, role) {
             // The others must not count on this member for a new cluster.
             self.listener = None;
             let config = plan.config_of(role);
@@ -104,7 +108,7 @@ impl EmptyMember {
             self.listener = Listener::open(config, role, own).ok();
         }
         let Survey { start, finding, members, .. } =
-            survey(config, role, own, self.is_new_directory || consent.exists());
+            survey(config, role, own, (self.is_new_directory && !was_static(config)) || consent.exists());
         if start == EmptyStart::Form {
             if directory.is_some() {
                 let all: Option<Vec<_>> = members.iter().map(|(_, directory)| *directory).collect();
@@ -137,11 +141,12 @@ type Member = (Voter, Option<DirectoryId>);
 
 /// The finding of `kafka-node check` if the member `role` would wait. Blocks.
 pub(crate) fn finding(plan: &Plan, role: Role) -> Option<Finding> {
-    if let Some(finding) = left_log(plan, role) {
+    if let Some(finding) = left_log(&HostRoot::machine(), plan, role) {
         return without_quorum(plan.config_of(role), role, finding);
     }
     let (config, own) = (plan.config_of(role), own_state(plan, role)?);
-    let Survey { start, finding, .. } = survey(config, role, (own, None), is_unformatted(config));
+    let Survey { start, finding, .. } =
+        survey(config, role, (own, None), is_unformatted(config) && !was_static(config));
     (start == EmptyStart::Wait).then_some(finding)
 }
 
@@ -150,12 +155,24 @@ fn is_unformatted(config: &Config) -> bool {
     matches!(config.controller.data_dir.join("meta.properties").try_exists(), Ok(false))
 }
 
+/// Whether the controller last started in a static quorum. That counts the vote of any directory.
+fn was_static(config: &Config) -> bool {
+    let last = last_start::read(&config.paths.state_dir, config.this_node().jvm_with(Role::Controller).name());
+    last.is_some_and(|(_, last)| last.iter().any(|(key, _)| key == "controller.quorum.voters"))
+}
+
 /// The finding if a controller without data has its log in another directory. Unless the others have a quorum, that log
 /// may be the only one, so not even [`START_EMPTY`] lets the controller start.
-fn left_log(plan: &Plan, role: Role) -> Option<Finding> {
+fn left_log(root: &HostRoot, plan: &Plan, role: Role) -> Option<Finding> {
     let config = plan.config_of(role);
-    let found = (role == Role::Controller && keeps_metadata(plan, role)).then(|| metadata_log_elsewhere(config))??;
-    Some(metadata_elsewhere(config.this_node().jvm_with(role).name(), &found, &config.controller.data_dir))
+    if role != Role::Controller || !keeps_metadata(plan, role) {
+        return None;
+    }
+    let jvm = config.this_node().jvm_with(role).name();
+    match metadata_log_elsewhere(config) {
+        Some(found) => Some(metadata_elsewhere(jvm, &found, &config.controller.data_dir)),
+        None => unmounted_log(root, config).map(|(former, point)| metadata_unmounted(jvm, &former, &point)),
+    }
 }
 
 /// The finding of [`left_log`], unless the member can copy the data from a quorum of the others.
@@ -406,7 +423,7 @@ impl Drop for Listener {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::host::{HostRoot, facts_with};
+    use crate::machine::host::facts_with;
     use crate::plan::{Java, KafkaInstall, make};
 
     const FORMAT: Format = Format { directory: |_| Ok(DirectoryId([1; 16])), first_voters: |_, _| Ok(()) };
@@ -463,7 +480,11 @@ mod tests {
                 assert!(found.remedy.contains(&placed("mv -t @/new @/old/meta.properties")), "{found}");
             }
             write("old/meta.properties", "cluster.id=another\n");
-            assert!(left_log(&plan, Role::Controller).is_none(), "the log of another cluster");
+            let machine = HostRoot { root: root.path().to_owned(), environment: Vec::new() };
+            assert!(left_log(&machine, &plan, Role::Controller).is_none(), "the log of another cluster");
+            write("etc/fstab", "/dev/sdb @/old ext4 defaults 0 0\n");
+            let found = left_log(&machine, &plan, Role::Controller).expect("the old disk may have the only log");
+            assert!(found.text.contains(&placed("@/old is not mounted")), "{found}");
             write("old/meta.properties", "cluster.id=orders\n");
             write("new/__cluster_metadata-0/00000000000000000000.log", "");
             assert!(EmptyMember::default().obstacle(&plan, Role::Controller, &FORMAT).is_none(), "it was copied");

@@ -70,6 +70,21 @@ fn an_empty_controller_joins_a_dynamic_quorum_that_rejects_kafka_node() {
 }
 
 #[test]
+fn an_empty_controller_that_last_ran_in_a_static_quorum_waits_whatever_the_file_says() {
+    let mut node = kraft_node(230, "['controller']", "quorum = 'dynamic'");
+    let last = serde_json::json!([1, [["controller.quorum.voters", "230@127.0.34.230:9093"]]]);
+    fs::create_dir_all(node.path("state")).expect("made");
+    fs::write(node.path("state/controller.started"), last.to_string()).expect("written");
+    [231, 232].into_iter().for_each(|number| serve(number, 9093, DENIED));
+    node.run();
+    let status = node.status_with("decided", |status| {
+        runs(status, "controller") || status["waiting_for"].to_string().contains("can lose metadata")
+    });
+    assert!(!runs(&status, "controller"), "{status:#}");
+    stop(node);
+}
+
+#[test]
 fn a_controller_that_has_lost_only_its_log_still_has_a_vote_and_waits_for_a_leader() {
     let mut node = kraft_node(190, "['controller']", "quorum = 'dynamic'");
     node.run();
