@@ -1,8 +1,9 @@
 //! One node with ZooKeeper 3.5.8: what its commands say about changes that only a running cluster can judge.
 
 use std::fs;
+use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kafka_node::client::kafka::broker::BrokerClient;
 use kafka_node::client::kafka::requests::NewTopic;
@@ -105,4 +106,33 @@ fn apply_restarts_only_the_jvm_that_differs() {
     assert!(is_done && said.contains("nothing to do"), "{said}");
     stop_all_cleanly(&mut bed, &[1]);
     assert_nothing_left(&bed);
+}
+
+#[test]
+fn a_stop_at_any_moment_of_a_restart_in_place_stops_the_node() {
+    budget::take(2, 90);
+    let mut bed = Bed::new("127.0.158", 1, JAVA_17, "[reboot]\nsettle = \"0s\"\n");
+    for attempt in 0..9 {
+        bed.start(1);
+        let jvm = pid_of(&bed.until(1, "ready", START, ready), "zookeeper").expect("a server");
+        let mut roll = bed.command(1).args(["roll", "restart"]).stdout(Stdio::null()).spawn().expect("a command");
+        let socket = bed.node_dir(1).join("run/control.sock");
+        let moments: [&dyn Fn() -> bool; 3] =
+            [&|| !Path::new(&format!("/proc/{jvm}")).exists(), &|| !socket.exists(), &|| socket.exists()];
+        let began = Instant::now();
+        for has_come in &moments[..=attempt % 3] {
+            while !has_come() && began.elapsed() < START {
+                std::thread::yield_now();
+            }
+        }
+        bed.terminate(1);
+        roll.kill().and_then(|()| roll.wait()).expect("the end of the command");
+        assert!(began.elapsed() < START, "attempt {attempt}: no restart\n{}", bed.story(1));
+        bed.ended(1, START);
+        assert_nothing_left(&bed);
+        // A new cluster, because this one would go on with the rolling restart.
+        for directory in ["zookeeper", "kafka-a", "kafka-b", "state"].map(|name| bed.node_dir(1).join(name)) {
+            fs::remove_dir_all(&directory).and_then(|()| fs::create_dir(&directory)).expect("emptied");
+        }
+    }
 }
